@@ -52,7 +52,8 @@ impl Location {
 
     pub async fn open_to_read(&self) -> Result<Archive> {
         if let Some((whole, store)) = split_store_folder(Path::new(&self.place.name))
-            && let Some(archive) = Archive::select_store(self.open(&whole.to_string_lossy(), false), store).await?
+            && let Some(archive) =
+                Archive::select_store(self.open(&whole.to_string_lossy(), false), store).await?
         {
             return Ok(archive);
         }
@@ -63,7 +64,11 @@ impl Location {
 pub async fn run(action: Action) -> Result<()> {
     match action {
         Action::Run(arguments) => archive(&arguments).await,
-        Action::Query(query) => query.run(async |location| location.open_to_read().await).await,
+        Action::Query(query) => {
+            query
+                .run(async |location| location.open_to_read().await)
+                .await
+        }
     }
 }
 
@@ -77,6 +82,14 @@ async fn archive(arguments: &Arguments) -> Result<()> {
             skip_verify: false,
         });
     }
-    let archive = arguments.location.open(&arguments.location.place.name, true)?;
-    archiver::run(&archive, &client.build()?, &arguments.settings, sigterm.recv()).await
+    let archive = arguments
+        .location
+        .open(&arguments.location.place.name, true)?;
+    archiver::run(
+        &archive,
+        &client.build()?,
+        &arguments.settings,
+        sigterm.recv(),
+    )
+    .await
 }

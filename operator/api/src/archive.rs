@@ -105,7 +105,10 @@ pub struct ArchiveSource {
     pub accept_older_stores: bool,
     /// Stores to leave out, by their names in the cluster: `<namespace>.<name>`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 2000), inner(length(min = 1, max = 128), regex(pattern = "^[-.0-9a-z]+$")))]
+    #[schemars(
+        length(max = 2000),
+        inner(length(min = 1, max = 128), regex(pattern = "^[-.0-9a-z]+$"))
+    )]
     pub without_stores: Vec<String>,
     /// The key of an encrypted archive. Default: that of the schedule.
     #[serde(default, skip_serializing_if = "Option::is_none")]

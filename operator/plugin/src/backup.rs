@@ -222,8 +222,10 @@ fn outcome(name: &str, status: &MainstayBackupStatus) -> Result<String> {
         let message = status.message.as_deref().unwrap_or("no reason is given");
         bail!("the backup {name} has failed: {message}");
     }
+    let stores = status.stores.filter(|count| *count > 0);
+    let stores = stores.map_or(String::new(), |count| format!(" and {count} other stores"));
     Ok(format!(
-        "The backup {name} is complete and verified: revision {}, {} keys, {} bytes",
+        "The backup {name} is complete and verified: revision {}, {} keys{stores}, {} bytes",
         status.revision.unwrap_or_default(),
         status.keys.unwrap_or_default(),
         status.bytes.unwrap_or_default(),

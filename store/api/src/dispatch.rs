@@ -25,8 +25,8 @@ use crate::logins::credentials::Credentials;
 use crate::metadata::RequestMetadata;
 use crate::rights::{self, Learner, Method, Rpc, RpcKind, Scope};
 use crate::services::{
-    archive, auth, cluster, downgrade, election, health, kv, lease, lock, maintenance, reflection, snapshot,
-    stores, usage, watch,
+    archive, auth, cluster, downgrade, election, health, kv, lease, lock, maintenance, reflection,
+    snapshot, stores, usage, watch,
 };
 use crate::shorten::shorten;
 use crate::wire::budget::ConnectionState;

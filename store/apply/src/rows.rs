@@ -91,7 +91,11 @@ pub fn id_of(value: &[u8]) -> Result<u64, Error> {
 
 /// Key and value of the row of a stamp. Two bytes of the id choose the row, so their number has a limit.
 pub fn stamp(stamp: &Stamp) -> (Bytes, Bytes) {
-    let key = [mainstay_mvcc::UNHASHED_META, &(stamp.id as u16).to_be_bytes()].concat();
+    let key = [
+        mainstay_mvcc::UNHASHED_META,
+        &(stamp.id as u16).to_be_bytes(),
+    ]
+    .concat();
     (key.into(), stamp.encode_to_vec().into())
 }
 

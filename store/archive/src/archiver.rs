@@ -119,14 +119,21 @@ pub(crate) struct Archiver<'a, S> {
 }
 
 /// Archives until `stop` resolves. Fails only if the cluster denies access, or if the start fails.
-pub async fn run(archive: &Archive, client: &Client, settings: &Settings, stop: impl Future) -> Result<()> {
+pub async fn run(
+    archive: &Archive,
+    client: &Client,
+    settings: &Settings,
+    stop: impl Future,
+) -> Result<()> {
     crate::files::temporary(&settings.scratch_dir)?;
     let (source, progress) = (Cluster::new(client.clone()), watch::Sender::default());
     if let Some(address) = settings.listen {
         let served = progress::serve(address, progress.subscribe()).await;
         served.with_context(|| format!("cannot listen on {address}"))?;
     }
-    let outcome = Archiver::new(archive, &source, settings, &progress, &crate::now).run(stop).await;
+    let outcome = Archiver::new(archive, &source, settings, &progress, &crate::now)
+        .run(stop)
+        .await;
     if timeout(SETTLE_LIMIT, archive.settle()).await.is_err() {
         tracing::warn!("the parts of an unfinished upload may stay in the bucket");
     }
@@ -191,7 +198,9 @@ impl<'a, S: Source> Archiver<'a, S> {
 
     fn uptime(&self) -> Millis {
         let known = self.shared.lock().uptime;
-        known.map_or(0, |(uptime, at)| uptime.saturating_add(millis(at.elapsed())))
+        known.map_or(0, |(uptime, at)| {
+            uptime.saturating_add(millis(at.elapsed()))
+        })
     }
 
     fn raise_uptime(&self, uptime: Millis) {
@@ -218,17 +227,18 @@ impl<'a, S: Source> Archiver<'a, S> {
 
     /// Logs only the start and the end of a failure.
     fn report(&self, task: Task, error: Option<&anyhow::Error>) {
-        self.progress.send_modify(|progress| match error.map(|error| format!("{error:#}")) {
-            Some(error) => {
-                if progress.errors.insert(task, error.clone()).is_none() {
-                    tracing::warn!(error, "cannot {task}; trying again");
+        self.progress
+            .send_modify(|progress| match error.map(|error| format!("{error:#}")) {
+                Some(error) => {
+                    if progress.errors.insert(task, error.clone()).is_none() {
+                        tracing::warn!(error, "cannot {task}; trying again");
+                    }
                 }
-            }
-            None => {
-                if progress.errors.remove(&task).is_some() {
-                    tracing::info!("can {task} again");
+                None => {
+                    if progress.errors.remove(&task).is_some() {
+                        tracing::info!("can {task} again");
+                    }
                 }
-            }
-        });
+            });
     }
 }

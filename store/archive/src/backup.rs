@@ -80,7 +80,11 @@ impl Backup {
     /// See [`Users::version`].
     pub fn users_version(&self) -> Result<u64> {
         let revision = match self.table(schema::AUTH)?.get(schema::AUTH_REVISION) {
-            Some(row) => u64::from_be_bytes(row[..].try_into().context("authRevision has the wrong length")?),
+            Some(row) => u64::from_be_bytes(
+                row[..]
+                    .try_into()
+                    .context("authRevision has the wrong length")?,
+            ),
             None => FIRST_REVISION.into(),
         };
         Ok(Users::version(revision, self.has_authentication()?))
@@ -88,7 +92,9 @@ impl Backup {
 
     pub fn has_authentication(&self) -> Result<bool> {
         let rows = self.table(schema::AUTH)?;
-        Ok(rows.get(schema::AUTH_ENABLED).is_some_and(|row| row == &[1]))
+        Ok(rows
+            .get(schema::AUTH_ENABLED)
+            .is_some_and(|row| row == &[1]))
     }
 }
 
@@ -130,7 +136,9 @@ pub struct Placement {
 
 impl Replay {
     fn table(&self, bucket: &[u8]) -> Result<Table> {
-        self.base.as_ref().map_or(Ok(Table::new()), |base| base.table(bucket))
+        self.base
+            .as_ref()
+            .map_or(Ok(Table::new()), |base| base.table(bucket))
     }
 
     /// Passes the writes of the base to `take`, and then those of the changes. A delete has only its key.
@@ -149,7 +157,14 @@ impl Replay {
                     ..KeyValue::default()
                 };
             }
-            take(Position { main, sub, tombstone }, kv)
+            take(
+                Position {
+                    main,
+                    sub,
+                    tombstone,
+                },
+                kv,
+            )
         })
     }
 
@@ -172,7 +187,9 @@ impl Replay {
         let write_keys = |bucket: &mut BucketWriter<'_>| -> Result<()> {
             self.writes(|position, kv| {
                 // etcdutl takes the revision from the last row, so the last revision keeps its deletes.
-                let is_live = live.get(&kv.key).is_some_and(|(newest, _)| *newest == position);
+                let is_live = live
+                    .get(&kv.key)
+                    .is_some_and(|(newest, _)| *newest == position);
                 if is_live || position.main == last {
                     bucket.put(&position.encode(), &kv.encode_to_vec())?;
                 }
@@ -192,9 +209,13 @@ impl Replay {
                 // An alarm was about the size or the members of the old cluster.
                 schema::ALARM => Table::new(),
                 schema::AUTH | schema::AUTH_ROLES | schema::AUTH_USERS => self.auth(name)?,
-                schema::LEASE => self.leases(live.values().map(|(_, lease)| *lease).collect(), &extras)?,
+                schema::LEASE => {
+                    self.leases(live.values().map(|(_, lease)| *lease).collect(), &extras)?
+                }
                 schema::META => self.meta(last, placement.id)?,
-                schema::SETTINGS => Table::from_iter(other.map(|(_, row)| (name.to_vec(), row.to_vec()))),
+                schema::SETTINGS => {
+                    Table::from_iter(other.map(|(_, row)| (name.to_vec(), row.to_vec())))
+                }
                 _ => self.table(name)?,
             };
             for (key, value) in rows {
@@ -210,15 +231,26 @@ impl Replay {
             return self.table(bucket);
         };
         Ok(match bucket {
-            schema::AUTH_USERS => {
-                Table::from_iter(users.users.iter().map(|user| (user.name.to_vec(), user.encode_to_vec())))
-            }
-            schema::AUTH_ROLES => {
-                Table::from_iter(users.roles.iter().map(|role| (role.name.to_vec(), role.encode_to_vec())))
-            }
+            schema::AUTH_USERS => Table::from_iter(
+                users
+                    .users
+                    .iter()
+                    .map(|user| (user.name.to_vec(), user.encode_to_vec())),
+            ),
+            schema::AUTH_ROLES => Table::from_iter(
+                users
+                    .roles
+                    .iter()
+                    .map(|role| (role.name.to_vec(), role.encode_to_vec())),
+            ),
             _ => {
-                let revision = (schema::AUTH_REVISION.to_vec(), users.revision.to_be_bytes().to_vec());
-                let enabled = users.enabled.then(|| (schema::AUTH_ENABLED.to_vec(), vec![1]));
+                let revision = (
+                    schema::AUTH_REVISION.to_vec(),
+                    users.revision.to_be_bytes().to_vec(),
+                );
+                let enabled = users
+                    .enabled
+                    .then(|| (schema::AUTH_ENABLED.to_vec(), vec![1]));
                 enabled.into_iter().chain([revision]).collect()
             }
         })
@@ -234,7 +266,11 @@ impl Replay {
                 (None, Some(row)) => LeaseRow::decode(&row[..])?.ttl,
                 (None, None) => UNKNOWN_TTL,
             };
-            let row = LeaseRow { id, ttl, remaining_ttl: 0 };
+            let row = LeaseRow {
+                id,
+                ttl,
+                remaining_ttl: 0,
+            };
             rows.insert(key, row.encode_to_vec());
         }
         Ok(rows)

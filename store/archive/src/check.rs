@@ -35,15 +35,21 @@ impl Check<'_> {
     pub async fn run(&self, archive: &Archive, out: &mut impl Write) -> Result<()> {
         let timelines = archive.timelines().await?;
         let mut problems = Vec::new();
-        let mut last_time = v1::check(self, archive, timelines.is_empty(), out, &mut problems).await?;
+        let mut last_time =
+            v1::check(self, archive, timelines.is_empty(), out, &mut problems).await?;
         let header = timelines.last().and_then(|newest| newest.header.as_ref());
         let cutoff = header.map_or(0, |header| header.uptime.saturating_sub(header.retention));
         for (index, timeline) in timelines.iter().enumerate() {
             let is_newest = index + 1 == timelines.len();
-            if let (true, Err(error)) = (is_newest && (archive.key.is_some() || self.scratch.is_some()), timeline.check_key()) {
+            if let (true, Err(error)) = (
+                is_newest && (archive.key.is_some() || self.scratch.is_some()),
+                timeline.check_key(),
+            ) {
                 problems.push(error.to_string());
             }
-            let time = self.check_timeline(timeline, cutoff, out, &mut problems).await?;
+            let time = self
+                .check_timeline(timeline, cutoff, out, &mut problems)
+                .await?;
             last_time = time.or(last_time.filter(|_| self.store.is_some()));
         }
         match (last_time, self.store) {
@@ -66,14 +72,30 @@ impl Check<'_> {
         let (limit, age) = (self.max_age?, self.now.saturating_sub(time));
         let shown = |millis: Millis| format!("{:#}", SignedDuration::from_secs(millis / 1000));
         if age > limit {
-            Some(format!("the last cut, of {}, is {} old; the limit is {}", timestamp(time), shown(age), shown(limit)))
+            Some(format!(
+                "the last cut, of {}, is {} old; the limit is {}",
+                timestamp(time),
+                shown(age),
+                shown(limit)
+            ))
         } else {
-            (age < -CLOCK_TOLERANCE).then(|| format!("the last cut, of {}, is in the future: a clock is wrong", timestamp(time)))
+            (age < -CLOCK_TOLERANCE).then(|| {
+                format!(
+                    "the last cut, of {}, is in the future: a clock is wrong",
+                    timestamp(time)
+                )
+            })
         }
     }
 
     /// Returns the time of the last state, if the timeline has the store.
-    async fn check_timeline(&self, timeline: &Timeline, cutoff: Millis, out: &mut impl Write, problems: &mut Vec<String>) -> Result<Option<Millis>> {
+    async fn check_timeline(
+        &self,
+        timeline: &Timeline,
+        cutoff: Millis,
+        out: &mut impl Write,
+        problems: &mut Vec<String>,
+    ) -> Result<Option<Millis>> {
         let (number, has_key) = (timeline.number, timeline.check_key().is_ok());
         let (mut newest, damage) = match has_key {
             true => timeline.newest_readable().await?,
@@ -90,24 +112,48 @@ impl Check<'_> {
         if let Some(origin) = timeline.header.as_ref().map(|header| &header.origin) {
             writeln!(out, "  cluster    {:x}", origin.cluster)?;
             writeln!(out, "  started    {}", origin.reason.escape_debug())?;
-            writeln!(out, "  key        {}", origin.key_id.as_deref().unwrap_or("none").escape_debug())?;
+            writeln!(
+                out,
+                "  key        {}",
+                origin.key_id.as_deref().unwrap_or("none").escape_debug()
+            )?;
         }
-        let only = self.store.zip(newest.as_ref()).and_then(|(name, newest)| newest.state.named(name));
+        let only = self
+            .store
+            .zip(newest.as_ref())
+            .and_then(|(name, newest)| newest.state.named(name));
         let (only, mut read) = (only.map(|store| store.cursor.id), BTreeSet::new());
         let mut store_lines = Vec::new();
         match (&newest, &timeline.header) {
             (Some(newest), _) => {
-                let lacking = self.check_stores(timeline, newest, only, &mut read, problems).await?;
+                let lacking = self
+                    .check_stores(timeline, newest, only, &mut read, problems)
+                    .await?;
                 print_ranges(timeline, newest, (only, cutoff), &lacking, out).await?;
                 store_lines = describe_stores(timeline, newest, only, &lacking);
             }
             (None, Some(header)) if !has_key => {
-                let first = timeline.bases_of(DEFAULT_STORE).iter().min_by_key(|base| base.revision);
+                let first = timeline
+                    .bases_of(DEFAULT_STORE)
+                    .iter()
+                    .min_by_key(|base| base.revision);
                 match first {
                     Some(first) => {
-                        writeln!(out, "  revisions  {} to {}", first.revision, header.revision)?;
-                        let since = timeline.header_of(first.segment).await.map_or(header.first_time, |it| it.last_time);
-                        writeln!(out, "  times      {} to {}", timestamp(since), timestamp(header.last_time))?;
+                        writeln!(
+                            out,
+                            "  revisions  {} to {}",
+                            first.revision, header.revision
+                        )?;
+                        let since = timeline
+                            .header_of(first.segment)
+                            .await
+                            .map_or(header.first_time, |it| it.last_time);
+                        writeln!(
+                            out,
+                            "  times      {} to {}",
+                            timestamp(since),
+                            timestamp(header.last_time)
+                        )?;
                     }
                     None => problems.push(format!("timeline {number} has no base")),
                 }
@@ -116,12 +162,18 @@ impl Check<'_> {
             (None, _) => writeln!(out, "  revisions  none, because it is damaged")?,
         }
         let (bases, segments) = (timeline.bases.len(), timeline.segments.len());
-        writeln!(out, "  files      {bases} bases and {segments} segments, {} bytes", timeline.bytes())?;
+        writeln!(
+            out,
+            "  files      {bases} bases and {segments} segments, {} bytes",
+            timeline.bytes()
+        )?;
         files::check_names(timeline, problems);
         if let Some(scratch) = self.scratch {
             files::read_all(timeline, only, &read, scratch, out, problems).await?;
         }
-        store_lines.iter().try_for_each(|line| writeln!(out, "{line}"))?;
+        store_lines
+            .iter()
+            .try_for_each(|line| writeln!(out, "{line}"))?;
         let of_header = timeline.header.as_ref().map(|header| header.last_time);
         Ok(newest.map(|newest| newest.time).or(of_header))
     }
@@ -135,7 +187,9 @@ impl Check<'_> {
         read: &mut BTreeSet<Base>,
         problems: &mut Vec<String>,
     ) -> Result<BTreeSet<u64>> {
-        let reader = self.scratch.map(|scratch| Reader::new(timeline, newest, only, scratch));
+        let reader = self
+            .scratch
+            .map(|scratch| Reader::new(timeline, newest, only, scratch));
         let (mut reader, mut lacking) = (reader.transpose()?, BTreeSet::new());
         for store in stores(timeline, newest, only) {
             let name = store.name();
@@ -163,14 +217,27 @@ impl Check<'_> {
     }
 }
 
-fn stores<'a>(timeline: &'a Timeline, newest: &'a Located, only: Option<u64>) -> impl Iterator<Item = &'a StoreState> {
-    let is_wanted = move |id: &u64| only.is_none_or(|only| only == *id) && !timeline.erased.contains(id);
-    newest.state.stores.values().filter(move |store| is_wanted(&store.cursor.id))
+fn stores<'a>(
+    timeline: &'a Timeline,
+    newest: &'a Located,
+    only: Option<u64>,
+) -> impl Iterator<Item = &'a StoreState> {
+    let is_wanted =
+        move |id: &u64| only.is_none_or(|only| only == *id) && !timeline.erased.contains(id);
+    newest
+        .state
+        .stores
+        .values()
+        .filter(move |store| is_wanted(&store.cursor.id))
 }
 
 /// By the names of the files.
 fn has_base(timeline: &Timeline, store: &StoreState) -> bool {
-    let has_start = store.cursor.revision == 1 || timeline.segments.first().is_some_and(|first| *first <= store.since);
+    let has_start = store.cursor.revision == 1
+        || timeline
+            .segments
+            .first()
+            .is_some_and(|first| *first <= store.since);
     let mut bases = timeline.bases_of(store.cursor.id).iter();
     (has_start && store.gap_until == 0) || bases.any(|base| base.revision >= store.gap_until)
 }
@@ -186,24 +253,50 @@ async fn print_ranges(
     let first = timeline.bases_of(id).iter().map(|base| base.revision).min();
     match lacking.contains(&id) {
         true => writeln!(out, "  revisions  not up to the newest")?,
-        false => writeln!(out, "  revisions  {} to {}", first.unwrap_or(1), newest.state.cursor(id).revision)?,
+        false => writeln!(
+            out,
+            "  revisions  {} to {}",
+            first.unwrap_or(1),
+            newest.state.cursor(id).revision
+        )?,
     }
     if lacking.is_empty()
         && let Some(first) = timeline.first_time(cutoff, only).await?
     {
-        writeln!(out, "  times      {} to {}", timestamp(first.min(newest.time)), timestamp(newest.time))?;
+        writeln!(
+            out,
+            "  times      {} to {}",
+            timestamp(first.min(newest.time)),
+            timestamp(newest.time)
+        )?;
     }
     if newest.state.cursor(id).users_version == UNKNOWN_USERS {
-        writeln!(out, "  users      unknown, because the cluster does not tell their changes; a restore needs consent")?;
+        writeln!(
+            out,
+            "  users      unknown, because the cluster does not tell their changes; a restore needs consent"
+        )?;
     }
     Ok(())
 }
 
-fn describe_stores(timeline: &Timeline, newest: &Located, only: Option<u64>, lacking: &BTreeSet<u64>) -> Vec<String> {
+fn describe_stores(
+    timeline: &Timeline,
+    newest: &Located,
+    only: Option<u64>,
+    lacking: &BTreeSet<u64>,
+) -> Vec<String> {
     let others = stores(timeline, newest, only).filter(|store| store.cursor.id != DEFAULT_STORE);
     let describe = |store: &StoreState| match lacking.contains(&store.cursor.id) {
-        true => format!("store {}: not up to the newest state", store.name().escape_debug()),
-        false => format!("store {}: until {}, revision {}", store.name().escape_debug(), timestamp(newest.time), store.cursor.revision),
+        true => format!(
+            "store {}: not up to the newest state",
+            store.name().escape_debug()
+        ),
+        false => format!(
+            "store {}: until {}, revision {}",
+            store.name().escape_debug(),
+            timestamp(newest.time),
+            store.cursor.revision
+        ),
     };
     let mut lines = Vec::from_iter(others.map(describe));
     lines.sort();

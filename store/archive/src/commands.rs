@@ -98,7 +98,16 @@ impl<L: Args> Query<L> {
         let (scratch, mut out, mut notes) = (std::env::temp_dir(), std::io::stdout(), Vec::new());
         let is_deep = matches!(self, Query::Verify { .. });
         match self {
-            Query::Status { location, store, max_age } | Query::Verify { location, store, max_age } => {
+            Query::Status {
+                location,
+                store,
+                max_age,
+            }
+            | Query::Verify {
+                location,
+                store,
+                max_age,
+            } => {
                 let archive = open(location).await?;
                 let check = Check {
                     scratch: is_deep.then_some(&*scratch),
@@ -108,35 +117,72 @@ impl<L: Args> Query<L> {
                 };
                 check.run(&archive, &mut out).await?;
             }
-            Query::Restore { file, location, restore } if file == Path::new("-") => {
-                ensure!(!out.is_terminal(), "a backup is not for a terminal: send it into a file or a pipe");
-                let (mut backup, restored) = restore.build(&open(location).await?, &scratch).await?;
+            Query::Restore {
+                file,
+                location,
+                restore,
+            } if file == Path::new("-") => {
+                ensure!(
+                    !out.is_terminal(),
+                    "a backup is not for a terminal: send it into a file or a pipe"
+                );
+                let (mut backup, restored) =
+                    restore.build(&open(location).await?, &scratch).await?;
                 backup.rewind()?;
                 std::io::copy(&mut backup, &mut out)?;
                 print_restored(&restored, &file, &mut std::io::stderr())?;
                 notes = restored.notes;
             }
-            Query::Restore { file, location, restore } => {
+            Query::Restore {
+                file,
+                location,
+                restore,
+            } => {
                 let restored = restore.write(&open(location).await?, &file).await?;
                 print_restored(&restored, &file, &mut out)?;
                 notes = restored.notes;
             }
-            Query::Get { key, location, target } => {
+            Query::Get {
+                key,
+                location,
+                target,
+            } => {
                 let archive = open(location).await?;
-                let found = history::get(&archive, &target, key.into_vec(), &scratch, &mut notes).await?;
+                let found =
+                    history::get(&archive, &target, key.into_vec(), &scratch, &mut notes).await?;
                 out.write_all(&found.value)?;
             }
-            Query::History { key, location, prefix, timeline, store } => {
+            Query::History {
+                key,
+                location,
+                prefix,
+                timeline,
+                store,
+            } => {
                 let (archive, key) = (open(location).await?, key.into_vec());
-                let is_chosen = move |other: &[u8]| other == key || (prefix && other.starts_with(&key));
-                let target = Target { timeline, store, ..Target::default() };
-                let changes = history::history(&archive, &target, is_chosen, &scratch, &mut notes).await?;
+                let is_chosen =
+                    move |other: &[u8]| other == key || (prefix && other.starts_with(&key));
+                let target = Target {
+                    timeline,
+                    store,
+                    ..Target::default()
+                };
+                let changes =
+                    history::history(&archive, &target, is_chosen, &scratch, &mut notes).await?;
                 print_changes(&changes, &mut out)?;
             }
-            Query::Delete { location, timeline, store } => {
+            Query::Delete {
+                location,
+                timeline,
+                store,
+            } => {
                 let archive = open(location).await?;
                 let store = store.as_deref().or(archive.store.as_deref());
-                writeln!(out, "deleted {} files", delete::delete(&archive, &timeline, store).await?)?;
+                writeln!(
+                    out,
+                    "deleted {} files",
+                    delete::delete(&archive, &timeline, store).await?
+                )?;
             }
         }
         out.flush()?;
@@ -149,22 +195,55 @@ impl<L: Args> Query<L> {
 }
 
 fn print_restored(restored: &Restored, file: &Path, out: &mut impl Write) -> Result<()> {
-    let Restored { timeline, revision, time, new_revision, keys, stores, .. } = restored;
+    let Restored {
+        timeline,
+        revision,
+        time,
+        new_revision,
+        keys,
+        stores,
+        ..
+    } = restored;
     let file = file.display();
-    writeln!(out, "wrote {keys} keys of revision {revision} at {time} of timeline {timeline} to {file}")?;
+    writeln!(
+        out,
+        "wrote {keys} keys of revision {revision} at {time} of timeline {timeline} to {file}"
+    )?;
     if *stores > 0 {
-        writeln!(out, "that is the default store; the file also has {stores} other stores")?;
+        writeln!(
+            out,
+            "that is the default store; the file also has {stores} other stores"
+        )?;
     }
-    Ok(writeln!(out, "a cluster that is restored from it starts at revision {new_revision}")?)
+    Ok(writeln!(
+        out,
+        "a cluster that is restored from it starts at revision {new_revision}"
+    )?)
 }
 
 fn print_changes(changes: &[Change], out: &mut impl Write) -> Result<()> {
-    ensure!(!changes.is_empty(), "the timeline has no such key; see also --prefix, --store and --timeline");
-    writeln!(out, "{:<16} {:<24} {:<20} KEY", "REVISION", "BEFORE", "CHANGE")?;
+    ensure!(
+        !changes.is_empty(),
+        "the timeline has no such key; see also --prefix, --store and --timeline"
+    );
+    writeln!(
+        out,
+        "{:<16} {:<24} {:<20} KEY",
+        "REVISION", "BEFORE", "CHANGE"
+    )?;
     for change in changes {
-        let time = change.time.map_or("-".to_owned(), |time| format!("{time:.3}"));
-        let what = change.bytes.map_or("delete".to_owned(), |bytes| format!("put {bytes} bytes"));
-        writeln!(out, "{:<16} {time:<24} {what:<20} {}", change.revision, change.key.escape_ascii())?;
+        let time = change
+            .time
+            .map_or("-".to_owned(), |time| format!("{time:.3}"));
+        let what = change
+            .bytes
+            .map_or("delete".to_owned(), |bytes| format!("put {bytes} bytes"));
+        writeln!(
+            out,
+            "{:<16} {time:<24} {what:<20} {}",
+            change.revision,
+            change.key.escape_ascii()
+        )?;
     }
     Ok(())
 }

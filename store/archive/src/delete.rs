@@ -9,9 +9,17 @@ use crate::{Archive, v1};
 /// Returns the number of deleted files. If it is interrupted, run it again.
 pub async fn delete(archive: &Archive, id: &str, store: Option<&str>) -> Result<usize> {
     let mut timelines = archive.timelines().await?;
-    let newest = timelines.pop().context("the archive has no timeline of format 2 yet, so all its timelines may still be needed")?;
-    ensure!(newest.number.to_string() != id, "timeline {id} is the newest one; only one that has ended can be deleted");
-    let Some(timeline) = timelines.iter().find(|timeline| timeline.number.to_string() == id) else {
+    let newest = timelines.pop().context(
+        "the archive has no timeline of format 2 yet, so all its timelines may still be needed",
+    )?;
+    ensure!(
+        newest.number.to_string() != id,
+        "timeline {id} is the newest one; only one that has ended can be deleted"
+    );
+    let Some(timeline) = timelines
+        .iter()
+        .find(|timeline| timeline.number.to_string() == id)
+    else {
         return v1::delete(archive, id, store).await;
     };
     let (number, mut bases) = (timeline.number, timeline.bases.clone());
@@ -19,17 +27,36 @@ pub async fn delete(archive: &Archive, id: &str, store: Option<&str>) -> Result<
     if let Some(name) = store {
         timeline.check_key()?;
         let state = timeline.newest().await?.state;
-        let deleted = state.deleted.iter().filter(|store| store.name == name).map(|store| store.id);
+        let deleted = state
+            .deleted
+            .iter()
+            .filter(|store| store.name == name)
+            .map(|store| store.id);
         let ids = Vec::from_iter(deleted.chain(state.named(name).map(|store| store.cursor.id)));
         ensure!(!ids.is_empty(), "timeline {id} has no store {name:?}");
-        ensure!(!ids.contains(&DEFAULT_STORE), "the default store can be deleted only with its timeline");
+        ensure!(
+            !ids.contains(&DEFAULT_STORE),
+            "the default store can be deleted only with its timeline"
+        );
         for store in &ids {
-            archive.create(&erased_name(number, *store), "deleted\n".into()).await?;
+            archive
+                .create(&erased_name(number, *store), "deleted\n".into())
+                .await?;
         }
         bases.retain(|base| ids.contains(&base.store));
     } else {
-        names.extend(timeline.erased.iter().map(|store| erased_name(number, *store)));
-        names.extend(timeline.segments.iter().map(|segment| segment_name(number, *segment)));
+        names.extend(
+            timeline
+                .erased
+                .iter()
+                .map(|store| erased_name(number, *store)),
+        );
+        names.extend(
+            timeline
+                .segments
+                .iter()
+                .map(|segment| segment_name(number, *segment)),
+        );
         names.push(format!("{number}/{DESCRIPTION}"));
     }
     names.splice(..0, bases.iter().map(|base| base.name(number)));

@@ -42,7 +42,10 @@ impl Archive {
 
     /// Only the owner can read the files and folders that are created in it.
     pub fn in_directory(dir: &Path, create: bool, key: Option<Key>) -> Result<Archive> {
-        Ok(Archive::in_place(Arc::new(Directory::open(dir, create)?), key))
+        Ok(Archive::in_place(
+            Arc::new(Directory::open(dir, create)?),
+            key,
+        ))
     }
 
     pub(crate) fn in_place(place: Arc<dyn Place>, key: Option<Key>) -> Archive {
@@ -60,8 +63,14 @@ impl Archive {
             return Ok(None);
         };
         let folders = whole.list("").await?.folders;
-        for folder in folders.iter().filter(|folder| crate::timeline::is_name(folder)) {
-            if whole.exists(&format!("{folder}/{}", crate::timeline::DESCRIPTION)).await? {
+        for folder in folders
+            .iter()
+            .filter(|folder| crate::timeline::is_name(folder))
+        {
+            if whole
+                .exists(&format!("{folder}/{}", crate::timeline::DESCRIPTION))
+                .await?
+            {
                 let store = Some(store.to_owned());
                 return Ok(Some(Archive { store, ..whole }));
             }
@@ -88,7 +97,9 @@ impl Archive {
 
     pub(crate) async fn exists(&self, name: &str) -> Result<bool> {
         let found = self.place.read(&self.path(name)).await;
-        Ok(found.with_context(|| format!("cannot read {name}"))?.is_some())
+        Ok(found
+            .with_context(|| format!("cannot read {name}"))?
+            .is_some())
     }
 
     async fn pieces(&self, name: &str) -> Result<Pieces> {
@@ -132,7 +143,11 @@ impl Archive {
     pub(crate) async fn delete_all(&self, names: Vec<String>) -> Result<usize> {
         let count = names.len();
         let deletions = stream::iter(names).map(|name| self.delete(name));
-        deletions.buffered(PARALLEL_FILES).try_collect().await.map(|()| count)
+        deletions
+            .buffered(PARALLEL_FILES)
+            .try_collect()
+            .await
+            .map(|()| count)
     }
 
     pub(crate) async fn remove_leftovers(&self, folder: &str) -> Result<()> {
@@ -192,7 +207,9 @@ impl Archive {
             }
             (None, Some(_)) => bail!("timeline {timeline} is not encrypted; leave the key out"),
             (Some(needed), Some(given)) if needed != given => {
-                bail!("wrong key: timeline {timeline} needs the key with the id {needed}, not {given}")
+                bail!(
+                    "wrong key: timeline {timeline} needs the key with the id {needed}, not {given}"
+                )
             }
             _ => Ok(()),
         }

@@ -23,14 +23,33 @@ pub struct Change {
 }
 
 /// The key as it was at the target. `notes` gets what the person should know.
-pub async fn get(archive: &Archive, target: &Target, key: Vec<u8>, scratch: &Path, notes: &mut Vec<String>) -> Result<KeyValue> {
+pub async fn get(
+    archive: &Archive,
+    target: &Target,
+    key: Vec<u8>,
+    scratch: &Path,
+    notes: &mut Vec<String>,
+) -> Result<KeyValue> {
     let target = target.within(archive);
-    let replay = match (at_target(archive, &target, scratch, notes).await, target.revision) {
+    let replay = match (
+        at_target(archive, &target, scratch, notes).await,
+        target.revision,
+    ) {
         (Ok(replay), _) => replay,
         (Err(error), None) => return Err(error),
         // A base has writes from before its own revision. For these, only the key's own revision is certain.
         (Err(error), Some(revision)) => {
-            let Ok(all) = all_writes(archive, &Target { revision: None, ..target }, scratch, notes).await else {
+            let Ok(all) = all_writes(
+                archive,
+                &Target {
+                    revision: None,
+                    ..target
+                },
+                scratch,
+                notes,
+            )
+            .await
+            else {
                 return Err(error);
             };
             return match last_write(all, key, revision).await? {
@@ -42,13 +61,22 @@ pub async fn get(archive: &Archive, target: &Target, key: Vec<u8>, scratch: &Pat
     let (revision, shown) = (replay.revision, key.escape_ascii().to_string());
     match last_write(replay, key, revision).await? {
         Some((Some(kv), _)) => Ok(kv),
-        Some((None, deleted)) => bail!("{shown} was deleted in revision {deleted}; revision {} has its last value", deleted - 1),
-        None => bail!("{shown} does not exist at revision {revision}; `history` shows whether it existed before"),
+        Some((None, deleted)) => bail!(
+            "{shown} was deleted in revision {deleted}; revision {} has its last value",
+            deleted - 1
+        ),
+        None => bail!(
+            "{shown} does not exist at revision {revision}; `history` shows whether it existed before"
+        ),
     }
 }
 
 /// The last write of the key up to `revision`, with its own revision. A delete has no value.
-async fn last_write(replay: Replay, key: Vec<u8>, revision: i64) -> Result<Option<(Option<KeyValue>, i64)>> {
+async fn last_write(
+    replay: Replay,
+    key: Vec<u8>,
+    revision: i64,
+) -> Result<Option<(Option<KeyValue>, i64)>> {
     blocking(move || {
         let mut last = None;
         replay.writes(|position, kv| {
@@ -62,32 +90,62 @@ async fn last_write(replay: Replay, key: Vec<u8>, revision: i64) -> Result<Optio
     .await
 }
 
-async fn at_target(archive: &Archive, target: &Target, scratch: &Path, notes: &mut Vec<String>) -> Result<Replay> {
+async fn at_target(
+    archive: &Archive,
+    target: &Target,
+    scratch: &Path,
+    notes: &mut Vec<String>,
+) -> Result<Replay> {
     let chosen = target.choose(archive).await?;
     notes.extend(chosen.notes);
     let Some(timeline) = chosen.timeline else {
         return v1::at_target(archive, target, scratch).await;
     };
     let found = target.find(&timeline, None).await?;
-    let mut reader = Reader::new(&timeline, &found.located, Some(found.store.cursor.id), scratch)?;
+    let mut reader = Reader::new(
+        &timeline,
+        &found.located,
+        Some(found.store.cursor.id),
+        scratch,
+    )?;
     let is_behind = found.store.is_behind && target.revision.is_none();
-    match reader.read(&found.store, found.revision).await?.map(|reading| reading.replay) {
+    match reader
+        .read(&found.store, found.revision)
+        .await?
+        .map(|reading| reading.replay)
+    {
         Some(replay) if replay.revision == found.revision && !is_behind => Ok(replay),
-        other => bail!(lack(&found.store, other.map(|replay| replay.revision), &reader)),
+        other => bail!(lack(
+            &found.store,
+            other.map(|replay| replay.revision),
+            &reader
+        )),
     }
 }
 
-async fn all_writes(archive: &Archive, target: &Target, scratch: &Path, notes: &mut Vec<String>) -> Result<Replay> {
+async fn all_writes(
+    archive: &Archive,
+    target: &Target,
+    scratch: &Path,
+    notes: &mut Vec<String>,
+) -> Result<Replay> {
     let chosen = target.choose(archive).await?;
     notes.extend(chosen.notes);
     let Some(timeline) = chosen.timeline else {
         return v1::all_writes(archive, target, scratch).await;
     };
     let found = target.find(&timeline, Some(notes)).await?;
-    let mut reader = Reader::new(&timeline, &found.located, Some(found.store.cursor.id), scratch)?;
+    let mut reader = Reader::new(
+        &timeline,
+        &found.located,
+        Some(found.store.cursor.id),
+        scratch,
+    )?;
     let (replay, is_whole) = reader.read_all(&found.store).await?;
     if !is_whole {
-        notes.push("some writes of the store are not in the archive; `verify` says which".to_owned());
+        notes.push(
+            "some writes of the store are not in the archive; `verify` says which".to_owned(),
+        );
     }
     Ok(replay)
 }
@@ -116,7 +174,9 @@ pub async fn history(
         })?;
         let of_base = replay.base.map_or(Ok(0), |base| base.revision())?;
         for change in found.iter_mut().filter(|change| change.revision > of_base) {
-            let later = extras.times.partition_point(|(revision, _)| *revision < change.revision);
+            let later = extras
+                .times
+                .partition_point(|(revision, _)| *revision < change.revision);
             change.time = extras.times.get(later).map(|(_, time)| timestamp(*time));
         }
         Ok(found)

@@ -136,8 +136,14 @@ impl Timeline {
             let since = last.clock_since.min(last.number);
             let is_later = async |number| Ok(self.header_of(number).await?.first_time > time);
             if time <= last.last_time
-                && let (Some(number), _) = partition(self.segments_in(since, last.number), is_later).await?
-                && time <= self.header_of(number).await?.last_time.saturating_add(CUT_AGE_MAX)
+                && let (Some(number), _) =
+                    partition(self.segments_in(since, last.number), is_later).await?
+                && time
+                    <= self
+                        .header_of(number)
+                        .await?
+                        .last_time
+                        .saturating_add(CUT_AGE_MAX)
             {
                 found.push(number);
             }
@@ -188,7 +194,9 @@ impl Timeline {
         let found = match self.segments_at(time).await?[..] {
             [] => None,
             [segment] => self.near(segment, time).await?,
-            _ => bail!("the archiver's clock went back, so it has shown {shown} more than once; choose another time, or a revision"),
+            _ => bail!(
+                "the archiver's clock went back, so it has shown {shown} more than once; choose another time, or a revision"
+            ),
         };
         if let Some(found) = found {
             return Ok(found);
@@ -199,9 +207,22 @@ impl Timeline {
         for number in before.into_iter().chain(after) {
             steps.extend(self.segment(number).await?.body.into_outline().steps);
         }
-        let earlier = steps.iter().map(Step::last_time).filter(|other| *other < time).max();
-        let later = steps.iter().map(|step| step.time).filter(|other| *other > time).min();
-        let nearest = Vec::from_iter(earlier.into_iter().chain(later).map(|time| timestamp(time).to_string()));
+        let earlier = steps
+            .iter()
+            .map(Step::last_time)
+            .filter(|other| *other < time)
+            .max();
+        let later = steps
+            .iter()
+            .map(|step| step.time)
+            .filter(|other| *other > time)
+            .min();
+        let nearest = Vec::from_iter(
+            earlier
+                .into_iter()
+                .chain(later)
+                .map(|time| timestamp(time).to_string()),
+        );
         bail!(
             "the archive does not know the state at {shown}: the archiver did not reach the cluster, or a segment is damaged. \
              The nearest times are [{}]; revisions between them can be restored by number",
@@ -214,26 +235,45 @@ impl Timeline {
         if newest.state.named(name).is_some() {
             return Ok(Some(newest));
         }
-        let Some(deleted) = newest.state.deleted.iter().rfind(|store| store.name == name) else {
+        let Some(deleted) = newest
+            .state
+            .deleted
+            .iter()
+            .rfind(|store| store.name == name)
+        else {
             return Ok(None);
         };
-        if self.segments.first().is_some_and(|first| deleted.segment <= *first) {
+        if self
+            .segments
+            .first()
+            .is_some_and(|first| deleted.segment <= *first)
+        {
             return Ok(None);
         }
         let steps = self.segment(deleted.segment).await?.body.steps;
-        let before = steps.iter().position(|step| step.deleted.contains(&deleted.id));
-        Ok(Some(match before.context("the deletion is not in its segment")? {
-            0 => self.at_end_of(deleted.segment - 1).await?,
-            steps => self.at(deleted.segment, steps).await?,
-        }))
+        let before = steps
+            .iter()
+            .position(|step| step.deleted.contains(&deleted.id));
+        Ok(Some(
+            match before.context("the deletion is not in its segment")? {
+                0 => self.at_end_of(deleted.segment - 1).await?,
+                steps => self.at(deleted.segment, steps).await?,
+            },
+        ))
     }
 
     /// The first step up to `last` in which the store has this revision and is not behind. Also tells whether the users at
     /// that step were those at the revision.
-    pub async fn at_revision(&self, last: &Located, store: &StoreState, revision: i64) -> Result<(Located, bool)> {
+    pub async fn at_revision(
+        &self,
+        last: &Located,
+        store: &StoreState,
+        revision: i64,
+    ) -> Result<(Located, bool)> {
         let id = store.cursor.id;
         let has_it = async |number| {
-            Ok(number == last.segment || self.at_end_of(number).await?.state.cursor(id).revision >= revision)
+            Ok(number == last.segment
+                || self.at_end_of(number).await?.state.cursor(id).revision >= revision)
         };
         let (_, first) = partition(self.segments_in(store.since, last.segment), has_it).await?;
         let mut users_before = None;
@@ -241,17 +281,34 @@ impl Timeline {
             let (mut state, body, state_since) = self.before(number).await?;
             for (index, step) in body.steps.iter().enumerate() {
                 state.apply(step, number);
-                let Some(store) = state.stores.get(&id).filter(|it| it.cursor.revision >= revision) else {
+                let Some(store) = state
+                    .stores
+                    .get(&id)
+                    .filter(|it| it.cursor.revision >= revision)
+                else {
                     continue;
                 };
-                if let Some(entry) = step.entry(id).filter(|entry| entry.before.revision < revision) {
+                if let Some(entry) = step
+                    .entry(id)
+                    .filter(|entry| entry.before.revision < revision)
+                {
                     users_before = Some(entry.before.users_version);
                 }
                 if !store.is_behind || (number, index + 1) == (last.segment, last.steps) {
-                    let is_same = store.cursor.revision == revision || users_before == Some(store.cursor.users_version);
+                    let is_same = store.cursor.revision == revision
+                        || users_before == Some(store.cursor.users_version);
                     let has_users = is_same && !store.is_behind;
                     let (segment, steps, time) = (number, index + 1, step.time);
-                    return Ok((Located { segment, steps, state, time, state_since }, has_users));
+                    return Ok((
+                        Located {
+                            segment,
+                            steps,
+                            state,
+                            time,
+                            state_since,
+                        },
+                        has_users,
+                    ));
                 }
             }
         }
@@ -260,15 +317,26 @@ impl Timeline {
 
     /// From this time on, all stores have bases. `cutoff` is the uptime at which the retention begins.
     pub async fn first_time(&self, cutoff: Millis, only: Option<u64>) -> Result<Option<Millis>> {
-        let is_kept = async |number| Ok(self.at_end_of(number).await.and(self.header_of(number).await)?.uptime >= cutoff);
+        let is_kept = async |number| {
+            Ok(self
+                .at_end_of(number)
+                .await
+                .and(self.header_of(number).await)?
+                .uptime
+                >= cutoff)
+        };
         let (before, kept) = partition(&self.segments, is_kept).await?;
-        let since = only.and_then(|id| self.bases_of(id).first()).map(|base| base.segment);
+        let since = only
+            .and_then(|id| self.bases_of(id).first())
+            .map(|base| base.segment);
         let Some(mut first) = kept.or(before) else {
             return Ok(None);
         };
         first = first.max(since.unwrap_or(0));
         let stores = self.at_end_of(first).await?.state.stores;
-        let is_wanted = |store: &&StoreState| store.gap_until > 0 && only.is_none_or(|id| id == store.cursor.id);
+        let is_wanted = |store: &&StoreState| {
+            store.gap_until > 0 && only.is_none_or(|id| id == store.cursor.id)
+        };
         for store in stores.values().filter(is_wanted) {
             let bases = self.bases_of(store.cursor.id).iter();
             let usable = bases.filter(|base| base.revision >= store.gap_until);

@@ -52,19 +52,38 @@ struct Run {
 
 impl Run {
     fn start_archiver(&mut self) {
-        let (world, archive) = (self.world.clone(), Archive::in_place(self.bucket.clone(), self.key.clone()));
-        let (source, stop) = (ModelSource::new(world.clone(), self.random.random()), CancellationToken::new());
+        let (world, archive) = (
+            self.world.clone(),
+            Archive::in_place(self.bucket.clone(), self.key.clone()),
+        );
+        let (source, stop) = (
+            ModelSource::new(world.clone(), self.random.random()),
+            CancellationToken::new(),
+        );
         let ((sender, progress), stopped) = (watch::channel(Progress::default()), stop.clone());
-        let settings = Settings { retention: RETENTION, interval: Duration::from_secs(5), scratch_dir: checks::scratch(), listen: None };
+        let settings = Settings {
+            retention: RETENTION,
+            interval: Duration::from_secs(5),
+            scratch_dir: checks::scratch(),
+            listen: None,
+        };
         let task = spawn_local(async move {
             let clock = || world.borrow().clock();
-            Archiver::new(&archive, &source, &settings, &sender, &clock).run(stopped.cancelled()).await
+            Archiver::new(&archive, &source, &settings, &sender, &clock)
+                .run(stopped.cancelled())
+                .await
         });
-        self.archivers.push(Running { task, stop, progress });
+        self.archivers.push(Running {
+            task,
+            stop,
+            progress,
+        });
     }
 
     fn kill_archivers(&mut self) {
-        self.archivers.drain(..).for_each(|archiver| archiver.task.abort());
+        self.archivers
+            .drain(..)
+            .for_each(|archiver| archiver.task.abort());
     }
 
     async fn step(&mut self) -> Result<()> {
@@ -76,7 +95,10 @@ impl Run {
             230..238 => self.world.borrow_mut().health = Health::choose(random),
             238..246 => self.bucket.set_health(Health::choose(random)),
             246..249 => self.kill_archivers(),
-            249..251 => self.archivers.iter().for_each(|archiver| archiver.stop.cancel()),
+            249..251 => self
+                .archivers
+                .iter()
+                .for_each(|archiver| archiver.stop.cancel()),
             251..254 if self.archivers.len() < 2 => self.start_archiver(),
             254 if random.random_ratio(1, 3) => {
                 self.key = Some(Key::new(&[random.random_range(b'a'..=b'z'); 32])?);
@@ -88,14 +110,24 @@ impl Run {
                 self.checks.forget_broken_promises(&self.bucket).await;
             }
             261..265 => sleep(RETENTION.mul_f64(random.random_range(0.1..1.3))).await,
-            265..280 => self.checks.restore(&self.bucket, &self.world, &self.key, random).await?,
+            265..280 => {
+                self.checks
+                    .restore(&self.bucket, &self.world, &self.key, random)
+                    .await?
+            }
             280..282 => self.checks.verify(&self.bucket, &self.key).await?,
             282..285 => self.checks.keep_promises(&self.bucket, &self.world).await?,
             _ => {}
         }
-        for ended in self.archivers.extract_if(.., |archiver| archiver.task.is_finished()) {
+        for ended in self
+            .archivers
+            .extract_if(.., |archiver| archiver.task.is_finished())
+        {
             let outcome = ended.task.await?;
-            anyhow::ensure!(ended.stop.is_cancelled(), "an archiver has ended: {outcome:?}");
+            anyhow::ensure!(
+                ended.stop.is_cancelled(),
+                "an archiver has ended: {outcome:?}"
+            );
         }
         for archiver in &self.archivers {
             checks::buffer(&archiver.progress.borrow())?;
@@ -103,7 +135,10 @@ impl Run {
         if self.archivers.is_empty() && self.random.random_ratio(1, 3) {
             self.start_archiver();
         }
-        sleep(Duration::from_millis(self.random.random_range(0..4) * self.random.random_range(0..700))).await;
+        sleep(Duration::from_millis(
+            self.random.random_range(0..4) * self.random.random_range(0..700),
+        ))
+        .await;
         Ok(())
     }
 
@@ -128,7 +163,10 @@ async fn run(seed: u64) -> Result<usize> {
     let mut run = Run {
         world: Rc::new(RefCell::new(World::new(seed % 2 == 1))),
         bucket: Arc::new(Bucket::new(random.random())),
-        key: random.random_ratio(1, 4).then(|| Key::new(&[b'k'; 32])).transpose()?,
+        key: random
+            .random_ratio(1, 4)
+            .then(|| Key::new(&[b'k'; 32]))
+            .transpose()?,
         archivers: Vec::new(),
         checks: Checks::default(),
         damages: random.random_ratio(2, 3),
@@ -153,7 +191,8 @@ fn run_seed(seed: u64) -> Result<usize> {
 fn seeds() {
     let range = std::env::var("ARCHIVE_SEEDS").unwrap_or("1..31".to_owned());
     let (first, end) = range.split_once("..").expect("FIRST..END");
-    let (seeds, mut restores, mut failed) = (first.parse::<u64>().unwrap()..end.parse().unwrap(), 0, 0);
+    let (seeds, mut restores, mut failed) =
+        (first.parse::<u64>().unwrap()..end.parse().unwrap(), 0, 0);
     for seed in seeds.clone() {
         match run_seed(seed) {
             Ok(exact) => restores += exact,
@@ -164,7 +203,10 @@ fn seeds() {
         }
     }
     let count = seeds.count();
-    println!("{} seeds passed, {failed} failed; {restores} restores were exact", count - failed);
+    println!(
+        "{} seeds passed, {failed} failed; {restores} restores were exact",
+        count - failed
+    );
     assert_eq!(failed, 0);
     // An archive that always refuses would pass all other checks.
     assert!(restores >= count);

@@ -56,7 +56,12 @@ impl Reading {
 
 impl<'a> Reader<'a> {
     /// With `only`, it can read no other store.
-    pub fn new(timeline: &'a Timeline, located: &'a Located, only: Option<u64>, scratch: &'a Path) -> Result<Reader<'a>> {
+    pub fn new(
+        timeline: &'a Timeline,
+        located: &'a Located,
+        only: Option<u64>,
+        scratch: &'a Path,
+    ) -> Result<Reader<'a>> {
         let stores = located.state.stores.iter();
         let wanted = stores.filter(|(id, _)| only.is_none_or(|only| only == **id));
         let last = wanted.map(|(_, store)| store.changed_in).max().unwrap_or(0);
@@ -64,7 +69,9 @@ impl<'a> Reader<'a> {
         let last = located.segment.min(last + 1);
         let numbers = timeline.segments.clone().into_iter().rev();
         Ok(Reader {
-            segments: timeline.backwards(numbers.filter(move |number| *number <= last)).boxed(),
+            segments: timeline
+                .backwards(numbers.filter(move |number| *number <= last))
+                .boxed(),
             reached: u64::MAX,
             spool: Spool::new(scratch)?,
             with_users: None,
@@ -83,7 +90,12 @@ impl<'a> Reader<'a> {
         bases.retain(|base| base.revision <= revision);
         bases.sort_by_key(|base| {
             let has_users = base.users_version == users;
-            (has_users || store.users_in > 0, base.revision, has_users, base.segment)
+            (
+                has_users || store.users_in > 0,
+                base.revision,
+                has_users,
+                base.segment,
+            )
         });
         let new_store = (id != DEFAULT_STORE).then_some(None);
         for base in bases.into_iter().rev().map(Some).chain(new_store) {
@@ -98,7 +110,9 @@ impl<'a> Reader<'a> {
                 None => None,
             };
             let new = StoreCursor::of_new_store(id);
-            let (from, users_of_base) = base.map_or((new.revision, new.users_version), |base| (base.revision, base.users_version));
+            let (from, users_of_base) = base.map_or((new.revision, new.users_version), |base| {
+                (base.revision, base.users_version)
+            });
             if from < revision {
                 self.read_back_to(store, from).await?;
             }
@@ -110,7 +124,8 @@ impl<'a> Reader<'a> {
                 true => None,
                 false => self.users(store).await?,
             };
-            let has_users = users != UNKNOWN_USERS && (users_of_base == users || newer_users.is_some());
+            let has_users =
+                users != UNKNOWN_USERS && (users_of_base == users || newer_users.is_some());
             let users_in = newer_users.as_ref().map(|_| store.users_in);
             return Ok(Some(Reading {
                 base,
@@ -133,9 +148,19 @@ impl<'a> Reader<'a> {
     /// The oldest base with all changes after it, even if some are missing. Returns false in that case.
     pub async fn read_all(&mut self, store: &StoreState) -> Result<(Replay, bool)> {
         let (id, revision) = (store.cursor.id, store.cursor.revision);
-        let has_start = store.gap_until == 0 && self.timeline.segments.first().is_some_and(|first| *first <= store.since);
+        let has_start = store.gap_until == 0
+            && self
+                .timeline
+                .segments
+                .first()
+                .is_some_and(|first| *first <= store.since);
         let (mut from, mut backup) = (1, None);
-        for base in self.timeline.bases_of(id).iter().filter(|base| !has_start && base.revision <= revision) {
+        for base in self
+            .timeline
+            .bases_of(id)
+            .iter()
+            .filter(|base| !has_start && base.revision <= revision)
+        {
             let downloaded = self.timeline.download(base, self.scratch).await;
             if let Some(found) = self.unless_damaged(downloaded)? {
                 (from, backup) = (base.revision, Some(found));
@@ -145,11 +170,22 @@ impl<'a> Reader<'a> {
         self.read_back_to(store, from).await?;
         let is_whole = self.spool.unbroken(id, from, revision)?.last == revision;
         let changes = Box::new(self.spool.all(id, from, revision)?);
-        Ok((Replay { base: backup, changes, revision, users: None }, is_whole))
+        Ok((
+            Replay {
+                base: backup,
+                changes,
+                revision,
+                users: None,
+            },
+            is_whole,
+        ))
     }
 
     fn unless_damaged<T>(&mut self, outcome: Result<T>) -> Result<Option<T>> {
-        Ok(outcome.split_damage()?.map_err(|damage| self.damage.insert(damage)).ok())
+        Ok(outcome
+            .split_damage()?
+            .map_err(|damage| self.damage.insert(damage))
+            .ok())
     }
 
     /// Copies the changes of all stores into the spool, until it has those of this store after `revision`.
@@ -173,7 +209,9 @@ impl<'a> Reader<'a> {
             for step in segment.body.steps.into_iter().rev() {
                 for entry in step.entries {
                     let id = entry.before.id;
-                    if self.only.is_none_or(|only| only == id) && self.located.state.stores.contains_key(&id) {
+                    if self.only.is_none_or(|only| only == id)
+                        && self.located.state.stores.contains_key(&id)
+                    {
                         self.spool.add_earlier(entry, number, step.time)?;
                     }
                 }
@@ -187,13 +225,20 @@ impl<'a> Reader<'a> {
         if number == 0 {
             return Ok(None);
         }
-        if self.with_users.as_ref().is_none_or(|(read, _)| *read != number) {
+        if self
+            .with_users
+            .as_ref()
+            .is_none_or(|(read, _)| *read != number)
+        {
             let segment = self.timeline.segment(number).await;
-            self.with_users = self.unless_damaged(segment)?.map(|segment| (number, segment.body));
+            self.with_users = self
+                .unless_damaged(segment)?
+                .map(|segment| (number, segment.body));
         }
         let steps = self.with_users.iter().flat_map(|(_, body)| &body.steps);
         let entries = steps.filter_map(|step| step.entry(wanted.id));
-        let mut entries = entries.filter(|entry| entry.after().users_version == wanted.users_version);
+        let mut entries =
+            entries.filter(|entry| entry.after().users_version == wanted.users_version);
         Ok(entries.find_map(|entry| entry.changes.users.clone()))
     }
 }

@@ -68,13 +68,18 @@ pub(crate) struct Output {
 impl Output {
     pub async fn add(&mut self, replay: Replay, placement: Placement) -> Result<()> {
         let mut writer = self.writer.take().context("the backup has failed")?;
-        let (revision, raised, is_other) = (replay.revision, placement.raised, placement.other.is_some());
-        let (keys, writer) = blocking(move || Ok((replay.write(&mut writer, &placement)?, writer))).await?;
+        let (revision, raised, is_other) =
+            (replay.revision, placement.raised, placement.other.is_some());
+        let (keys, writer) =
+            blocking(move || Ok((replay.write(&mut writer, &placement)?, writer))).await?;
         self.writer = Some(writer);
         let restored = &mut self.restored;
         match is_other {
             true => restored.stores += 1,
-            false => (restored.keys, restored.revision, restored.new_revision) = (keys, revision, raised.unwrap_or(revision)),
+            false => {
+                (restored.keys, restored.revision, restored.new_revision) =
+                    (keys, revision, raised.unwrap_or(revision))
+            }
         }
         Ok(())
     }
@@ -104,20 +109,37 @@ impl Restore {
     }
 
     /// A temporary backup.
-    pub(crate) async fn build(&self, archive: &Archive, scratch: &Path) -> Result<(File, Restored)> {
-        let restore = Restore { target: self.target.within(archive), ..self.clone() };
+    pub(crate) async fn build(
+        &self,
+        archive: &Archive,
+        scratch: &Path,
+    ) -> Result<(File, Restored)> {
+        let restore = Restore {
+            target: self.target.within(archive),
+            ..self.clone()
+        };
         let chosen = restore.target.choose(archive).await?;
         let mut output = Output {
             writer: Some(Writer::new(temporary(scratch)?)?),
-            restored: Restored { notes: chosen.notes, ..Restored::default() },
+            restored: Restored {
+                notes: chosen.notes,
+                ..Restored::default()
+            },
         };
         let highest = chosen.highest_revision;
         match &chosen.timeline {
-            Some(timeline) => restore.add_stores(timeline, highest, &mut output, scratch).await?,
+            Some(timeline) => {
+                restore
+                    .add_stores(timeline, highest, &mut output, scratch)
+                    .await?
+            }
             None => v1::restore(&restore, archive, highest, &mut output, scratch).await?,
         }
         let writer = output.writer.context("the backup has failed")?;
-        Ok((blocking(move || backup::finish(writer)).await?, output.restored))
+        Ok((
+            blocking(move || backup::finish(writer)).await?,
+            output.restored,
+        ))
     }
 
     /// `highest` is the highest revision that is known to have been issued.
@@ -153,23 +175,52 @@ impl Restore {
         }
     }
 
-    async fn add_stores(&self, timeline: &Timeline, highest: i64, output: &mut Output, scratch: &Path) -> Result<()> {
+    async fn add_stores(
+        &self,
+        timeline: &Timeline,
+        highest: i64,
+        output: &mut Output,
+        scratch: &Path,
+    ) -> Result<()> {
         let notes = &mut output.restored.notes;
-        let found = self.target.find(timeline, self.accept_older_stores.then_some(&mut *notes)).await?;
+        let found = self
+            .target
+            .find(timeline, self.accept_older_stores.then_some(&mut *notes))
+            .await?;
         let others = self.others(timeline, &found, notes)?;
         let (located, first) = (&found.located, &found.store);
         if !found.has_users {
-            let problem = format!("users or roles of the store {} changed in the same second as revision {}", first.name(), found.revision);
+            let problem = format!(
+                "users or roles of the store {} changed in the same second as revision {}",
+                first.name(),
+                found.revision
+            );
             self.accept_users(problem, notes)?;
         }
         let only = others.is_empty().then_some(first.cursor.id);
-        let (mut reader, raised) = (Reader::new(timeline, located, only, scratch)?, self.raise(highest));
+        let (mut reader, raised) = (
+            Reader::new(timeline, located, only, scratch)?,
+            self.raise(highest),
+        );
         let is_behind = first.is_behind && self.target.revision.is_none();
-        let reading = self.read(&mut reader, first, (found.revision, is_behind), notes).await?;
+        let reading = self
+            .read(&mut reader, first, (found.revision, is_behind), notes)
+            .await?;
         let replay = reading.with_context(|| lack(first, None, &reader))?.replay;
-        let id = Some(located.state.last_store_id).filter(|id| *id > 0 && self.target.store.is_none());
-        (output.restored.timeline, output.restored.time) = (timeline.number.to_string(), timestamp(located.time));
-        output.add(replay, Placement { other: None, id, raised }).await?;
+        let id =
+            Some(located.state.last_store_id).filter(|id| *id > 0 && self.target.store.is_none());
+        (output.restored.timeline, output.restored.time) =
+            (timeline.number.to_string(), timestamp(located.time));
+        output
+            .add(
+                replay,
+                Placement {
+                    other: None,
+                    id,
+                    raised,
+                },
+            )
+            .await?;
         for store in others {
             let settings = StoreSettings::decode(&store.settings[..])?;
             ensure!(
@@ -178,16 +229,33 @@ impl Restore {
                 settings.name
             );
             let wanted = (store.cursor.revision, store.is_behind);
-            if let Some(reading) = self.read(&mut reader, store, wanted, &mut output.restored.notes).await? {
+            if let Some(reading) = self
+                .read(&mut reader, store, wanted, &mut output.restored.notes)
+                .await?
+            {
                 let other = Some((settings.name, store.settings.clone()));
-                output.add(reading.replay, Placement { other, id: Some(store.cursor.id), raised }).await?;
+                output
+                    .add(
+                        reading.replay,
+                        Placement {
+                            other,
+                            id: Some(store.cursor.id),
+                            raised,
+                        },
+                    )
+                    .await?;
             }
         }
         Ok(())
     }
 
     /// The stores that come after the default store.
-    fn others<'a>(&self, timeline: &Timeline, found: &'a Found, notes: &mut Vec<String>) -> Result<Vec<&'a StoreState>> {
+    fn others<'a>(
+        &self,
+        timeline: &Timeline,
+        found: &'a Found,
+        notes: &mut Vec<String>,
+    ) -> Result<Vec<&'a StoreState>> {
         if self.without_stores || self.target.store.is_some() {
             return Ok(Vec::new());
         }
@@ -195,7 +263,10 @@ impl Restore {
         others.retain(|store| store.cursor.id != DEFAULT_STORE);
         self.check_left_out(&Vec::from_iter(others.iter().map(|store| store.name())))?;
         for store in others.extract_if(.., |store| timeline.erased.contains(&store.cursor.id)) {
-            notes.push(format!("the store {} was deleted from the archive", store.name()));
+            notes.push(format!(
+                "the store {} was deleted from the archive",
+                store.name()
+            ));
         }
         others.retain(|store| !self.without_store.contains(&store.name()));
         others.sort_by_cached_key(|store| schema::store_prefix(&store.name()));
@@ -222,12 +293,22 @@ impl Restore {
         if reached != Some(revision) || is_behind {
             let problem = lack(store, reached, reader);
             // Without its first store, a backup has nothing.
-            ensure!(reached.is_some() || (self.target.store.is_none() && store.cursor.id != DEFAULT_STORE), problem);
+            ensure!(
+                reached.is_some()
+                    || (self.target.store.is_none() && store.cursor.id != DEFAULT_STORE),
+                problem
+            );
             self.accept_store(problem, notes)?;
         }
         // A store that is behind has the users of an earlier step.
-        if reading.as_ref().is_some_and(|reading| !reading.has_users || is_behind) {
-            let problem = format!("the archive does not have the users and roles of the store {} at the target", store.name());
+        if reading
+            .as_ref()
+            .is_some_and(|reading| !reading.has_users || is_behind)
+        {
+            let problem = format!(
+                "the archive does not have the users and roles of the store {} at the target",
+                store.name()
+            );
             self.accept_users(problem, notes)?;
         }
         Ok(reading)
@@ -243,7 +324,13 @@ pub(crate) fn lack(store: &StoreState, reached: Option<i64>, reader: &Reader<'_>
         None => "later revisions are not in the archive, because the cluster had compacted them or a file was deleted".to_owned(),
     };
     match reached {
-        Some(revision) => format!("the store {} lacks the target, and its last good revision is {revision}: {cause}", store.name()),
-        None => format!("the target is not in the archive for the store {}: {cause}", store.name()),
+        Some(revision) => format!(
+            "the store {} lacks the target, and its last good revision is {revision}: {cause}",
+            store.name()
+        ),
+        None => format!(
+            "the target is not in the archive for the store {}: {cause}",
+            store.name()
+        ),
     }
 }

@@ -177,7 +177,10 @@ pub struct Sealed {
 impl Sealed {
     pub fn new(header: Header, body: &Body, key: Option<&Key>) -> Result<Sealed> {
         let plain = body.encode_to_vec();
-        ensure!(plain.len() as u64 <= BYTES_MAX / 8 * 7, "one revision is too large for an archive");
+        ensure!(
+            plain.len() as u64 <= BYTES_MAX / 8 * 7,
+            "one revision is too large for an archive"
+        );
         let mut file = [&MAGIC[..], &header.encode_length_delimited_to_vec()].concat();
         let body_at = file.len();
         let mut encoder = DeflateEncoder::new(Vec::new(), Compression::fast());
@@ -189,13 +192,23 @@ impl Sealed {
         }
         let checksum = sha256(&[&file]);
         file.extend(checksum);
-        Ok(Sealed { header, checksum, file: file.into(), body_at })
+        Ok(Sealed {
+            header,
+            checksum,
+            file: file.into(),
+            body_at,
+        })
     }
 
     pub fn read(file: Bytes) -> Result<Sealed> {
         let (content, checksum) = file.split_last_chunk().context("it is cut off")?;
-        ensure!(sha256(&[content]) == *checksum, "it is damaged: its checksum is wrong");
-        let mut rest = content.strip_prefix(MAGIC).context("it is not a segment of format 2")?;
+        ensure!(
+            sha256(&[content]) == *checksum,
+            "it is damaged: its checksum is wrong"
+        );
+        let mut rest = content
+            .strip_prefix(MAGIC)
+            .context("it is not a segment of format 2")?;
         Ok(Sealed {
             header: Header::decode_length_delimited(&mut rest)?,
             checksum: *checksum,
@@ -212,8 +225,13 @@ impl Sealed {
             compressed = &decrypted;
         }
         let mut plain = Vec::new();
-        DeflateDecoder::new(compressed).take(BYTES_MAX + 1).read_to_end(&mut plain)?;
-        ensure!(plain.len() as u64 <= BYTES_MAX, "it has more than {BYTES_MAX} bytes");
+        DeflateDecoder::new(compressed)
+            .take(BYTES_MAX + 1)
+            .read_to_end(&mut plain)?;
+        ensure!(
+            plain.len() as u64 <= BYTES_MAX,
+            "it has more than {BYTES_MAX} bytes"
+        );
         let body = Body::decode(Bytes::from(plain))?;
         ensure!(!body.steps.is_empty(), "it is empty");
         Ok(body)
@@ -227,5 +245,8 @@ impl Sealed {
 
 /// The name under which a body is encrypted, so that nobody without the key can change the header.
 fn binding(start: &[u8]) -> String {
-    sha256(&[start]).iter().map(|byte| format!("{byte:02x}")).collect()
+    sha256(&[start])
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect()
 }

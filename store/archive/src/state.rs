@@ -90,10 +90,20 @@ impl State {
     }
 
     pub fn apply(&mut self, step: &Step, segment: u64) {
-        self.stores.values_mut().for_each(|store| store.is_behind = false);
-        for id in step.deleted.iter().filter(|_| !Fault::DeletedStoreStays.is_planted()) {
+        self.stores
+            .values_mut()
+            .for_each(|store| store.is_behind = false);
+        for id in step
+            .deleted
+            .iter()
+            .filter(|_| !Fault::DeletedStoreStays.is_planted())
+        {
             if let Some(store) = self.stores.remove(id) {
-                self.deleted.push(DeletedStore { id: *id, name: store.name(), segment });
+                self.deleted.push(DeletedStore {
+                    id: *id,
+                    name: store.name(),
+                    segment,
+                });
             }
         }
         for entry in &step.entries {
@@ -114,7 +124,8 @@ impl State {
                 // The copy frees the buffer of the events.
                 store.settings = Bytes::copy_from_slice(&changes.settings);
             }
-            (store.cursor, store.is_behind, store.changed_in) = (cursor, changes.is_behind, segment);
+            (store.cursor, store.is_behind, store.changed_in) =
+                (cursor, changes.is_behind, segment);
         }
         (self.last_store_id, self.proof) = (step.last_store_id, step.proof);
         self.evidence.clone_from(&step.evidence);

@@ -10,7 +10,8 @@ use crate::timeline::Timeline;
 use crate::{Archive, Millis, timestamp, v1};
 
 pub(crate) const NO_TIMELINE: &str = "this directory has no timeline: it is not that of an archive, or the archiver has never reached its cluster";
-pub(crate) const ACCEPT_STORES: &str = "`--accept-older-stores`, or `acceptOlderStores` in a resource";
+pub(crate) const ACCEPT_STORES: &str =
+    "`--accept-older-stores`, or `acceptOlderStores` in a resource";
 pub(crate) const ACCEPT_USERS: &str = "`--accept-older-users`, or `acceptOlderUsers` in a resource";
 
 /// Without a revision or a time, this is the newest state in the archive.
@@ -32,8 +33,14 @@ pub struct Target {
 
 fn time(text: &str) -> Result<Timestamp> {
     // `date` prints these two forms.
-    let text = text.trim().replace(" UTC", "Z").replace(" +", "+").replace(" -", "-");
-    text.parse().ok().context("expected a date, a time and a zone, such as 2026-03-01T14:30:00Z")
+    let text = text
+        .trim()
+        .replace(" UTC", "Z")
+        .replace(" +", "+")
+        .replace(" -", "-");
+    text.parse()
+        .ok()
+        .context("expected a date, a time and a zone, such as 2026-03-01T14:30:00Z")
 }
 
 pub(crate) struct Chosen {
@@ -67,7 +74,10 @@ impl Target {
     /// The target with the store that the archive's folder selects.
     pub(crate) fn within(&self, archive: &Archive) -> Target {
         let store = self.store.clone().or(archive.store.clone());
-        Target { store, ..self.clone() }
+        Target {
+            store,
+            ..self.clone()
+        }
     }
 
     pub(crate) fn store_name(&self) -> &str {
@@ -76,9 +86,22 @@ impl Target {
 
     pub(crate) async fn choose(&self, archive: &Archive) -> Result<Chosen> {
         let timelines = archive.timelines().await?;
-        let headers = || timelines.iter().filter_map(|timeline| timeline.header.as_ref());
-        let highest_revision = headers().map(|header| header.highest_revision).max().unwrap_or(0);
-        let chosen = |timeline, notes| Ok(Chosen { timeline, highest_revision, notes });
+        let headers = || {
+            timelines
+                .iter()
+                .filter_map(|timeline| timeline.header.as_ref())
+        };
+        let highest_revision = headers()
+            .map(|header| header.highest_revision)
+            .max()
+            .unwrap_or(0);
+        let chosen = |timeline, notes| {
+            Ok(Chosen {
+                timeline,
+                highest_revision,
+                notes,
+            })
+        };
         let Some(newest) = timelines.last() else {
             return chosen(None, Vec::new());
         };
@@ -86,13 +109,21 @@ impl Target {
         if let Some(description) = v1::describe(archive, self).await? {
             all.push(description.clone());
             if v1::has_target(archive, self).await? {
-                fitting.push(Candidate { timeline: None, history: 0, end: 0, description });
+                fitting.push(Candidate {
+                    timeline: None,
+                    history: 0,
+                    end: 0,
+                    description,
+                });
             }
         }
         for timeline in &timelines {
             let description = describe(timeline).await?;
             all.push(description.clone());
-            let is_named = self.timeline.as_ref().map(|id| *id == timeline.number.to_string());
+            let is_named = self
+                .timeline
+                .as_ref()
+                .map(|id| *id == timeline.number.to_string());
             if is_named == Some(true) {
                 return chosen(Some(timeline.clone()), Vec::new());
             }
@@ -111,16 +142,28 @@ impl Target {
         // Of the timelines of one history, any gives the same state at a time or a revision.
         let has_key = |it: &Candidate| it.timeline.as_ref().is_none_or(|it| it.check_key().is_ok());
         let place = fitting.iter().rposition(|it| is_newest || has_key(it));
-        let Some(best) = place.or(fitting.len().checked_sub(1)).map(|place| fitting.remove(place)) else {
+        let Some(best) = place
+            .or(fitting.len().checked_sub(1))
+            .map(|place| fitting.remove(place))
+        else {
             return match (&self.timeline, &timelines[..]) {
-                (Some(id), _) => bail!("there is no timeline {id:?}. The archive has {}", all.join("; ")),
+                (Some(id), _) => bail!(
+                    "there is no timeline {id:?}. The archive has {}",
+                    all.join("; ")
+                ),
                 // Its own error is more exact.
                 (None, [only]) if all.len() == 1 => chosen(Some(only.clone()), Vec::new()),
-                (None, _) => bail!("the target is not in the archive, which has {}", all.join("; ")),
+                (None, _) => bail!(
+                    "the target is not in the archive, which has {}",
+                    all.join("; ")
+                ),
             };
         };
         fitting.retain(|other| other.history != best.history);
-        let cutoff = newest.header.as_ref().map_or(0, |header| header.uptime.saturating_sub(header.retention));
+        let cutoff = newest
+            .header
+            .as_ref()
+            .map_or(0, |header| header.uptime.saturating_sub(header.retention));
         let others = Vec::from_iter(fitting.iter().map(|other| &*other.description)).join("; ");
         // A cluster that was created again has the newest timeline, but not the data.
         ensure!(
@@ -129,11 +172,23 @@ impl Target {
             best.description
         );
         let mut notes = Vec::new();
-        if is_newest && self.timeline.is_none() && best.timeline.as_ref().is_none_or(|it| it.number != newest.number) {
-            notes.push(format!("the store {} is not in the newest timeline, {}", self.store_name(), newest.number));
+        if is_newest
+            && self.timeline.is_none()
+            && best
+                .timeline
+                .as_ref()
+                .is_none_or(|it| it.number != newest.number)
+        {
+            notes.push(format!(
+                "the store {} is not in the newest timeline, {}",
+                self.store_name(),
+                newest.number
+            ));
         }
         if !fitting.is_empty() {
-            notes.push(format!("the archive also has the last state of an earlier cluster: {others}"));
+            notes.push(format!(
+                "the archive also has the last state of an earlier cluster: {others}"
+            ));
         }
         chosen(best.timeline, notes)
     }
@@ -141,7 +196,10 @@ impl Target {
     /// True also if the timeline cannot be read.
     async fn may_be_in(&self, timeline: &Timeline) -> Result<bool> {
         if let Some(time) = self.time {
-            return Ok(!timeline.segments_at(time.as_millisecond()).await?.is_empty());
+            return Ok(!timeline
+                .segments_at(time.as_millisecond())
+                .await?
+                .is_empty());
         }
         let (store, last) = match (self.store_name(), &timeline.header) {
             (DEFAULT_NAME, Some(header)) => (DEFAULT_STORE, header.revision),
@@ -149,7 +207,11 @@ impl Target {
                 let (Some(newest), None) = timeline.newest_readable().await? else {
                     return Ok(true);
                 };
-                let deleted = newest.state.deleted.iter().rfind(|store| store.name == name);
+                let deleted = newest
+                    .state
+                    .deleted
+                    .iter()
+                    .rfind(|store| store.name == name);
                 match (newest.state.named(name), deleted) {
                     (Some(store), _) => (store.cursor.id, store.cursor.revision),
                     (None, Some(store)) => (store.id, i64::MAX),
@@ -160,11 +222,17 @@ impl Target {
         };
         let bases = timeline.bases_of(store).iter().map(|base| base.revision);
         let first = bases.min().filter(|_| store == DEFAULT_STORE).unwrap_or(1);
-        Ok(self.revision.is_none_or(|revision| (first..=last).contains(&revision)))
+        Ok(self
+            .revision
+            .is_none_or(|revision| (first..=last).contains(&revision)))
     }
 
     /// With `notes`, damage at the end of the timeline leads to an older state and a note, and not to an error.
-    pub(crate) async fn find(&self, timeline: &Timeline, notes: Option<&mut Vec<String>>) -> Result<Found> {
+    pub(crate) async fn find(
+        &self,
+        timeline: &Timeline,
+        notes: Option<&mut Vec<String>>,
+    ) -> Result<Found> {
         timeline.check_key()?;
         let (name, number) = (self.store_name(), timeline.number);
         let located = match self.time {
@@ -175,11 +243,24 @@ impl Target {
                 last.with_context(|| format!("timeline {number} has no store {name:?}"))?
             }
         };
-        let store = located.state.named(name).filter(|store| !timeline.erased.contains(&store.cursor.id));
-        let store = store.with_context(|| format!("timeline {number} has no store {name:?} at {}", timestamp(located.time)))?;
+        let store = located
+            .state
+            .named(name)
+            .filter(|store| !timeline.erased.contains(&store.cursor.id));
+        let store = store.with_context(|| {
+            format!(
+                "timeline {number} has no store {name:?} at {}",
+                timestamp(located.time)
+            )
+        })?;
         let Some(revision) = self.revision else {
             let (store, revision) = (store.clone(), store.cursor.revision);
-            return Ok(Found { located, store, revision, has_users: true });
+            return Ok(Found {
+                located,
+                store,
+                revision,
+                has_users: true,
+            });
         };
         ensure!(
             revision <= store.cursor.revision,
@@ -188,25 +269,47 @@ impl Target {
         );
         let id = store.cursor.id;
         let (located, has_users) = timeline.at_revision(&located, store, revision).await?;
-        let store = located.state.stores.get(&id).context("the store is not in its step")?.clone();
-        Ok(Found { located, store, revision, has_users })
+        let store = located
+            .state
+            .stores
+            .get(&id)
+            .context("the store is not in its step")?
+            .clone();
+        Ok(Found {
+            located,
+            store,
+            revision,
+            has_users,
+        })
     }
 
-    async fn newest(&self, timeline: &Timeline, notes: Option<&mut Vec<String>>) -> Result<Located> {
+    async fn newest(
+        &self,
+        timeline: &Timeline,
+        notes: Option<&mut Vec<String>>,
+    ) -> Result<Located> {
         let number = timeline.number;
         let (newest, damage) = match timeline.newest_readable().await? {
             (Some(newest), None) if self.revision.is_none() => return Ok(newest),
             // The last cut can be some steps before the last revision.
             (Some(_), None) => return timeline.at_end_of(timeline.last_segment()).await,
             (Some(newest), Some(damage)) => (newest, damage),
-            (None, damage) => bail!("timeline {number} has no state: {}", damage.context(NO_TIMELINE)?),
+            (None, damage) => bail!(
+                "timeline {number} has no state: {}",
+                damage.context(NO_TIMELINE)?
+            ),
         };
         let problem = format!(
             "the end of timeline {number} is lost: {damage}. The last state before that is of {}",
             timestamp(newest.time)
         );
         match notes {
-            _ if self.revision.is_some_and(|revision| newest.state.named(self.store_name()).is_some_and(|store| revision <= store.cursor.revision)) => {}
+            _ if self.revision.is_some_and(|revision| {
+                newest
+                    .state
+                    .named(self.store_name())
+                    .is_some_and(|store| revision <= store.cursor.revision)
+            }) => {}
             Some(notes) => notes.push(problem),
             None => bail!("{problem}; give that time, or accept older stores with {ACCEPT_STORES}"),
         }
@@ -220,7 +323,11 @@ async fn describe(timeline: &Timeline) -> Result<String> {
         return Ok(format!("timeline {number}, which is damaged"));
     };
     let stores = match timeline.check_key() {
-        Ok(()) => timeline.newest_readable().await?.0.map(|newest| newest.state.stores.len().saturating_sub(1)),
+        Ok(()) => timeline
+            .newest_readable()
+            .await?
+            .0
+            .map(|newest| newest.state.stores.len().saturating_sub(1)),
         Err(_) => None,
     };
     let stores = stores.map_or(String::new(), |count| format!(" and {count} other stores"));
@@ -239,7 +346,11 @@ mod tests {
     #[test]
     fn a_time_needs_a_zone_in_any_usual_form() {
         let expected = time("2026-03-01T14:30:00Z").unwrap();
-        for text in ["2026-03-01 14:30:00 UTC", "2026-03-01 15:30:00 +0100", "2026-03-01 09:30:00 -05:00\n"] {
+        for text in [
+            "2026-03-01 14:30:00 UTC",
+            "2026-03-01 15:30:00 +0100",
+            "2026-03-01 09:30:00 -05:00\n",
+        ] {
             assert_eq!(time(text).unwrap(), expected, "{text}");
         }
         assert!(time("2026-03-01T14:30:00").is_err());

@@ -56,17 +56,41 @@ pub struct Base {
 
 impl Base {
     /// Describes a file that ends with its checksum.
-    pub fn of(file: &File, origin: &Origin, store: u64, segment: u64, (revision, users_version): (i64, u64)) -> Result<Base> {
+    pub fn of(
+        file: &File,
+        origin: &Origin,
+        store: u64,
+        segment: u64,
+        (revision, users_version): (i64, u64),
+    ) -> Result<Base> {
         let (bytes, mut checksum) = (file.metadata()?.len(), Checksum::default());
-        file.read_exact_at(&mut checksum, bytes.saturating_sub(size_of::<Checksum>() as u64))?;
-        let numbers = [origin.nonce, store, segment, revision.unsigned_abs(), users_version];
+        file.read_exact_at(
+            &mut checksum,
+            bytes.saturating_sub(size_of::<Checksum>() as u64),
+        )?;
+        let numbers = [
+            origin.nonce,
+            store,
+            segment,
+            revision.unsigned_abs(),
+            users_version,
+        ];
         let hash = segment::sha256(&[numbers.map(u64::to_be_bytes).as_flattened(), &checksum]);
         let tag = hash.first_chunk().copied().map_or(0, u64::from_be_bytes);
-        Ok(Base { store, segment, revision, users_version, tag, bytes })
+        Ok(Base {
+            store,
+            segment,
+            revision,
+            users_version,
+            tag,
+            bytes,
+        })
     }
 
     fn parse(name: &str, bytes: u64) -> Option<Base> {
-        let [store, segment, revision, users, tag] = Vec::from_iter(name.strip_suffix(".db")?.split('-'))[..] else {
+        let [store, segment, revision, users, tag] =
+            Vec::from_iter(name.strip_suffix(".db")?.split('-'))[..]
+        else {
             return None;
         };
         let base = Base {
@@ -81,7 +105,14 @@ impl Base {
     }
 
     fn file_name(&self) -> String {
-        let Base { store, segment, revision, users_version, tag, .. } = self;
+        let Base {
+            store,
+            segment,
+            revision,
+            users_version,
+            tag,
+            ..
+        } = self;
         format!("{store}-{segment}-{revision}-{users_version}-{tag:016x}.db")
     }
 
@@ -155,9 +186,18 @@ impl Archive {
 
     /// The key must be that of the timeline.
     pub(crate) async fn unseal(&self, sealed: Sealed) -> Result<Segment> {
-        let (name, key) = (segment_name(sealed.header.origin.timeline, sealed.header.number), self.key.clone());
-        let open = move || Ok(sealed.body(key.as_ref()).map(|body| Segment { sealed, body }));
-        blocking(open).await?.map_err(|error| self.damaged(&name, error))
+        let (name, key) = (
+            segment_name(sealed.header.origin.timeline, sealed.header.number),
+            self.key.clone(),
+        );
+        let open = move || {
+            Ok(sealed
+                .body(key.as_ref())
+                .map(|body| Segment { sealed, body }))
+        };
+        blocking(open)
+            .await?
+            .map_err(|error| self.damaged(&name, error))
     }
 }
 
@@ -167,7 +207,9 @@ impl Timeline {
         let bases = archive.list(&format!("{number}/{BASES}")).await?.files;
         let cuts = archive.list(&format!("{number}/{CUTS}")).await?.files;
         let parse = |(name, bytes): &(String, u64)| {
-            let digits = name.strip_suffix(".seg").filter(|digits| digits.len() == 12)?;
+            let digits = name
+                .strip_suffix(".seg")
+                .filter(|digits| digits.len() == 12)?;
             let segment = digits.parse().ok().filter(|segment| *segment > 0)?;
             Some((segment, *bytes))
         };
@@ -181,13 +223,18 @@ impl Timeline {
                 segment_bytes.insert(recent, found.file.len() as u64);
             }
         }
-        let erased = bases.iter().filter_map(|(name, _)| name.strip_suffix(ERASED)?.parse().ok());
+        let erased = bases
+            .iter()
+            .filter_map(|(name, _)| name.strip_suffix(ERASED)?.parse().ok());
         let mut timeline = Timeline {
             archive: archive.clone(),
             number,
             segments: segment_bytes.keys().copied().collect(),
             segment_bytes,
-            bases: bases.iter().filter_map(|(name, bytes)| Base::parse(name, *bytes)).collect(),
+            bases: bases
+                .iter()
+                .filter_map(|(name, bytes)| Base::parse(name, *bytes))
+                .collect(),
             erased: erased.collect(),
             header: None,
         };
@@ -214,7 +261,10 @@ impl Timeline {
     /// The highest number that a segment is known to have had.
     pub fn last_segment(&self) -> u64 {
         let of_bases = self.bases.iter().map(|base| base.segment);
-        of_bases.chain(self.segments.last().copied()).max().unwrap_or(1)
+        of_bases
+            .chain(self.segments.last().copied())
+            .max()
+            .unwrap_or(1)
     }
 
     pub fn check_key(&self) -> Result<()> {
@@ -226,12 +276,17 @@ impl Timeline {
     }
 
     pub fn damaged(&self, segment: u64, reason: &str) -> anyhow::Error {
-        self.archive.damaged(&segment_name(self.number, segment), reason)
+        self.archive
+            .damaged(&segment_name(self.number, segment), reason)
     }
 
     pub async fn sealed(&self, number: u64) -> Result<Sealed> {
         let sealed = self.archive.sealed(self.number, number).await?;
-        match self.header.as_ref().is_some_and(|header| header.origin == sealed.header.origin) {
+        match self
+            .header
+            .as_ref()
+            .is_some_and(|header| header.origin == sealed.header.origin)
+        {
             true => Ok(sealed),
             false => Err(self.damaged(number, "it belongs to another timeline")),
         }
@@ -255,19 +310,34 @@ impl Timeline {
             {
                 found = Err(self.damaged(number, "the next segment follows another one"));
             }
-            next = found.as_ref().ok().map(|sealed| (number, sealed.header.previous.clone()));
+            next = found
+                .as_ref()
+                .ok()
+                .map(|sealed| (number, sealed.header.previous.clone()));
             (number, found)
         };
-        stream::iter(numbers).map(read).buffered(PARALLEL_FILES).map(check).boxed()
+        stream::iter(numbers)
+            .map(read)
+            .buffered(PARALLEL_FILES)
+            .map(check)
+            .boxed()
     }
 
     pub async fn download(&self, base: &Base, scratch: &Path) -> Result<Backup> {
         let name = base.name(self.number);
         let file = self.archive.download(&name, scratch).await?;
         let origin = self.header.clone().unwrap_or_default().origin;
-        let found = Base::of(&file, &origin, base.store, base.segment, (base.revision, base.users_version))?;
+        let found = Base::of(
+            &file,
+            &origin,
+            base.store,
+            base.segment,
+            (base.revision, base.users_version),
+        )?;
         if found.tag != base.tag {
-            return Err(self.archive.damaged(&name, "it is another base than its name says"));
+            return Err(self
+                .archive
+                .damaged(&name, "it is another base than its name says"));
         }
         Backup::open(file)
     }

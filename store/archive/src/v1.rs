@@ -19,8 +19,8 @@ use anyhow::{Context as _, Result, ensure};
 use crate::backup::{Backup, Replay};
 use crate::place::SplitDamage;
 use crate::{Archive, Target};
-use catalogue::{Base, Timeline};
 pub use catalogue::is_id;
+use catalogue::{Base, Timeline};
 use changes::Changes;
 pub use check::check;
 pub use restore::restore;
@@ -36,19 +36,33 @@ async fn open(archive: &Archive, target: &Target) -> Result<(Archive, Vec<Timeli
 /// `None` if format 1 has no state of the target's store.
 pub async fn describe(archive: &Archive, target: &Target) -> Result<Option<String>> {
     let (_, timelines) = open(archive, target).await?;
-    let usable = Vec::from_iter(timelines.iter().filter(|timeline| !timeline.bases.is_empty()));
+    let usable = Vec::from_iter(
+        timelines
+            .iter()
+            .filter(|timeline| !timeline.bases.is_empty()),
+    );
     Ok((!usable.is_empty()).then(|| target::ranges(&usable)))
 }
 
 pub async fn has_target(archive: &Archive, target: &Target) -> Result<bool> {
     let (_, timelines) = open(archive, target).await?;
-    Ok(timelines.iter().any(|timeline| target::fits(target, timeline)))
+    Ok(timelines
+        .iter()
+        .any(|timeline| target::fits(target, timeline)))
 }
 
 pub async fn at_target(archive: &Archive, target: &Target, scratch: &Path) -> Result<Replay> {
     let (source, timelines) = open(archive, target).await?;
     let found = target::find(target, &source, &timelines).await?;
-    Ok(read(&source, found.timeline, &found.bases(), found.revision, scratch).await?.0)
+    Ok(read(
+        &source,
+        found.timeline,
+        &found.bases(),
+        found.revision,
+        scratch,
+    )
+    .await?
+    .0)
 }
 
 /// The oldest base of the target's timeline, and all changes after it.
@@ -58,11 +72,21 @@ pub async fn all_writes(archive: &Archive, target: &Target, scratch: &Path) -> R
     timeline.check_key(&source)?;
     let mut bases = Vec::from_iter(&timeline.bases);
     bases.sort_by_key(|base| base.revision);
-    Ok(read(&source, timeline, &bases, timeline.last_revision(), scratch).await?.0)
+    Ok(
+        read(&source, timeline, &bases, timeline.last_revision(), scratch)
+            .await?
+            .0,
+    )
 }
 
 /// Takes the first of `bases` that is not damaged.
-async fn read<'a>(archive: &Archive, timeline: &Timeline, bases: &[&'a Base], revision: i64, scratch: &Path) -> Result<(Replay, &'a Base)> {
+async fn read<'a>(
+    archive: &Archive,
+    timeline: &Timeline,
+    bases: &[&'a Base],
+    revision: i64,
+    scratch: &Path,
+) -> Result<(Replay, &'a Base)> {
     let mut first_damage = None;
     for base in bases {
         let name = timeline.base_name(base);
@@ -73,14 +97,25 @@ async fn read<'a>(archive: &Archive, timeline: &Timeline, bases: &[&'a Base], re
                 continue;
             }
         };
-        let changes = Box::new(Changes::download(archive, timeline, base.revision, revision, scratch).await?);
+        let changes =
+            Box::new(Changes::download(archive, timeline, base.revision, revision, scratch).await?);
         let expected = base.revision;
         let open = move || {
             let backup = Backup::open(file)?;
-            ensure!(backup.revision()? == expected, "{name} has another revision than its name says");
-            Ok(Replay { base: Some(backup), changes, revision, users: None })
+            ensure!(
+                backup.revision()? == expected,
+                "{name} has another revision than its name says"
+            );
+            Ok(Replay {
+                base: Some(backup),
+                changes,
+                revision,
+                users: None,
+            })
         };
         return Ok((crate::blocking(open).await?, base));
     }
-    Err(first_damage.context("the timeline has no base before the target")?.into())
+    Err(first_damage
+        .context("the timeline has no base before the target")?
+        .into())
 }

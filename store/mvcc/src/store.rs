@@ -1,7 +1,10 @@
 //! The handle of a store, with the methods that need only the shared state. The folders `read`, `open`, `upkeep` and `copy`
 //! add the others.
 
-use std::{collections::HashMap, sync::{Arc, atomic::Ordering}};
+use std::{
+    collections::HashMap,
+    sync::{Arc, atomic::Ordering},
+};
 
 use bytes::Bytes;
 

@@ -36,7 +36,10 @@ pub fn changes(
     }
     let mut cursors = BTreeMap::from_iter(request.stores.iter().map(|cursor| (cursor.id, *cursor)));
     let mut changed = Vec::new();
-    for row in [StoreRow::default()].into_iter().chain(stores::serving(default)?) {
+    for row in [StoreRow::default()]
+        .into_iter()
+        .chain(stores::serving(default)?)
+    {
         let known = cursors.remove(&row.id);
         let store = Changed::new(default.other(row.id)?, row, known)?;
         if known != Some(store.now) {
@@ -118,7 +121,8 @@ impl<'a> Changed<'a> {
             });
         }
         let settings = self.row.settings.as_ref();
-        if let Some(settings) = settings.filter(|_| self.known.settings_version != self.row.version) {
+        if let Some(settings) = settings.filter(|_| self.known.settings_version != self.row.version)
+        {
             changes.settings = settings.encode_to_vec().into();
         }
         Ok(changes)
@@ -133,7 +137,10 @@ impl<'a> Changed<'a> {
         let (mut encoded, mut leases, mut is_behind) = (Vec::new(), BTreeSet::new(), false);
         for event in events {
             let (place, event) = event?;
-            let (of_event, lease) = event.kv.as_ref().map_or((0, 0), |kv| (kv.mod_revision, kv.lease));
+            let (of_event, lease) = event
+                .kv
+                .as_ref()
+                .map_or((0, 0), |kv| (kv.mod_revision, kv.lease));
             if count > 0 && of_event > revision + 1 {
                 (revision, count) = (revision + 1, 0);
             }

@@ -1,6 +1,7 @@
 //! `cargo xtask bench stores`: many tenants with light clients in three members, while one tenant floods. In Mainstay each
 //! tenant has a store, and in etcd a prefix.
 
+mod archive;
 mod connections;
 
 use std::path::PathBuf;
@@ -43,6 +44,9 @@ pub struct Options {
     /// Instead of the flood, measure this many connections to one member
     #[arg(long)]
     connections: Option<usize>,
+    /// Instead of the flood, measure what an archiver needs and costs
+    #[arg(long, conflicts_with = "connections")]
+    archive: bool,
 }
 
 struct Host {
@@ -54,12 +58,15 @@ struct Host {
 
 pub fn run(options: &Options, rounds: u32) -> Result<()> {
     ensure!(options.stores > 1, "--stores must be at least 2");
-    if let Some(count) = options.connections {
+    if options.archive || options.connections.is_some() {
         connections::allow_all_files()?;
         let product = Product::mainstay()?;
         let mut host = Host::start(&product)?;
         block_on(host.create_stores(options))?;
-        block_on(connections::measure(&mut host, options, count))?;
+        match options.connections {
+            Some(count) => block_on(connections::measure(&mut host, options, count))?,
+            None => block_on(archive::measure(&host, &product.program, options, rounds))?,
+        }
         host.cluster.stop(None)?;
         return clear_folder(product.name).map(drop);
     }

@@ -78,7 +78,7 @@ struct ScopeArguments {
     #[arg(long, group = "scope")]
     core: bool,
     /// Only users, roles and key sets; with --core, both groups of tests run on one node
-    #[arg(long, conflicts_with_all = ["backups", "cert_manager", "long", "platform"])]
+    #[arg(long, conflicts_with_all = ["backups", "cert_manager", "long", "platform", "upgrade"])]
     access: bool,
     /// Only backups
     #[arg(long, group = "scope")]
@@ -86,6 +86,9 @@ struct ScopeArguments {
     /// Only the sample for cert-manager, with the controllers of cert-manager
     #[arg(long, group = "scope")]
     cert_manager: bool,
+    /// Only the upgrade of a host from the previous release
+    #[arg(long, group = "scope")]
+    upgrade: bool,
     /// The standard tests, and additional tests and measurements
     #[arg(long, group = "scope")]
     long: bool,
@@ -105,6 +108,7 @@ impl ScopeArguments {
             (self.access, TestScope::Access),
             (self.backups, TestScope::Backups),
             (self.cert_manager, TestScope::CertManager),
+            (self.upgrade, TestScope::Upgrade),
             (self.long, TestScope::Long),
         ];
         let chosen = scopes.into_iter().find(|(is_chosen, _)| *is_chosen);

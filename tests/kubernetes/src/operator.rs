@@ -5,6 +5,7 @@
 
 mod access;
 mod archive;
+mod archived_host;
 mod backups;
 mod cluster;
 mod content;
@@ -23,6 +24,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use mainstay_harness::stage::{self, Stage};
 use serde_json::json;
+use xtask::release;
 
 use crate::image;
 use crate::kubectl::Kubectl;
@@ -62,11 +64,13 @@ pub enum TestScope {
     Core,
     /// The sample for cert-manager, with the controllers of cert-manager.
     CertManager,
+    /// A host of the previous release, with an archive, gets this operator and then new members.
+    Upgrade,
     /// Users, roles and key sets.
     Access,
     /// Backups, on a cluster with one member.
     Backups,
-    /// All of the above except `Platform` and `CertManager`, and more scenarios.
+    /// All of the above except `Platform`, `CertManager` and `Upgrade`, and more scenarios.
     Standard,
     /// Like `Standard`, with more measurements and all samples, including that for cert-manager.
     Long,
@@ -91,6 +95,14 @@ pub fn run(
     ];
     if scope >= TestScope::Backups {
         images.push(s3::write_archive(&programs.s3_server)?);
+    }
+    if scope == TestScope::Upgrade {
+        for name in ["mainstay", "mainstay-operator"] {
+            let program = release::program(release::PREVIOUS, name)?;
+            images.push(
+                image::program(name, release::PREVIOUS_VERSION, &program)?.write_temporary()?,
+            );
+        }
     }
     let mut options = options.clone();
     if let TestScope::Platform(platform) = scope {
@@ -136,9 +148,18 @@ fn add_cases(node: &Stage<Node>, options: &Options, programs: &Programs, scope: 
         if let TestScope::Platform(platform) = scope {
             platform.prepare(&node.kubectl)?;
         }
-        to_install.install()?;
+        match scope {
+            TestScope::Upgrade => to_install.install_previous()?,
+            _ => to_install.install()?,
+        }
         Ok(node.kubectl.clone())
     });
+    if scope == TestScope::Upgrade {
+        let new = release.clone();
+        installed.case("a host is archived through an upgrade", move |kubectl| {
+            archived_host::upgrade(kubectl, &new)
+        });
+    }
     if matches!(scope, TestScope::Access | TestScope::CoreAndAccess) || scope >= TestScope::Standard
     {
         access::add_cases(&installed);
@@ -146,7 +167,10 @@ fn add_cases(node: &Stage<Node>, options: &Options, programs: &Programs, scope: 
     if matches!(scope, TestScope::CertManager | TestScope::Long) {
         scenarios::cert_manager(&installed, options.folder.clone(), programs.clone());
     }
-    if !matches!(scope, TestScope::Access | TestScope::CertManager) {
+    if !matches!(
+        scope,
+        TestScope::Access | TestScope::CertManager | TestScope::Upgrade
+    ) {
         let cluster = installed.map(|kubectl| Cluster::new(kubectl, "db"));
         let volumes = options.folder.volumes();
         add_with_cluster(&cluster, scope, &release, &programs.checkout, volumes);
@@ -183,6 +207,9 @@ fn add_with_cluster(
             "a lost cluster is restored from its archive, twice",
             |kubectl| archive::lose_and_restore(kubectl, 2),
         );
+        kubectl.case("a lost host gets its stores back", |kubectl| {
+            archived_host::lose(kubectl)
+        });
         backups::add_cases(&created, volumes);
         kubectl.case("a cluster is restored under its own name", |kubectl| {
             same_name::run(kubectl)

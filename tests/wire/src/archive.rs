@@ -1,13 +1,17 @@
 //! `mainstay archive` with real clusters of both servers.
 
 mod bucket;
+mod damage;
 mod faults;
 mod fixture;
+mod forks;
+mod hosts;
 mod kubernetes;
+mod sources;
+mod tenants;
 
-use std::fs;
-
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
+use xtask::release;
 
 use crate::case::{Case, case};
 use crate::options::{Flags, Options};
@@ -15,30 +19,65 @@ use crate::snapshot::Product;
 use fixture::Fixture;
 
 pub fn cases(flags: &Flags) -> Vec<Case> {
-    let (rounds, restores) = if flags.long { (24, 50) } else { (6, 10) };
-    vec![
+    let (rounds, restores, times) = if flags.long { (24, 50, 30) } else { (6, 10, 4) };
+    let mut cases = vec![
         case(
             "random revisions after faults",
             async move |options: &Options| faults::run(options, rounds, restores).await,
         ),
-        case("a deleted key in Mainstay", async |options: &Options| {
-            undo_delete(options, Product::Mainstay).await
-        }),
-        case("a deleted key in etcd", async |options: &Options| {
-            undo_delete(options, Product::Etcd).await
-        }),
-        case("a gap and a new cluster", start_timelines),
+        case(
+            "random times of 50 stores after faults",
+            async move |options: &Options| hosts::run(options, rounds, times).await,
+        ),
+        case("a gap", forks::gap),
+        case("a lost host", forks::lost_host),
         case("a deleted namespace", kubernetes::undo_namespace_deletion),
-        case("changed users", change_users),
-    ]
+        case("damaged and foreign files", damage::files),
+        case("a store that is created again", tenants::name_used_again),
+        case(
+            "a tenant at its limits, and a new key",
+            tenants::limits_and_keys,
+        ),
+        case("a member that does not answer", sources::silent_member),
+        case("a changed password in etcd", sources::changed_password),
+        case("a long way behind etcd", sources::catch_up),
+        case(
+            "an archive of the previous release goes on",
+            sources::upgrade,
+        )
+        .needs(release::NEED, release::is_available(release::PREVIOUS)),
+    ];
+    for (name, product) in [("Mainstay", Product::Mainstay), ("etcd", Product::Etcd)] {
+        cases.extend([
+            case(
+                format!("a deleted key in {name}"),
+                async move |options: &Options| undo_delete(options, product).await,
+            ),
+            case(
+                format!("an older volume of {name}"),
+                async move |options: &Options| forks::older_volume(options, product).await,
+            ),
+            case(
+                format!("the last users and leases of {name}"),
+                async move |options: &Options| sources::last_second(options, product).await,
+            ),
+        ]);
+    }
+    cases
 }
 
 /// With encryption: reads a deleted key, and restores the time before its deletion twice.
 async fn undo_delete(options: &Options, product: Product) -> Result<()> {
     let mut fixture = Fixture::start(options, product, 1).await?;
-    fixture.encrypt()?;
-    let _archiver = fixture.archiver().await?;
+    fixture.encrypt("key")?;
     let client = &fixture.client;
+    let old = client.put("old", "from before the base").await?.revision;
+    client.put("other", "").await?;
+    let _archiver = fixture.archiver().await?;
+    let value = fixture
+        .output(&["get", "old", &format!("--revision={old}")])
+        .await?;
+    ensure!(value == "from before the base", "{value}");
     let revision = client.put("orders/1", "a secret value").await?.revision;
     fixture.wait_archived(revision).await?;
     let before = fixture.wait_marked(revision).await?;
@@ -81,70 +120,4 @@ async fn undo_delete(options: &Options, product: Product) -> Result<()> {
         issued = restored.put("new", "").await?.revision;
     }
     fixture.expect_key_needed().await
-}
-
-async fn start_timelines(options: &Options) -> Result<()> {
-    let mut fixture = Fixture::start(options, Product::Mainstay, 1).await?;
-    let archiver = fixture.archiver().await?;
-    let archived = fixture.client.put("k", "archived").await?.revision;
-    fixture.wait_archived(archived).await?;
-    drop(archiver);
-    let missed = fixture.client.put("k", "missed").await?.revision;
-    let last = fixture.client.put("k", "last").await?.revision;
-    fixture.client.compact(last).await?;
-    let _archiver = fixture.archiver().await?;
-    fixture.wait_archived(last).await?;
-    fixture
-        .expect_error(
-            &["get", "k", &format!("--revision={missed}")],
-            "not in the archive",
-        )
-        .await?;
-    ensure!(
-        fixture
-            .output(&["get", "k", &format!("--revision={archived}")])
-            .await?
-            == "archived"
-    );
-    ensure!(fixture.output(&["get", "k"]).await? == "last");
-
-    // The new cluster has the same id, and the archiver still runs.
-    fixture.cluster.kill_all()?;
-    fs::remove_dir_all(fixture.cluster.data_dir(0))?;
-    fixture.cluster.start_all().await?;
-    let has_third = |status: &str| status.matches("  times ").count() == 3;
-    let status = fixture.wait_status("a third timeline", has_third).await?;
-    fixture
-        .expect_error(&["get", "k"], "several timelines")
-        .await?;
-    let second = status
-        .lines()
-        .filter_map(|line| line.strip_prefix("timeline "))
-        .nth(1);
-    let second = format!("--timeline={}", second.context("no second timeline")?);
-    ensure!(fixture.output(&["get", "k", &second]).await? == "last");
-
-    // The id is the same again, and the old revisions are compacted. But this is no gap, after which a timeline would expire.
-    fixture.restore_in_place(&[&second]).await?;
-    let is_restored = |status: &str| status.contains("the cluster was restored");
-    fixture
-        .wait_status("a fourth timeline", is_restored)
-        .await?;
-    Ok(())
-}
-
-async fn change_users(options: &Options) -> Result<()> {
-    let fixture = Fixture::start(options, Product::Mainstay, 1).await?;
-    let _archiver = fixture.archiver().await?;
-    fixture
-        .client
-        .access()
-        .add_user_without_password("late")
-        .await?;
-    fixture
-        .wait_status("a second base", |status| status.contains(" 2 bases"))
-        .await?;
-    let (_cluster, restored) = fixture.restore(Product::Mainstay, &[]).await?;
-    ensure!(restored.access().users().await? == ["late"]);
-    Ok(())
 }

@@ -10,6 +10,8 @@ use crate::case::{Case, case};
 use crate::options::{Flags, Options};
 use machines::Machines;
 
+const ARCHIVE_SETTINGS: &str = "ARCHIVE=archive ENDPOINTS=$CLIENT_URL CERTS=certs/clients/root\n";
+
 pub fn cases(_flags: &Flags) -> Vec<Case> {
     vec![
         case("three members with TLS, an upgrade, a restore", operate)
@@ -53,18 +55,18 @@ async fn operate(options: &Options) -> Result<()> {
         ensure!(machines.run(0, &greeting).await? == "hello\n");
     }
 
-    let [archive, wait_for_base, get_back, write_backup] = page("continuous-backup")?;
+    let [archive, wait_for_base, verify, get_back, write_backup] = page("continuous-backup")?;
     // The page runs the archiver in the foreground.
     let archive = format!(
         "{} >>\"$MACHINE/log\" 2>&1 &\ntrap \"kill $!\" EXIT\n",
         archive.trim_end()
     );
-    let settings = "ARCHIVE=archive ENDPOINTS=$CLIENT_URL CERTS=certs/clients/root\n";
     let order = "etcdctl get orders/1 --print-value-only";
     let script = [
-        settings,
+        ARCHIVE_SETTINGS,
         &archive,
         &wait_for_base,
+        &verify,
         &get_back,
         &write_backup,
         order,
@@ -76,6 +78,7 @@ async fn operate(options: &Options) -> Result<()> {
             .await?
             .ends_with("\npaid\n")
     );
+    lose_all(&machines, &archive, &as_root).await?;
 
     let [save, stop, restore, start, check, save_stopped] = page("backup-restore")?;
     machines.run(0, &as_root(&save)).await?;
@@ -89,6 +92,44 @@ async fn operate(options: &Options) -> Result<()> {
     machines
         .run(0, &format!("systemctl stop mainstay\n{save_stopped}"))
         .await?;
+    Ok(())
+}
+
+/// A tenant works again with its old certificate. `archiver` starts one in the background.
+async fn lose_all(
+    machines: &Machines,
+    archiver: &str,
+    as_root: &impl Fn(&str) -> String,
+) -> Result<()> {
+    let [look, restore, check, _, _, _, _] = page("disaster")?;
+    let as_host = |block: &str| as_root(&[ARCHIVE_SETTINGS, block].concat());
+    let as_tenant =
+        "etcdctl --cert certs/clients/tenant/client.crt --key certs/clients/tenant/client.key";
+    let before = format!(
+        "{archiver}mainstay certs --dir certs --client tenant
+        mainstay store create team --client tenant --endpoints $ENDPOINTS --cacert $CERTS/ca.crt --cert $CERTS/client.crt --key $CERTS/client.key
+        unset ETCDCTL_CERT ETCDCTL_KEY
+        {as_tenant} put order paid
+        until mainstay archive get --dir $ARCHIVE --store team order; do sleep 0.2; done"
+    );
+    machines.run(0, &as_host(&before)).await?;
+    machines
+        .run_on_all("systemctl stop mainstay\nrm -r \"$DATA_DIR\"")
+        .await?;
+    machines
+        .run(0, &as_host(&format!("rm -f \"$BACKUP\"\n{look}")))
+        .await?;
+    machines
+        .run_on_all(&format!("TOKEN=after-the-disaster\n{restore}"))
+        .await?;
+    let after =
+        format!("{check}unset ETCDCTL_CERT ETCDCTL_KEY\n{as_tenant} get order --print-value-only");
+    ensure!(
+        machines
+            .run(0, &as_host(&after))
+            .await?
+            .ends_with("\npaid\n")
+    );
     Ok(())
 }
 

@@ -6,7 +6,7 @@ mod comparison;
 mod control_planes;
 mod disasters;
 mod hidden_work;
-mod hosting;
+pub(crate) mod hosting;
 mod isolation;
 mod limits;
 mod mixed;

@@ -107,7 +107,7 @@ fn start_node(
     }
     let mut peer_names = peers::NODE.to_vec();
     if command == "operator"
-        && !["--core", "--cert-manager", "--platform"]
+        && !["--core", "--cert-manager", "--platform", "--upgrade"]
             .into_iter()
             .any(has_word)
     {

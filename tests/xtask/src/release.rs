@@ -15,6 +15,7 @@ pub const RELEASES: [&str; 3] = ["1f09a4c6", BEFORE_STORES, "6f1d977b"];
 pub const BEFORE_STORES: &str = "2bc161a1";
 /// The commit of the previous release.
 pub const PREVIOUS: &str = RELEASES[RELEASES.len() - 1];
+pub const PREVIOUS_VERSION: &str = "0.1.0";
 /// What a test lacks if a release is not [available](is_available).
 pub const NEED: &str = "git history";
 
@@ -37,8 +38,13 @@ fn git() -> Result<Command> {
 
 /// Returns the path of a release's server, and builds it if necessary.
 pub fn server(commit: &str) -> Result<PathBuf> {
+    program(commit, "mainstay")
+}
+
+/// Like [`server`]. `name` is `mainstay` or `mainstay-operator`.
+pub fn program(commit: &str, name: &str) -> Result<PathBuf> {
     let folder = paths::cache()?.join("releases").join(commit);
-    let program = folder.join("mainstay");
+    let program = folder.join(name);
     fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     // Another test program may be building it.
     let lock = fs::File::create(folder.join("lock"))?;
@@ -47,8 +53,8 @@ pub fn server(commit: &str) -> Result<PathBuf> {
         let source = folder.join("source");
         extract(commit, &[], &source)?;
         let temporary = program.with_extension("new");
-        fs::copy(build(commit, &source)?, &temporary)
-            .with_context(|| format!("cannot copy the server of {commit}"))?;
+        fs::copy(build(commit, name, &source)?, &temporary)
+            .with_context(|| format!("cannot copy {name} of {commit}"))?;
         fs::rename(&temporary, &program)?;
         fs::remove_dir_all(&source)?;
     }
@@ -83,18 +89,27 @@ pub fn extract(commit: &str, paths: &[&str], source: &Path) -> Result<()> {
 
 /// Builds in the workspace's target folder, which has the compiled dependencies. The crates get
 /// another version and the program another name, so that they replace none of the workspace's files.
-fn build(commit: &str, source: &Path) -> Result<PathBuf> {
-    eprintln!("building mainstay {commit}; this is needed only once");
-    let name = format!("mainstay-{commit}");
+fn build(commit: &str, program: &str, source: &Path) -> Result<PathBuf> {
+    eprintln!("building {program} {commit}; this is needed only once");
+    let name = format!("{program}-{commit}");
     edit(&source.join("Cargo.toml"), "version", |version| {
         format!("{version}+{commit}")
     })?;
-    let server = source.join("store/server/Cargo.toml");
-    let manifest = fs::read_to_string(&server)?;
-    fs::write(
-        &server,
-        manifest.replace("name = \"mainstay\"", &format!("name = \"{name}\"")),
-    )?;
+    let folder = if program == "mainstay" {
+        "store/server"
+    } else {
+        "operator/controller"
+    };
+    let path = source.join(folder).join("Cargo.toml");
+    let manifest = fs::read_to_string(&path)?;
+    let renamed = match manifest.contains("[[bin]]") {
+        true => manifest.replace(
+            &format!("[[bin]]\nname = \"{program}\""),
+            &format!("[[bin]]\nname = \"{name}\""),
+        ),
+        false => format!("{manifest}\n[[bin]]\nname = \"{name}\"\npath = \"src/main.rs\"\n"),
+    };
+    fs::write(&path, renamed)?;
     // With `--workspace`, the dependencies have the same features as in our own builds.
     let mut cargo = paths::cargo(&["build", "--workspace", "--profile", "test", "--bin", &name])?;
     let status = progress::run(cargo.current_dir(source), &paths::cache()?)?;

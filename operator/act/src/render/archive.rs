@@ -24,9 +24,14 @@ pub(super) fn add(pod: &mut PodSpec, source: &ArchiveSource) {
         source
             .accept_older_users
             .then(|| "--accept-older-users".to_owned()),
-        source.accept_older_stores.then(|| "--accept-older-stores".to_owned()),
+        source
+            .accept_older_stores
+            .then(|| "--accept-older-stores".to_owned()),
     ];
-    let left_out = source.without_stores.iter().map(|name| format!("--without-store={name}"));
+    let left_out = source
+        .without_stores
+        .iter()
+        .map(|name| format!("--without-store={name}"));
     fetch
         .args
         .get_or_insert_default()

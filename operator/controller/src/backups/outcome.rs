@@ -141,7 +141,12 @@ pub fn restore_result(log: &str) -> Option<RestoreResult> {
         let at = words.iter().position(|word| *word == label)?;
         words.get(at.checked_add(1)?)?.parse().ok()
     };
-    let stores = |line: &str| line.strip_prefix("restored ")?.strip_suffix(" other stores")?.parse().ok();
+    let stores = |line: &str| {
+        line.strip_prefix("restored ")?
+            .strip_suffix(" other stores")?
+            .parse()
+            .ok()
+    };
     Some(RestoreResult {
         stores: log.lines().find_map(stores).unwrap_or(0),
         keys: number_after("restored")?,

@@ -129,7 +129,9 @@ pub async fn reconcile(
         status.archive = Some(archive.status.clone());
         health.archived = archive.restorable_until();
         health.archive_gap = archive.status.gap_at.as_ref().map(|time| time.0);
-        health.unrestorable_stores = health.archived.and(Some(archive.status.unrestorable_stores));
+        health.unrestorable_stores = health
+            .archived
+            .and(Some(archive.status.unrestorable_stores));
         health.damaged_files = health.archived.and(Some(archive.status.damaged_files));
     }
     context.metrics.set_backups(object_name, health);

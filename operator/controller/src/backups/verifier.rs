@@ -52,8 +52,14 @@ pub async fn choose(
 
 /// A policy can put a registry before the image of each pod, and would do so again for the job.
 fn before_policies(of_leader: Option<String>, of_spec: String) -> String {
-    let has_prefix = |image: &String| image.strip_suffix(&of_spec).is_some_and(|prefix| prefix.ends_with('/'));
-    of_leader.filter(|image| !has_prefix(image)).unwrap_or(of_spec)
+    let has_prefix = |image: &String| {
+        image
+            .strip_suffix(&of_spec)
+            .is_some_and(|prefix| prefix.ends_with('/'))
+    };
+    of_leader
+        .filter(|image| !has_prefix(image))
+        .unwrap_or(of_spec)
 }
 
 async fn image_of(context: &Context, namespace: &str, member: Option<String>) -> Option<String> {
@@ -76,7 +82,10 @@ mod tests {
             (Some("db/store:1"), "db/store:1"),
             (Some("my-db/store:2"), "my-db/store:2"),
         ] {
-            assert_eq!(before_policies(of_leader.map(str::to_owned), "db/store:2".to_owned()), expected);
+            assert_eq!(
+                before_policies(of_leader.map(str::to_owned), "db/store:2".to_owned()),
+                expected
+            );
         }
     }
 }

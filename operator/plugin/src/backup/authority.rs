@@ -12,7 +12,7 @@ use kube::{Resource, ResourceExt};
 use mainstay_operator_act::{labels, tls};
 use mainstay_operator_api::MainstayCluster;
 use mainstay_operator_api::tls::TlsSource;
-use mainstay_operator_plan::Plane;
+use mainstay_operator_plan::observed::Plane;
 use serde_json::json;
 
 use crate::Target;
@@ -25,16 +25,30 @@ pub fn read(path: &Path, cluster: &MainstayCluster) -> Result<Secret> {
 }
 
 fn parse(text: &str, cluster: &MainstayCluster) -> Result<Secret> {
-    ensure!(cluster.spec.tls.source == TlsSource::Operator, "the cluster's CA does not come from the operator");
+    ensure!(
+        cluster.spec.tls.source == TlsSource::Operator,
+        "the cluster's CA does not come from the operator"
+    );
     let name = tls::ca_secret(&cluster.name_any(), Plane::Client);
     let old: Secret = serde_yaml::from_str(text.trim_start_matches('\u{feff}'))?;
     // With one CA, the root of each cluster would be root in both.
-    ensure!(old.name_any() == name, "it has the Secret {:?}, not {name}", old.name_any());
+    ensure!(
+        old.name_any() == name,
+        "it has the Secret {:?}, not {name}",
+        old.name_any()
+    );
     for key in ["ca.crt", "tls.crt", "tls.key"] {
-        ensure!(old.data.as_ref().is_some_and(|data| data.contains_key(key)), "it has no {key}");
+        ensure!(
+            old.data.as_ref().is_some_and(|data| data.contains_key(key)),
+            "it has no {key}"
+        );
     }
     Ok(Secret {
-        metadata: ObjectMeta { name: Some(name), labels: Some(labels::of(&cluster.name_any())), ..ObjectMeta::default() },
+        metadata: ObjectMeta {
+            name: Some(name),
+            labels: Some(labels::of(&cluster.name_any())),
+            ..ObjectMeta::default()
+        },
         data: old.data,
         ..Secret::default()
     })
@@ -53,14 +67,23 @@ pub async fn create(target: &Target, secret: &Secret) -> Result<()> {
         return Ok(());
     }
     let created = api(target).create(&PostParams::default(), secret).await;
-    created.map(drop).with_context(|| format!("cannot create the Secret {name}"))
+    created
+        .map(drop)
+        .with_context(|| format!("cannot create the Secret {name}"))
 }
 
 pub async fn hand_over(target: &Target, secret: &Secret, cluster: &str) -> Result<()> {
-    let (name, owner) = (secret.name_any(), target.cluster(cluster).await?.controller_owner_ref(&()));
+    let (name, owner) = (
+        secret.name_any(),
+        target.cluster(cluster).await?.controller_owner_ref(&()),
+    );
     let patch = Patch::Merge(json!({"metadata": {"ownerReferences": [owner]}}));
-    let patched = api(target).patch(&name, &PatchParams::default(), &patch).await;
-    patched.map(drop).with_context(|| format!("cannot give the Secret {name} to the cluster: delete the cluster, and try again"))
+    let patched = api(target)
+        .patch(&name, &PatchParams::default(), &patch)
+        .await;
+    patched.map(drop).with_context(|| {
+        format!("cannot give the Secret {name} to the cluster: delete the cluster, and try again")
+    })
 }
 
 #[cfg(test)]

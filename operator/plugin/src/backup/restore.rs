@@ -116,7 +116,9 @@ pub async fn restore(target: &Target, arguments: &Restore) -> Result<()> {
     };
     let ca = match (&arguments.ca, &new_cluster) {
         (Some(path), Some(cluster)) => Some(authority::read(path, cluster)?),
-        (Some(_), None) => bail!("the cluster {name} exists and keeps its CA: delete the cluster first, or leave --ca out"),
+        (Some(_), None) => bail!(
+            "the cluster {name} exists and keeps its CA: delete the cluster first, or leave --ca out"
+        ),
         (None, _) => None,
     };
     if has_data && !arguments.yes {

@@ -43,7 +43,8 @@ pub async fn changes(
     let (header, proof) = (context.header(), request.proof);
     let read = context.scan(move |store| {
         let frozen = store.freeze().map_err(Error::from)?;
-        let mut response = mainstay_snapshot::changes(&frozen, &request, bytes_max).map_err(failed)?;
+        let mut response =
+            mainstay_snapshot::changes(&frozen, &request, bytes_max).map_err(failed)?;
         response.header = Some(header);
         Ok((response.proof, grpc::encode(&response, encoding)?))
     });
@@ -110,7 +111,10 @@ pub async fn prove(context: Arc<Context>, request: ProveRequest) -> Result<Prove
 async fn begin_read(context: &Context) -> Result<(), Status> {
     context.read_barrier().await?;
     let alarms = context.applied_state.alarms();
-    match alarms.iter().any(|alarm| alarm.alarm() == AlarmType::Corrupt) {
+    match alarms
+        .iter()
+        .any(|alarm| alarm.alarm() == AlarmType::Corrupt)
+    {
         true => Err(Error::Corrupt.into()),
         false => Ok(()),
     }

@@ -34,7 +34,10 @@ pub async fn snapshot<B: IncomingBody>(
 }
 
 /// The backup of the context's store.
-pub async fn stream(context: Arc<Context>, metadata: RequestMetadata) -> Result<MessageStream, Status> {
+pub async fn stream(
+    context: Arc<Context>,
+    metadata: RequestMetadata,
+) -> Result<MessageStream, Status> {
     let auth_monitor = AuthMonitor::new(context.clone(), metadata.clone());
     // The permission was checked before, but it may have changed while the client sent its request.
     let _ = context.permit(&metadata, |check| check.root()).await?;

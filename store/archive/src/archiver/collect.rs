@@ -58,16 +58,31 @@ struct Timed {
 
 impl Open {
     fn last_time(&self) -> Millis {
-        self.steps.last().map_or(self.tip.header.last_time, Step::last_time)
+        self.steps
+            .last()
+            .map_or(self.tip.header.last_time, Step::last_time)
     }
 
-    fn add(&mut self, response: ChangesResponse, evidence: Option<Evidence>, (asked, arrived, time): (Instant, Instant, Millis)) {
+    fn add(
+        &mut self,
+        response: ChangesResponse,
+        evidence: Option<Evidence>,
+        (asked, arrived, time): (Instant, Instant, Millis),
+    ) {
         let state = &mut self.tip.state;
         let fresh_until = time - millis(arrived - asked);
-        let is_steady = |(then, clock, _): &(Instant, Millis, Millis)| (time - clock - millis(arrived - *then)).abs() <= CLOCK_DRIFT_MAX;
-        let is_same = response.stores.is_empty() && response.deleted.is_empty() && (response.proof, &evidence) == (state.proof, &state.evidence);
+        let is_steady = |(then, clock, _): &(Instant, Millis, Millis)| {
+            (time - clock - millis(arrived - *then)).abs() <= CLOCK_DRIFT_MAX
+        };
+        let is_same = response.stores.is_empty()
+            && response.deleted.is_empty()
+            && (response.proof, &evidence) == (state.proof, &state.evidence);
         // The state has not changed since the last answer, so it stands for all the time between.
-        let since = self.answered.filter(is_steady).map(|(_, _, last)| last).filter(|last| is_same && *last <= time);
+        let since = self
+            .answered
+            .filter(is_steady)
+            .map(|(_, _, last)| last)
+            .filter(|last| is_same && *last <= time);
         match self.steps.last_mut().filter(|_| since.is_some()) {
             Some(last) => last.fresh_until = last.fresh_until.max(fresh_until),
             None => {
@@ -93,7 +108,11 @@ impl Open {
         if self.tip.header.origin.cluster == 0 && self.tip.header.number == 0 {
             let origin = &mut self.tip.header.origin;
             origin.cluster = response.header.map_or(0, |header| header.cluster_id);
-            if self.format_1.take().is_some_and(|end| end.is_continued_by(origin.cluster, &self.tip.state)) {
+            if self
+                .format_1
+                .take()
+                .is_some_and(|end| end.is_continued_by(origin.cluster, &self.tip.state))
+            {
                 origin.history = 0;
             }
         }
@@ -102,11 +121,17 @@ impl Open {
 
     /// Advances the tip, except for its checksum.
     fn close(&mut self, wants_state: bool, first_segment: u64) -> Body {
-        let (steps, state, header) = (std::mem::take(&mut self.steps), &mut self.tip.state, &mut self.tip.header);
+        let (steps, state, header) = (
+            std::mem::take(&mut self.steps),
+            &mut self.tip.state,
+            &mut self.tip.header,
+        );
         state.deleted.retain(|store| store.segment > first_segment);
         let before = std::mem::replace(&mut self.before, state.clone());
         let is_recent = |(segments, bytes): &(u64, usize)| {
-            !wants_state && *segments < STATE_SEGMENTS && *bytes < STATE_SIZES * before.encoded_len()
+            !wants_state
+                && *segments < STATE_SEGMENTS
+                && *bytes < STATE_SIZES * before.encoded_len()
         };
         let recent = self.since_state.filter(is_recent);
         let (segments, bytes) = recent.unwrap_or_default();
@@ -123,13 +148,20 @@ impl Open {
         let revisions = state.stores.values().map(|store| store.cursor.revision);
         header.highest_revision = revisions.fold(header.highest_revision, i64::max);
         (header.revision, header.proof) = (state.cursor(DEFAULT_STORE).revision, state.proof);
-        Body { state: recent.is_none().then_some(before), steps }
+        Body {
+            state: recent.is_none().then_some(before),
+            steps,
+        }
     }
 }
 
 impl<S: Source> Archiver<'_, S> {
     /// Returns why the timeline has ended, or `None` after a request to stop.
-    pub(super) async fn collect(&self, Start { tip, format_1 }: Start, queue: Queue) -> Result<Option<End>> {
+    pub(super) async fn collect(
+        &self,
+        Start { tip, format_1 }: Start,
+        queue: Queue,
+    ) -> Result<Option<End>> {
         let mut open = Open {
             before: tip.state.clone(),
             tip,
@@ -179,7 +211,13 @@ impl<S: Source> Archiver<'_, S> {
                 }
             };
             (pause, has_proof) = (CALL_INTERVAL.min(interval), true);
-            let Some(Timed { answer, asked, arrived, time }) = timed else {
+            let Some(Timed {
+                answer,
+                asked,
+                arrived,
+                time,
+            }) = timed
+            else {
                 stamp = new_stamp(Purpose::Changes);
                 match is_last {
                     true => return Ok(None),
@@ -202,11 +240,18 @@ impl<S: Source> Archiver<'_, S> {
                     }
                     bytes_max = ANSWER_BYTES_MAX.min(bytes_max * 2);
                 }
-                Ok(Answer::End(_)) if Fault::TimelineGrowsWithoutProof.is_planted() => has_proof = false,
+                Ok(Answer::End(_)) if Fault::TimelineGrowsWithoutProof.is_planted() => {
+                    has_proof = false
+                }
                 Ok(Answer::End(end)) => return Ok(Some(end)),
                 Err(error) if is_final(&error) => return Err(error),
                 // The cluster may have committed the stamp for a state that never arrived.
-                Err(_) => (stamp, bytes_max) = (new_stamp(Purpose::Changes), ANSWER_BYTES_MIN.max(bytes_max / 4)),
+                Err(_) => {
+                    (stamp, bytes_max) = (
+                        new_stamp(Purpose::Changes),
+                        ANSWER_BYTES_MIN.max(bytes_max / 4),
+                    )
+                }
             }
             if is_last {
                 return Ok(None);
@@ -215,11 +260,22 @@ impl<S: Source> Archiver<'_, S> {
     }
 
     /// `None` if a request to stop has interrupted it.
-    async fn ask(&self, request: ChangesRequest, evidence: Option<Evidence>, pause: Duration, is_last: bool) -> Option<Timed> {
+    async fn ask(
+        &self,
+        request: ChangesRequest,
+        evidence: Option<Evidence>,
+        pause: Duration,
+        is_last: bool,
+    ) -> Option<Timed> {
         let call = async {
             let asked = Instant::now();
             let answer = self.source.changes(&request, evidence.as_ref()).await;
-            Timed { answer, asked, arrived: Instant::now(), time: (self.clock)() }
+            Timed {
+                answer,
+                asked,
+                arrived: Instant::now(),
+                time: (self.clock)(),
+            }
         };
         if is_last {
             return timeout(LAST_CALL_LIMIT, call).await.ok();
@@ -233,8 +289,14 @@ impl<S: Source> Archiver<'_, S> {
 
     fn note_gaps(&self, state: &State, response: &ChangesResponse, time: Millis) {
         for changes in response.stores.iter().filter(|changes| changes.has_gap) {
-            if let Some(store) = changes.cursor.and_then(|cursor| state.stores.get(&cursor.id)) {
-                tracing::warn!(store = store.name(), "the store has compacted revisions that were not archived yet");
+            if let Some(store) = changes
+                .cursor
+                .and_then(|cursor| state.stores.get(&cursor.id))
+            {
+                tracing::warn!(
+                    store = store.name(),
+                    "the store has compacted revisions that were not archived yet"
+                );
                 self.count_gap(time);
             }
         }
@@ -252,18 +314,27 @@ impl<S: Source> Archiver<'_, S> {
         }
         let (wants_state, (nonce, first_segment)) = {
             let mut shared = self.shared.lock();
-            (std::mem::take(&mut shared.wants_state), shared.first_segment)
+            (
+                std::mem::take(&mut shared.wants_state),
+                shared.first_segment,
+            )
         };
         let is_ours = nonce == open.tip.header.origin.nonce;
         let body = open.close(wants_state, if is_ours { first_segment } else { 0 });
         let header = &mut open.tip.header;
         (header.uptime, header.retention) = (self.uptime(), millis(self.settings.retention));
         let (header, key) = (header.clone(), self.archive.key.clone());
-        let seal = move || Ok((Sealed::new(header, &body, key.as_ref())?, body.into_outline()));
+        let seal = move || {
+            Ok((
+                Sealed::new(header, &body, key.as_ref())?,
+                body.into_outline(),
+            ))
+        };
         let (sealed, outline) = blocking(seal).await.context("cannot write a segment")?;
         open.tip.checksum = Some(sealed.checksum);
         let bytes = sealed.file.len() as u64;
-        self.progress.send_modify(|progress| progress.unsaved_bytes += bytes);
+        self.progress
+            .send_modify(|progress| progress.unsaved_bytes += bytes);
         queue.push(sealed, outline).await
     }
 }

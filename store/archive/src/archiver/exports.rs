@@ -59,7 +59,8 @@ impl Exported {
     /// `None` if the timeline no longer has the store.
     fn is_reached_by(&self, tip: &Tip) -> Option<bool> {
         let cursor = tip.state.stores.get(&self.store)?.cursor;
-        let has_users = cursor.users_version == UNKNOWN_USERS || cursor.users_version >= self.users_version;
+        let has_users =
+            cursor.users_version == UNKNOWN_USERS || cursor.users_version >= self.users_version;
         Some(cursor.revision >= self.revision && has_users)
     }
 }
@@ -69,14 +70,20 @@ impl Bases {
     fn lack(&self, store: &StoreState) -> bool {
         let (id, users) = (store.cursor.id, store.cursor.users_version);
         let has_users = users == UNKNOWN_USERS || store.users_in > 0;
-        let is_usable = |base: &Base| base.revision >= store.gap_until && (has_users || base.users_version == users);
+        let is_usable = |base: &Base| {
+            base.revision >= store.gap_until && (has_users || base.users_version == users)
+        };
         let is_new = mainstay_proto::admin::StoreCursor::of_new_store(id).users_version == users;
         let needs_base = store.gap_until > 0 || !(has_users || is_new);
         needs_base && !self.timeline.bases_of(id).iter().any(is_usable)
     }
 
     fn attempt(&mut self, store: u64) -> &mut Attempt {
-        let first = || Attempt { stored: None, pause: PAUSE_MIN, next: Instant::now() };
+        let first = || Attempt {
+            stored: None,
+            pause: PAUSE_MIN,
+            next: Instant::now(),
+        };
         self.attempts.entry(store).or_insert_with(first)
     }
 }
@@ -96,7 +103,12 @@ impl<S: Source> Archiver<'_, S> {
     }
 
     async fn export_lacking(&self, bases: &mut Option<Bases>) -> Result<()> {
-        let Some(origin) = self.stored.borrow().as_ref().map(|tip| tip.header.origin.clone()) else {
+        let Some(origin) = self
+            .stored
+            .borrow()
+            .as_ref()
+            .map(|tip| tip.header.origin.clone())
+        else {
             return Ok(());
         };
         let bases = match bases.take().filter(|bases| bases.nonce == origin.nonce) {
@@ -104,15 +116,24 @@ impl<S: Source> Archiver<'_, S> {
             None => {
                 let open = async || Timeline::open(self.archive, origin.timeline).await;
                 let timeline = self.retry(Task::StoreBase, open).await?;
-                bases.insert(Bases { timeline, nonce: origin.nonce, attempts: HashMap::new() })
+                bases.insert(Bases {
+                    timeline,
+                    nonce: origin.nonce,
+                    attempts: HashMap::new(),
+                })
             }
         };
         let mut lacking = self.lacking(bases);
         let count = lacking.len() as u64;
-        self.progress.send_if_modified(|progress| std::mem::replace(&mut progress.unrestorable_stores, count) != count);
+        self.progress.send_if_modified(|progress| {
+            std::mem::replace(&mut progress.unrestorable_stores, count) != count
+        });
         if lacking.is_empty() {
             if self.progress.borrow().from.is_none() {
-                let report = async || self.report_first_time(&Timeline::open(self.archive, origin.timeline).await?).await;
+                let report = async || {
+                    self.report_first_time(&Timeline::open(self.archive, origin.timeline).await?)
+                        .await
+                };
                 if let Err(error) = report().await {
                     sleep(RETRY_PAUSE).await;
                     return Err(error);
@@ -148,21 +169,37 @@ impl<S: Source> Archiver<'_, S> {
 
     fn lacking(&self, bases: &mut Bases) -> Vec<u64> {
         let (stored, shared) = (self.stored.borrow(), self.shared.lock());
-        let Some(tip) = stored.as_ref().filter(|tip| tip.header.origin.nonce == bases.nonce) else {
+        let Some(tip) = stored
+            .as_ref()
+            .filter(|tip| tip.header.origin.nonce == bases.nonce)
+        else {
             return Vec::new();
         };
-        bases.attempts.retain(|id, _| tip.state.stores.contains_key(id));
+        bases
+            .attempts
+            .retain(|id, _| tip.state.stores.contains_key(id));
         let is_broken = |id: &u64| {
             let stored = bases.attempts.get(id).and_then(|attempt| attempt.stored);
-            shared.broken.get(id).is_some_and(|found| stored.is_none_or(|stored| stored < *found))
+            shared
+                .broken
+                .get(id)
+                .is_some_and(|found| stored.is_none_or(|stored| stored < *found))
         };
         let stores = tip.state.stores.iter();
-        stores.filter(|(id, store)| bases.lack(store) || is_broken(id)).map(|(id, _)| *id).collect()
+        stores
+            .filter(|(id, store)| bases.lack(store) || is_broken(id))
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     pub(super) async fn report_first_time(&self, timeline: &Timeline) -> Result<()> {
-        let cutoff = self.uptime().saturating_sub(millis(self.settings.retention));
-        let first = timeline.first_time(cutoff, None).await?.context("the timeline has no segment")?;
+        let cutoff = self
+            .uptime()
+            .saturating_sub(millis(self.settings.retention));
+        let first = timeline
+            .first_time(cutoff, None)
+            .await?
+            .context("the timeline has no segment")?;
         self.progress.send_modify(|progress| {
             if progress.timeline == timeline.number.to_string() {
                 progress.from = Some(timestamp(first));
@@ -177,7 +214,13 @@ impl<S: Source> Archiver<'_, S> {
         blocking(move || {
             trailer::verify(&file)?;
             let backup = Backup::open(file.try_clone()?)?;
-            Ok(Exported { revision: backup.revision()?, users_version: backup.users_version()?, store, file, stamp })
+            Ok(Exported {
+                revision: backup.revision()?,
+                users_version: backup.users_version()?,
+                store,
+                file,
+                stamp,
+            })
         })
         .await
     }
@@ -186,38 +229,74 @@ impl<S: Source> Archiver<'_, S> {
         let nonce = bases.nonce;
         let same_timeline = |tip: &Tip| tip.header.origin.nonce == nonce;
         let is_ready = |tip: &Option<Tip>| {
-            let is_awaited = |tip: &Tip| batch.iter().any(|exported| exported.is_reached_by(tip) == Some(false));
-            !tip.as_ref().is_some_and(|tip| same_timeline(tip) && is_awaited(tip))
+            let is_awaited = |tip: &Tip| {
+                batch
+                    .iter()
+                    .any(|exported| exported.is_reached_by(tip) == Some(false))
+            };
+            !tip.as_ref()
+                .is_some_and(|tip| same_timeline(tip) && is_awaited(tip))
         };
-        let (mut stored, limit) = (self.stored.subscribe(), REACH_LIMIT + 2 * self.settings.interval);
+        let (mut stored, limit) = (
+            self.stored.subscribe(),
+            REACH_LIMIT + 2 * self.settings.interval,
+        );
         let is_late = timeout(limit, stored.wait_for(is_ready)).await.is_err();
         let Some(tip) = stored.borrow().clone().filter(same_timeline) else {
             return Ok(());
         };
         batch.retain(|exported| exported.is_reached_by(&tip) == Some(true));
         let stamps = batch.iter().map(|exported| exported.stamp);
-        let stamps = Vec::from_iter([tip.state.proof.unwrap_or_default()].into_iter().chain(stamps));
+        let stamps = Vec::from_iter(
+            [tip.state.proof.unwrap_or_default()]
+                .into_iter()
+                .chain(stamps),
+        );
         let proved = self.source.proves(&stamps).await?;
         let Some((true, proved)) = proved.split_first() else {
             anyhow::bail!("the cluster has not proved that the backup belongs to the timeline");
         };
         let (origin, scratch) = (&tip.header.origin, &self.settings.scratch_dir);
         for (exported, _) in batch.into_iter().zip(proved).filter(|(_, proved)| **proved) {
-            let Exported { store, file, revision, users_version, .. } = exported;
-            let base = Base::of(&file, origin, store, tip.header.number, (revision, users_version))?;
-            self.archive.upload(&base.name(origin.timeline), file, scratch).await?;
-            tracing::info!(store = tip.state.stores.get(&store).map(StoreState::name), revision, "stored a base");
+            let Exported {
+                store,
+                file,
+                revision,
+                users_version,
+                ..
+            } = exported;
+            let base = Base::of(
+                &file,
+                origin,
+                store,
+                tip.header.number,
+                (revision, users_version),
+            )?;
+            self.archive
+                .upload(&base.name(origin.timeline), file, scratch)
+                .await?;
+            tracing::info!(
+                store = tip.state.stores.get(&store).map(StoreState::name),
+                revision,
+                "stored a base"
+            );
             let known = &mut bases.timeline.bases;
             known.retain(|older| older.store != store || older.revision > revision);
             known.insert(known.partition_point(|other| *other < base), base);
             let (attempt, now) = (bases.attempt(store), Instant::now());
-            attempt.pause = match attempt.stored.is_some_and(|last| now - last < 2 * PAUSE_MAX) {
+            attempt.pause = match attempt
+                .stored
+                .is_some_and(|last| now - last < 2 * PAUSE_MAX)
+            {
                 true => (attempt.pause * 4).min(PAUSE_MAX).min(self.period()),
                 false => PAUSE_MIN,
             };
             (attempt.stored, attempt.next) = (Some(now), now + attempt.pause);
         }
-        ensure!(!is_late, "the segments have not reached the revision of the backup");
+        ensure!(
+            !is_late,
+            "the segments have not reached the revision of the backup"
+        );
         Ok(())
     }
 }

@@ -77,34 +77,80 @@ impl Progress {
 
     fn metrics(&self) -> Result<String, fmt::Error> {
         let mut registry = Registry::default();
-        let seconds = |time: Option<Timestamp>| time.map_or(0, |time| time.as_second().unsigned_abs());
+        let seconds =
+            |time: Option<Timestamp>| time.map_or(0, |time| time.as_second().unsigned_abs());
         for (name, help, value) in [
-            ("mainstay_archive_last_cut_timestamp_seconds", "The time of the last cut that is stored", seconds(self.until)),
-            ("mainstay_archive_last_verified_timestamp_seconds", "When the archiver last read the newest state of all stores", seconds(self.verified_at)),
-            ("mainstay_archive_unsaved_bytes", "The segments that wait in memory", self.unsaved_bytes),
-            ("mainstay_archive_unrestorable_stores", "The stores whose newest state cannot be restored", self.unrestorable_stores),
-            ("mainstay_archive_damaged_files", "The damaged or missing files that the last check has met", self.damaged_files),
-            ("mainstay_archive_ended_timelines", "The timelines that only a person deletes", self.ended_timelines),
-            ("mainstay_archive_bytes", "The size of the timelines of format 2", self.bytes),
+            (
+                "mainstay_archive_last_cut_timestamp_seconds",
+                "The time of the last cut that is stored",
+                seconds(self.until),
+            ),
+            (
+                "mainstay_archive_last_verified_timestamp_seconds",
+                "When the archiver last read the newest state of all stores",
+                seconds(self.verified_at),
+            ),
+            (
+                "mainstay_archive_unsaved_bytes",
+                "The segments that wait in memory",
+                self.unsaved_bytes,
+            ),
+            (
+                "mainstay_archive_unrestorable_stores",
+                "The stores whose newest state cannot be restored",
+                self.unrestorable_stores,
+            ),
+            (
+                "mainstay_archive_damaged_files",
+                "The damaged or missing files that the last check has met",
+                self.damaged_files,
+            ),
+            (
+                "mainstay_archive_ended_timelines",
+                "The timelines that only a person deletes",
+                self.ended_timelines,
+            ),
+            (
+                "mainstay_archive_bytes",
+                "The size of the timelines of format 2",
+                self.bytes,
+            ),
         ] {
             registry.register(name, help, ConstGauge::new(value));
         }
-        registry.register("mainstay_archive_gaps", "How often a store had compacted revisions before they were read", ConstCounter::new(self.gaps));
+        registry.register(
+            "mainstay_archive_gaps",
+            "How often a store had compacted revisions before they were read",
+            ConstCounter::new(self.gaps),
+        );
         let mut text = String::new();
         prometheus_client::encoding::text::encode(&mut text, &registry).map(|()| text)
     }
 }
 
-pub(super) async fn serve(address: SocketAddr, progress: watch::Receiver<Progress>) -> std::io::Result<SocketAddr> {
+pub(super) async fn serve(
+    address: SocketAddr,
+    progress: watch::Receiver<Progress>,
+) -> std::io::Result<SocketAddr> {
     pages::serve(address, move |request| {
         let (kind, page) = match request.uri().path() {
-            "/metrics" => ("application/openmetrics-text; version=1.0.0; charset=utf-8", progress.borrow().metrics().ok()),
-            "/" => ("application/json", serde_json::to_string(&*progress.borrow()).ok()),
+            "/metrics" => (
+                "application/openmetrics-text; version=1.0.0; charset=utf-8",
+                progress.borrow().metrics().ok(),
+            ),
+            "/" => (
+                "application/json",
+                serde_json::to_string(&*progress.borrow()).ok(),
+            ),
             _ => ("text/plain", None),
         };
-        let status = page.as_ref().map_or(StatusCode::NOT_FOUND, |_| StatusCode::OK);
+        let status = page
+            .as_ref()
+            .map_or(StatusCode::NOT_FOUND, |_| StatusCode::OK);
         let mut response = Response::new(page.unwrap_or_default().into());
-        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+        response
+            .headers_mut()
+            .insert(CONTENT_TYPE, HeaderValue::from_static(kind));
         *response.status_mut() = status;
         response
     })
@@ -128,7 +174,11 @@ mod tests {
         ] {
             let json = serde_json::json!({"timeline": "a", "errors": {task: "an error"}});
             let progress: Progress = serde_json::from_value(json).unwrap();
-            assert_eq!((progress.format, progress.has_unsaved_writes()), (0, has_unsaved_writes), "{task}");
+            assert_eq!(
+                (progress.format, progress.has_unsaved_writes()),
+                (0, has_unsaved_writes),
+                "{task}"
+            );
         }
         assert_eq!(Task::StoreSegment.to_string(), "store a segment");
     }

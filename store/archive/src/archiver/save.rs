@@ -31,7 +31,9 @@ pub(super) struct Queue {
 impl Queue {
     pub async fn push(&self, sealed: Sealed, outline: Body) -> Result<()> {
         let bytes = sealed.file.len() + OUTLINE_FACTOR * outline.encoded_len();
-        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(WAITING_BYTES_MAX);
+        let bytes = u32::try_from(bytes)
+            .unwrap_or(u32::MAX)
+            .min(WAITING_BYTES_MAX);
         let room = self.room.clone().acquire_many_owned(bytes).await?;
         let sent = self.sender.send((sealed, outline, room));
         sent.map_err(|_| anyhow::anyhow!("the archiver has stopped"))
@@ -52,14 +54,23 @@ impl<S: Source> Archiver<'_, S> {
     /// Writes one timeline. Returns `None` if it may go on, after a request to stop or when its files must be read again.
     pub(super) async fn follow(&self, mut start: Start) -> Result<Option<Ended>> {
         let (origin, mut has_lost) = (start.tip.header.origin.clone(), false);
-        tracing::info!(timeline = origin.timeline, reason = origin.reason, "archiving");
+        tracing::info!(
+            timeline = origin.timeline,
+            reason = origin.reason,
+            "archiving"
+        );
         loop {
-            self.stored.send_replace(Some(start.tip.clone()).filter(|tip| tip.header.number > 0));
+            self.stored
+                .send_replace(Some(start.tip.clone()).filter(|tip| tip.header.number > 0));
             self.report_stored(None);
             let (sender, waiting) = mpsc::unbounded_channel();
-            let queue = Queue { room: Arc::new(Semaphore::new(WAITING_BYTES_MAX as usize)), sender };
+            let queue = Queue {
+                room: Arc::new(Semaphore::new(WAITING_BYTES_MAX as usize)),
+                sender,
+            };
             let outcome = tokio::try_join!(biased; self.collect(start, queue), self.save(waiting));
-            self.progress.send_modify(|progress| progress.unsaved_bytes = 0);
+            self.progress
+                .send_modify(|progress| progress.unsaved_bytes = 0);
             match outcome {
                 Ok((Some(end), ())) => {
                     tracing::warn!(timeline = origin.timeline, "the timeline has ended: {end}");
@@ -76,23 +87,36 @@ impl<S: Source> Archiver<'_, S> {
             let Some(stored) = self.stored.borrow().clone() else {
                 return Ok(None);
             };
-            let Some(tip) = self.retry(Task::Start, async || self.catch_up(stored.clone()).await).await? else {
+            let Some(tip) = self
+                .retry(Task::Start, async || self.catch_up(stored.clone()).await)
+                .await?
+            else {
                 return Ok(None);
             };
-            start = Start { tip, format_1: None };
+            start = Start {
+                tip,
+                format_1: None,
+            };
         }
     }
 
     async fn save(&self, mut waiting: mpsc::UnboundedReceiver<Waiting>) -> Result<()> {
         while let Some((sealed, outline, _room)) = waiting.recv().await {
-            if !self.retry(Task::StoreSegment, async || self.create(&sealed).await).await? {
+            if !self
+                .retry(Task::StoreSegment, async || self.create(&sealed).await)
+                .await?
+            {
                 return Err(Taken.into());
             }
             let bytes = sealed.file.len() as u64;
             self.stored.send_modify(|stored| {
                 let mut state = stored.take().map_or_else(State::default, |tip| tip.state);
                 state.apply_all(&outline, sealed.header.number);
-                *stored = Some(Tip { header: sealed.header, checksum: Some(sealed.checksum), state });
+                *stored = Some(Tip {
+                    header: sealed.header,
+                    checksum: Some(sealed.checksum),
+                    state,
+                });
             });
             self.shared.lock().new_bytes += bytes;
             self.progress.send_modify(|progress| {
@@ -113,7 +137,11 @@ impl<S: Source> Archiver<'_, S> {
         }
         if !self.archive.create(&name, sealed.file.clone()).await? {
             // An earlier attempt may have succeeded although it reported an error.
-            let found = self.archive.read(&name, segment::BYTES_MAX).await.split_damage()?;
+            let found = self
+                .archive
+                .read(&name, segment::BYTES_MAX)
+                .await
+                .split_damage()?;
             if found.ok().is_none_or(|found| found != sealed.file) {
                 return Ok(false);
             }
@@ -125,7 +153,9 @@ impl<S: Source> Archiver<'_, S> {
                 self.shared.lock().wants_state = true;
                 self.damage_seen.notify_one();
             }
-            self.archive.create(&description, DESCRIPTION_TEXT.into()).await?;
+            self.archive
+                .create(&description, DESCRIPTION_TEXT.into())
+                .await?;
         }
         Ok(true)
     }
@@ -143,7 +173,9 @@ impl<S: Source> Archiver<'_, S> {
                 progress.reason.clone_from(&header.origin.reason);
             }
             let is_cut = state.stores.values().all(|store| !store.is_behind);
-            let until = is_cut.then_some(header.last_time).or(cut.map(Step::last_time));
+            let until = is_cut
+                .then_some(header.last_time)
+                .or(cut.map(Step::last_time));
             progress.until = until.map(timestamp).or(progress.until);
             progress.revision = header.revision;
         });

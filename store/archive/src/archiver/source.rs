@@ -31,7 +31,9 @@ const OLDER_MEMBERS_LIMIT: Duration = Duration::from_secs(30);
 /// Why a timeline cannot go on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum End {
-    #[error("the cluster does not prove that it has the last cut: it was restored, created again, or has lost writes")]
+    #[error(
+        "the cluster does not prove that it has the last cut: it was restored, created again, or has lost writes"
+    )]
     NoProof,
     #[error("the cluster has another id")]
     OtherCluster,
@@ -49,7 +51,11 @@ pub enum Answer {
 
 pub trait Source {
     /// `evidence` came with the proof in the request.
-    async fn changes(&self, request: &ChangesRequest, evidence: Option<&Evidence>) -> Result<Answer>;
+    async fn changes(
+        &self,
+        request: &ChangesRequest,
+        evidence: Option<&Evidence>,
+    ) -> Result<Answer>;
 
     /// Writes a backup of one store into an empty file, and returns its stamp.
     async fn export(&self, store: u64, to: &File) -> Result<Stamp>;
@@ -95,10 +101,19 @@ fn is_not_offered(error: &mainstay_client::Error) -> bool {
 
 impl Cluster {
     pub fn new(client: Client) -> Cluster {
-        Cluster { feed: FeedSource::new(client.clone()), client, mode: Mutex::default() }
+        Cluster {
+            feed: FeedSource::new(client.clone()),
+            client,
+            mode: Mutex::default(),
+        }
     }
 
-    async fn ask(&self, request: &ChangesRequest, evidence: Option<&Evidence>, patience: Duration) -> Result<Answer> {
+    async fn ask(
+        &self,
+        request: &ChangesRequest,
+        evidence: Option<&Evidence>,
+        patience: Duration,
+    ) -> Result<Answer> {
         let mode = *self.mode.lock();
         let is_probe_due = mode.probed.is_none_or(|at| at.elapsed() >= PROBE_INTERVAL);
         if is_probe_due && evidence.is_some() {
@@ -109,7 +124,11 @@ impl Cluster {
                     let answer = self.feed.changes(request, evidence, patience).await?;
                     self.feed.close();
                     *self.mode.lock() = Mode::default();
-                    return Ok(Answer::End(if let Answer::End(end) = answer { end } else { End::Upgraded }));
+                    return Ok(Answer::End(if let Answer::End(end) = answer {
+                        end
+                    } else {
+                        End::Upgraded
+                    }));
                 }
             }
         } else if is_probe_due || evidence.is_none() {
@@ -125,8 +144,14 @@ impl Cluster {
                     });
                 }
             };
-            let since = *self.mode.lock().missing_since.get_or_insert_with(Instant::now);
-            if request.proof.is_some() && (error.is_denied() || since.elapsed() < OLDER_MEMBERS_LIMIT) {
+            let since = *self
+                .mode
+                .lock()
+                .missing_since
+                .get_or_insert_with(Instant::now);
+            if request.proof.is_some()
+                && (error.is_denied() || since.elapsed() < OLDER_MEMBERS_LIMIT)
+            {
                 return Err(error.into());
             }
         }
@@ -142,7 +167,9 @@ impl Cluster {
     async fn refuse_stores(&self) -> Result<()> {
         match self.client.stores().list().await {
             Ok(stores) if !stores.is_empty() => {
-                bail!("the cluster has stores, and its members are older than this archiver: upgrade them first")
+                bail!(
+                    "the cluster has stores, and its members are older than this archiver: upgrade them first"
+                )
             }
             Err(error) if !is_not_offered(&error) => Err(error.into()),
             listed => {
@@ -158,12 +185,30 @@ impl Cluster {
 }
 
 impl Source for Cluster {
-    async fn changes(&self, request: &ChangesRequest, evidence: Option<&Evidence>) -> Result<Answer> {
+    async fn changes(
+        &self,
+        request: &ChangesRequest,
+        evidence: Option<&Evidence>,
+    ) -> Result<Answer> {
         let (began, failures) = (Instant::now(), self.mode.lock().failures);
-        let answer = self.ask(request, evidence, PATIENCE * (1 << failures.min(DOUBLINGS_MAX))).await;
-        self.mode.lock().failures = if answer.is_ok() { 0 } else { failures.saturating_add(1) };
+        let answer = self
+            .ask(
+                request,
+                evidence,
+                PATIENCE * (1 << failures.min(DOUBLINGS_MAX)),
+            )
+            .await;
+        self.mode.lock().failures = if answer.is_ok() {
+            0
+        } else {
+            failures.saturating_add(1)
+        };
         // After other errors the client has changed the member by itself.
-        let is_left = |error: &anyhow::Error| error.downcast_ref().is_some_and(|error: &mainstay_client::Error| error.code().is_none());
+        let is_left = |error: &anyhow::Error| {
+            error
+                .downcast_ref()
+                .is_some_and(|error: &mainstay_client::Error| error.code().is_none())
+        };
         match &answer {
             Ok(_) if began.elapsed() < SLOW_ANSWER || self.uses_feed() => {}
             Err(error) if is_left(error) => {}
@@ -177,8 +222,16 @@ impl Source for Cluster {
             return self.feed.export(to).await;
         }
         let stamp = new_stamp(Purpose::Export);
-        let request = ExportRequest { store, stamp: Some(stamp) };
-        receive(archive::export(&self.client, request, SILENCE_MAX).await?, to).await.map(|()| stamp)
+        let request = ExportRequest {
+            store,
+            stamp: Some(stamp),
+        };
+        receive(
+            archive::export(&self.client, request, SILENCE_MAX).await?,
+            to,
+        )
+        .await
+        .map(|()| stamp)
     }
 
     async fn proves(&self, stamps: &[Stamp]) -> Result<Vec<bool>> {
@@ -193,7 +246,8 @@ impl Source for Cluster {
 }
 
 async fn receive(mut pieces: Snapshot, to: &File) -> Result<()> {
-    let mut file = tokio::io::BufWriter::with_capacity(1 << 20, tokio::fs::File::from_std(to.try_clone()?));
+    let mut file =
+        tokio::io::BufWriter::with_capacity(1 << 20, tokio::fs::File::from_std(to.try_clone()?));
     while let Some(piece) = pieces.next().await? {
         file.write_all(&piece).await?;
     }

@@ -22,24 +22,40 @@ pub(super) type Ended = (u64, End);
 impl<S: Source> Archiver<'_, S> {
     pub(super) async fn start(&self, ended: Option<&Ended>) -> Result<Start> {
         let timelines = self.archive.timelines().await?;
-        let last_header = timelines.iter().rev().find_map(|timeline| timeline.header.clone());
+        let last_header = timelines
+            .iter()
+            .rev()
+            .find_map(|timeline| timeline.header.clone());
         self.raise_uptime(last_header.as_ref().map_or(0, |header| header.uptime));
         let format_1 = match timelines.is_empty() {
             true => v1::end(self.archive).await?,
             false => None,
         };
-        let has_key = last_header.as_ref().is_some_and(|header| header.origin.key_id.is_some());
-        if self.archive.key.is_none() && (has_key || format_1.as_ref().is_some_and(|end| end.has_key)) {
+        let has_key = last_header
+            .as_ref()
+            .is_some_and(|header| header.origin.key_id.is_some());
+        if self.archive.key.is_none()
+            && (has_key || format_1.as_ref().is_some_and(|end| end.has_key))
+        {
             return Err(KeyMissing.into());
         }
-        let end = ended.filter(|(nonce, _)| last_header.as_ref().is_some_and(|it| it.origin.nonce == *nonce));
+        let end = ended.filter(|(nonce, _)| {
+            last_header
+                .as_ref()
+                .is_some_and(|it| it.origin.nonce == *nonce)
+        });
         let reason = match (timelines.last(), end) {
             (None, _) if format_1.is_some() => "the first one of format 2".to_owned(),
             (None, _) => "the first one".to_owned(),
             (Some(newest), Some((_, end))) if newest.header.is_some() => end.to_string(),
             (Some(newest), _) if newest.check_key().is_err() => "the key has changed".to_owned(),
             (Some(newest), _) => match self.tip_of(newest).await.split_damage()? {
-                Ok(tip) => return Ok(Start { tip, format_1: None }),
+                Ok(tip) => {
+                    return Ok(Start {
+                        tip,
+                        format_1: None,
+                    });
+                }
                 Err(damage) => format!("the end of the last one is lost: {damage}"),
             },
         };
@@ -55,11 +71,23 @@ impl<S: Source> Archiver<'_, S> {
             nonce: rand::random(),
             cluster: 0,
             key_id: self.archive.key.as_ref().map(Key::id),
-            history: if continues { last.origin.history } else { timeline },
+            history: if continues {
+                last.origin.history
+            } else {
+                timeline
+            },
             reason,
         };
-        let header = Header { origin, highest_revision: last.highest_revision, ..Header::default() };
-        let tip = Tip { header, checksum: None, state: State::default() };
+        let header = Header {
+            origin,
+            highest_revision: last.highest_revision,
+            ..Header::default()
+        };
+        let tip = Tip {
+            header,
+            checksum: None,
+            state: State::default(),
+        };
         Ok(Start { tip, format_1 })
     }
 
@@ -76,15 +104,23 @@ impl<S: Source> Archiver<'_, S> {
     pub(super) async fn catch_up(&self, mut tip: Tip) -> Result<Option<Tip>> {
         let (timeline, before) = (tip.header.origin.timeline, tip.header.number);
         loop {
-            let sealed = match self.archive.sealed(timeline, tip.header.number + 1).await.split_damage()? {
+            let sealed = match self
+                .archive
+                .sealed(timeline, tip.header.number + 1)
+                .await
+                .split_damage()?
+            {
                 Ok(sealed) if tip.checksum.is_some_and(|last| sealed.follows(&last)) => sealed,
-                Err(damage) if damage.is_missing() && tip.header.number > before => return Ok(Some(tip)),
+                Err(damage) if damage.is_missing() && tip.header.number > before => {
+                    return Ok(Some(tip));
+                }
                 Ok(_) | Err(_) => return Ok(None),
             };
             let Ok(segment) = self.archive.unseal(sealed).await.split_damage()? else {
                 return Ok(None);
             };
-            tip.state.apply_all(&segment.body.into_outline(), segment.sealed.header.number);
+            tip.state
+                .apply_all(&segment.body.into_outline(), segment.sealed.header.number);
             (tip.header, tip.checksum) = (segment.sealed.header, Some(segment.sealed.checksum));
             self.raise_uptime(tip.header.uptime);
         }

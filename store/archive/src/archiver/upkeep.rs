@@ -41,12 +41,17 @@ struct Findings {
 
 /// See [`super::Progress::lost_timeline`].
 fn lost_timeline(timelines: &[Timeline], has_format_1: bool, cutoff: Millis) -> Option<String> {
-    let mut headers = timelines.iter().rev().filter_map(|timeline| timeline.header.as_ref());
+    let mut headers = timelines
+        .iter()
+        .rev()
+        .filter_map(|timeline| timeline.header.as_ref());
     let newest = headers.next()?;
     let was_restored = |lost: i64| newest.revision > lost.max(RAISED_BY_RESTORE);
     match headers.find(|other| other.origin.history != newest.origin.history) {
-        Some(lost) => (lost.uptime >= cutoff && !was_restored(lost.revision)).then(|| lost.origin.timeline.to_string()),
-        None => (has_format_1 && newest.origin.history != 0 && cutoff <= 0 && !was_restored(0)).then(|| "of format 1".to_owned()),
+        Some(lost) => (lost.uptime >= cutoff && !was_restored(lost.revision))
+            .then(|| lost.origin.timeline.to_string()),
+        None => (has_format_1 && newest.origin.history != 0 && cutoff <= 0 && !was_restored(0))
+            .then(|| "of format 1".to_owned()),
     }
 }
 
@@ -55,7 +60,11 @@ impl<S: Source> Archiver<'_, S> {
         let (mut stored, mut retry_pause) = (self.stored.subscribe(), RETRY_MIN);
         let mut new_bytes_max = NEW_BYTES_MIN;
         loop {
-            let Ok(Some(current)) = stored.wait_for(Option::is_some).await.map(|tip| tip.as_ref().map(|tip| tip.header.origin.timeline)) else {
+            let Ok(Some(current)) = stored
+                .wait_for(Option::is_some)
+                .await
+                .map(|tip| tip.as_ref().map(|tip| tip.header.origin.timeline))
+            else {
                 continue;
             };
             let is_large = std::mem::take(&mut self.shared.lock().new_bytes) > new_bytes_max;
@@ -66,20 +75,38 @@ impl<S: Source> Archiver<'_, S> {
                     (retry_pause, new_bytes_max) = (RETRY_MIN, NEW_BYTES_MIN.max(2 * base_bytes));
                     self.period()
                 }
-                Ok(None) | Err(_) => std::mem::replace(&mut retry_pause, RETRY_MAX.min(retry_pause * 2)),
+                Ok(None) | Err(_) => {
+                    std::mem::replace(&mut retry_pause, RETRY_MAX.min(retry_pause * 2))
+                }
             };
             let began = Instant::now();
             let is_due = || {
                 // A full disk may have room after the next expiry.
-                let is_stuck = self.progress.borrow().errors.contains_key(&Task::StoreSegment);
-                let is_ended = self.stored.borrow().as_ref().is_some_and(|tip| tip.header.origin.timeline != current);
-                is_ended || (is_stuck && began.elapsed() >= RETRY_MAX) || self.shared.lock().new_bytes > new_bytes_max
+                let is_stuck = self
+                    .progress
+                    .borrow()
+                    .errors
+                    .contains_key(&Task::StoreSegment);
+                let is_ended = self
+                    .stored
+                    .borrow()
+                    .as_ref()
+                    .is_some_and(|tip| tip.header.origin.timeline != current);
+                is_ended
+                    || (is_stuck && began.elapsed() >= RETRY_MAX)
+                    || self.shared.lock().new_bytes > new_bytes_max
             };
             let wait = async {
-                while !is_due() && timeout(CHECK_INTERVAL, self.damage_seen.notified()).await.is_err() {}
+                while !is_due()
+                    && timeout(CHECK_INTERVAL, self.damage_seen.notified())
+                        .await
+                        .is_err()
+                {}
                 sleep(CHECK_INTERVAL).await;
             };
-            timeout(pause.min(self.period()), wait).await.unwrap_or_default();
+            timeout(pause.min(self.period()), wait)
+                .await
+                .unwrap_or_default();
         }
     }
 
@@ -94,49 +121,85 @@ impl<S: Source> Archiver<'_, S> {
             deleted = deleted.and(self.expire(timeline, cutoff, &mut findings).await);
         }
         // The newest first, so that a failure in an old one cannot hide its damage.
-        for timeline in timelines.iter_mut().rev().filter(|timeline| timeline.check_key().is_ok()) {
+        for timeline in timelines
+            .iter_mut()
+            .rev()
+            .filter(|timeline| timeline.check_key().is_ok())
+        {
             if timeline.number == current {
-                let due = if is_large { uptime } else { uptime - millis(self.period()) / 2 };
+                let due = if is_large {
+                    uptime
+                } else {
+                    uptime - millis(self.period()) / 2
+                };
                 let renewed = self.renew(timeline, due, &mut findings).await;
                 let mut shared = self.shared.lock();
-                shared.broken = findings.broken.iter().map(|store| (*store, began)).collect();
+                shared.broken = findings
+                    .broken
+                    .iter()
+                    .map(|store| (*store, began))
+                    .collect();
                 shared.wants_state |= findings.is_incomplete;
                 renewed?;
             } else {
                 // A timeline that has ended shrinks to bases of its last state.
-                let has_expired = timeline.header.as_ref().is_some_and(|header| header.uptime <= cutoff);
+                let has_expired = timeline
+                    .header
+                    .as_ref()
+                    .is_some_and(|header| header.uptime <= cutoff);
                 let mut own = Findings::default();
-                self.renew(timeline, if has_expired { uptime } else { -1 }, &mut own).await?;
+                self.renew(timeline, if has_expired { uptime } else { -1 }, &mut own)
+                    .await?;
                 findings.damage.extend(own.damage);
             }
         }
-        let format_1 = v1::keep_up(self.archive, cutoff > 0 && findings.broken.is_empty(), scratch).await?;
+        let format_1 = v1::keep_up(
+            self.archive,
+            cutoff > 0 && findings.broken.is_empty(),
+            scratch,
+        )
+        .await?;
         for damage in &findings.damage {
             tracing::warn!("{damage}");
         }
         self.progress.send_modify(|progress| {
-            progress.verified_at = Some(timestamp((self.clock)())).filter(|_| !findings.is_incomplete).or(progress.verified_at);
+            progress.verified_at = Some(timestamp((self.clock)()))
+                .filter(|_| !findings.is_incomplete)
+                .or(progress.verified_at);
             progress.damaged_files = findings.damage.len() as u64;
             progress.ended_timelines = (timelines.len() + format_1).saturating_sub(1) as u64;
             progress.lost_timeline = lost_timeline(&timelines, format_1 > 0, cutoff);
             progress.bytes = timelines.iter().map(Timeline::bytes).sum();
         });
         let timeline = timelines.iter().find(|timeline| timeline.number == current);
-        if let Some(timeline) = timeline.filter(|_| self.progress.borrow().from.is_some() && !findings.is_incomplete) {
+        if let Some(timeline) =
+            timeline.filter(|_| self.progress.borrow().from.is_some() && !findings.is_incomplete)
+        {
             self.report_first_time(timeline).await?;
         }
         if timeline.is_none() {
             self.shared.lock().wants_state = true;
         }
-        deleted.map(|()| (timeline.is_some() && !findings.is_incomplete).then_some(findings.base_bytes))
+        deleted.map(|()| {
+            (timeline.is_some() && !findings.is_incomplete).then_some(findings.base_bytes)
+        })
     }
 
-    async fn expire(&self, timeline: &mut Timeline, cutoff: Millis, findings: &mut Findings) -> Result<()> {
+    async fn expire(
+        &self,
+        timeline: &mut Timeline,
+        cutoff: Millis,
+        findings: &mut Findings,
+    ) -> Result<()> {
         for folder in [BASES, CUTS] {
-            self.archive.remove_leftovers(&format!("{}/{folder}", timeline.number)).await?;
+            self.archive
+                .remove_leftovers(&format!("{}/{folder}", timeline.number))
+                .await?;
         }
         if timeline.check_key().is_ok() {
-            findings.damage.extend(expiry::expire(timeline, cutoff, &self.settings.scratch_dir).await?);
+            findings
+                .damage
+                .extend(expiry::expire(timeline, cutoff, &self.settings.scratch_dir).await?);
         }
         if let Some((header, first)) = timeline.header.as_ref().zip(timeline.segments.first()) {
             self.shared.lock().first_segment = (header.origin.nonce, *first);
@@ -149,29 +212,54 @@ impl<S: Source> Archiver<'_, S> {
         let (newest, damage) = timeline.newest_readable().await?;
         findings.is_incomplete = damage.is_some();
         findings.damage.extend(damage);
-        let Some((newest, header)) = newest.zip(timeline.header.as_ref()).filter(|_| !findings.is_incomplete) else {
+        let Some((newest, header)) = newest
+            .zip(timeline.header.as_ref())
+            .filter(|_| !findings.is_incomplete)
+        else {
             return Ok(());
         };
         let is_recent = async |number| Ok(timeline.header_of(number).await?.uptime > due);
-        let recent = partition(&timeline.segments, is_recent).await?.1.unwrap_or(u64::MAX);
+        let recent = partition(&timeline.segments, is_recent)
+            .await?
+            .1
+            .unwrap_or(u64::MAX);
         let (scratch, mut outcome) = (&self.settings.scratch_dir, Ok(()));
         let mut reader = Reader::new(timeline, &newest, None, scratch)?;
-        for (id, store) in newest.state.stores.iter().filter(|(id, _)| !timeline.erased.contains(id)) {
+        for (id, store) in newest
+            .state
+            .stores
+            .iter()
+            .filter(|(id, _)| !timeline.erased.contains(id))
+        {
             let (cursor, damaged_before) = (store.cursor, reader.damage.len());
             let reading = reader.read(store, cursor.revision).await?;
-            let Some(reading) = reading.filter(|reading| reading.replay.revision == cursor.revision) else {
+            let Some(reading) =
+                reading.filter(|reading| reading.replay.revision == cursor.revision)
+            else {
                 findings.broken.push(*id);
                 continue;
             };
             findings.base_bytes += reading.base.map_or(0, |base| base.bytes);
-            let is_due = reading.base.map_or(store.since, |base| base.segment) < recent || reader.damage.len() > damaged_before;
+            let is_due = reading.base.map_or(store.since, |base| base.segment) < recent
+                || reader.damage.len() > damaged_before;
             if !reading.has_users {
-                findings.broken.extend((is_due || cursor.users_version != UNKNOWN_USERS).then_some(*id));
+                findings
+                    .broken
+                    .extend((is_due || cursor.users_version != UNKNOWN_USERS).then_some(*id));
             } else if is_due && reading.since.is_some() && outcome.is_ok() {
                 let file = self.rebuild(reading).await?;
-                let base = Base::of(&file, &header.origin, *id, newest.segment, (cursor.revision, cursor.users_version))?;
+                let base = Base::of(
+                    &file,
+                    &header.origin,
+                    *id,
+                    newest.segment,
+                    (cursor.revision, cursor.users_version),
+                )?;
                 // A full disk must not end the check.
-                outcome = self.archive.upload(&base.name(timeline.number), file, scratch).await;
+                outcome = self
+                    .archive
+                    .upload(&base.name(timeline.number), file, scratch)
+                    .await;
             }
         }
         findings.damage.extend(reader.damage);

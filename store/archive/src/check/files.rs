@@ -20,16 +20,33 @@ const FILE_BYTES_MIN: u64 = 32;
 pub fn check_names(timeline: &Timeline, problems: &mut Vec<String>) {
     let name = |segment| segment_name(timeline.number, segment);
     let next = timeline.segments.iter().skip(1).copied();
-    for (segment, next) in timeline.segments.iter().zip(next.chain([timeline.last_segment() + 1])) {
+    for (segment, next) in timeline
+        .segments
+        .iter()
+        .zip(next.chain([timeline.last_segment() + 1]))
+    {
         match next - segment {
             1 => {}
             2 => problems.push(Damaged::missing(&name(segment + 1)).to_string()),
-            more => problems.push(format!("{}, and so are the next {}", Damaged::missing(&name(segment + 1)), more - 2)),
+            more => problems.push(format!(
+                "{}, and so are the next {}",
+                Damaged::missing(&name(segment + 1)),
+                more - 2
+            )),
         }
     }
-    let segments = timeline.segment_bytes.iter().map(|(segment, bytes)| (name(*segment), *bytes));
-    let bases = timeline.bases.iter().map(|base| (base.name(timeline.number), base.bytes));
-    for (name, _) in segments.chain(bases).filter(|(_, bytes)| *bytes < FILE_BYTES_MIN) {
+    let segments = timeline
+        .segment_bytes
+        .iter()
+        .map(|(segment, bytes)| (name(*segment), *bytes));
+    let bases = timeline
+        .bases
+        .iter()
+        .map(|base| (base.name(timeline.number), base.bytes));
+    for (name, _) in segments
+        .chain(bases)
+        .filter(|(_, bytes)| *bytes < FILE_BYTES_MIN)
+    {
         problems.push(Damaged::new(&name, "it is cut off").to_string());
     }
 }
@@ -45,7 +62,8 @@ pub async fn read_all(
 ) -> Result<()> {
     let has_key = timeline.check_key().is_ok();
     // A file that was listed and is missing now has expired meanwhile.
-    let mut report = |damage: Damaged| problems.extend((!damage.is_missing()).then(|| damage.to_string()));
+    let mut report =
+        |damage: Damaged| problems.extend((!damage.is_missing()).then(|| damage.to_string()));
     let (mut times, mut gaps, mut next_cut) = (Vec::new(), Vec::new(), None::<Millis>);
     let mut segments = timeline.backwards(timeline.segments.clone().into_iter().rev());
     while let Some((_, sealed)) = segments.next().await {
@@ -54,18 +72,33 @@ pub async fn read_all(
             Ok(sealed) => timeline.archive.unseal(sealed).await,
             Err(error) => Err(error),
         };
-        let steps = unsealed.split_damage()?.map_err(&mut report).map(|segment| segment.body.steps);
+        let steps = unsealed
+            .split_damage()?
+            .map_err(&mut report)
+            .map(|segment| segment.body.steps);
         for step in steps.iter().flatten().rev() {
             if step.is_cut()
                 && let Some(next) = next_cut.replace(step.time)
                 && next > step.fresh_until.saturating_add(CUT_AGE_MAX)
                 && times.len() < HOLES_SHOWN
             {
-                times.push(format!("no cut between {} and {}", timestamp(step.last_time()), timestamp(next)));
+                times.push(format!(
+                    "no cut between {} and {}",
+                    timestamp(step.last_time()),
+                    timestamp(next)
+                ));
             }
-            for entry in step.entries.iter().filter(|entry| entry.changes.has_gap && entry.before.revision > 1) {
+            for entry in step
+                .entries
+                .iter()
+                .filter(|entry| entry.changes.has_gap && entry.before.revision > 1)
+            {
                 if only.is_none_or(|id| id == entry.before.id) && gaps.len() < HOLES_SHOWN {
-                    let (id, first, last) = (entry.before.id, entry.before.revision + 1, entry.after().revision);
+                    let (id, first, last) = (
+                        entry.before.id,
+                        entry.before.revision + 1,
+                        entry.after().revision,
+                    );
                     let time = timestamp(step.time);
                     gaps.push(format!("revisions {first} to {last} of the store with the id {id} were compacted before {time}"));
                 }
@@ -75,7 +108,8 @@ pub async fn read_all(
     for hole in times.iter().rev().chain(gaps.iter().rev()) {
         writeln!(out, "  hole       {hole}")?;
     }
-    let is_due = |base: &&Base| has_key && !read.contains(base) && only.is_none_or(|id| id == base.store);
+    let is_due =
+        |base: &&Base| has_key && !read.contains(base) && only.is_none_or(|id| id == base.store);
     for base in timeline.bases.iter().filter(is_due) {
         if let Err(damage) = timeline.download(base, scratch).await.split_damage()? {
             report(damage);

@@ -102,16 +102,26 @@ impl Bucket {
     /// The files that exist and are damaged.
     pub fn spoiled(&self) -> Vec<String> {
         let content = self.0.lock();
-        let spoiled = content.spoiled.iter().filter(|(name, now)| content.files.get(*name) == Some(now));
+        let spoiled = content
+            .spoiled
+            .iter()
+            .filter(|(name, now)| content.files.get(*name) == Some(now));
         spoiled.map(|(name, _)| name.clone()).collect()
     }
 
     pub fn damage(&self, random: &mut StdRng) {
-        let Content { files, spoiled, was_damaged, .. } = &mut *self.0.lock();
+        let Content {
+            files,
+            spoiled,
+            was_damaged,
+            ..
+        } = &mut *self.0.lock();
         let ending = if random.random() { ".db" } else { ".seg" };
         let mut choose = || {
             let fitting = Vec::from_iter(files.iter().filter(|(name, _)| name.ends_with(ending)));
-            let (name, file) = fitting.into_iter().choose(&mut StdRng::seed_from_u64(random.random()))?;
+            let (name, file) = fitting
+                .into_iter()
+                .choose(&mut StdRng::seed_from_u64(random.random()))?;
             Some((name.clone(), file.to_vec()))
         };
         let (Some((name, mut file)), Some((other_name, other))) = (choose(), choose()) else {
@@ -134,7 +144,11 @@ impl Bucket {
         spoiled.insert(name, file.into());
     }
 
-    async fn call<T>(&self, writes: bool, effect: impl FnOnce(&mut BTreeMap<String, Bytes>) -> T) -> Result<T> {
+    async fn call<T>(
+        &self,
+        writes: bool,
+        effect: impl FnOnce(&mut BTreeMap<String, Bytes>) -> T,
+    ) -> Result<T> {
         let pass = || {
             let mut content = self.0.lock();
             let (health, dice) = (content.health, content.random.random());
@@ -154,13 +168,20 @@ impl Bucket {
 #[async_trait]
 impl Place for Bucket {
     async fn list(&self, folder: &str) -> Result<Listing> {
-        let prefix = if folder.is_empty() { String::new() } else { format!("{folder}/") };
+        let prefix = if folder.is_empty() {
+            String::new()
+        } else {
+            format!("{folder}/")
+        };
         self.call(false, |files| {
             let mut listing = Listing::default();
             for (name, file) in files.range(prefix.clone()..) {
-                let Some(name) = name.strip_prefix(&prefix) else { break };
+                let Some(name) = name.strip_prefix(&prefix) else {
+                    break;
+                };
                 match name.split_once('/') {
-                    Some((folder, _)) if listing.folders.last().is_some_and(|last| last == folder) => {}
+                    Some((folder, _))
+                        if listing.folders.last().is_some_and(|last| last == folder) => {}
                     Some((folder, _)) => listing.folders.push(folder.to_owned()),
                     None => listing.files.push((name.to_owned(), file.len() as u64)),
                 }
@@ -176,7 +197,9 @@ impl Place for Bucket {
     }
 
     async fn create(&self, name: &str, content: Bytes) -> Result<bool> {
-        let create = |files: &mut BTreeMap<_, _>| !files.contains_key(name) && files.insert(name.to_owned(), content).is_none();
+        let create = |files: &mut BTreeMap<_, _>| {
+            !files.contains_key(name) && files.insert(name.to_owned(), content).is_none()
+        };
         self.call(true, create).await
     }
 
@@ -184,7 +207,10 @@ impl Place for Bucket {
         let mut content = Vec::new();
         file.rewind()?;
         file.read_to_end(&mut content)?;
-        self.call(true, |files| drop(files.insert(name.to_owned(), content.into()))).await
+        self.call(true, |files| {
+            drop(files.insert(name.to_owned(), content.into()))
+        })
+        .await
     }
 
     async fn delete(&self, name: &str) -> Result<()> {

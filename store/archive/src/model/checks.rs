@@ -22,7 +22,11 @@ const CALL_TIME_MAX: Millis = 12_000;
 
 pub fn scratch() -> PathBuf {
     let memory = Path::new("/dev/shm");
-    if memory.is_dir() { memory.to_owned() } else { std::env::temp_dir() }
+    if memory.is_dir() {
+        memory.to_owned()
+    } else {
+        std::env::temp_dir()
+    }
 }
 
 /// A restore that has worked, and must go on working.
@@ -53,16 +57,39 @@ async fn restore(archive: &Archive, target: &Target, accepts: bool) -> Result<(I
 }
 
 fn newest_of(timeline: impl ToString) -> Target {
-    Target { timeline: Some(timeline.to_string()), ..Target::default() }
+    Target {
+        timeline: Some(timeline.to_string()),
+        ..Target::default()
+    }
 }
 
 /// The latest time since the start at which the cluster had this image, at most `before` the clock showed `time`.
 fn when(world: &World, image: &Image, time: Millis, before: Millis) -> Option<Millis> {
-    let ends = world.offsets.iter().skip(1).map(|(since, _)| *since).chain([Millis::MAX]);
-    let instants = world.offsets.iter().zip(ends).filter_map(|((since, offset), end)| Some(time - offset).filter(|at| (*since..=end).contains(at)));
+    let ends = world
+        .offsets
+        .iter()
+        .skip(1)
+        .map(|(since, _)| *since)
+        .chain([Millis::MAX]);
+    let instants = world
+        .offsets
+        .iter()
+        .zip(ends)
+        .filter_map(|((since, offset), end)| {
+            Some(time - offset).filter(|at| (*since..=end).contains(at))
+        });
     let has_image = |at: &Millis| {
-        let ends = world.states.iter().skip(1).map(|(since, _)| *since).chain([Millis::MAX]);
-        let mut states = world.states.iter().zip(ends).filter(|((since, _), end)| since <= at && at - before <= *end);
+        let ends = world
+            .states
+            .iter()
+            .skip(1)
+            .map(|(since, _)| *since)
+            .chain([Millis::MAX]);
+        let mut states = world
+            .states
+            .iter()
+            .zip(ends)
+            .filter(|((since, _), end)| since <= at && at - before <= *end);
         states.any(|((_, cluster), _)| image::of_cluster(cluster) == *image)
     };
     instants.filter(has_image).min()
@@ -70,16 +97,34 @@ fn when(world: &World, image: &Image, time: Millis, before: Millis) -> Option<Mi
 
 /// Whether the store of this name has had these keys at this revision, and with `has_users` these users.
 fn has_existed(world: &World, name: &str, found: &image::StoreImage, has_users: bool) -> bool {
-    let stores = world.states.iter().flat_map(|(_, cluster)| cluster.stores.values());
-    let mut stores = stores.filter(|store| store.settings.name == name && store.revision == found.revision);
-    stores.any(|store| image::of_store(0, store).keys == found.keys && (!has_users || store.users == found.users))
+    let stores = world
+        .states
+        .iter()
+        .flat_map(|(_, cluster)| cluster.stores.values());
+    let mut stores =
+        stores.filter(|store| store.settings.name == name && store.revision == found.revision);
+    stores.any(|store| {
+        image::of_store(0, store).keys == found.keys && (!has_users || store.users == found.users)
+    })
 }
 
 impl Checks {
     /// A restore of a random target refuses, or equals the model.
-    pub async fn restore(&mut self, bucket: &Bucket, world: &RefCell<World>, key: &Option<Key>, random: &mut StdRng) -> Result<()> {
+    pub async fn restore(
+        &mut self,
+        bucket: &Bucket,
+        world: &RefCell<World>,
+        key: &Option<Key>,
+        random: &mut StdRng,
+    ) -> Result<()> {
         let archive = bucket.copy(key);
-        let numbers = Vec::from_iter(archive.timelines().await?.iter().map(|timeline| timeline.number));
+        let numbers = Vec::from_iter(
+            archive
+                .timelines()
+                .await?
+                .iter()
+                .map(|timeline| timeline.number),
+        );
         let mut target = Target::default();
         if random.random() {
             target.timeline = numbers.choose(random).map(u64::to_string);
@@ -89,22 +134,38 @@ impl Checks {
             0 => {}
             1 => {
                 let world = world.borrow();
-                let recent = &world.states[world.states.len().saturating_sub(random.random_range(1..60))].1;
+                let recent = &world.states[world
+                    .states
+                    .len()
+                    .saturating_sub(random.random_range(1..60))]
+                .1;
                 let store = recent.stores.values().choose(random).context("no store")?;
                 name.clone_from(&store.settings.name);
-                target.store = Some(if name.is_empty() { "default".to_owned() } else { name.clone() });
+                target.store = Some(if name.is_empty() {
+                    "default".to_owned()
+                } else {
+                    name.clone()
+                });
                 target.revision = Some(store.revision);
             }
-            _ => target.time = Some(timestamp(world.borrow().clock() - random.random_range(0..millis(RETENTION)))),
+            _ => {
+                target.time = Some(timestamp(
+                    world.borrow().clock() - random.random_range(0..millis(RETENTION)),
+                ))
+            }
         }
         let accepts = random.random_ratio(1, 5);
         let Ok((image, restored)) = restore(&archive, &target, accepts).await else {
             return Ok(());
         };
         let is_exact = !accepts || restored.notes.is_empty();
-        let wrong = || format!("{target:?} gave a state that never existed: {restored:?} {image:?}");
+        let wrong =
+            || format!("{target:?} gave a state that never existed: {restored:?} {image:?}");
         if target.revision.is_some() || !is_exact {
-            ensure!(!is_exact || target.revision == Some(restored.revision), wrong());
+            ensure!(
+                !is_exact || target.revision == Some(restored.revision),
+                wrong()
+            );
             for (own, store) in &image {
                 let name = if own.is_empty() { &name } else { own };
                 ensure!(has_existed(&world.borrow(), name, store, is_exact), wrong());
@@ -112,8 +173,13 @@ impl Checks {
             return Ok(());
         }
         let time = restored.time.as_millisecond();
-        let before = target.time.map_or(CALL_TIME_MAX, |wanted| CUT_AGE_MAX - (wanted.as_millisecond() - time));
-        ensure!(target.time.is_none_or(|wanted| restored.time <= wanted) && before >= 0, wrong());
+        let before = target.time.map_or(CALL_TIME_MAX, |wanted| {
+            CUT_AGE_MAX - (wanted.as_millisecond() - time)
+        });
+        ensure!(
+            target.time.is_none_or(|wanted| restored.time <= wanted) && before >= 0,
+            wrong()
+        );
         let at = when(&world.borrow(), &image, time, before).with_context(wrong)?;
         self.exact_restores += 1;
         let timeline = Some(restored.timeline.clone());
@@ -121,8 +187,18 @@ impl Checks {
         // An archiver that has not noticed a newer timeline still writes the older one.
         let has_ended = numbers.last().map(u64::to_string) != target.timeline;
         match target.time {
-            Some(_) => self.promises.push(Promise { target, key, image, until: at + millis(RETENTION) }),
-            None if has_ended => self.promises.push(Promise { target, key, image, until: Millis::MAX }),
+            Some(_) => self.promises.push(Promise {
+                target,
+                key,
+                image,
+                until: at + millis(RETENTION),
+            }),
+            None if has_ended => self.promises.push(Promise {
+                target,
+                key,
+                image,
+                until: Millis::MAX,
+            }),
             None => {}
         }
         Ok(())
@@ -132,14 +208,27 @@ impl Checks {
     pub async fn keep_promises(&mut self, bucket: &Bucket, world: &RefCell<World>) -> Result<()> {
         let now = world.borrow().elapsed();
         self.promises.retain(|promise| now < promise.until);
-        for Promise { target, key, image, .. } in &self.promises {
+        for Promise {
+            target, key, image, ..
+        } in &self.promises
+        {
             match restore(&bucket.copy(key), target, false).await {
                 // A later segment can have a cut that is nearer to the time.
                 Ok((found, restored)) => {
-                    let is_right = found == *image || when(&world.borrow(), &found, restored.time.as_millisecond(), CALL_TIME_MAX).is_some();
+                    let is_right = found == *image
+                        || when(
+                            &world.borrow(),
+                            &found,
+                            restored.time.as_millisecond(),
+                            CALL_TIME_MAX,
+                        )
+                        .is_some();
                     ensure!(is_right, "{target:?} now gives {restored:?} {found:?}");
                 }
-                Err(error) => ensure!(error.to_string().contains("clock went back"), "{target:?} is lost: {error:#}"),
+                Err(error) => ensure!(
+                    error.to_string().contains("clock went back"),
+                    "{target:?} is lost: {error:#}"
+                ),
             }
         }
         Ok(())
@@ -155,44 +244,107 @@ impl Checks {
     /// `verify` fails if a last state cannot be restored or a file is damaged, and only then.
     pub async fn verify(&self, bucket: &Bucket, key: &Option<Key>) -> Result<()> {
         let (archive, scratch) = (bucket.copy(key), scratch());
-        let check = Check { scratch: Some(&scratch), store: None, max_age: None, now: 0 };
+        let check = Check {
+            scratch: Some(&scratch),
+            store: None,
+            max_age: None,
+            now: 0,
+        };
         let verdict = check.run(&archive, &mut Vec::new()).await;
         let timelines = archive.timelines().await?;
         let mut is_whole = !bucket.was_damaged() && !timelines.is_empty();
         for timeline in &timelines {
-            let (has_key, folder) = (timeline.check_key().is_ok(), format!("{}/", timeline.number));
-            let is_seen = |name: &&String| name.starts_with(&folder) && (has_key || name.ends_with(".seg"));
+            let (has_key, folder) = (
+                timeline.check_key().is_ok(),
+                format!("{}/", timeline.number),
+            );
+            let is_seen =
+                |name: &&String| name.starts_with(&folder) && (has_key || name.ends_with(".seg"));
             let spoiled = bucket.spoiled().iter().find(is_seen).cloned();
-            ensure!(verdict.is_err() || spoiled.is_none(), "verify has missed {spoiled:?}");
-            let restored = restore(&archive, &newest_of(timeline.number), false).await.map(drop);
-            ensure!(verdict.is_err() || restored.is_ok() || !has_key, "verify has missed {restored:?}");
+            ensure!(
+                verdict.is_err() || spoiled.is_none(),
+                "verify has missed {spoiled:?}"
+            );
+            let restored = restore(&archive, &newest_of(timeline.number), false)
+                .await
+                .map(drop);
+            ensure!(
+                verdict.is_err() || restored.is_ok() || !has_key,
+                "verify has missed {restored:?}"
+            );
             is_whole &= restored.is_ok();
         }
-        ensure!(verdict.is_ok() || !is_whole, "verify fails for a whole archive: {verdict:?}");
-        let status = Check { scratch: None, ..check }.run(&archive, &mut Vec::new()).await;
-        ensure!(verdict.is_err() || status.is_ok(), "only status fails: {status:?}");
+        ensure!(
+            verdict.is_ok() || !is_whole,
+            "verify fails for a whole archive: {verdict:?}"
+        );
+        let status = Check {
+            scratch: None,
+            ..check
+        }
+        .run(&archive, &mut Vec::new())
+        .await;
+        ensure!(
+            verdict.is_err() || status.is_ok(),
+            "only status fails: {status:?}"
+        );
         Ok(())
     }
 }
 
 pub fn buffer(progress: &Progress) -> Result<()> {
-    ensure!(progress.unsaved_bytes <= 32 << 10, "{} bytes wait", progress.unsaved_bytes);
+    ensure!(
+        progress.unsaved_bytes <= 32 << 10,
+        "{} bytes wait",
+        progress.unsaved_bytes
+    );
     Ok(())
 }
 
 /// The newest state is that of the cluster, the numbers say so, and old files have expired.
-pub async fn healed(bucket: &Bucket, world: &RefCell<World>, key: &Option<Key>, progress: &Progress) -> Result<()> {
+pub async fn healed(
+    bucket: &Bucket,
+    world: &RefCell<World>,
+    key: &Option<Key>,
+    progress: &Progress,
+) -> Result<()> {
     let archive = bucket.copy(key);
-    let timeline = archive.timelines().await?.into_iter().find(|it| it.number.to_string() == progress.timeline);
+    let timeline = archive
+        .timelines()
+        .await?
+        .into_iter()
+        .find(|it| it.number.to_string() == progress.timeline);
     let timeline = timeline.with_context(|| format!("the timeline is gone: {progress:?}"))?;
-    let (image, restored) = restore(&archive, &newest_of(timeline.number), false).await.with_context(|| format!("{progress:?}"))?;
-    let (expected, clock) = (image::of_cluster(&world.borrow().now), world.borrow().clock());
-    ensure!(image == expected, "the newest state is {image:?}, not {expected:?}");
-    ensure!((0..70_000).contains(&(clock - restored.time.as_millisecond())), "the newest state is old: {restored:?}");
-    let is_healthy = progress.errors.is_empty() && progress.unrestorable_stores == 0 && progress.unsaved_bytes == 0;
-    ensure!(is_healthy && progress.until == Some(restored.time) && progress.from.is_some(), "{progress:?}");
-    ensure!(progress.damaged_files == 0 || bucket.was_damaged(), "{progress:?}");
+    let (image, restored) = restore(&archive, &newest_of(timeline.number), false)
+        .await
+        .with_context(|| format!("{progress:?}"))?;
+    let (expected, clock) = (
+        image::of_cluster(&world.borrow().now),
+        world.borrow().clock(),
+    );
+    ensure!(
+        image == expected,
+        "the newest state is {image:?}, not {expected:?}"
+    );
+    ensure!(
+        (0..70_000).contains(&(clock - restored.time.as_millisecond())),
+        "the newest state is old: {restored:?}"
+    );
+    let is_healthy = progress.errors.is_empty()
+        && progress.unrestorable_stores == 0
+        && progress.unsaved_bytes == 0;
+    ensure!(
+        is_healthy && progress.until == Some(restored.time) && progress.from.is_some(),
+        "{progress:?}"
+    );
+    ensure!(
+        progress.damaged_files == 0 || bucket.was_damaged(),
+        "{progress:?}"
+    );
     let (segments, bases) = (timeline.segments.len(), timeline.bases.len());
-    ensure!(bucket.was_damaged() || (segments <= 120 && bases <= 3 * expected.len()), "{segments} segments and {bases} bases remain");
+    ensure!(
+        bucket.was_damaged() || (segments <= 120 && bases <= 3 * expected.len()),
+        "{segments} segments and {bases} bases remain"
+    );
     Ok(())
 }

@@ -56,8 +56,17 @@ pub struct World {
 
 impl Store {
     fn new(settings: StoreSettings, settings_version: u64) -> Store {
-        let users = Users { revision: 1, ..Users::default() };
-        Store { settings, settings_version, revision: 1, users, ..Store::default() }
+        let users = Users {
+            revision: 1,
+            ..Users::default()
+        };
+        Store {
+            settings,
+            settings_version,
+            revision: 1,
+            users,
+            ..Store::default()
+        }
     }
 
     pub fn users_version(&self) -> u64 {
@@ -70,15 +79,28 @@ impl Store {
         let mut events = Vec::new();
         for (key, put) in writes {
             let old = self.keys.remove(&key).map(|(kv, _)| kv);
-            let mut kv = KeyValue { key: key.clone(), mod_revision: self.revision, ..KeyValue::default() };
+            let mut kv = KeyValue {
+                key: key.clone(),
+                mod_revision: self.revision,
+                ..KeyValue::default()
+            };
             let Some((value, lease)) = put else {
-                events.extend(old.map(|_| Event { r#type: EventType::Delete.into(), kv: Some(kv), prev_kv: None }));
+                events.extend(old.map(|_| Event {
+                    r#type: EventType::Delete.into(),
+                    kv: Some(kv),
+                    prev_kv: None,
+                }));
                 continue;
             };
             (kv.value, kv.lease) = (value.to_string().into(), lease);
-            (kv.create_revision, kv.version) = old.map_or((self.revision, 1), |old| (old.create_revision, old.version + 1));
+            (kv.create_revision, kv.version) = old.map_or((self.revision, 1), |old| {
+                (old.create_revision, old.version + 1)
+            });
             self.keys.insert(key, (kv.clone(), events.len() as i64));
-            events.push(Event { kv: Some(kv), ..Event::default() });
+            events.push(Event {
+                kv: Some(kv),
+                ..Event::default()
+            });
         }
         self.history.insert(self.revision, events.into());
     }
@@ -93,11 +115,24 @@ impl World {
     pub fn new(is_etcd: bool) -> World {
         let (now, start) = (World::empty(1), Instant::now());
         let (states, offsets) = (vec![(0, now.clone())], vec![(0, FIRST_TIME)]);
-        World { is_etcd, health: Health::Good, now, epoch: 0, states, offsets, start, counter: 0 }
+        World {
+            is_etcd,
+            health: Health::Good,
+            now,
+            epoch: 0,
+            states,
+            offsets,
+            start,
+            counter: 0,
+        }
     }
 
     fn empty(id: u64) -> Cluster {
-        Cluster { id, stores: [(0, Rc::new(Store::new(StoreSettings::default(), 0)))].into(), ..Cluster::default() }
+        Cluster {
+            id,
+            stores: [(0, Rc::new(Store::new(StoreSettings::default(), 0)))].into(),
+            ..Cluster::default()
+        }
     }
 
     pub fn elapsed(&self) -> Millis {
@@ -109,14 +144,27 @@ impl World {
     }
 
     pub fn jump_clock(&mut self, random: &mut StdRng) {
-        let jumps = [0, 0, 0, 20_000, -20_000, 86_400_000, -86_400_000, 40_000_000_000];
+        let jumps = [
+            0,
+            0,
+            0,
+            20_000,
+            -20_000,
+            86_400_000,
+            -86_400_000,
+            40_000_000_000,
+        ];
         let offset = FIRST_TIME + jumps.choose(random).copied().unwrap_or(0);
         self.offsets.push((self.elapsed(), offset));
     }
 
     pub fn fork(&mut self, random: &mut StdRng) {
         let recent = self.states.len().saturating_sub(random.random_range(1..8));
-        let earlier = if random.random() { recent } else { random.random_range(0..self.states.len()) };
+        let earlier = if random.random() {
+            recent
+        } else {
+            random.random_range(0..self.states.len())
+        };
         self.now = self.states[earlier].1.clone();
         match random.random_range(0..6) {
             0 => self.now = World::empty(self.now.id),
@@ -125,7 +173,11 @@ impl World {
             2 | 3 => {
                 self.now.stamps.clear();
                 let by = [0, 3, 1_000_000_000].choose(random).copied().unwrap_or(0);
-                self.now.stores.values_mut().filter(|_| by > 0).for_each(|store| Rc::make_mut(store).raise(by));
+                self.now
+                    .stores
+                    .values_mut()
+                    .filter(|_| by > 0)
+                    .for_each(|store| Rc::make_mut(store).raise(by));
             }
             // Older copies of the volumes.
             _ => {}
@@ -150,11 +202,26 @@ impl World {
     fn change_stores(&mut self, random: &mut StdRng) {
         let name = ["a", "a-b", "c"][random.random_range(0..3)].to_owned();
         let (cluster, clients) = (&mut self.now, vec![format!("client {}", self.counter)]);
-        let settings = StoreSettings { name, clients, ..StoreSettings::default() };
-        let old = cluster.stores.iter().find(|(_, store)| store.settings.name == settings.name).map(|(id, _)| *id);
-        let (mut id, mut store) = (cluster.last_store_id + 1, Store::new(settings.clone(), cluster.index));
+        let settings = StoreSettings {
+            name,
+            clients,
+            ..StoreSettings::default()
+        };
+        let old = cluster
+            .stores
+            .iter()
+            .find(|(_, store)| store.settings.name == settings.name)
+            .map(|(id, _)| *id);
+        let (mut id, mut store) = (
+            cluster.last_store_id + 1,
+            Store::new(settings.clone(), cluster.index),
+        );
         if let Some((old_id, old)) = old.and_then(|id| cluster.stores.remove_entry(&id)) {
-            let same_data = Store { settings, settings_version: cluster.index, ..Store::clone(&old) };
+            let same_data = Store {
+                settings,
+                settings_version: cluster.index,
+                ..Store::clone(&old)
+            };
             match random.random_range(0..6) {
                 0 => return,
                 1 => {}
@@ -172,24 +239,45 @@ impl World {
     fn change_store(&mut self, random: &mut StdRng) {
         // The first stores get fewer changes, so that some are quiet for long.
         let count = self.now.stores.len();
-        let place = random.random_range(0..count).max(random.random_range(0..count));
+        let place = random
+            .random_range(0..count)
+            .max(random.random_range(0..count));
         let Some(store) = self.now.stores.values_mut().nth(place).map(Rc::make_mut) else {
             return;
         };
         // With etcd, two histories with the same last revision, or the same version of users, cannot be told apart.
-        let unique = if self.is_etcd { store.users.revision.cast_signed() } else { self.counter };
+        let unique = if self.is_etcd {
+            store.users.revision.cast_signed()
+        } else {
+            self.counter
+        };
         let key = |number: u32| Bytes::from(format!("k{number}"));
-        let mut writes = BTreeMap::from([(key(random.random_range(0..8)), Some((self.counter, 0)))]);
+        let mut writes =
+            BTreeMap::from([(key(random.random_range(0..8)), Some((self.counter, 0)))]);
         match random.random_range(0..100) {
-            0..3 => store.history = store.history.split_off(&(store.revision - random.random_range(0..5))),
+            0..3 => {
+                store.history = store
+                    .history
+                    .split_off(&(store.revision - random.random_range(0..5)))
+            }
             3..7 => {
                 let name = format!("user {unique}").into();
-                store.users.users = vec![User { name, ..User::default() }];
-                (store.users.revision, store.users.enabled) = (store.users.revision + 1, store.users.enabled && random.random());
+                store.users.users = vec![User {
+                    name,
+                    ..User::default()
+                }];
+                (store.users.revision, store.users.enabled) = (
+                    store.users.revision + 1,
+                    store.users.enabled && random.random(),
+                );
             }
             7..9 => store.users.enabled = true,
             9..14 => {
-                let id = if self.is_etcd { self.counter } else { random.random_range(1..4) };
+                let id = if self.is_etcd {
+                    self.counter
+                } else {
+                    random.random_range(1..4)
+                };
                 store.leases.entry(id).or_insert(self.counter + 100);
             }
             14..18 => {
@@ -199,9 +287,20 @@ impl World {
                 store.commit(deletes.chain(writes).collect());
             }
             choice => {
-                for _ in 0..if choice < 25 { 20 } else { random.random_range(0..3) } {
-                    let lease = store.leases.keys().choose(random).copied().filter(|_| random.random());
-                    let put = random.random_ratio(3, 4).then_some((self.counter, lease.unwrap_or(0)));
+                for _ in 0..if choice < 25 {
+                    20
+                } else {
+                    random.random_range(0..3)
+                } {
+                    let lease = store
+                        .leases
+                        .keys()
+                        .choose(random)
+                        .copied()
+                        .filter(|_| random.random());
+                    let put = random
+                        .random_ratio(3, 4)
+                        .then_some((self.counter, lease.unwrap_or(0)));
                     writes.entry(key(random.random_range(0..20))).or_insert(put);
                 }
                 store.commit(writes);

@@ -31,11 +31,18 @@ pub struct StoreImage {
 pub type Image = BTreeMap<String, StoreImage>;
 
 pub fn of_store(id: u64, store: &Store) -> StoreImage {
-    let leases = store.keys.values().filter_map(|(kv, _)| store.leases.get_key_value(&kv.lease));
+    let leases = store
+        .keys
+        .values()
+        .filter_map(|(kv, _)| store.leases.get_key_value(&kv.lease));
     StoreImage {
         id,
         revision: store.revision,
-        keys: store.keys.iter().map(|(key, (kv, _))| (key.clone(), kv.clone())).collect(),
+        keys: store
+            .keys
+            .iter()
+            .map(|(key, (kv, _))| (key.clone(), kv.clone()))
+            .collect(),
         ttls: leases.map(|(id, ttl)| (*id, *ttl)).collect(),
         users: store.users.clone(),
         settings: store.settings.clone(),
@@ -69,12 +76,16 @@ pub fn read(file: File) -> Result<Image> {
                         false => store.keys.insert(kv.key.clone(), kv),
                     };
                 }
-                (schema::LEASE, _) => store.ttls.extend([LeaseRow::decode(value).map(|row| (row.id, row.ttl))?]),
+                (schema::LEASE, _) => store
+                    .ttls
+                    .extend([LeaseRow::decode(value).map(|row| (row.id, row.ttl))?]),
                 (schema::AUTH, schema::AUTH_ENABLED) => store.users.enabled = true,
                 (schema::AUTH, _) => store.users.revision = number()?,
                 (schema::AUTH_USERS, _) => store.users.users.push(User::decode(value)?),
                 (schema::META, schema::STORE_ID) => store.id = number()?,
-                (schema::META, schema::FINISHED_COMPACTION) => store.revision = Revision::read(value)?.main,
+                (schema::META, schema::FINISHED_COMPACTION) => {
+                    store.revision = Revision::read(value)?.main
+                }
                 (schema::SETTINGS, _) => store.settings = StoreSettings::decode(value)?,
                 _ => {}
             }
@@ -87,8 +98,17 @@ pub fn read(file: File) -> Result<Image> {
 /// A backup of one store, as a member sends it.
 pub fn export(store: &Store, to: &File) -> Result<()> {
     let mut buckets: BTreeMap<&[u8], BTreeMap<Vec<u8>, Vec<u8>>> = BTreeMap::new();
-    let mut put = |bucket, key: &[u8], value| buckets.entry(bucket).or_default().insert(key.to_vec(), value);
-    put(schema::AUTH, schema::AUTH_REVISION, store.users.revision.to_be_bytes().into());
+    let mut put = |bucket, key: &[u8], value| {
+        buckets
+            .entry(bucket)
+            .or_default()
+            .insert(key.to_vec(), value)
+    };
+    put(
+        schema::AUTH,
+        schema::AUTH_REVISION,
+        store.users.revision.to_be_bytes().into(),
+    );
     if store.users.enabled {
         put(schema::AUTH, schema::AUTH_ENABLED, vec![1]);
     }
@@ -96,16 +116,39 @@ pub fn export(store: &Store, to: &File) -> Result<()> {
         put(schema::AUTH_USERS, &user.name, user.encode_to_vec());
     }
     for (kv, sub) in store.keys.values() {
-        put(schema::KEY, &Revision { main: kv.mod_revision, sub: *sub, tombstone: false }.encode(), kv.encode_to_vec());
+        put(
+            schema::KEY,
+            &Revision {
+                main: kv.mod_revision,
+                sub: *sub,
+                tombstone: false,
+            }
+            .encode(),
+            kv.encode_to_vec(),
+        );
     }
     for (id, ttl) in &store.leases {
-        put(schema::LEASE, &id.to_be_bytes(), LeaseRow { id: *id, ttl: *ttl, remaining_ttl: 0 }.encode_to_vec());
+        put(
+            schema::LEASE,
+            &id.to_be_bytes(),
+            LeaseRow {
+                id: *id,
+                ttl: *ttl,
+                remaining_ttl: 0,
+            }
+            .encode_to_vec(),
+        );
     }
-    put(schema::META, schema::SCHEDULED_COMPACTION, Revision::encode_main(store.revision));
+    put(
+        schema::META,
+        schema::SCHEDULED_COMPACTION,
+        Revision::encode_main(store.revision),
+    );
     let mut writer = Writer::new(to.try_clone()?)?;
     for (name, rows) in buckets {
         let mut bucket = writer.bucket(name);
-        rows.iter().try_for_each(|(key, value)| bucket.put(key, value))?;
+        rows.iter()
+            .try_for_each(|(key, value)| bucket.put(key, value))?;
         bucket.finish()?;
     }
     trailer::append_in_place(&writer.finish()?).context("cannot finish the backup")

@@ -53,7 +53,10 @@ impl Bucket {
         // The second round tells a refusal from an outage that began after the first write.
         for _ in 0..2 {
             self.put(&path, "1".into(), PutMode::Overwrite).await?;
-            is_conditional = matches!(self.put(&path, "2".into(), PutMode::Create).await, Ok(false));
+            is_conditional = matches!(
+                self.put(&path, "2".into(), PutMode::Create).await,
+                Ok(false)
+            );
             if is_conditional {
                 break;
             }
@@ -62,7 +65,9 @@ impl Bucket {
             tracing::warn!(%error, "cannot delete {name}, so no file will expire");
         }
         if !is_conditional {
-            tracing::warn!("the bucket cannot refuse to overwrite a file: never run two archivers for it");
+            tracing::warn!(
+                "the bucket cannot refuse to overwrite a file: never run two archivers for it"
+            );
         }
         Ok(is_conditional)
     }
@@ -77,7 +82,9 @@ impl Place for Bucket {
         let files = listed.objects.iter();
         Ok(Listing {
             folders: listed.common_prefixes.iter().filter_map(name).collect(),
-            files: files.filter_map(|file| Some((name(&file.location)?, file.size))).collect(),
+            files: files
+                .filter_map(|file| Some((name(&file.location)?, file.size)))
+                .collect(),
         })
     }
 
@@ -90,7 +97,11 @@ impl Place for Bucket {
 
     async fn create(&self, name: &str, content: Bytes) -> Result<bool> {
         let name = Name::from(name);
-        if *self.is_conditional.get_or_try_init(|| self.try_condition()).await? {
+        if *self
+            .is_conditional
+            .get_or_try_init(|| self.try_condition())
+            .await?
+        {
             return Ok(self.put(&name, content, PutMode::Create).await?);
         }
         match self.store.head(&name).await {
@@ -101,7 +112,11 @@ impl Place for Bucket {
 
     async fn upload(&self, name: &str, mut file: File) -> Result<()> {
         file.rewind()?;
-        let part = file.metadata()?.len().div_ceil(PARTS_MAX).max(PART_BYTES_MIN);
+        let part = file
+            .metadata()?
+            .len()
+            .div_ceil(PARTS_MAX)
+            .max(PART_BYTES_MIN);
         let upload = BufWriter::with_capacity(self.store.clone(), name.into(), part.try_into()?);
         let cancel = CancellationToken::new();
         let _on_drop = cancel.clone().drop_guard();
@@ -124,7 +139,9 @@ impl Place for Bucket {
 
 async fn send(file: File, mut upload: BufWriter, cancel: CancellationToken) -> Result<()> {
     let mut from = BufReader::with_capacity(1 << 20, tokio::fs::File::from_std(file));
-    let copied = cancel.run_until_cancelled(tokio::io::copy_buf(&mut from, &mut upload)).await;
+    let copied = cancel
+        .run_until_cancelled(tokio::io::copy_buf(&mut from, &mut upload))
+        .await;
     if let Some(Ok(_)) = copied {
         return Ok(upload.shutdown().await?);
     }

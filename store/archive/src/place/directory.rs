@@ -89,7 +89,10 @@ impl Place for Directory {
 
     async fn upload(&self, name: &str, mut file: File) -> Result<()> {
         let path = self.0.join(name);
-        let copy = move |to: &mut File| file.rewind().and_then(|()| io::copy(&mut file, to).map(drop));
+        let copy = move |to: &mut File| {
+            file.rewind()
+                .and_then(|()| io::copy(&mut file, to).map(drop))
+        };
         blocking(move || write(&path, true, copy).map(drop)).await
     }
 
@@ -98,7 +101,10 @@ impl Place for Directory {
         blocking(move || {
             remove(&path)?;
             // This fails at the first folder that is not empty.
-            let mut folders = path.ancestors().skip(1).take_while(|folder| *folder != root);
+            let mut folders = path
+                .ancestors()
+                .skip(1)
+                .take_while(|folder| *folder != root);
             folders.any(|folder| fs::remove_dir(folder).is_err());
             Ok(())
         })
@@ -145,17 +151,32 @@ fn remove(path: &Path) -> io::Result<()> {
 /// Only the owner can read it.
 fn create_folder(folder: &Path) -> io::Result<()> {
     let missing = folder.ancestors().take_while(|folder| !folder.exists());
-    let parents = Vec::from_iter(missing.filter_map(Path::parent).filter(|it| *it != Path::new("")));
-    DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-    parents.iter().try_for_each(|parent| File::open(parent)?.sync_all())
+    let parents = Vec::from_iter(
+        missing
+            .filter_map(Path::parent)
+            .filter(|it| *it != Path::new("")),
+    );
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(folder)?;
+    parents
+        .iter()
+        .try_for_each(|parent| File::open(parent)?.sync_all())
 }
 
 /// Returns false if the name is taken, unless the file `replaces` another.
-fn write(path: &Path, replaces: bool, fill: impl FnOnce(&mut File) -> io::Result<()>) -> Result<bool> {
+fn write(
+    path: &Path,
+    replaces: bool,
+    fill: impl FnOnce(&mut File) -> io::Result<()>,
+) -> Result<bool> {
     let folder = path.parent().context("the file has no folder")?;
     create_folder(folder)?;
     // Only the owner can read a temporary file.
-    let mut file = tempfile::Builder::new().prefix(UNFINISHED).tempfile_in(folder)?;
+    let mut file = tempfile::Builder::new()
+        .prefix(UNFINISHED)
+        .tempfile_in(folder)?;
     fill(file.as_file_mut())?;
     file.as_file().sync_all()?;
     let named = match replaces {
@@ -213,6 +234,9 @@ mod tests {
         place.remove_leftovers("").await.unwrap();
         let mut files = place.list("").await.unwrap().files;
         files.sort();
-        assert_eq!(files, [(".unfinished-new".into(), 0), ("notes\n#1".into(), 0)]);
+        assert_eq!(
+            files,
+            [(".unfinished-new".into(), 0), ("notes\n#1".into(), 0)]
+        );
     }
 }

@@ -89,9 +89,14 @@ impl Spool {
 
     fn append(&mut self, message: &impl Message) -> Result<Extent> {
         let (offset, encoded) = (self.bytes, message.encode_to_vec());
-        self.writer.write_all(&encoded).context("cannot write a temporary file")?;
+        self.writer
+            .write_all(&encoded)
+            .context("cannot write a temporary file")?;
         self.bytes += encoded.len() as u64;
-        Ok(Extent { offset, bytes: encoded.len() as u64 })
+        Ok(Extent {
+            offset,
+            bytes: encoded.len() as u64,
+        })
     }
 
     pub fn add_earlier(&mut self, entry: Entry, segment: u64, time: Millis) -> Result<()> {
@@ -101,7 +106,10 @@ impl Spool {
         }
         let piece = Piece {
             is_gap: entry.changes.has_gap,
-            content: self.append(&StoreChanges { users: None, ..entry.changes })?,
+            content: self.append(&StoreChanges {
+                users: None,
+                ..entry.changes
+            })?,
             next: self.first.get(&before.id).map(|(extent, _)| *extent),
             before,
             after,
@@ -114,21 +122,34 @@ impl Spool {
     }
 
     pub fn reaches(&self, store: u64, revision: i64) -> bool {
-        self.first.get(&store).is_some_and(|(_, first)| *first <= (revision, 0))
+        self.first
+            .get(&store)
+            .is_some_and(|(_, first)| *first <= (revision, 0))
     }
 
     /// All that the spool has between these revisions, even if some are missing.
     pub fn all(&mut self, store: u64, after: i64, last: i64) -> Result<Spooled> {
-        self.writer.flush().context("cannot write a temporary file")?;
-        let (mut next, mut pieces) = (self.first.get(&store).map(|(extent, _)| *extent), Vec::new());
+        self.writer
+            .flush()
+            .context("cannot write a temporary file")?;
+        let (mut next, mut pieces) = (
+            self.first.get(&store).map(|(extent, _)| *extent),
+            Vec::new(),
+        );
         while let Some(extent) = next {
             let piece = Piece::decode(read(&self.file, extent)?)?;
-            if !piece.is_gap && position(&piece.after) > (after, 0) && piece.before.revision < last {
+            if !piece.is_gap && position(&piece.after) > (after, 0) && piece.before.revision < last
+            {
                 pieces.push(piece);
             }
             next = piece.next;
         }
-        Ok(Spooled { file: self.file.clone(), pieces, after, last })
+        Ok(Spooled {
+            file: self.file.clone(),
+            pieces,
+            after,
+            last,
+        })
     }
 
     /// Like [`Spool::all`], but ends before the first revision that is not whole.
@@ -158,11 +179,18 @@ impl Changes for Spooled {
     fn visit(&self, take: &mut dyn FnMut(i64, i64, Event) -> Result<()>) -> Result<Extras> {
         let mut extras = Extras::default();
         for piece in &self.pieces {
-            let StoreChanges { mut events, leases, .. } = StoreChanges::decode(read(&self.file, piece.content)?)?;
-            let (mut revision, mut place) = (piece.before.revision + 1, i64::from(piece.before.events));
+            let StoreChanges {
+                mut events, leases, ..
+            } = StoreChanges::decode(read(&self.file, piece.content)?)?;
+            let (mut revision, mut place) =
+                (piece.before.revision + 1, i64::from(piece.before.events));
             while !events.is_empty() {
                 let event = Event::decode_length_delimited(&mut events)?;
-                let of_event = event.kv.as_ref().context("an event has no key")?.mod_revision;
+                let of_event = event
+                    .kv
+                    .as_ref()
+                    .context("an event has no key")?
+                    .mod_revision;
                 if of_event != revision {
                     (revision, place) = (of_event, 0);
                 }
@@ -171,7 +199,9 @@ impl Changes for Spooled {
                 }
                 place += 1;
             }
-            extras.leases.extend(leases.iter().map(|lease| (lease.id, lease.ttl)));
+            extras
+                .leases
+                .extend(leases.iter().map(|lease| (lease.id, lease.ttl)));
             extras.times.push((piece.after.revision, piece.time));
         }
         Ok(extras)

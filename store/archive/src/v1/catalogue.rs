@@ -176,19 +176,39 @@ pub async fn timelines(archive: &Archive) -> Result<Vec<Timeline>> {
     let (mut ids, mut timelines) = (archive.list("").await?.folders, Vec::new());
     ids.sort();
     for id in ids.into_iter().filter(|id| is_id(id)) {
-        let mut timeline = Timeline { id, ..Timeline::default() };
+        let mut timeline = Timeline {
+            id,
+            ..Timeline::default()
+        };
         for folder in ["base", "delta"] {
-            for (name, bytes) in archive.list(&format!("{}/{folder}", timeline.id)).await?.files {
+            for (name, bytes) in archive
+                .list(&format!("{}/{folder}", timeline.id))
+                .await?
+                .files
+            {
                 timeline.add(folder, &name, bytes);
             }
         }
         let name = timeline.description_name();
-        let text = archive.read(&name, DESCRIPTION_BYTES_MAX).await.split_damage()?;
-        timeline.description = text.ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
+        let text = archive
+            .read(&name, DESCRIPTION_BYTES_MAX)
+            .await
+            .split_damage()?;
+        timeline.description = text
+            .ok()
+            .and_then(|text| serde_json::from_slice(&text).ok())
+            .unwrap_or_default();
         let format = timeline.description.format;
-        ensure!(format <= FORMAT, "{name} has format {format}, but its folder is one of format {FORMAT}");
-        timeline.bases.sort_by_key(|base| (base.time, base.revision));
-        timeline.deltas.sort_by_key(|delta| (delta.time, delta.last));
+        ensure!(
+            format <= FORMAT,
+            "{name} has format {format}, but its folder is one of format {FORMAT}"
+        );
+        timeline
+            .bases
+            .sort_by_key(|base| (base.time, base.revision));
+        timeline
+            .deltas
+            .sort_by_key(|delta| (delta.time, delta.last));
         if format == FORMAT || !timeline.bases.is_empty() || !timeline.deltas.is_empty() {
             timelines.push(timeline);
         }

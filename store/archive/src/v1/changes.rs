@@ -47,9 +47,7 @@ impl Changes {
             let name = timeline.delta_name(&delta);
             (archive.read(&name, segment::BYTES_MAX).await, name, delta)
         };
-        let mut downloads = stream::iter(deltas)
-            .map(download)
-            .buffered(PARALLEL_FILES);
+        let mut downloads = stream::iter(deltas).map(download).buffered(PARALLEL_FILES);
         while let Some((content, name, delta)) = downloads.next().await {
             let content = content?;
             file.write_all(&content)

@@ -15,27 +15,69 @@ use crate::state::DEFAULT_NAME;
 use crate::{Archive, Millis, timestamp};
 
 /// Returns the last time. With `is_newest`, the archive has no timeline of a later format.
-pub async fn check(check: &Check<'_>, archive: &Archive, is_newest: bool, out: &mut impl Write, problems: &mut Vec<String>) -> Result<Option<Millis>> {
+pub async fn check(
+    check: &Check<'_>,
+    archive: &Archive,
+    is_newest: bool,
+    out: &mut impl Write,
+    problems: &mut Vec<String>,
+) -> Result<Option<Millis>> {
     let source = stores::archive_of(archive, check.store.unwrap_or(DEFAULT_NAME))?;
     let timelines = catalogue::timelines(&source).await?;
     for timeline in &timelines {
         print(timeline, out)?;
     }
     problems.extend(problems_of(&source, &timelines, check.scratch).await?);
-    if let Some(newest) = timelines.last().filter(|_| is_newest && (archive.key.is_some() || check.scratch.is_some())) {
-        problems.extend(newest.check_key(&source).err().map(|error| error.to_string()));
+    if let Some(newest) = timelines
+        .last()
+        .filter(|_| is_newest && (archive.key.is_some() || check.scratch.is_some()))
+    {
+        problems.extend(
+            newest
+                .check_key(&source)
+                .err()
+                .map(|error| error.to_string()),
+        );
     }
-    for name in stores::names(archive).await?.iter().filter(|_| check.store.is_none()) {
+    for name in stores::names(archive)
+        .await?
+        .iter()
+        .filter(|_| check.store.is_none())
+    {
         let source = stores::archive_of(archive, name)?;
         let timelines = catalogue::timelines(&source).await?;
-        let until = timelines.iter().rfind(|timeline| !timeline.bases.is_empty()).map(Timeline::last_time);
-        writeln!(out, "store {name}: {}", until.map_or("no base yet".to_owned(), |time| format!("until {}", timestamp(time))))?;
+        let until = timelines
+            .iter()
+            .rfind(|timeline| !timeline.bases.is_empty())
+            .map(Timeline::last_time);
+        writeln!(
+            out,
+            "store {name}: {}",
+            until.map_or("no base yet".to_owned(), |time| format!(
+                "until {}",
+                timestamp(time)
+            ))
+        )?;
         let mut found = problems_of(&source, &timelines, check.scratch).await?;
         found.extend(timelines.is_empty().then(|| format!("it {NO_BASE}")));
-        if check.scratch.is_some() && timelines.last().is_some_and(|newest| newest.check_key(&source).is_ok()) {
-            found.extend(stores::record(archive, name).await.split_damage()?.err().map(|damage| damage.to_string()));
+        if check.scratch.is_some()
+            && timelines
+                .last()
+                .is_some_and(|newest| newest.check_key(&source).is_ok())
+        {
+            found.extend(
+                stores::record(archive, name)
+                    .await
+                    .split_damage()?
+                    .err()
+                    .map(|damage| damage.to_string()),
+            );
         }
-        problems.extend(found.iter().map(|problem| format!("store {name}: {problem}")));
+        problems.extend(
+            found
+                .iter()
+                .map(|problem| format!("store {name}: {problem}")),
+        );
     }
     Ok(timelines.last().map(Timeline::last_time))
 }
@@ -45,24 +87,50 @@ fn print(timeline: &Timeline, out: &mut impl Write) -> Result<()> {
     writeln!(out, "timeline {}", timeline.id)?;
     writeln!(out, "  cluster    {}", about.cluster.escape_debug())?;
     writeln!(out, "  started    {}", about.reason.escape_debug())?;
-    writeln!(out, "  key        {}", about.key_id.as_deref().unwrap_or("none").escape_debug())?;
+    writeln!(
+        out,
+        "  key        {}",
+        about.key_id.as_deref().unwrap_or("none").escape_debug()
+    )?;
     if timeline.bases.is_empty() {
         return Ok(writeln!(out, "  revisions  none, because it has no base")?);
     }
-    writeln!(out, "  revisions  {} to {}", timeline.first_revision(), timeline.last_revision())?;
-    writeln!(out, "  times      {} to {}", timestamp(timeline.first_time()), timestamp(timeline.last_time()))?;
+    writeln!(
+        out,
+        "  revisions  {} to {}",
+        timeline.first_revision(),
+        timeline.last_revision()
+    )?;
+    writeln!(
+        out,
+        "  times      {} to {}",
+        timestamp(timeline.first_time()),
+        timestamp(timeline.last_time())
+    )?;
     let bases = timeline.bases.iter().map(|base| base.bytes);
-    let bytes: u64 = bases.chain(timeline.deltas.iter().map(|delta| delta.bytes)).sum();
+    let bytes: u64 = bases
+        .chain(timeline.deltas.iter().map(|delta| delta.bytes))
+        .sum();
     let (bases, segments) = (timeline.bases.len(), timeline.deltas.len());
-    Ok(writeln!(out, "  files      {bases} bases and {segments} segments, {bytes} bytes")?)
+    Ok(writeln!(
+        out,
+        "  files      {bases} bases and {segments} segments, {bytes} bytes"
+    )?)
 }
 
 /// With `scratch`, reads every file for which the archive has the key.
-async fn problems_of(archive: &Archive, timelines: &[Timeline], scratch: Option<&Path>) -> Result<Vec<String>> {
+async fn problems_of(
+    archive: &Archive,
+    timelines: &[Timeline],
+    scratch: Option<&Path>,
+) -> Result<Vec<String>> {
     let mut problems = Vec::new();
     for (index, timeline) in timelines.iter().enumerate() {
         if timeline.description.format != FORMAT {
-            problems.push(format!("{} is missing or damaged", timeline.description_name()));
+            problems.push(format!(
+                "{} is missing or damaged",
+                timeline.description_name()
+            ));
         }
         if timeline.bases.is_empty() {
             // The archiver could begin a timeline and write nothing into it.
@@ -70,10 +138,24 @@ async fn problems_of(archive: &Archive, timelines: &[Timeline], scratch: Option<
             problems.extend(had_base.then(|| format!("timeline {} {NO_BASE}", timeline.id)));
             continue;
         }
-        let (first, last) = (timeline.first_revision(), timeline.deltas.iter().map(|delta| delta.last).max());
-        problems.extend(timeline.deltas_between(first, last.unwrap_or(first)).err().map(|error| error.to_string()));
-        let bases = timeline.bases.iter().map(|base| (timeline.base_name(base), base.bytes, true));
-        let deltas = timeline.deltas.iter().map(|delta| (timeline.delta_name(delta), delta.bytes, false));
+        let (first, last) = (
+            timeline.first_revision(),
+            timeline.deltas.iter().map(|delta| delta.last).max(),
+        );
+        problems.extend(
+            timeline
+                .deltas_between(first, last.unwrap_or(first))
+                .err()
+                .map(|error| error.to_string()),
+        );
+        let bases = timeline
+            .bases
+            .iter()
+            .map(|base| (timeline.base_name(base), base.bytes, true));
+        let deltas = timeline
+            .deltas
+            .iter()
+            .map(|delta| (timeline.delta_name(delta), delta.bytes, false));
         for (name, bytes, is_base) in bases.chain(deltas) {
             let read = match scratch.filter(|_| timeline.check_key(archive).is_ok()) {
                 _ if bytes == 0 => Err(archive.damaged(&name, "it is cut off")),

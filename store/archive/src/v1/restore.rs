@@ -29,24 +29,56 @@ struct Moment {
     limit: Option<Millis>,
 }
 
-pub async fn restore(restore: &Restore, archive: &Archive, highest: i64, output: &mut Output, scratch: &Path) -> Result<()> {
+pub async fn restore(
+    restore: &Restore,
+    archive: &Archive,
+    highest: i64,
+    output: &mut Output,
+    scratch: &Path,
+) -> Result<()> {
     let (source, timelines) = open(archive, &restore.target).await?;
     let found = target::find(&restore.target, &source, &timelines).await?;
     let name = restore.target.store_name();
-    let replay = read_store(restore, (&source, name), &found, &mut output.restored.notes, scratch).await?;
+    let replay = read_store(
+        restore,
+        (&source, name),
+        &found,
+        &mut output.restored.notes,
+        scratch,
+    )
+    .await?;
     let (timeline, target) = (found.timeline, &restore.target);
     let next = timelines.iter().find(|other| other.id > timeline.id);
     let marked = found.mark.map_or(timeline.first_time(), |mark| mark.time);
     let moment = match (target.time, target.revision) {
-        (Some(time), _) => Moment { time: time.as_millisecond(), limit: None },
-        (None, Some(_)) => Moment { time: marked, limit: None },
-        (None, None) => Moment { time: timeline.last_time(), limit: Some(next.map_or(Millis::MAX, Timeline::start)) },
+        (Some(time), _) => Moment {
+            time: time.as_millisecond(),
+            limit: None,
+        },
+        (None, Some(_)) => Moment {
+            time: marked,
+            limit: None,
+        },
+        (None, None) => Moment {
+            time: timeline.last_time(),
+            limit: Some(next.map_or(Millis::MAX, Timeline::start)),
+        },
     };
-    let is_marked = found.mark.is_some_and(|mark| mark.revision == found.revision);
+    let is_marked = found
+        .mark
+        .is_some_and(|mark| mark.revision == found.revision);
     output.restored.time = timestamp(if is_marked { marked } else { moment.time });
     output.restored.timeline.clone_from(&timeline.id);
     let raised = restore.raise(highest_of(&timelines).max(highest));
-    output.add(replay, Placement { raised, ..Placement::default() }).await?;
+    output
+        .add(
+            replay,
+            Placement {
+                raised,
+                ..Placement::default()
+            },
+        )
+        .await?;
     if restore.without_stores || target.store.is_some() {
         return Ok(());
     }
@@ -56,33 +88,66 @@ pub async fn restore(restore: &Restore, archive: &Archive, highest: i64, output:
     names.sort_by_cached_key(|name| schema::store_prefix(name));
     for name in names {
         let added = add_store(restore, archive, &name, (moment, highest), output, scratch).await;
-        added.with_context(|| format!("store {name}, which `--without-store` or `withoutStores` would leave out"))?;
+        added.with_context(|| {
+            format!("store {name}, which `--without-store` or `withoutStores` would leave out")
+        })?;
     }
     if output.restored.stores > 0 && moment.limit != Some(Millis::MAX) {
-        output.restored.notes.push("format 1 has only the newest settings of each store, so check their clients".to_owned());
+        output.restored.notes.push(
+            "format 1 has only the newest settings of each store, so check their clients"
+                .to_owned(),
+        );
     }
     Ok(())
 }
 
 fn highest_of(timelines: &[Timeline]) -> i64 {
-    timelines.iter().map(Timeline::last_revision).max().unwrap_or(0)
+    timelines
+        .iter()
+        .map(Timeline::last_revision)
+        .max()
+        .unwrap_or(0)
 }
 
-async fn read_store(restore: &Restore, (source, name): (&Archive, &str), found: &Found<'_>, notes: &mut Vec<String>, scratch: &Path) -> Result<Replay> {
+async fn read_store(
+    restore: &Restore,
+    (source, name): (&Archive, &str),
+    found: &Found<'_>,
+    notes: &mut Vec<String>,
+    scratch: &Path,
+) -> Result<Replay> {
     let (timeline, revision) = (found.timeline, found.revision);
     let (replay, base) = read(source, timeline, &found.bases(), revision, scratch).await?;
-    let newer_base = timeline.bases.iter().filter(|other| found.mark.is_none_or(|mark| other.time <= mark.time) && other.revision <= revision);
-    let users = newer_base.map(|other| other.users).chain(found.mark.map(|mark| mark.users)).max();
-    let written = timeline.deltas.iter().find(|delta| delta.last >= revision).map_or(0, |delta| delta.time);
+    let newer_base = timeline.bases.iter().filter(|other| {
+        found.mark.is_none_or(|mark| other.time <= mark.time) && other.revision <= revision
+    });
+    let users = newer_base
+        .map(|other| other.users)
+        .chain(found.mark.map(|mark| mark.users))
+        .max();
+    let written = timeline
+        .deltas
+        .iter()
+        .find(|delta| delta.last >= revision)
+        .map_or(0, |delta| delta.time);
     if users > Some(base.users) {
         let since = timestamp(base.time);
         restore.accept_users(format!("users or roles of the store {name} changed after the base of {since}, and the archive has only those of the base"), notes)?;
-    } else if let Some(mark) = found.mark.filter(|mark| mark.revision < revision && written - mark.time.max(base.time) > MARK_LAG_MAX) {
-        restore.accept_users(format!("the archive does not know the users and roles of the store {name} after {}", timestamp(mark.time)), notes)?;
+    } else if let Some(mark) = found.mark.filter(|mark| {
+        mark.revision < revision && written - mark.time.max(base.time) > MARK_LAG_MAX
+    }) {
+        restore.accept_users(
+            format!(
+                "the archive does not know the users and roles of the store {name} after {}",
+                timestamp(mark.time)
+            ),
+            notes,
+        )?;
     }
     let (replay, may_be_on) = blocking(move || {
         let backup = replay.base.as_ref().context("the store has no base")?;
-        let may_be_on = !backup.has_authentication()? && backup.table(schema::AUTH_USERS)?.contains_key(&b"root"[..]);
+        let may_be_on = !backup.has_authentication()?
+            && backup.table(schema::AUTH_USERS)?.contains_key(&b"root"[..]);
         Ok((replay, may_be_on))
     })
     .await?;
@@ -92,7 +157,14 @@ async fn read_store(restore: &Restore, (source, name): (&Archive, &str), found: 
     Ok(replay)
 }
 
-async fn add_store(restore: &Restore, archive: &Archive, name: &str, (moment, highest): (Moment, i64), output: &mut Output, scratch: &Path) -> Result<()> {
+async fn add_store(
+    restore: &Restore,
+    archive: &Archive,
+    name: &str,
+    (moment, highest): (Moment, i64),
+    output: &mut Output,
+    scratch: &Path,
+) -> Result<()> {
     let (notes, time) = (&mut output.restored.notes, moment.time);
     let record = stores::record(archive, name).await.split_damage()?;
     let latest = moment.limit.map_or(time, |limit| limit - 1);
@@ -109,32 +181,65 @@ async fn add_store(restore: &Restore, archive: &Archive, name: &str, (moment, hi
     }
     let source = stores::archive_of(archive, name)?;
     let timelines = catalogue::timelines(&source).await?;
-    let has_begun = |timeline: &Timeline| !timeline.bases.is_empty() && timeline.first_time() <= latest;
+    let has_begun =
+        |timeline: &Timeline| !timeline.bases.is_empty() && timeline.first_time() <= latest;
     let Some(place) = timelines.iter().rposition(has_begun) else {
-        let is_later = record.is_err() && timelines.iter().all(|timeline| timeline.start() > latest);
+        let is_later =
+            record.is_err() && timelines.iter().all(|timeline| timeline.start() > latest);
         return match is_later {
             true => Ok(()),
-            false => restore.accept_store(format!("the store {name} is left out, because at the target it {NO_BASE}"), notes),
+            false => restore.accept_store(
+                format!("the store {name} is left out, because at the target it {NO_BASE}"),
+                notes,
+            ),
         };
     };
     let (timeline, later) = (&timelines[place], &timelines[place + 1..]);
     let end = timeline.last_time();
     if record.is_err() && timeline.check_key(&source).is_err() && end < time {
-        notes.push(format!("the store {name} is left out: it ends at {}, with an earlier key", timestamp(end)));
+        notes.push(format!(
+            "the store {name} is left out: it ends at {}, with an earlier key",
+            timestamp(end)
+        ));
         return Ok(());
     }
-    let has_missed = later.iter().any(|next| next.start() <= latest && !next.deltas.is_empty());
+    let has_missed = later
+        .iter()
+        .any(|next| next.start() <= latest && !next.deltas.is_empty());
     if time - end > IDLE_LAG_MAX || has_missed {
-        restore.accept_store(format!("the store {name} lacks the target: its archive ends at {}", timestamp(end)), notes)?;
+        restore.accept_store(
+            format!(
+                "the store {name} lacks the target: its archive ends at {}",
+                timestamp(end)
+            ),
+            notes,
+        )?;
     } else if end < time {
-        notes.push(format!("format 1 does not show whether the store {name} had writes after {}", timestamp(end)));
+        notes.push(format!(
+            "format 1 does not show whether the store {name} had writes after {}",
+            timestamp(end)
+        ));
     }
-    let is_same_store = |next: &Timeline| next.bases.is_empty() || next.description.continues.is_some() || next.description.reason == KEY_CHANGED;
-    let mut settings = record.as_ref().ok().and_then(|record| record.settings.clone()).unwrap_or_default();
+    let is_same_store = |next: &Timeline| {
+        next.bases.is_empty()
+            || next.description.continues.is_some()
+            || next.description.reason == KEY_CHANGED
+    };
+    let mut settings = record
+        .as_ref()
+        .ok()
+        .and_then(|record| record.settings.clone())
+        .unwrap_or_default();
     if record.is_err() || !later.iter().all(is_same_store) {
-        let cause = record.as_ref().map_or_else(ToString::to_string, |_| "its name may since belong to another store".to_owned());
+        let cause = record.as_ref().map_or_else(ToString::to_string, |_| {
+            "its name may since belong to another store".to_owned()
+        });
         restore.accept_store(format!("the store {name} comes back without clients, because its settings at the target are unknown: {cause}"), notes)?;
-        settings = StoreSettings { name: name.to_owned(), clients: Vec::new(), ..settings };
+        settings = StoreSettings {
+            name: name.to_owned(),
+            clients: Vec::new(),
+            ..settings
+        };
     }
     let target = Target {
         time: Some(timestamp(time)).filter(|_| moment.limit.is_none() && time < end),
@@ -144,5 +249,14 @@ async fn add_store(restore: &Restore, archive: &Archive, name: &str, (moment, hi
     let found = target::find(&target, &source, &timelines).await?;
     let replay = read_store(restore, (&source, name), &found, notes, scratch).await?;
     let other = Some((name.to_owned(), settings.encode_to_vec().into()));
-    output.add(replay, Placement { other, id: None, raised: restore.raise(highest_of(&timelines).max(highest)) }).await
+    output
+        .add(
+            replay,
+            Placement {
+                other,
+                id: None,
+                raised: restore.raise(highest_of(&timelines).max(highest)),
+            },
+        )
+        .await
 }

@@ -29,7 +29,8 @@ pub struct StoreRecord {
 }
 
 fn is_name(name: &str) -> bool {
-    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-.".contains(&byte);
+    let is_allowed =
+        |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-.".contains(&byte);
     name.bytes().all(is_allowed) && !name.split('.').any(str::is_empty)
 }
 
@@ -44,9 +45,15 @@ pub fn archive_of(archive: &Archive, name: &str) -> Result<Archive> {
 /// The names of the stores that have a record or a folder.
 pub async fn names(archive: &Archive) -> Result<BTreeSet<String>> {
     let listing = archive.list(STORES).await?;
-    let recorded = listing.files.iter().filter_map(|(name, _)| name.strip_suffix(SUFFIX));
+    let recorded = listing
+        .files
+        .iter()
+        .filter_map(|(name, _)| name.strip_suffix(SUFFIX));
     let names = recorded.chain(listing.folders.iter().map(String::as_str));
-    Ok(names.filter(|name| is_name(name) && *name != DEFAULT_NAME).map(str::to_owned).collect())
+    Ok(names
+        .filter(|name| is_name(name) && *name != DEFAULT_NAME)
+        .map(str::to_owned)
+        .collect())
 }
 
 pub async fn record(archive: &Archive, store: &str) -> Result<StoreRecord> {
@@ -58,7 +65,10 @@ pub async fn record(archive: &Archive, store: &str) -> Result<StoreRecord> {
             None => plain = file.to_vec(),
         }
         let record = StoreRecord::decode(&plain[..])?;
-        ensure!(record.settings.as_ref().is_some_and(|it| it.name == store), "it is damaged");
+        ensure!(
+            record.settings.as_ref().is_some_and(|it| it.name == store),
+            "it is damaged"
+        );
         Ok(record)
     };
     decode().map_err(|error| archive.damaged(&name, error))

@@ -27,9 +27,17 @@ pub struct Found<'a> {
 impl<'a> Found<'a> {
     /// The bases without later writes. The best comes first: the newest that does not have later users.
     pub fn bases(&self) -> Vec<&'a Base> {
-        let mut bases = Vec::from_iter(self.timeline.bases.iter().filter(|base| base.revision <= self.revision));
+        let mut bases = Vec::from_iter(
+            self.timeline
+                .bases
+                .iter()
+                .filter(|base| base.revision <= self.revision),
+        );
         // A mark with older users than an earlier base comes from another cluster.
-        let fits = |base: &Base| self.mark.is_none_or(|mark| base.users <= mark.users || base.time <= mark.time);
+        let fits = |base: &Base| {
+            self.mark
+                .is_none_or(|mark| base.users <= mark.users || base.time <= mark.time)
+        };
         bases.sort_by_key(|base| match fits(base) {
             true => std::cmp::Reverse((true, base.users, base.revision)),
             false => std::cmp::Reverse((false, u64::MAX - base.users, base.revision)),
@@ -39,15 +47,27 @@ impl<'a> Found<'a> {
 }
 
 pub fn fits(target: &Target, timeline: &Timeline) -> bool {
-    let (revisions, times) = (timeline.first_revision()..=timeline.last_revision(), timeline.first_time()..=timeline.last_time());
+    let (revisions, times) = (
+        timeline.first_revision()..=timeline.last_revision(),
+        timeline.first_time()..=timeline.last_time(),
+    );
     !timeline.bases.is_empty()
         && target.timeline.as_ref().is_none_or(|id| *id == timeline.id)
-        && target.revision.is_none_or(|revision| revisions.contains(&revision))
-        && target.time.map(Timestamp::as_millisecond).is_none_or(|time| times.contains(&time))
+        && target
+            .revision
+            .is_none_or(|revision| revisions.contains(&revision))
+        && target
+            .time
+            .map(Timestamp::as_millisecond)
+            .is_none_or(|time| times.contains(&time))
 }
 
 pub fn choose<'a>(target: &Target, timelines: &'a [Timeline]) -> Result<&'a Timeline> {
-    let mut usable = Vec::from_iter(timelines.iter().filter(|timeline| !timeline.bases.is_empty()));
+    let mut usable = Vec::from_iter(
+        timelines
+            .iter()
+            .filter(|timeline| !timeline.bases.is_empty()),
+    );
     match &target.store {
         Some(name) => ensure!(!timelines.is_empty(), "the archive has no store {name:?}"),
         None => ensure!(!timelines.is_empty(), NO_TIMELINE),
@@ -55,40 +75,68 @@ pub fn choose<'a>(target: &Target, timelines: &'a [Timeline]) -> Result<&'a Time
     ensure!(!usable.is_empty(), "the archive {NO_BASE}");
     let all = ranges(&usable);
     if let Some(id) = &target.timeline {
-        ensure!(usable.iter().any(|timeline| timeline.id == *id), "there is no timeline {id:?}. The archive has {all}");
+        ensure!(
+            usable.iter().any(|timeline| timeline.id == *id),
+            "there is no timeline {id:?}. The archive has {all}"
+        );
     }
     usable.retain(|timeline| fits(target, timeline));
     let is_newest = target.revision.is_none() && target.time.is_none() && target.timeline.is_none();
     if let Some(newest) = usable.last().copied().filter(|_| is_newest) {
-        if let Some(later) = timelines.iter().find(|other| other.id > newest.id && !other.deltas.is_empty()) {
-            bail!("the newest timeline, {}, {NO_BASE}. Name another one with the option `timeline`: {all}", later.id);
+        if let Some(later) = timelines
+            .iter()
+            .find(|other| other.id > newest.id && !other.deltas.is_empty())
+        {
+            bail!(
+                "the newest timeline, {}, {NO_BASE}. Name another one with the option `timeline`: {all}",
+                later.id
+            );
         }
         // A cluster that was created again empty has the newest timeline, but not the data. That of a host is in other stores.
         let may_be_lost = |other: &Timeline| {
             let is_other_cluster = other.description.cluster != newest.description.cluster;
-            other.last_revision() > newest.last_revision() || (is_other_cluster && other.last_revision() >= newest.first_revision())
+            other.last_revision() > newest.last_revision()
+                || (is_other_cluster && other.last_revision() >= newest.first_revision())
         };
         usable.retain(|other| other.id == newest.id || may_be_lost(other));
     }
     match usable[..] {
         [timeline] => Ok(timeline),
         [] => bail!("the target is not in the archive, which has {all}"),
-        _ => bail!("several timelines fit; name one with the option `timeline`: {}", ranges(&usable)),
+        _ => bail!(
+            "several timelines fit; name one with the option `timeline`: {}",
+            ranges(&usable)
+        ),
     }
 }
 
-pub async fn find<'a>(target: &Target, archive: &Archive, timelines: &'a [Timeline]) -> Result<Found<'a>> {
+pub async fn find<'a>(
+    target: &Target,
+    archive: &Archive,
+    timelines: &'a [Timeline],
+) -> Result<Found<'a>> {
     let timeline = choose(target, timelines)?;
     timeline.check_key(archive)?;
     if let Some(time) = target.time {
         let mark = mark_at(archive, timeline, time.as_millisecond()).await?;
-        return Ok(Found { timeline, revision: mark.revision, mark: Some(mark) });
+        return Ok(Found {
+            timeline,
+            revision: mark.revision,
+            mark: Some(mark),
+        });
     }
     let revision = target.revision.unwrap_or_else(|| timeline.last_revision());
     let is_later = |mark: &Mark| target.revision.is_some() && mark.revision >= revision;
-    let start = timeline.deltas.iter().position(|delta| target.revision.is_some() && delta.last >= revision);
+    let start = timeline
+        .deltas
+        .iter()
+        .position(|delta| target.revision.is_some() && delta.last >= revision);
     let (before, after) = marks_around(archive, timeline, start, is_later).await?;
-    Ok(Found { timeline, revision, mark: after.or(before) })
+    Ok(Found {
+        timeline,
+        revision,
+        mark: after.or(before),
+    })
 }
 
 async fn mark_at(archive: &Archive, timeline: &Timeline, time: Millis) -> Result<Mark> {
@@ -99,7 +147,9 @@ async fn mark_at(archive: &Archive, timeline: &Timeline, time: Millis) -> Result
     match before {
         Some(mark)
             if time - mark.time <= MARK_AGE_MAX
-                || after.is_some_and(|after| after.has_state_of(&mark) && after.time - mark.time <= IDLE_TIME_MAX) =>
+                || after.is_some_and(|after| {
+                    after.has_state_of(&mark) && after.time - mark.time <= IDLE_TIME_MAX
+                }) =>
         {
             Ok(mark)
         }

@@ -122,7 +122,11 @@ impl Sample {
     }
 
     async fn add(&self, (delta, segment): (Delta, Segment)) {
-        let (name, plain, mut file) = (self.timeline.delta_name(&delta), segment.write().unwrap(), Vec::new());
+        let (name, plain, mut file) = (
+            self.timeline.delta_name(&delta),
+            segment.write().unwrap(),
+            Vec::new(),
+        );
         match &self.archive.key {
             Some(key) => key.encrypt(&name, &plain[..], &mut file).unwrap(),
             None => file = plain,
@@ -133,23 +137,48 @@ impl Sample {
     /// The store `s`, with the revisions 2 to 4 and a record for the client `new`.
     async fn add_store(&self) -> Sample {
         let archive = stores::archive_of(&self.archive, "s").unwrap();
-        let mut store = Sample { archive, timeline: Timeline::default(), dir: tempfile::tempdir().unwrap() };
+        let mut store = Sample {
+            archive,
+            timeline: Timeline::default(),
+            dir: tempfile::tempdir().unwrap(),
+        };
         store.start(A, 1000).await;
         store.add(segment(2, 4, "old")).await;
-        let settings = StoreSettings { name: "s".into(), clients: vec!["new".into()], ..Default::default() };
-        let record = StoreRecord { settings: Some(settings), created: 1000, deleted: None };
-        self.write(&stores::record_name("s"), record.encode_to_vec()).await;
+        let settings = StoreSettings {
+            name: "s".into(),
+            clients: vec!["new".into()],
+            ..Default::default()
+        };
+        let record = StoreRecord {
+            settings: Some(settings),
+            created: 1000,
+            deleted: None,
+        };
+        self.write(&stores::record_name("s"), record.encode_to_vec())
+            .await;
         store
     }
 
     async fn check(&self, is_deep: bool) -> String {
-        let check = Check { scratch: is_deep.then_some(self.dir.path()), store: None, max_age: None, now: 0 };
+        let check = Check {
+            scratch: is_deep.then_some(self.dir.path()),
+            store: None,
+            max_age: None,
+            now: 0,
+        };
         let outcome = check.run(&self.archive, &mut Vec::new()).await;
         outcome.map_or_else(|error| error.to_string(), |()| "complete".to_owned())
     }
 
     async fn get(&self, target: &Target) -> Result<String, String> {
-        let found = history::get(&self.archive, target, b"k".to_vec(), self.dir.path(), &mut Vec::new()).await;
+        let found = history::get(
+            &self.archive,
+            target,
+            b"k".to_vec(),
+            self.dir.path(),
+            &mut Vec::new(),
+        )
+        .await;
         found
             .map(|kv| String::from_utf8(kv.value.to_vec()).unwrap())
             .map_err(|error| format!("{error:#}"))
@@ -277,7 +306,9 @@ async fn a_wrong_key_or_a_newer_format_is_refused() {
         sample.archive.key = key;
         sample.refuses(Target::default(), &[word]).await;
     }
-    sample.write("7/timeline.json", r#"{"format": 3}"#.into()).await;
+    sample
+        .write("7/timeline.json", r#"{"format": 3}"#.into())
+        .await;
     sample.refuses(Target::default(), &["format 3"]).await;
 }
 
@@ -289,9 +320,7 @@ async fn a_cluster_that_was_created_again_does_not_hide_its_predecessor() {
     delta.time = 20_000;
     sample.add((delta, segment)).await;
     for target in [Target::default(), revision(2), time(8700)] {
-        sample
-            .refuses(target, &[A, B, "name one"])
-            .await;
+        sample.refuses(target, &[A, B, "name one"]).await;
     }
     let named = Target {
         timeline: Some(A.to_owned()),
@@ -312,7 +341,10 @@ async fn status_fails_for_a_wrong_key_and_for_a_missing_file() {
         sample.archive.key = key;
         assert!(sample.check(false).await.starts_with(word), "{word}");
     }
-    let timeline = super::catalogue::timelines(&sample.archive).await.unwrap().remove(0);
+    let timeline = super::catalogue::timelines(&sample.archive)
+        .await
+        .unwrap()
+        .remove(0);
     for (name, word) in [
         (timeline.delta_name(&timeline.deltas[1]), "is missing"),
         (timeline.base_name(&timeline.bases[0]), "has no base"),
@@ -346,14 +378,20 @@ async fn a_newest_timeline_without_a_base_is_not_skipped_in_silence() {
     sample.start(B, 8500).await;
     sample.add(segment(12, 13, "new")).await;
     let base = super::catalogue::timelines(&sample.archive).await.unwrap()[1].bases[0].clone();
-    sample.archive.delete(sample.timeline.base_name(&base)).await.unwrap();
+    sample
+        .archive
+        .delete(sample.timeline.base_name(&base))
+        .await
+        .unwrap();
     sample.refuses(Target::default(), &[B, "has no base"]).await;
 }
 
 #[tokio::test]
 async fn a_bad_description_blocks_no_restore() {
     let sample = Sample::new(None).await;
-    sample.write(&sample.timeline.description_name(), Vec::new()).await;
+    sample
+        .write(&sample.timeline.description_name(), Vec::new())
+        .await;
     assert_eq!(sample.get(&Target::default()).await.unwrap(), "v9");
     assert!(sample.check(false).await.contains("timeline.json"));
 }
@@ -364,10 +402,22 @@ async fn a_name_that_was_used_again_gives_the_last_store_and_no_old_keys_to_its_
     let mut store = sample.add_store().await;
     store.start(B, 8500).await;
     assert_eq!(sample.restore(Target::default()).await.unwrap().stores, 1);
-    sample.refuses(time(3000), &["without clients", "another store"]).await;
-    let accepting = Restore { target: time(3000), accept_older_stores: true, ..Restore::default() };
-    let (file, restored) = accepting.build(&sample.archive, sample.dir.path()).await.unwrap();
-    let settings = crate::backup::Backup::open(file).unwrap().table(b"store/s/settings").unwrap();
+    sample
+        .refuses(time(3000), &["without clients", "another store"])
+        .await;
+    let accepting = Restore {
+        target: time(3000),
+        accept_older_stores: true,
+        ..Restore::default()
+    };
+    let (file, restored) = accepting
+        .build(&sample.archive, sample.dir.path())
+        .await
+        .unwrap();
+    let settings = crate::backup::Backup::open(file)
+        .unwrap()
+        .table(b"store/s/settings")
+        .unwrap();
     let settings = StoreSettings::decode(&settings[schema::SETTINGS][..]).unwrap();
     assert!(settings.clients.is_empty() && restored.notes[0].contains("without clients"));
 }
@@ -376,13 +426,26 @@ async fn a_name_that_was_used_again_gives_the_last_store_and_no_old_keys_to_its_
 async fn a_store_that_ends_before_the_target_is_named_or_refused() {
     let sample = Sample::new(None).await;
     sample.add_store().await;
-    assert!(sample.restore(time(9000)).await.unwrap().notes[0].contains("store s had writes after"));
+    assert!(
+        sample.restore(time(9000)).await.unwrap().notes[0].contains("store s had writes after")
+    );
     sample.add(segment(10, 80, "v")).await;
     for target in [time(75_000), Target::default()] {
         sample.refuses(target, &["store s lacks the target"]).await;
     }
-    let without = Restore { without_store: vec!["s".into()], ..Restore::default() };
-    assert_eq!(without.build(&sample.archive, sample.dir.path()).await.unwrap().1.stores, 0);
+    let without = Restore {
+        without_store: vec!["s".into()],
+        ..Restore::default()
+    };
+    assert_eq!(
+        without
+            .build(&sample.archive, sample.dir.path())
+            .await
+            .unwrap()
+            .1
+            .stores,
+        0
+    );
 }
 
 #[tokio::test]
@@ -390,21 +453,50 @@ async fn verify_reads_the_files_of_each_store() {
     let sample = Sample::new(None).await;
     let store = sample.add_store().await;
     assert_eq!(sample.check(true).await, "complete");
-    store.write(&store.timeline.delta_name(&segment(2, 4, "").0), vec![7; 99]).await;
+    store
+        .write(
+            &store.timeline.delta_name(&segment(2, 4, "").0),
+            vec![7; 99],
+        )
+        .await;
     assert_eq!(sample.check(false).await, "complete");
-    assert!(sample.check(true).await.contains("store s: cannot read stores/s/"));
+    assert!(
+        sample
+            .check(true)
+            .await
+            .contains("store s: cannot read stores/s/")
+    );
 }
 
 #[tokio::test]
 async fn a_timeline_shrinks_only_to_a_base_that_was_read_back() {
     for is_damaged in [false, true] {
         let sample = Sample::new(None).await;
-        let restore = Restore { target: revision(7), keep_revision: true, ..Restore::default() };
-        let (file, _) = restore.build(&sample.archive, sample.dir.path()).await.unwrap();
-        file.set_len(file.metadata().unwrap().len() - u64::from(is_damaged)).unwrap();
-        let name = sample.timeline.base_name(&Base { revision: 7, users: 1, time: 7000, bytes: 0 });
-        sample.archive.upload(&name, file, sample.dir.path()).await.unwrap();
-        super::keep_up(&sample.archive, true, sample.dir.path()).await.unwrap();
+        let restore = Restore {
+            target: revision(7),
+            keep_revision: true,
+            ..Restore::default()
+        };
+        let (file, _) = restore
+            .build(&sample.archive, sample.dir.path())
+            .await
+            .unwrap();
+        file.set_len(file.metadata().unwrap().len() - u64::from(is_damaged))
+            .unwrap();
+        let name = sample.timeline.base_name(&Base {
+            revision: 7,
+            users: 1,
+            time: 7000,
+            bytes: 0,
+        });
+        sample
+            .archive
+            .upload(&name, file, sample.dir.path())
+            .await
+            .unwrap();
+        super::keep_up(&sample.archive, true, sample.dir.path())
+            .await
+            .unwrap();
         assert_eq!(sample.get(&Target::default()).await.unwrap(), "v9");
         assert_eq!(sample.get(&revision(3)).await.is_ok(), is_damaged);
     }

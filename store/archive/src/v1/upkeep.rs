@@ -28,7 +28,8 @@ pub struct End {
 impl End {
     /// This is a guess. It decides only whether a restore asks for the timeline.
     pub fn is_continued_by(&self, cluster: u64, state: &State) -> bool {
-        let names = std::collections::BTreeSet::from_iter(state.stores.values().map(|store| store.name()));
+        let names =
+            std::collections::BTreeSet::from_iter(state.stores.values().map(|store| store.name()));
         self.cluster == format!("{cluster:x}")
             && self.revision <= state.cursor(DEFAULT_STORE).revision
             && self.stores.iter().all(|name| names.contains(name))
@@ -37,25 +38,39 @@ impl End {
 
 pub async fn end(archive: &Archive) -> Result<Option<End>> {
     let timelines = catalogue::timelines(archive).await?;
-    let Some(newest) = timelines.iter().rfind(|timeline| !timeline.bases.is_empty()) else {
+    let Some(newest) = timelines
+        .iter()
+        .rfind(|timeline| !timeline.bases.is_empty())
+    else {
         return Ok(None);
     };
     let mut live = Vec::new();
     for name in stores::names(archive).await? {
         let record = stores::record(archive, &name).await.split_damage()?;
-        live.extend(record.is_ok_and(|record| record.deleted.is_none()).then_some(name));
+        live.extend(
+            record
+                .is_ok_and(|record| record.deleted.is_none())
+                .then_some(name),
+        );
     }
     Ok(Some(End {
         has_key: newest.description.key_id.is_some(),
         cluster: newest.description.cluster.clone(),
-        revision: timelines.iter().map(Timeline::last_revision).max().unwrap_or(0),
+        revision: timelines
+            .iter()
+            .map(Timeline::last_revision)
+            .max()
+            .unwrap_or(0),
         stores: live,
     }))
 }
 
 /// Returns the number of timelines of the default store.
 pub async fn keep_up(archive: &Archive, has_expired: bool, scratch: &Path) -> Result<usize> {
-    let (names, all_moved) = (stores::names(archive).await?, format!("{STORES}/{ALL_MOVED}"));
+    let (names, all_moved) = (
+        stores::names(archive).await?,
+        format!("{STORES}/{ALL_MOVED}"),
+    );
     if !names.is_empty() && !archive.exists(&all_moved).await? {
         for name in &names {
             let moved = format!("{STORES}/{name}/{MOVED}/{DESCRIPTION}");
@@ -63,38 +78,70 @@ pub async fn keep_up(archive: &Archive, has_expired: bool, scratch: &Path) -> Re
         }
         archive.create(&all_moved, DESCRIPTION_TEXT.into()).await?;
     }
-    for name in names.iter().map(String::as_str).chain([DEFAULT_NAME]).filter(|_| has_expired) {
+    for name in names
+        .iter()
+        .map(String::as_str)
+        .chain([DEFAULT_NAME])
+        .filter(|_| has_expired)
+    {
         let source = stores::archive_of(archive, name)?;
         for timeline in catalogue::timelines(&source).await? {
             shrink(&source, &timeline, scratch).await?;
         }
     }
-    Ok(archive.list("").await?.folders.iter().filter(|folder| catalogue::is_id(folder)).count())
+    Ok(archive
+        .list("")
+        .await?
+        .folders
+        .iter()
+        .filter(|folder| catalogue::is_id(folder))
+        .count())
 }
 
 async fn shrink(archive: &Archive, timeline: &Timeline, scratch: &Path) -> Result<()> {
     for folder in ["base", "delta"] {
-        archive.remove_leftovers(&format!("{}/{folder}", timeline.id)).await?;
+        archive
+            .remove_leftovers(&format!("{}/{folder}", timeline.id))
+            .await?;
     }
-    let Some(kept) = timeline.bases.iter().max_by_key(|base| (base.users, base.revision)) else {
+    let Some(kept) = timeline
+        .bases
+        .iter()
+        .max_by_key(|base| (base.users, base.revision))
+    else {
         return Ok(());
     };
     let bases = timeline.bases.iter().filter(|base| *base != kept);
     // The last segment has the time at which the timeline ends, and the revision of the users then.
     let deltas = timeline.deltas.iter().rev().skip(1).rev();
     let deltas = deltas.filter(|delta| delta.last <= kept.revision || delta.first > delta.last);
-    let names = Vec::from_iter(bases.map(|base| timeline.base_name(base)).chain(deltas.map(|delta| timeline.delta_name(delta))));
+    let names = Vec::from_iter(
+        bases
+            .map(|base| timeline.base_name(base))
+            .chain(deltas.map(|delta| timeline.delta_name(delta))),
+    );
     if names.is_empty() || timeline.check_key(archive).is_err() {
         return Ok(());
     }
     let read_back = async {
-        let (replay, _) = read(archive, timeline, &[kept], timeline.last_revision(), scratch).await?;
+        let (replay, _) = read(
+            archive,
+            timeline,
+            &[kept],
+            timeline.last_revision(),
+            scratch,
+        )
+        .await?;
         blocking(move || replay.writes(|_, _| Ok(())).map(drop)).await
     };
     match read_back.await {
         Ok(()) => archive.delete_all(names).await.map(drop),
         Err(error) => {
-            tracing::warn!(error = format!("{error:#}"), "timeline {} keeps all its files", timeline.id);
+            tracing::warn!(
+                error = format!("{error:#}"),
+                "timeline {} keeps all its files",
+                timeline.id
+            );
             Ok(())
         }
     }
@@ -104,13 +151,22 @@ async fn shrink(archive: &Archive, timeline: &Timeline, scratch: &Path) -> Resul
 pub async fn delete(archive: &Archive, id: &str, store: Option<&str>) -> Result<usize> {
     let ids = async |archive: &Archive| {
         let folders = archive.list("").await?.folders.into_iter();
-        anyhow::Ok(Vec::from_iter(folders.filter(|folder| catalogue::is_id(folder))))
+        anyhow::Ok(Vec::from_iter(
+            folders.filter(|folder| catalogue::is_id(folder)),
+        ))
     };
-    let (source, of_default) = (stores::archive_of(archive, store.unwrap_or(DEFAULT_NAME))?, ids(archive).await?);
+    let (source, of_default) = (
+        stores::archive_of(archive, store.unwrap_or(DEFAULT_NAME))?,
+        ids(archive).await?,
+    );
     let own = ids(&source).await?;
     match store.filter(|name| *name != DEFAULT_NAME) {
-        None if of_default == [id] => Ok(delete_folder(archive, STORES).await? + delete_folder(archive, id).await?),
-        Some(name) if own == [id] || (!own.is_empty() && of_default.iter().any(|other| other == id)) => {
+        None if of_default == [id] => {
+            Ok(delete_folder(archive, STORES).await? + delete_folder(archive, id).await?)
+        }
+        Some(name)
+            if own == [id] || (!own.is_empty() && of_default.iter().any(|other| other == id)) =>
+        {
             let count = delete_folder(archive, &format!("{STORES}/{name}")).await?;
             Ok(count + archive.delete_all(vec![stores::record_name(name)]).await?)
         }
@@ -123,8 +179,21 @@ async fn delete_folder(archive: &Archive, folder: &str) -> Result<usize> {
     let (mut folders, mut count) = (vec![folder.to_owned()], 0);
     while let Some(folder) = folders.pop() {
         let listing = archive.list(&folder).await?;
-        folders.extend(listing.folders.iter().map(|name| format!("{folder}/{name}")));
-        count += archive.delete_all(listing.files.iter().map(|(name, _)| format!("{folder}/{name}")).collect()).await?;
+        folders.extend(
+            listing
+                .folders
+                .iter()
+                .map(|name| format!("{folder}/{name}")),
+        );
+        count += archive
+            .delete_all(
+                listing
+                    .files
+                    .iter()
+                    .map(|(name, _)| format!("{folder}/{name}"))
+                    .collect(),
+            )
+            .await?;
     }
     Ok(count)
 }

@@ -93,7 +93,9 @@ impl Work {
         if self.closing || is_held || compactor.is_delayed(revision) {
             return None;
         }
-        compactor.removal_begun.fetch_max(revision, Ordering::SeqCst);
+        compactor
+            .removal_begun
+            .fetch_max(revision, Ordering::SeqCst);
         self.jobs.pop_front().map(Task::Compact)
     }
 

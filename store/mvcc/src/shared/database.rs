@@ -16,7 +16,10 @@ use crate::{
     db::Db,
     error::Error,
     options::Options,
-    shared::{inner::Inner, parallel::Helpers, removal_backlog::SharedBacklog, removal_delays::RemovalDelays},
+    shared::{
+        inner::Inner, parallel::Helpers, removal_backlog::SharedBacklog,
+        removal_delays::RemovalDelays,
+    },
 };
 
 /// What the stores of one database share.

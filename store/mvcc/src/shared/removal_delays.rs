@@ -63,9 +63,8 @@ impl Database {
         own: RemovalBacklog,
         turn: Turn,
     ) -> bool {
-        let exceeds = |backlog: RemovalBacklog, bytes: u64| {
-            backlog.compactions > 1 && backlog.bytes > bytes
-        };
+        let exceeds =
+            |backlog: RemovalBacklog, bytes: u64| backlog.compactions > 1 && backlog.bytes > bytes;
         let mut delays = self.removal_delays.0.lock();
         // The records of the compact revision itself stay.
         let is_needed =

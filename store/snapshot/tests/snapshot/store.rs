@@ -13,10 +13,10 @@ use proptest::prelude::*;
 
 use crate::support::{Buckets, bytes, file, write};
 
-const LEASE: i64 = 0x1234;
+pub const LEASE: i64 = 0x1234;
 
 #[derive(Debug, Clone)]
-enum Op {
+pub enum Op {
     /// The key and the length of the value.
     Put(u8, usize),
     Leased(u8),
@@ -27,7 +27,7 @@ enum Op {
     Compact(i64),
 }
 
-fn op() -> impl Strategy<Value = Op> {
+pub fn op() -> impl Strategy<Value = Op> {
     prop_oneof![
         6 => (any::<u8>(), 0..3000_usize).prop_map(|(key, length)| Op::Put(key % 32, length)),
         2 => any::<u8>().prop_map(|key| Op::Leased(key % 32)),
@@ -37,7 +37,7 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-fn run(writer: &mut Writer, ops: &[Op]) {
+pub fn run(writer: &mut Writer, ops: &[Op]) {
     for op in ops {
         let mut batch = writer.begin();
         let mut mutation = batch.mutate();
@@ -77,14 +77,14 @@ fn run(writer: &mut Writer, ops: &[Op]) {
     }
 }
 
-fn applied() -> AppliedPosition {
+pub fn applied() -> AppliedPosition {
     AppliedPosition {
         log: Some(LogPosition { term: 3, index: 99 }),
         membership: None,
     }
 }
 
-fn open(dir: &Path) -> (Store, Writer) {
+pub fn open(dir: &Path) -> (Store, Writer) {
     Store::open(Options::new(dir)).unwrap()
 }
 

@@ -38,7 +38,7 @@ pub struct Etcdctl {
     /// The address of the relay to the cluster.
     pub address: SocketAddr,
     /// Runs the relay until this value is dropped.
-    _relay: Runtime,
+    relay: Runtime,
 }
 
 impl Etcdctl {
@@ -71,16 +71,19 @@ impl Etcdctl {
             fs::write(folder.path().join(name), content)?;
         }
         let relay = Runtime::new().context("cannot start the runtime of the relay")?;
-        let listener = relay.block_on(TcpListener::bind("127.0.0.1:0"));
-        let listener = listener.context("cannot listen on loopback")?;
-        let address = listener.local_addr()?;
-        relay.spawn(forward(listener, target));
+        let address = listen(&relay, target)?;
         Ok(Self {
             program: cluster.kubectl.program.with_file_name("etcdctl"),
             folder,
             address,
-            _relay: relay,
+            relay,
         })
+    }
+
+    /// Keeps the certificate, and connects to another address.
+    pub fn redirect(&mut self, target: SocketAddr) -> Result<()> {
+        self.address = listen(&self.relay, target)?;
+        Ok(())
     }
 
     /// Runs a command and returns its standard output. Returns an error if it fails.
@@ -129,6 +132,14 @@ impl Etcdctl {
     pub fn expect_error(&self, arguments: &[&str], message: &str) -> Result<()> {
         expect_error(self.run(arguments), message)
     }
+}
+
+fn listen(relay: &Runtime, target: SocketAddr) -> Result<SocketAddr> {
+    let listener = relay.block_on(TcpListener::bind("127.0.0.1:0"));
+    let listener = listener.context("cannot listen on loopback")?;
+    let address = listener.local_addr()?;
+    relay.spawn(forward(listener, target));
+    Ok(address)
 }
 
 /// Forwards all connections to another address.

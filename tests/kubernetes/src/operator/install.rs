@@ -7,6 +7,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use mainstay_harness::command;
 use serde_json::json;
+use xtask::release;
 
 use super::Programs;
 use crate::kubectl::{Kubectl, wait_output};
@@ -39,6 +40,18 @@ impl Release {
     pub fn install(&self) -> Result<()> {
         self.apply_chart("install")?;
         self.wait_for_new_kinds()
+    }
+
+    /// Like [`Release::install`], with the chart of the previous release.
+    pub fn install_previous(&self) -> Result<()> {
+        let folder = tempfile::tempdir()?;
+        release::extract(release::PREVIOUS, &["charts"], folder.path())?;
+        let chart = folder.path().join("charts/mainstay-operator");
+        Self {
+            chart,
+            ..self.clone()
+        }
+        .install()
     }
 
     /// Waits until the operator can create objects that a MainstayCluster owns. The admission plugin

@@ -7,8 +7,10 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use mainstay_client::kv::{Compare, Op};
 use mainstay_client::{Client, Lease};
+use mainstay_harness::background::Background;
 use mainstay_harness::process::wait_async;
 use mainstay_model::{Body, KeyValue, Range, Request, State, Txn};
+use mainstay_proto::etcdserverpb::StatusRequest;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::time::sleep;
@@ -37,23 +39,9 @@ pub async fn run(options: &Options, rounds: usize, restores: usize) -> Result<()
     let mut archivers = vec![fixture.archiver().await?];
     for round in 0..rounds {
         writer.add_lease().await?;
-        // Every kind of fault comes once, and the rest at random.
-        match if round < 4 {
-            round
-        } else {
-            writer.random.random_range(0..4)
-        } {
-            0 => kill_leader(&mut fixture).await?,
-            1 => archivers.clear(),
-            2 => archivers.push(fixture.archiver().await?),
-            _ => fixture.bucket()?.kill(),
-        }
+        begin_fault(&mut fixture, &mut archivers, round, &mut writer.random).await?;
         writer.write().await?;
-        fixture.bucket()?.start().await?;
-        fixture.cluster.start_all().await?;
-        if archivers.is_empty() {
-            archivers.push(fixture.archiver().await?);
-        }
+        end_fault(&mut fixture, &mut archivers).await?;
     }
     fixture.wait_archived(writer.revision()).await?;
     let status = fixture.output(&["status"]).await?;
@@ -103,12 +91,50 @@ async fn compare(fixture: &Fixture, model: &State, leases: &Leases) -> Result<()
     Ok(())
 }
 
+/// Every kind of fault comes once, and the rest at random.
+pub async fn begin_fault(
+    fixture: &mut Fixture,
+    archivers: &mut Vec<Background>,
+    round: usize,
+    random: &mut StdRng,
+) -> Result<()> {
+    match if round < 4 {
+        round
+    } else {
+        random.random_range(0..4)
+    } {
+        0 => kill_leader(fixture).await?,
+        1 => archivers.clear(),
+        2 => archivers.push(fixture.archiver().await?),
+        _ => fixture.bucket()?.kill(),
+    }
+    Ok(())
+}
+
+pub async fn end_fault(fixture: &mut Fixture, archivers: &mut Vec<Background>) -> Result<()> {
+    fixture.bucket()?.start().await?;
+    fixture.cluster.start_all().await?;
+    if archivers.is_empty() {
+        archivers.push(fixture.archiver().await?);
+    }
+    Ok(())
+}
+
 async fn kill_leader(fixture: &mut Fixture) -> Result<()> {
-    for member in &mut fixture.cluster.members {
-        let client = Client::builder().endpoint(member.client_url()).build()?;
-        let status = client.maintenance().status().await?;
-        if status.leader == status.member_id {
-            return member.kill();
+    for at in 0..fixture.cluster.members.len() {
+        let status = fixture
+            .cluster
+            .connect(at)
+            .await?
+            .maintenance
+            .status(StatusRequest::default())
+            .await?
+            .into_inner();
+        if status
+            .header
+            .is_some_and(|header| header.member_id == status.leader)
+        {
+            return fixture.cluster.members[at].kill();
         }
     }
     anyhow::bail!("there is no leader")

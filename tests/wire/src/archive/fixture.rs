@@ -1,6 +1,7 @@
 //! A cluster with an archive in a directory or a bucket.
 
 use std::fs;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -12,11 +13,12 @@ use tokio::process::Command;
 use tokio::time::sleep;
 
 use super::bucket::Bucket;
-use crate::cluster::{Cluster, NewMember};
+use crate::cluster::{Cluster, NewMember, Plan};
 use crate::command;
 use crate::options::Options;
 use crate::snapshot::Product;
 use crate::snapshot::tools::Tools;
+use crate::stores::hosting::{self, Hosting, ROOT};
 
 pub const WAIT: Duration = Duration::from_secs(90);
 
@@ -27,6 +29,8 @@ pub struct Fixture {
     tools: Tools,
     /// The flags of every command.
     flags: Vec<String>,
+    /// Further flags of `archive run`.
+    pub run_flags: Vec<String>,
 }
 
 fn client(cluster: &Cluster) -> Result<Client> {
@@ -39,15 +43,37 @@ impl Fixture {
     pub async fn start(options: &Options, product: Product, size: usize) -> Result<Fixture> {
         let tools = Tools::new(options)?;
         let cluster = Cluster::start(&product.plan(&tools, size)).await?;
-        let (client, dir) = (client(&cluster)?, cluster.dir().join("archive"));
-        let flags = vec![format!("--dir={}", dir.display())];
-        Ok(Fixture {
+        let client = client(&cluster)?;
+        Ok(Fixture::of(tools, cluster, client))
+    }
+
+    /// A cluster with authentication and these stores, each of which has a client with its name.
+    pub async fn host(options: &Options, plan: &Plan, stores: &[&str]) -> Result<Fixture> {
+        let Hosting { cluster, root } = Hosting::start(plan, stores).await?;
+        Ok(Fixture::of(Tools::new(options)?, cluster, root))
+    }
+
+    fn of(tools: Tools, cluster: Cluster, client: Client) -> Fixture {
+        let flags = vec![format!("--dir={}", cluster.dir().join("archive").display())];
+        Fixture {
             cluster,
             client,
             bucket: None,
             tools,
             flags,
-        })
+            run_flags: Vec::new(),
+        }
+    }
+
+    pub fn tenant(&mut self, name: &str) -> Result<Client> {
+        let tenant = hosting::client(&mut self.cluster, name)?;
+        // The archiver gets the certificate of the last client.
+        hosting::client(&mut self.cluster, ROOT).map(|_| tenant)
+    }
+
+    /// A file or a folder of the archive.
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.cluster.dir().join("archive").join(name)
     }
 
     /// From now on, the commands are those of the operator's agent.
@@ -78,19 +104,45 @@ impl Fixture {
         self.expect_error(&Vec::from_iter(run), "give a key").await
     }
 
-    pub fn encrypt(&mut self) -> Result<()> {
-        let file = self.cluster.dir().join("key");
-        fs::write(&file, "a key of more than thirty-two characters\r\n")?;
+    /// Replaces an earlier key.
+    pub fn encrypt(&mut self, name: &str) -> Result<()> {
+        let file = self.cluster.dir().join(name);
+        fs::write(
+            &file,
+            format!("a key of more than thirty-two characters: {name}\r\n"),
+        )?;
+        self.flags.retain(|flag| !flag.starts_with("--encryption"));
         self.flags
             .push(format!("--encryption-key-file={}", file.display()));
         Ok(())
     }
 
+    fn connection_flags(&self) -> Result<Vec<String>> {
+        let (Some(certificates), Some(_)) = (&self.cluster.certificates, &self.bucket) else {
+            return Ok(self.cluster.command_flags());
+        };
+        let dir = self.cluster.dir().join("agent");
+        if !dir.exists() {
+            fs::create_dir(&dir)?;
+            fs::copy(&certificates.ca, dir.join("ca.crt"))?;
+            fs::copy(&certificates.client.cert, dir.join("tls.crt"))?;
+            fs::copy(&certificates.client.key, dir.join("tls.key"))?;
+        }
+        Ok(vec![
+            format!("--endpoints={}", self.cluster.endpoints()),
+            format!("--tls={}", dir.display()),
+        ])
+    }
+
     /// Starts an archiver, and waits until the archive has a base.
     pub async fn archiver(&self) -> Result<Background> {
-        let mut run = self.command()?;
-        run.args(["run", "--interval=200ms"]);
-        run.args(&self.flags).args(self.cluster.command_flags());
+        self.archiver_of(self.command()?).await
+    }
+
+    /// `run` is the program with its word `archive`.
+    pub async fn archiver_of(&self, mut run: Command) -> Result<Background> {
+        run.args(["run", "--interval=200ms"]).args(&self.run_flags);
+        run.args(&self.flags).args(self.connection_flags()?);
         let log = self
             .cluster
             .dir()
@@ -103,7 +155,7 @@ impl Fixture {
         Ok(archiver)
     }
 
-    async fn run(&self, arguments: &[&str]) -> Result<CommandOutput> {
+    pub async fn run(&self, arguments: &[&str]) -> Result<CommandOutput> {
         let mut archive = self.command()?;
         command::run(
             archive.args(arguments).args(&self.flags),
@@ -150,10 +202,30 @@ impl Fixture {
             .map(drop)
     }
 
+    /// Waits until the command succeeds and prints this text.
+    pub async fn wait_output(&self, arguments: &[&str], text: &str) -> Result<()> {
+        let mut last = None;
+        let waited = wait_async(text, WAIT, sleep, async || {
+            let output = last.insert(self.run(arguments).await?);
+            Ok(output.success() && output.stdout.contains(text))
+        });
+        waited
+            .await
+            .map(drop)
+            .with_context(|| format!("{arguments:?}: {last:?}"))
+    }
+
+    /// Waits until the archive has this many timelines that can be restored.
+    pub async fn wait_timelines(&self, count: usize) -> Result<String> {
+        let has_them = |status: &str| status.matches("  times ").count() == count;
+        self.wait_status(&format!("{count} timelines"), has_them)
+            .await
+    }
+
     /// Waits until the archive knows a time at which the cluster had at least this revision, and returns it.
     pub async fn wait_marked(&self, revision: i64) -> Result<String> {
         let (file, mut time) = (self.cluster.dir().join("marked.db"), None);
-        wait_async("a mark", WAIT, sleep, async || {
+        wait_async("a cut", WAIT, sleep, async || {
             let output = self.output(&["restore", &file.to_string_lossy()]).await?;
             fs::remove_file(&file)?;
             let words = output.split(' ').skip_while(|word| *word != "revision");
@@ -189,14 +261,34 @@ impl Fixture {
 
     /// Restores from the archive into a new cluster of one member.
     pub async fn restore(&self, product: Product, flags: &[&str]) -> Result<(Cluster, Client)> {
+        let cluster = self
+            .restore_as(product, &product.plan(&self.tools, 1), flags)
+            .await?;
+        let client = client(&cluster)?;
+        Ok((cluster, client))
+    }
+
+    /// Like [`Fixture::restore`], with TLS.
+    pub async fn restore_host(&self, flags: &[&str]) -> Result<Hosting> {
+        let plan = Product::Mainstay.plan(&self.tools, 1).tls(true);
+        Hosting::of(self.restore_as(Product::Mainstay, &plan, flags).await?)
+    }
+
+    async fn restore_as(&self, product: Product, plan: &Plan, flags: &[&str]) -> Result<Cluster> {
         let file = self.cluster.dir().join("restored.db");
         self.output(&[&["restore", &file.to_string_lossy()], flags].concat())
             .await?;
         let prepare =
             async |member: &NewMember| self.tools.restore(product, &file, member, &[]).await;
-        let cluster = Cluster::start_prepared(&product.plan(&self.tools, 1), prepare).await?;
+        let cluster = Cluster::start_prepared(plan, prepare).await?;
         fs::remove_file(file)?;
-        let client = client(&cluster)?;
-        Ok((cluster, client))
+        Ok(cluster)
+    }
+
+    /// The only member starts again without data, and with the same ids.
+    pub async fn lose_data(&mut self) -> Result<()> {
+        self.cluster.kill_all()?;
+        fs::remove_dir_all(self.cluster.data_dir(0))?;
+        self.cluster.start_all().await
     }
 }

@@ -106,7 +106,7 @@ fn certificates(cluster: &mut Cluster) -> Result<&mut Certificates> {
     cluster.certificates.as_mut().context("stores need TLS")
 }
 
-fn client(cluster: &mut Cluster, name: &str) -> Result<Client> {
+pub fn client(cluster: &mut Cluster, name: &str) -> Result<Client> {
     let urls = cluster.endpoints();
     let certificates = certificates(cluster)?;
     certificates.select(name)?;

@@ -38,7 +38,7 @@ pub const SUITES: &[Suite] = &[
     peers("other-clients", "xtask clients"),
 
     demanding("operator", 45, 100, "xtask kube test operator --core --access")
-        .long("xtask kube test operator --long")
+        .long("xtask kube test operator --long && xtask kube test operator --upgrade")
         .after("etcd api-server node-peers")
         .on_node(),
     suite("unit", 25, 120, "xtask step run-tests unit").after("build").tier(Check),
@@ -70,7 +70,7 @@ pub const SUITES: &[Suite] = &[
         .long("mainstay-wire snapshot --long")
         .after("etcd")
         .root_part("a volume that grows"),
-    suite("archive", 15, 50, "mainstay-wire archive").long("mainstay-wire archive --long").after("etcd api-server s3"),
+    suite("archive", 15, 50, "mainstay-wire archive").long("mainstay-wire archive --long").after("etcd api-server s3 old-servers"),
     suite("member", 15, 50, "mainstay-wire member").long("mainstay-wire member --long").after("etcd").root_part("SRV records"),
     demanding("auth", 15, 50, "mainstay-wire auth")
         .long("mainstay-wire auth --long --timed && mainstay-wire auth --tls --timed")

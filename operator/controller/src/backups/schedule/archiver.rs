@@ -108,7 +108,8 @@ impl Archiver<'_> {
             found.as_ref().and_then(deployment::cluster_uid),
         ) {
             Ok(cluster) => {
-                let missing = self.start(continuous, cluster, found.as_ref(), progress.as_ref().ok());
+                let missing =
+                    self.start(continuous, cluster, found.as_ref(), progress.as_ref().ok());
                 Ok(Some(missing.await?.unwrap_or(state)))
             }
             // The archiver may have the last copy of these writes.
@@ -134,24 +135,40 @@ impl Archiver<'_> {
         let key = continuous.encryption_key_secret.as_ref();
         let destination =
             restore::check_destination(client, namespace, &self.schedule.spec.destination).await;
-        let key_id = destination.and(read_key(client, namespace, key).await).and_then(|key| {
-            let id = key.map(|key| Key::new(&key).map(|key| key.id())).transpose();
-            id.map_err(|error| format!("the key of the archive is invalid: {error}"))
-        });
+        let key_id = destination
+            .and(read_key(client, namespace, key).await)
+            .and_then(|key| {
+                let id = key
+                    .map(|key| Key::new(&key).map(|key| key.id()))
+                    .transpose();
+                id.map_err(|error| format!("the key of the archive is invalid: {error}"))
+            });
         let key_id = match key_id {
             Ok(key_id) => key_id,
             Err(message) => return Ok(Some(State::Waiting(message))),
         };
         let kept_image = match found {
-            Some(found) => older::image_to_keep(&self.context.api(Some(namespace)), found, cluster).await?,
+            Some(found) => {
+                older::image_to_keep(&self.context.api(Some(namespace)), found, cluster).await?
+            }
             None => None,
         };
         let image = kept_image.as_ref().unwrap_or(image);
-        let mut desired = deployment::render(self.context, self.schedule, continuous, cluster, (image, key_id.as_deref())).await?;
-        desired.annotations_mut().insert(older::KEPT_IMAGE.to_owned(), kept_image.unwrap_or_default());
+        let mut desired = deployment::render(
+            self.context,
+            self.schedule,
+            continuous,
+            cluster,
+            (image, key_id.as_deref()),
+        )
+        .await?;
+        desired
+            .annotations_mut()
+            .insert(older::KEPT_IMAGE.to_owned(), kept_image.unwrap_or_default());
         let applied = DesiredObject::of(&desired)?.apply(client).await;
         applied.map_err(Error::api("the archiver cannot be written"))?;
-        let has_other_key = progress.is_some_and(|progress| progress.format > 1 && progress.key_id != key_id);
+        let has_other_key =
+            progress.is_some_and(|progress| progress.format > 1 && progress.key_id != key_id);
         Ok(has_other_key.then(|| State::Starting("the archiver restarts with the new key. Keep the old one for the earlier timelines".to_owned())))
     }
 

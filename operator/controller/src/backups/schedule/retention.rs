@@ -45,7 +45,8 @@ impl<'a> Lineage<'a> {
             .max()?;
         let newest = self.former.first().copied()?;
         let has_stores = newest.status.as_ref()?.stores > Some(0);
-        (reached <= revision(newest)? || (has_stores && reached < RAISED_BY_RESTORE)).then_some(newest)
+        (reached <= revision(newest)? || (has_stores && reached < RAISED_BY_RESTORE))
+            .then_some(newest)
     }
 }
 
@@ -189,11 +190,19 @@ mod tests {
 
     #[test]
     fn a_host_that_was_created_again_does_not_continue_its_backups() {
-        for (stores, revision, is_continued) in [(None, 1, false), (Some(3), 9, false), (Some(3), 1 << 40, true)] {
+        for (stores, revision, is_continued) in [
+            (None, 1, false),
+            (Some(3), 9, false),
+            (Some(3), 1 << 40, true),
+        ] {
             let mut existing = [complete("b", "new", revision), complete("a", "old", 1)];
             existing[1].status.as_mut().unwrap().stores = stores;
             let lineage = Lineage::of(&existing, Some(&cluster(json!({}), Some("new"))));
-            assert_eq!(lineage.not_continued().is_none(), is_continued, "{revision}");
+            assert_eq!(
+                lineage.not_continued().is_none(),
+                is_continued,
+                "{revision}"
+            );
         }
     }
 

@@ -35,7 +35,11 @@ impl Metrics {
         set(&self.backup_former, schedule, health.former);
         set(&self.archived, schedule, seconds(health.archived));
         set(&self.archive_gap, schedule, seconds(health.archive_gap));
-        set(&self.archive_unrestorable, schedule, health.unrestorable_stores);
+        set(
+            &self.archive_unrestorable,
+            schedule,
+            health.unrestorable_stores,
+        );
         set(&self.archive_damaged, schedule, health.damaged_files);
     }
 

@@ -11,7 +11,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use futures::{StreamExt, TryStreamExt, stream};
 use mainstay_client::{Client, FeedError, Revision};
-use mainstay_proto::admin::{ChangesRequest, ChangesResponse, GrantedLease, Stamp, StoreChanges, StoreCursor, Users};
+use mainstay_proto::admin::{
+    ChangesRequest, ChangesResponse, GrantedLease, Stamp, StoreChanges, StoreCursor, Users,
+};
 use mainstay_proto::etcdserverpb::ResponseHeader;
 use parking_lot::Mutex;
 use prost::Message;
@@ -63,8 +65,16 @@ struct Session {
 impl Session {
     /// The first arrival is `revision` itself, if the cluster has its events.
     fn open(client: &Client, cluster: u64, revision: i64) -> Session {
-        let mut feed = client.feed(Revision { number: revision, events: Vec::new() }).without_reconnect();
-        let ((sender, arrivals), room) = (mpsc::unbounded_channel(), Arc::new(Semaphore::new(WAITING_BYTES_MAX as usize)));
+        let mut feed = client
+            .feed(Revision {
+                number: revision,
+                events: Vec::new(),
+            })
+            .without_reconnect();
+        let ((sender, arrivals), room) = (
+            mpsc::unbounded_channel(),
+            Arc::new(Semaphore::new(WAITING_BYTES_MAX as usize)),
+        );
         let task = tokio::spawn(async move {
             loop {
                 let revisions = match feed.next().await {
@@ -72,11 +82,31 @@ impl Session {
                     Err(error) => return sender.send(Err(error)).unwrap_or_default(),
                 };
                 for Revision { number, events } in revisions {
-                    let encoded = Vec::from_iter(events.iter().flat_map(Message::encode_length_delimited_to_vec));
-                    let leases = events.iter().filter_map(|event| Some(event.kv.as_ref()?.lease)).filter(|id| *id != 0).collect();
-                    let bytes = u32::try_from(encoded.len() + EVENT_BYTES).unwrap_or(u32::MAX).min(WAITING_BYTES_MAX);
-                    let Ok(_room) = room.clone().acquire_many_owned(bytes).await else { return };
-                    if sender.send(Ok(Arrival { number, encoded, leases, _room })).is_err() {
+                    let encoded = Vec::from_iter(
+                        events
+                            .iter()
+                            .flat_map(Message::encode_length_delimited_to_vec),
+                    );
+                    let leases = events
+                        .iter()
+                        .filter_map(|event| Some(event.kv.as_ref()?.lease))
+                        .filter(|id| *id != 0)
+                        .collect();
+                    let bytes = u32::try_from(encoded.len() + EVENT_BYTES)
+                        .unwrap_or(u32::MAX)
+                        .min(WAITING_BYTES_MAX);
+                    let Ok(_room) = room.clone().acquire_many_owned(bytes).await else {
+                        return;
+                    };
+                    if sender
+                        .send(Ok(Arrival {
+                            number,
+                            encoded,
+                            leases,
+                            _room,
+                        }))
+                        .is_err()
+                    {
                         return;
                     }
                 }
@@ -84,7 +114,10 @@ impl Session {
         });
         Session {
             id: rand::random(),
-            evidence: Evidence { cluster, hash: Vec::new() },
+            evidence: Evidence {
+                cluster,
+                hash: Vec::new(),
+            },
             revision,
             arrivals,
             next: None,
@@ -106,7 +139,12 @@ impl Session {
     }
 
     /// Takes the revisions up to `last`, but stops at the size or at the deadline.
-    async fn take(&mut self, last: i64, bytes_max: usize, deadline: Instant) -> Result<(Vec<u8>, BTreeSet<i64>), FeedError> {
+    async fn take(
+        &mut self,
+        last: i64,
+        bytes_max: usize,
+        deadline: Instant,
+    ) -> Result<(Vec<u8>, BTreeSet<i64>), FeedError> {
         let (mut events, mut leases, mut last_begins) = (Vec::new(), BTreeSet::new(), None);
         // An error must show even if no revision is due.
         self.peek(Instant::now()).await?;
@@ -127,14 +165,23 @@ impl Session {
 
 impl FeedSource {
     pub fn new(client: Client) -> FeedSource {
-        FeedSource { client, session: Mutex::new(None), answered: watch::Sender::default() }
+        FeedSource {
+            client,
+            session: Mutex::new(None),
+            answered: watch::Sender::default(),
+        }
     }
 
     pub fn close(&self) {
         *self.session.lock() = None;
     }
 
-    pub async fn changes(&self, request: &ChangesRequest, evidence: Option<&Evidence>, patience: Duration) -> Result<Answer> {
+    pub async fn changes(
+        &self,
+        request: &ChangesRequest,
+        evidence: Option<&Evidence>,
+        patience: Duration,
+    ) -> Result<Answer> {
         let outcome = self.read(request, evidence, patience).await;
         outcome.or_else(|error| match error.downcast()? {
             FeedError::Compacted(_) => Ok(Answer::End(End::Compacted)),
@@ -144,25 +191,48 @@ impl FeedSource {
         })
     }
 
-    async fn read(&self, request: &ChangesRequest, evidence: Option<&Evidence>, patience: Duration) -> Result<Answer> {
-        let (session, known) = (self.session.lock().take(), request.stores.first().filter(|_| request.proof.is_some()));
-        let (revision, users_version) = self.revisions(known.map(|known| known.users_version)).await?;
+    async fn read(
+        &self,
+        request: &ChangesRequest,
+        evidence: Option<&Evidence>,
+        patience: Duration,
+    ) -> Result<Answer> {
+        let (session, known) = (
+            self.session.lock().take(),
+            request.stores.first().filter(|_| request.proof.is_some()),
+        );
+        let (revision, users_version) = self
+            .revisions(known.map(|known| known.users_version))
+            .await?;
         let cluster = self.client.maintenance().status().await?.cluster_id;
         let mut changes = StoreChanges::default();
         let (deadline, bytes_max) = (Instant::now() + patience, request.bytes_max as usize);
         let session = match (known, evidence) {
             (None, _) => {
                 let mut session = Session::open(&self.client, cluster, revision);
-                session.peek(Instant::now() + FIRST_EVENTS_LIMIT * u32::from(revision > 1)).await?;
+                session
+                    .peek(Instant::now() + FIRST_EVENTS_LIMIT * u32::from(revision > 1))
+                    .await?;
                 changes.has_gap = true;
                 session
             }
-            (Some(_), Some(evidence)) if evidence.cluster != cluster => return Ok(Answer::End(End::OtherCluster)),
-            (Some(known), Some(evidence)) if known.revision <= revision && (known.users_version <= users_version || users_version == UNKNOWN_USERS) => {
-                let is_same = |it: &Session| request.proof.is_some_and(|proof| proof.id == it.id) && it.revision == known.revision;
+            (Some(_), Some(evidence)) if evidence.cluster != cluster => {
+                return Ok(Answer::End(End::OtherCluster));
+            }
+            (Some(known), Some(evidence))
+                if known.revision <= revision
+                    && (known.users_version <= users_version || users_version == UNKNOWN_USERS) =>
+            {
+                let is_same = |it: &Session| {
+                    request.proof.is_some_and(|proof| proof.id == it.id)
+                        && it.revision == known.revision
+                };
                 let mut session = match session.filter(is_same) {
                     Some(session) => session,
-                    None => self.continue_after(known, evidence, revision, deadline).await?,
+                    None => {
+                        self.continue_after(known, evidence, revision, deadline)
+                            .await?
+                    }
                 };
                 let (events, leases) = session.take(revision, bytes_max, deadline).await?;
                 (changes.events, changes.leases) = (events.into(), self.leases(leases).await?);
@@ -173,18 +243,36 @@ impl FeedSource {
         changes.is_behind = session.revision < revision;
         let is_slow = changes.is_behind && changes.events.len() < bytes_max;
         if is_slow && changes.events.is_empty() {
-            bail!("the member has not sent revision {} within {patience:?}", session.revision + 1);
+            bail!(
+                "the member has not sent revision {} within {patience:?}",
+                session.revision + 1
+            );
         }
-        let users_version = known.filter(|_| changes.is_behind).map_or(users_version, |known| known.users_version);
-        let cursor = StoreCursor { id: DEFAULT_STORE, revision: session.revision, users_version, ..StoreCursor::default() };
+        let users_version = known
+            .filter(|_| changes.is_behind)
+            .map_or(users_version, |known| known.users_version);
+        let cursor = StoreCursor {
+            id: DEFAULT_STORE,
+            revision: session.revision,
+            users_version,
+            ..StoreCursor::default()
+        };
         changes.cursor = Some(cursor);
         let response = ChangesResponse {
-            header: Some(ResponseHeader { cluster_id: cluster, ..ResponseHeader::default() }),
-            proof: Some(Stamp { id: session.id, number: 0 }),
+            header: Some(ResponseHeader {
+                cluster_id: cluster,
+                ..ResponseHeader::default()
+            }),
+            proof: Some(Stamp {
+                id: session.id,
+                number: 0,
+            }),
             stores: Vec::from_iter((known != Some(&cursor)).then_some(changes)),
             ..ChangesResponse::default()
         };
-        self.answered.send_modify(|answered| (answered.id, answered.number) = (session.id, answered.number + 1));
+        self.answered.send_modify(|answered| {
+            (answered.id, answered.number) = (session.id, answered.number + 1)
+        });
         let answer = Answer::Changes(response, Some(session.evidence.clone()));
         match is_slow {
             true => mainstay_client::archive::change_member(&self.client),
@@ -209,10 +297,18 @@ impl FeedSource {
         bail!("the users or roles change all the time")
     }
 
-    async fn continue_after(&self, known: &StoreCursor, evidence: &Evidence, revision: i64, deadline: Instant) -> Result<Session> {
+    async fn continue_after(
+        &self,
+        known: &StoreCursor,
+        evidence: &Evidence,
+        revision: i64,
+        deadline: Instant,
+    ) -> Result<Session> {
         let mut session = Session::open(&self.client, evidence.cluster, known.revision);
         // Any history begins with the empty store.
-        if known.revision == 1 && known.users_version <= StoreCursor::of_new_store(DEFAULT_STORE).users_version {
+        if known.revision == 1
+            && known.users_version <= StoreCursor::of_new_store(DEFAULT_STORE).users_version
+        {
             return Ok(session);
         }
         if !evidence.hash.is_empty() {
@@ -220,7 +316,10 @@ impl FeedSource {
             let is_silent = session.evidence.hash.is_empty() && session.next.is_none();
             // A slow member must not end a timeline. But a cluster without these events stays silent while it is idle.
             if is_silent && (revision > known.revision || self.has_events_of(revision).await?) {
-                bail!("the member has not sent revision {} in time", known.revision);
+                bail!(
+                    "the member has not sent revision {} in time",
+                    known.revision
+                );
             }
         }
         match !evidence.hash.is_empty() && session.evidence == *evidence {
@@ -231,8 +330,19 @@ impl FeedSource {
 
     /// Whether the revision before this one is not compacted, so that a watch gets the events of this one.
     async fn has_events_of(&self, revision: i64) -> Result<bool> {
-        match self.client.get([0]).count_only().at_revision(revision - 1).await {
-            Err(error) if error.code().is_some() || matches!(error, mainstay_client::Error::Compacted { .. }) => Ok(false),
+        match self
+            .client
+            .get([0])
+            .count_only()
+            .at_revision(revision - 1)
+            .await
+        {
+            Err(error)
+                if error.code().is_some()
+                    || matches!(error, mainstay_client::Error::Compacted { .. }) =>
+            {
+                Ok(false)
+            }
             read => Ok(read.map(|_| revision > 1)?),
         }
     }
@@ -240,25 +350,49 @@ impl FeedSource {
     async fn leases(&self, ids: BTreeSet<i64>) -> Result<Vec<GrantedLease>> {
         let ask = |id| async move {
             let ttl = self.client.granted_ttl(id).await?;
-            anyhow::Ok(ttl.map(|ttl| GrantedLease { id, ttl: ttl.as_secs().cast_signed() }))
+            anyhow::Ok(ttl.map(|ttl| GrantedLease {
+                id,
+                ttl: ttl.as_secs().cast_signed(),
+            }))
         };
         let answers = stream::iter(ids).map(ask).buffer_unordered(PARALLEL_LEASES);
-        answers.try_filter_map(async |lease| Ok(lease)).try_collect().await
+        answers
+            .try_filter_map(async |lease| Ok(lease))
+            .try_collect()
+            .await
     }
 
     /// The backup belongs to the session if that began before it, and answers a call that begins after it.
     pub async fn export(&self, to: &File) -> Result<Stamp> {
         let id = self.answered.borrow().id;
-        let pieces = self.client.maintenance().within(PIECE_LIMIT).snapshot().await;
+        let pieces = self
+            .client
+            .maintenance()
+            .within(PIECE_LIMIT)
+            .snapshot()
+            .await;
         receive(pieces.context("cannot get a backup")?, to).await?;
-        Ok(Stamp { id, number: self.answered.borrow().number + 2 })
+        Ok(Stamp {
+            id,
+            number: self.answered.borrow().number + 2,
+        })
     }
 
     pub async fn proves(&self, stamps: &[Stamp]) -> Vec<bool> {
         let mut answered = self.answered.subscribe();
-        let is_decided = |now: &Stamp| stamps.iter().all(|stamp| stamp.id != now.id || stamp.number <= now.number);
-        timeout(PROOF_LIMIT, answered.wait_for(is_decided)).await.map(drop).unwrap_or_default();
+        let is_decided = |now: &Stamp| {
+            stamps
+                .iter()
+                .all(|stamp| stamp.id != now.id || stamp.number <= now.number)
+        };
+        timeout(PROOF_LIMIT, answered.wait_for(is_decided))
+            .await
+            .map(drop)
+            .unwrap_or_default();
         let now = *answered.borrow();
-        stamps.iter().map(|stamp| stamp.id == now.id && stamp.number <= now.number).collect()
+        stamps
+            .iter()
+            .map(|stamp| stamp.id == now.id && stamp.number <= now.number)
+            .collect()
     }
 }

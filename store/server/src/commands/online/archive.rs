@@ -56,7 +56,11 @@ pub fn run(action: Action) -> Result<()> {
     let runtime = runtime.enable_all().build()?;
     let outcome = runtime.block_on(async {
         match action {
-            Action::Query(query) => query.run(async |location| location.open_to_read().await).await,
+            Action::Query(query) => {
+                query
+                    .run(async |location| location.open_to_read().await)
+                    .await
+            }
             Action::Run {
                 location,
                 server,

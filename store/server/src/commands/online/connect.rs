@@ -38,7 +38,12 @@ pub struct Server {
     #[arg(long, requires = "user")]
     password: Option<Secret>,
     /// A file with the password in its first line.
-    #[arg(long, value_name = "FILE", requires = "user", conflicts_with = "password")]
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "user",
+        conflicts_with = "password"
+    )]
     password_file: Option<PathBuf>,
 }
 
@@ -138,25 +143,42 @@ impl Server {
         let Some(Secret(user)) = &self.user else {
             return Ok(None);
         };
-        let in_file = self.password_file.as_deref().map(read_password).transpose()?;
-        Ok(Some(match (in_file.or(self.password.clone()), user.split_once(':'), variable) {
-            (Some(password), _, _) => (user.as_str(), password),
-            (None, Some((name, password)), _) => (name, password.into()),
-            (None, None, Some(password)) => (user.as_str(), Secret(password.into())),
-            (None, None, None) => bail!(
-                "--user {} needs --password, --password-file, {PASSWORD_VARIABLE}, or user:password",
-                user.as_str()
-            ),
-        }))
+        let in_file = self
+            .password_file
+            .as_deref()
+            .map(read_password)
+            .transpose()?;
+        Ok(Some(
+            match (
+                in_file.or(self.password.clone()),
+                user.split_once(':'),
+                variable,
+            ) {
+                (Some(password), _, _) => (user.as_str(), password),
+                (None, Some((name, password)), _) => (name, password.into()),
+                (None, None, Some(password)) => (user.as_str(), Secret(password.into())),
+                (None, None, None) => bail!(
+                    "--user {} needs --password, --password-file, {PASSWORD_VARIABLE}, or user:password",
+                    user.as_str()
+                ),
+            },
+        ))
     }
 }
 
 fn read_password(path: &Path) -> Result<Secret> {
     let (shown, mut text) = (path.display(), Zeroizing::new(String::new()));
-    let read = File::open(path).and_then(|file| file.take(PASSWORD_FILE_BYTES_MAX).read_to_string(&mut text));
+    let read = File::open(path)
+        .and_then(|file| file.take(PASSWORD_FILE_BYTES_MAX).read_to_string(&mut text));
     read.with_context(|| format!("--password-file: cannot read {shown}"))?;
-    let line = text.trim_start_matches('\u{feff}').lines().next().filter(|line| !line.is_empty());
-    Ok(line.with_context(|| format!("--password-file: the first line of {shown} is empty"))?.into())
+    let line = text
+        .trim_start_matches('\u{feff}')
+        .lines()
+        .next()
+        .filter(|line| !line.is_empty());
+    Ok(line
+        .with_context(|| format!("--password-file: the first line of {shown} is empty"))?
+        .into())
 }
 
 #[cfg(test)]
@@ -182,14 +204,19 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let in_file = format!("--password-file={}", file.path().display());
         let password = |flags: &[&str], variable: Option<&str>| {
-            let server = CommandLine::try_parse_from(["x"].iter().chain(flags)).unwrap().server;
+            let server = CommandLine::try_parse_from(["x"].iter().chain(flags))
+                .unwrap()
+                .server;
             let login = server.login(variable.map(str::to_owned)).ok().flatten();
             login.map(|(name, Secret(password))| format!("{name}/{}", password.as_str()))
         };
         assert_eq!(password(&["--user=a", &in_file], Some("v")), None);
         for saved in ["p w", "p w\n", "\u{feff}p w\r\n\r\n"] {
             std::fs::write(file.path(), saved).unwrap();
-            assert_eq!(password(&["--user=a", &in_file], Some("v")).unwrap(), "a/p w");
+            assert_eq!(
+                password(&["--user=a", &in_file], Some("v")).unwrap(),
+                "a/p w"
+            );
         }
         assert_eq!(password(&["--user=a"], Some("v")).unwrap(), "a/v");
         assert_eq!(password(&["--user=a:b"], Some("v")).unwrap(), "a/b");

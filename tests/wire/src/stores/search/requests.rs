@@ -46,7 +46,8 @@ fn weight(method: Method) -> u32 {
         Alarm | Status | MemberList | HealthCheck | HealthWatch | Reflection | ReflectionAlpha => 1,
         // A tenant may not call these.
         MemberAdd | MemberRemove | MemberUpdate | MemberPromote | MoveLeader | Downgrade
-        | StoreCreate | StoreUpdate | StoreDelete | StoreList | StoreRestore | ArchiveChanges | ArchiveExport | ArchiveProve => 1,
+        | StoreCreate | StoreUpdate | StoreDelete | StoreList | StoreRestore | ArchiveChanges
+        | ArchiveExport | ArchiveProve => 1,
     }
 }
 

@@ -82,7 +82,9 @@ pub async fn render(
         .get_or_insert_default();
     annotations.insert(CLUSTER_UID.to_owned(), cluster.uid().unwrap_or_default());
     annotations.extend(key_id.map(|id| (KEY_ID.to_owned(), id.to_owned())));
-    annotations.entry(DISPOSABLE_VOLUMES.to_owned()).or_insert("scratch".to_owned());
+    annotations
+        .entry(DISPOSABLE_VOLUMES.to_owned())
+        .or_insert("scratch".to_owned());
     Ok(Deployment {
         metadata: ObjectMeta {
             name: Some(job::name(schedule, TASK)),

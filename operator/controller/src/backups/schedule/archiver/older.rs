@@ -18,12 +18,20 @@ use crate::backups::pod::AGENT;
 pub const KEPT_IMAGE: &str = "mainstay.dev/archiver-of-format-1";
 
 /// `None` if the archiver gets the operator's image.
-pub async fn image_to_keep(pods: &Api<Pod>, found: &Deployment, cluster: &MainstayCluster) -> Result<Option<String>, Error> {
+pub async fn image_to_keep(
+    pods: &Api<Pod>,
+    found: &Deployment,
+    cluster: &MainstayCluster,
+) -> Result<Option<String>, Error> {
     let Some(image) = older_image(found) else {
         return Ok(None);
     };
-    let members = pods.list(&ListParams::default().labels(&labels::selector(&cluster.name_any()))).await;
-    let members = members.map_err(Error::api("the members cannot be read"))?.items;
+    let members = pods
+        .list(&ListParams::default().labels(&labels::selector(&cluster.name_any())))
+        .await;
+    let members = members
+        .map_err(Error::api("the members cannot be read"))?
+        .items;
     let are_new = futures::future::join_all(members.iter().map(is_new)).await;
     let are_all_new = are_new.len() >= cluster.spec.replicas as usize && !are_new.contains(&false);
     Ok((!are_all_new).then_some(image))
@@ -33,20 +41,33 @@ pub async fn image_to_keep(pods: &Api<Pod>, found: &Deployment, cluster: &Mainst
 fn older_image(found: &Deployment) -> Option<String> {
     let of_container = || {
         let containers = &found.spec.as_ref()?.template.spec.as_ref()?.containers;
-        containers.iter().find(|container| container.name == AGENT)?.image.clone()
+        containers
+            .iter()
+            .find(|container| container.name == AGENT)?
+            .image
+            .clone()
     };
-    let image = found.annotations().get(KEPT_IMAGE).cloned().or_else(of_container);
+    let image = found
+        .annotations()
+        .get(KEPT_IMAGE)
+        .cloned()
+        .or_else(of_container);
     image.filter(|image| !image.is_empty())
 }
 
 /// False also if the member does not answer.
 async fn is_new(member: &Pod) -> bool {
-    let address = member.status.as_ref().and_then(|status| status.pod_ip.as_ref()?.parse::<std::net::IpAddr>().ok());
+    let address = member
+        .status
+        .as_ref()
+        .and_then(|status| status.pod_ip.as_ref()?.parse::<std::net::IpAddr>().ok());
     let Some(address) = address else {
         return false;
     };
     let page = probe_port::get((address, PORT).into(), "/member").await;
-    let json = page.ok().and_then(|(_, body)| serde_json::from_slice::<Value>(&body).ok());
+    let json = page
+        .ok()
+        .and_then(|(_, body)| serde_json::from_slice::<Value>(&body).ok());
     json.is_some_and(|json| json["archiveFormat"].as_u64() >= Some(2))
 }
 
@@ -65,7 +86,8 @@ mod tests {
         ] {
             let pod = json!({"containers": [{"name": AGENT, "image": "mirror/old"}]});
             let spec = json!({"selector": {}, "template": {"spec": pod}});
-            let found = from_value(json!({"metadata": {"annotations": annotations}, "spec": spec})).unwrap();
+            let found = from_value(json!({"metadata": {"annotations": annotations}, "spec": spec}))
+                .unwrap();
             assert_eq!(older_image(&found).as_deref(), expected);
         }
     }

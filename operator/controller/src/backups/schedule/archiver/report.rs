@@ -286,9 +286,18 @@ mod tests {
             State::of(&from_value(progress).unwrap())
         };
         assert_eq!(state(json!({"endedTimelines": 1})), State::Running);
-        assert!(matches!(state(json!({"unrestorableStores": 1})), State::Incomplete(_)));
-        assert!(matches!(state(json!({"lostTimeline": "1"})), State::Replaced(_)));
-        assert!(matches!(state(json!({"errors": {"store a segment": "full"}})), State::Failing(_)));
+        assert!(matches!(
+            state(json!({"unrestorableStores": 1})),
+            State::Incomplete(_)
+        ));
+        assert!(matches!(
+            state(json!({"lostTimeline": "1"})),
+            State::Replaced(_)
+        ));
+        assert!(matches!(
+            state(json!({"errors": {"store a segment": "full"}})),
+            State::Failing(_)
+        ));
     }
 
     #[test]

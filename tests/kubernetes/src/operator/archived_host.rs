@@ -1,0 +1,238 @@
+//! A host of stores with an archive: it is lost, or upgraded from the previous release.
+
+use std::fs;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use jiff::Timestamp;
+use mainstay_harness::manual;
+use serde_json::json;
+use xtask::paths;
+
+use super::cluster::{Cluster, LIMIT};
+use super::etcdctl::Etcdctl;
+use super::install::Release;
+use super::scenarios::manual::run_commands;
+use super::{s3, times};
+use crate::kubectl::{Kubectl, wait_output};
+use crate::objects::{custom_resource, restricted_namespace};
+
+const TEAMS: [&str; 3] = ["team-a", "team-b", "team-c"];
+const SECRET: &str = "control-plane-etcd";
+const LOSS_MAX: Duration = Duration::from_secs(10);
+const IN_ARCHIVER: &str = "exec deployment/nightly-archiver -- mainstay-operator agent archive";
+
+/// The cluster `db` with a store for each team, and the schedule of the manual. `folder` gets their manifests.
+fn create(kubectl: &Kubectl, namespace: &str, folder: &Path) -> Result<Cluster> {
+    let page = paths::read("docs/kubernetes/continuous-backup.md")?;
+    let (files, commands) = (manual::blocks(&page, "yaml"), manual::blocks(&page, "sh"));
+    let ([schedule, ..], [start, ..]) = (&files[..], &commands[..]) else {
+        bail!("the page has other blocks than this test runs");
+    };
+    kubectl.apply(&Vec::from_iter(
+        [namespace]
+            .into_iter()
+            .chain(TEAMS)
+            .map(restricted_namespace),
+    ))?;
+    let host = Cluster::in_namespace(kubectl, namespace, "db");
+    host.kubectl.apply(&[s3::claim("backups")])?;
+    host.set_password("db-root", "root's own")?;
+    host.apply_and_wait(
+        3,
+        &json!({"auth": {"rootSecret": {"name": "db-root"}}, "stores": {"namespaces": TEAMS}}),
+    )?;
+    for team in TEAMS {
+        let spec = json!({"cluster": "db", "clusterNamespace": namespace, "certificate": {"secretName": SECRET}});
+        kubectl.in_namespace(team).apply(&[custom_resource(
+            "MainstayStore",
+            "control-plane",
+            &spec,
+        )])?;
+    }
+    kubectl
+        .run("wait mainstaystores --all --all-namespaces --for=condition=Ready --timeout=120s")?;
+    fs::write(
+        folder.join("db.yaml"),
+        host.kubectl.output("get msc db -o=yaml")?,
+    )?;
+    fs::write(folder.join("nightly.yaml"), schedule)?;
+    run_commands(&host, folder, start).map(|_| host)
+}
+
+fn remove(host: &Cluster) -> Result<()> {
+    host.kubectl.run(&format!(
+        "delete namespace {} --timeout=120s",
+        TEAMS.join(" ")
+    ))?;
+    host.kubectl.run("delete mbs,msc --all --timeout=120s")?;
+    host.kubectl
+        .run(&format!("delete namespace {} --wait=false", host.namespace))
+}
+
+fn connect(host: &Cluster) -> Result<Vec<Etcdctl>> {
+    let of_team = |team| {
+        Etcdctl::for_address(
+            &Cluster::in_namespace(&host.kubectl, team, "db"),
+            SECRET,
+            host.client_address()?,
+        )
+    };
+    TEAMS.into_iter().map(of_team).collect()
+}
+
+/// The host and its volumes are deleted under writes, and the commands of "After a disaster" bring it back.
+pub fn lose(kubectl: &Kubectl) -> Result<()> {
+    let commands = manual::blocks(&paths::read("docs/disaster.md")?, "sh");
+    let [_, _, _, keep_ca, restore, check, one_store] = &commands[..] else {
+        bail!("the page has other blocks than this test runs");
+    };
+    let folder = tempfile::tempdir()?;
+    let host = create(kubectl, "lost-host", folder.path())?;
+    let run = |script: &str| run_commands(&host, folder.path(), script);
+    run(keep_ca)?;
+    let (mut tenants, mut writes, began) = (connect(&host)?, Vec::new(), Instant::now());
+    std::thread::scope(|scope| {
+        let mut deletion = None;
+        while tenants
+            .iter()
+            .all(|tenant| tenant.try_put("k", &writes.len().to_string()))
+            || deletion.is_none()
+        {
+            writes.push(Instant::now());
+            if deletion.is_none() && began.elapsed() > LOSS_MAX {
+                deletion = Some(scope.spawn(|| host.delete()));
+            }
+        }
+        deletion
+            .context("no deletion")?
+            .join()
+            .ok()
+            .context("the deletion panicked")?
+    })?;
+    run(&format!("{restore}{check}"))?;
+
+    let last = writes.last().context("no write succeeded")?;
+    for (team, tenant) in TEAMS.iter().zip(&mut tenants) {
+        tenant.redirect(host.client_address()?)?;
+        let found = wait_output(
+            team,
+            LIMIT,
+            || tenant.run(&["get", "k", "--print-value-only"]),
+            |_| true,
+        )?;
+        let number: usize = found
+            .trim()
+            .parse()
+            .with_context(|| format!("all writes of {team} are lost"))?;
+        let lost = writes
+            .get(number)
+            .map_or(Duration::ZERO, |time| *last - *time);
+        times::record("writes of a store lost with its host", lost);
+        ensure!(lost <= LOSS_MAX, "{team} has lost the writes of {lost:?}");
+        tenant.put("k", "after the disaster")?;
+    }
+    wait_archived(&host, "after the disaster")?;
+    // The lost timeline has the store too.
+    run(&one_store.replace("--store", "--timeline 2 --store"))?;
+    ensure!(fs::metadata(folder.path().join("store.db"))?.len() > 0);
+    host.kubectl.run(&format!("{IN_ARCHIVER} verify"))?;
+    remove(&host)
+}
+
+fn wait_archived(host: &Cluster, value: &str) -> Result<()> {
+    let get = format!("{IN_ARCHIVER} history k --store=team-c.control-plane --timeline=2");
+    let has_value = |history: &str| history.contains(&format!("put {} bytes", value.len()));
+    host.kubectl
+        .wait_until("the last write is archived", &get, has_value)
+        .map(drop)
+}
+
+/// Writes `value` into all stores. Returns a time after that, as soon as the archive has this time for each store.
+fn mark(host: &Cluster, value: &str) -> Result<Timestamp> {
+    let mut clients = connect(host)?;
+    clients
+        .iter()
+        .try_for_each(|tenant| tenant.put("k", value))?;
+    clients.push(Etcdctl::open(host)?);
+    let time = Timestamp::now() + Duration::from_secs(3);
+    let of_stores = TEAMS.map(|team| {
+        format!(
+            "--name=archives/{}/db/stores/{team}.control-plane",
+            host.namespace
+        )
+    });
+    for store in of_stores.iter().map(String::as_str).chain([""]) {
+        // An idle store of format 1 gets its times only once a minute.
+        let read = || {
+            clients.iter().try_for_each(|client| client.put("t", ""))?;
+            host.kubectl
+                .output(&format!("{IN_ARCHIVER} get t --time={time} {store}"))
+        };
+        wait_output(
+            &format!("{value}: the archive has {time}"),
+            LIMIT,
+            read,
+            |_| true,
+        )?;
+    }
+    Ok(time)
+}
+
+/// The operator of the previous release runs. `new` is the chart of this one.
+pub fn upgrade(kubectl: &Kubectl, new: &Release) -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let host = create(kubectl, "old-host", folder.path())?;
+    let version = env!("CARGO_PKG_VERSION");
+    let wait_archiver = |is_new: bool| {
+        let path = "{.spec.template.spec.containers[0].image}";
+        host.kubectl
+            .wait_field("deployment nightly-archiver", path, |image| {
+                image.ends_with(version) == is_new
+            })?;
+        host.kubectl
+            .run("rollout status deployment/nightly-archiver --timeout=120s")?;
+        host.kubectl
+            .run("wait mbs/nightly --for=condition=Archiving --timeout=120s")
+    };
+    let mut phases = vec![("all old", mark(&host, "all old")?)];
+
+    new.apply_chart("upgrade")?;
+    let kept = "{.metadata.annotations.mainstay\\.dev/archiver-of-format-1}";
+    host.kubectl
+        .wait_field("deployment nightly-archiver", kept, |image| {
+            !image.is_empty()
+        })?;
+    host.wait_ready(3)?;
+    wait_archiver(false)?;
+    phases.push(("new operator", mark(&host, "new operator")?));
+
+    host.patch(&json!({"version": version}))?;
+    host.wait_ready(3)?;
+    wait_archiver(true)?;
+    phases.push(("all new", mark(&host, "all new")?));
+    host.kubectl.run(&format!("{IN_ARCHIVER} verify"))?;
+
+    fs::write(
+        folder.path().join("db.yaml"),
+        host.kubectl.output("get msc db -o=yaml")?,
+    )?;
+    run_commands(
+        &host,
+        folder.path(),
+        "kubectl get secret db-ca -o yaml > db-ca.yaml",
+    )?;
+    for (value, time) in phases {
+        host.delete()?;
+        let restore = format!(
+            "kubectl mainstay restore db --archive nightly --filename db.yaml --ca db-ca.yaml --time {time}"
+        );
+        run_commands(&host, folder.path(), &restore)?;
+        host.wait_ready(3)?;
+        connect(&host)?
+            .iter()
+            .try_for_each(|tenant| tenant.wait_value("k", Some(value)))?;
+    }
+    remove(&host)
+}

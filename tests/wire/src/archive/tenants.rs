@@ -1,0 +1,83 @@
+//! No tenant gets the data of another from a restore, or keeps it from working.
+
+use anyhow::{Result, ensure};
+use jiff::Timestamp;
+use mainstay_client::stores::StoreSettings;
+
+use super::fixture::Fixture;
+use crate::options::Options;
+use crate::stores::hosting::{self, expect_content};
+
+pub async fn name_used_again(options: &Options) -> Result<()> {
+    let mut fixture = Fixture::host(options, &hosting::plan(options, 1), &["a"]).await?;
+    let _archiver = fixture.archiver().await?;
+    for value in ["older", "of the first"] {
+        fixture.tenant("a")?.put("k", value).await?;
+    }
+    fixture
+        .wait_output(&["get", "k", "--store=a"], "of the first")
+        .await?;
+    let before = format!("--time={}", Timestamp::now());
+    fixture.client.stores().delete("a").await?;
+    let mut settings = StoreSettings::named("a");
+    settings.clients = vec!["second".to_owned()];
+    fixture.client.stores().create(&settings).await?;
+    fixture.tenant("second")?.put("k", "of the second").await?;
+    fixture
+        .wait_output(&["get", "k", "--store=a"], "of the second")
+        .await?;
+
+    for (flags, owner, stranger, keys) in [
+        (&[&*before][..], "a", "second", "k=of the first"),
+        (&[], "second", "a", "k=of the second"),
+    ] {
+        let mut restored = fixture.restore_host(flags).await?;
+        expect_content(&restored.client(owner)?, keys).await?;
+        hosting::expect_error(
+            restored.client(stranger)?.get("k").await,
+            "permission denied",
+        )?;
+    }
+    Ok(())
+}
+
+pub async fn limits_and_keys(options: &Options) -> Result<()> {
+    let mut fixture = Fixture::host(options, &hosting::plan(options, 1), &["deleted"]).await?;
+    let mut settings = StoreSettings::named("full");
+    (
+        settings.clients,
+        settings.watchers,
+        settings.requests_per_second,
+    ) = (vec!["full".to_owned()], 1, 5);
+    fixture.client.stores().create(&settings).await?;
+    let full = fixture.tenant("full")?;
+    let _watch = full.watch("k").await?;
+    full.put("k", "first").await?;
+    fixture.encrypt("old")?;
+    let archiver = fixture.archiver().await?;
+    fixture.client.stores().delete("deleted").await?;
+    full.put("k", "second").await?;
+    fixture
+        .wait_output(&["get", "k", "--store=full"], "second")
+        .await?;
+    drop(archiver);
+
+    fixture.encrypt("new")?;
+    full.put("k", "third").await?;
+    let _archiver = fixture.archiver().await?;
+    fixture
+        .wait_output(&["get", "k", "--store=full"], "third")
+        .await?;
+    fixture
+        .wait_output(&["verify"], "store full: until")
+        .await?;
+    let mut restored = fixture.restore_host(&[]).await?;
+    expect_content(&restored.client("full")?, "k=third").await?;
+    ensure!(restored.root.stores().list().await?.len() == 1);
+    fixture.encrypt("old")?;
+    fixture
+        .expect_error(&["get", "k", "--store=full"], "wrong key")
+        .await?;
+    let mut restored = fixture.restore_host(&["--timeline=1"]).await?;
+    expect_content(&restored.client("full")?, "k=second").await
+}
