@@ -215,7 +215,7 @@ impl Timeline {
         };
         let mut segment_bytes = BTreeMap::from_iter(cuts.iter().filter_map(parse));
         // A listing can miss a file that is created while it runs, and still have the next one.
-        let last = segment_bytes.keys().next_back().copied().unwrap_or(0);
+        let last: u64 = segment_bytes.keys().next_back().copied().unwrap_or(0);
         for recent in last.saturating_sub(2).max(1)..last {
             if !segment_bytes.contains_key(&recent)
                 && let Ok(found) = archive.sealed(number, recent).await.split_damage()?

@@ -76,7 +76,8 @@ impl<S: Source> Archiver<'_, S> {
                     self.period()
                 }
                 Ok(None) | Err(_) => {
-                    std::mem::replace(&mut retry_pause, RETRY_MAX.min(retry_pause * 2))
+                    let doubled = RETRY_MAX.min(retry_pause * 2);
+                    std::mem::replace(&mut retry_pause, doubled)
                 }
             };
             let began = Instant::now();

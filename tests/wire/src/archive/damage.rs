@@ -81,7 +81,8 @@ pub async fn files(options: &Options) -> Result<()> {
     let metric = async |name| plain_http::metric(HttpEndpoint::new(port, None), name).await;
     let shows_damage = async || {
         let damaged = metric("mainstay_archive_damaged_files").await?;
-        Ok(damaged == Some(1.0) && metric("mainstay_archive_unrestorable_stores").await? == Some(0.0))
+        Ok(damaged == Some(1.0)
+            && metric("mainstay_archive_unrestorable_stores").await? == Some(0.0))
     };
     wait_async("the metrics show the damage", WAIT, sleep, shows_damage).await?;
 
