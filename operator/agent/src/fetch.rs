@@ -12,7 +12,9 @@ use mainstay_archive::Restore;
 use serde_json::Value;
 
 use super::archive::Location;
-use super::{read, remove, report_failure};
+use super::{read, remove, report_failure, write_termination_message};
+
+const NOTES_BYTES_MAX: usize = 1000;
 
 #[derive(Debug, Args)]
 pub struct Arguments {
@@ -32,7 +34,7 @@ pub struct Arguments {
     /// Path of the member's data. If it exists, nothing is copied.
     #[arg(long)]
     unless: PathBuf,
-    /// File for the reason of a failure: the termination message of the container.
+    /// File for the reason of a failure, or the notes of a restore: the termination message of the container.
     #[arg(long, default_value = "/dev/termination-log")]
     outcome: PathBuf,
 }
@@ -47,7 +49,16 @@ async fn fetch_if_needed(arguments: &Arguments) -> Result<()> {
     // Delete the files of earlier starts. The member may have restored them already, and the volume may have no space for two
     // files.
     remove(&arguments.to)?;
-    remove(&part)?;
+    let folder = arguments
+        .to
+        .parent()
+        .context("the file has no parent directory")?;
+    for entry in std::fs::read_dir(folder)? {
+        let path = entry?.path();
+        if path.extension() == part.extension() {
+            remove(&path)?;
+        }
+    }
     if !is_needed {
         tracing::info!("no snapshot is needed");
         return Ok(());
@@ -56,6 +67,18 @@ async fn fetch_if_needed(arguments: &Arguments) -> Result<()> {
         let archive = arguments.location.open_to_read().await?;
         let restored = arguments.restore.write(&archive, &arguments.to).await?;
         tracing::info!(?restored, "made the snapshot from the archive");
+        // Kubernetes keeps only the end of a long message.
+        let notes = format!(
+            "{} notes: {}",
+            restored.notes.len(),
+            restored.notes.join("; ")
+        );
+        if !restored.notes.is_empty() {
+            write_termination_message(
+                &arguments.outcome,
+                &notes[..notes.floor_char_boundary(NOTES_BYTES_MAX)],
+            );
+        }
         return Ok(());
     }
     let place = &arguments.location.place;
@@ -65,10 +88,6 @@ async fn fetch_if_needed(arguments: &Arguments) -> Result<()> {
     }
     let snapshot = copied?;
     std::fs::rename(&part, &arguments.to)?;
-    let folder = arguments
-        .to
-        .parent()
-        .context("the file has no parent directory")?;
     std::fs::File::open(folder)?.sync_all()?;
     tracing::info!(
         name = place.name,

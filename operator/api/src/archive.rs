@@ -66,12 +66,17 @@ pub struct ArchiveStatus {
     /// The last revision of the default store that can be restored.
     pub revision: i64,
     /// The number of stores whose newest state cannot be restored.
-    pub unrestorable_stores: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unrestorable_stores: Option<i64>,
     /// When the archiver last read the newest state of all stores from the archive. It does so at its start and once a day.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub verified_at: Option<Time>,
     /// The number of damaged or missing files that it has met then.
-    pub damaged_files: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub damaged_files: Option<i64>,
+    /// The image of an archiver of release 0.1, which stays until all members are upgraded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub older_image: Option<String>,
 }
 
 /// A state in an archive. Without `time` and `revision`, it is the newest one.
@@ -99,8 +104,8 @@ pub struct ArchiveSource {
     /// Restore even if the archive does not know the users and roles at the target. A deleted user may then be back.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_older_users: bool,
-    /// Restore a store that lacks the target at its last complete state, or leave it out if it has none. The log of the first
-    /// member's container `restore` names each.
+    /// Restore a store that lacks the target at its last complete state, or leave it out if it has none. The cluster's
+    /// event `RestoreDiffers` names them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_older_stores: bool,
     /// Stores to leave out, by their names in the cluster: `<namespace>.<name>`.

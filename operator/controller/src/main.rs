@@ -13,7 +13,7 @@ fn main() -> anyhow::Result<()> {
         .build()?;
     runtime.block_on(async {
         match options.command {
-            Some(Command::Agent(task)) => mainstay_operator_agent::run(task).await,
+            Some(Command::Agent(task)) => mainstay_operator_agent::run(*task).await,
             Some(Command::Check(arguments)) => check::run(&arguments).await,
             None => run::run(options.run).await,
         }

@@ -35,3 +35,5 @@ pub enum Error {
     #[error("cannot compare the objects of the cluster: {0}")]
     Drift(mainstay_operator_act::Error),
 }
+
+pub use pods::fetch_notes;

@@ -93,6 +93,19 @@ pub fn fetch_error(pod: &ApiPod) -> Option<String> {
     (termination.exit_code != 0).then(|| message.to_owned())
 }
 
+/// How the snapshot that was made from an archive differs from the target.
+pub fn fetch_notes(pod: &ApiPod) -> Option<&str> {
+    let termination = restore_container(pod)?
+        .state
+        .as_ref()?
+        .terminated
+        .as_ref()?;
+    termination
+        .message
+        .as_deref()
+        .filter(|notes| termination.exit_code == 0 && !notes.is_empty())
+}
+
 fn restore_container(pod: &ApiPod) -> Option<&ContainerStatus> {
     let mut containers = pod
         .status

@@ -120,6 +120,7 @@ errors! {
     VerifyOnly => Unknown, "auth: token signing attempted with verify-only key";
     PasswordTooLongForBcrypt => Unknown, "bcrypt: password length exceeds 72 bytes";
     // Not in etcd, which hashes all passwords with bcrypt.
+    NameTooLong => InvalidArgument, "mainstay: the name is longer than 32768 bytes";
     PasswordTooLong => InvalidArgument, "mainstay: password is longer than 512 bytes";
     // Not in etcd, which crashes on such a request. See `docs/reference/differences-from-etcd.md`.
     UnknownAlarmAction => InvalidArgument, "etcdserver: unknown alarm action";

@@ -96,6 +96,8 @@ struct Shared {
     uptime: Option<(Millis, Instant)>,
     /// The next segment must have the list of stores, because an earlier one is damaged.
     wants_state: bool,
+    /// The timeline after which a newer one was last seen.
+    superseded: u64,
     /// The oldest segment that exists, with the nonce of its timeline.
     first_segment: (u64, u64),
     /// The stores that the upkeep could not read, and when it began.
@@ -175,7 +177,7 @@ impl<'a, S: Source> Archiver<'a, S> {
             biased;
             () = limit => bail!("stopped before the last writes were stored; the next start reads them again"),
             outcome = self.follow_timelines() => outcome,
-            error = self.keep_bases() => Err(error),
+            never = self.keep_bases() => never,
             never = self.keep_up() => never,
         }
     }

@@ -10,6 +10,7 @@ use anyhow::{Result, bail, ensure};
 use jiff::SignedDuration;
 
 use crate::locate::Located;
+use crate::place::SplitDamage;
 use crate::reader::Reader;
 use crate::restore::lack;
 use crate::state::{DEFAULT_STORE, StoreState, UNKNOWN_USERS};
@@ -129,7 +130,11 @@ impl Check<'_> {
                 let lacking = self
                     .check_stores(timeline, newest, only, &mut read, problems)
                     .await?;
-                print_ranges(timeline, newest, (only, cutoff), &lacking, out).await?;
+                let mut first = None;
+                if lacking.is_empty() {
+                    first = self.first_time(timeline, cutoff, only).await?;
+                }
+                print_ranges(newest, timeline, (only, first), &lacking, out)?;
                 store_lines = describe_stores(timeline, newest, only, &lacking);
             }
             (None, Some(header)) if !has_key => {
@@ -176,6 +181,60 @@ impl Check<'_> {
             .try_for_each(|line| writeln!(out, "{line}"))?;
         let of_header = timeline.header.as_ref().map(|header| header.last_time);
         Ok(newest.map(|newest| newest.time).or(of_header))
+    }
+
+    /// The names do not show whether the oldest files are gone. So `verify` reads that state, and goes on to later bases.
+    async fn first_time(
+        &self,
+        timeline: &Timeline,
+        cutoff: Millis,
+        only: Option<u64>,
+    ) -> Result<Option<Millis>> {
+        let Some(header) = timeline.first_restorable(cutoff, only).await? else {
+            return Ok(None);
+        };
+        let (mut segment, mut time, last) =
+            (header.number, header.last_time, timeline.last_segment());
+        while self.scratch.is_some() && segment < last {
+            let Ok(located) = timeline.at_end_of(segment).await.split_damage()? else {
+                segment += 1;
+                continue;
+            };
+            let lacking = self
+                .check_stores(
+                    timeline,
+                    &located,
+                    only,
+                    &mut BTreeSet::new(),
+                    &mut Vec::new(),
+                )
+                .await?;
+            let next_base = |id: &u64| {
+                timeline
+                    .bases_of(*id)
+                    .iter()
+                    .map(|base| base.segment)
+                    .filter(|at| *at > segment)
+                    .min()
+            };
+            let is_behind = |id: &&u64| {
+                located
+                    .state
+                    .stores
+                    .get(id)
+                    .is_some_and(|store| store.is_behind)
+            };
+            match lacking
+                .iter()
+                .filter(|id| !is_behind(id))
+                .map(|id| next_base(id).unwrap_or(last))
+                .max()
+            {
+                Some(later) => (segment, time) = (later, Millis::MAX),
+                None => return Ok(Some(located.time)),
+            }
+        }
+        Ok(Some(time))
     }
 
     /// Returns the stores whose newest state cannot be restored. `read` gets the bases that were found whole.
@@ -242,10 +301,10 @@ fn has_base(timeline: &Timeline, store: &StoreState) -> bool {
     (has_start && store.gap_until == 0) || bases.any(|base| base.revision >= store.gap_until)
 }
 
-async fn print_ranges(
-    timeline: &Timeline,
+fn print_ranges(
     newest: &Located,
-    (only, cutoff): (Option<u64>, Millis),
+    timeline: &Timeline,
+    (only, first_time): (Option<u64>, Option<Millis>),
     lacking: &BTreeSet<u64>,
     out: &mut impl Write,
 ) -> Result<()> {
@@ -260,9 +319,7 @@ async fn print_ranges(
             newest.state.cursor(id).revision
         )?,
     }
-    if lacking.is_empty()
-        && let Some(first) = timeline.first_time(cutoff, only).await?
-    {
+    if let Some(first) = first_time {
         writeln!(
             out,
             "  times      {} to {}",

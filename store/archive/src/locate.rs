@@ -315,8 +315,12 @@ impl Timeline {
         bail!("timeline {} does not have revision {revision}", self.number)
     }
 
-    /// From this time on, all stores have bases. `cutoff` is the uptime at which the retention begins.
-    pub async fn first_time(&self, cutoff: Millis, only: Option<u64>) -> Result<Option<Millis>> {
+    /// From the end of this segment on, all stores have bases. `cutoff` is the uptime at which the retention begins.
+    pub async fn first_restorable(
+        &self,
+        cutoff: Millis,
+        only: Option<u64>,
+    ) -> Result<Option<Header>> {
         let is_kept = async |number| {
             Ok(self
                 .at_end_of(number)
@@ -344,7 +348,7 @@ impl Timeline {
         }
         for number in self.segments_in(first, u64::MAX) {
             if let Ok(header) = self.header_of(*number).await.split_damage()? {
-                return Ok(Some(header.last_time));
+                return Ok(Some(header));
             }
         }
         Ok(None)

@@ -97,52 +97,87 @@ impl<'a> Reader<'a> {
                 base.segment,
             )
         });
-        let new_store = (id != DEFAULT_STORE).then_some(None);
+        let new_store = self.may_begin_empty(store).then_some(None);
+        let (mut best, new): (Option<Reading>, _) = (None, StoreCursor::of_new_store(id));
         for base in bases.into_iter().rev().map(Some).chain(new_store) {
-            let backup = match &base {
-                Some(base) => {
-                    let downloaded = self.timeline.download(base, self.scratch).await;
-                    let Some(backup) = self.unless_damaged(downloaded)? else {
-                        continue;
-                    };
-                    Some(backup)
-                }
-                None => None,
-            };
-            let new = StoreCursor::of_new_store(id);
-            let (from, users_of_base) = base.map_or((new.revision, new.users_version), |base| {
+            let start = base.map_or((new.revision, new.users_version), |base| {
                 (base.revision, base.users_version)
             });
-            if from < revision {
-                self.read_back_to(store, from).await?;
-            }
-            let changes = self.spool.unbroken(id, from, revision)?;
-            if base.is_none() && changes.last == from && from < revision {
-                break;
-            }
-            let newer_users = match users_of_base == users {
-                true => None,
-                false => self.users(store).await?,
+            let may_be_better = |best: &Reading| {
+                start.0 > best.replay.revision || (!best.has_users && start.1 == users)
             };
-            let has_users =
-                users != UNKNOWN_USERS && (users_of_base == users || newer_users.is_some());
-            let users_in = newer_users.as_ref().map(|_| store.users_in);
-            return Ok(Some(Reading {
-                base,
-                has_users: has_users || Fault::UnknownUsersAreUnchanged.is_planted(),
-                since: changes.first_segment().into_iter().chain(users_in).min(),
-                replay: Replay {
-                    base: backup,
-                    revision: match Fault::OlderStoreCountsAsExact.is_planted() {
-                        true => revision,
-                        false => changes.last,
-                    },
-                    changes: Box::new(changes),
-                    users: newer_users,
-                },
-            }));
+            if best.as_ref().is_none_or(may_be_better)
+                && let Some(reading) = self.read_from(base, start, store, revision).await?
+                && best.as_ref().is_none_or(|best| {
+                    (best.replay.revision, best.has_users)
+                        < (reading.replay.revision, reading.has_users)
+                })
+            {
+                best = Some(reading);
+            }
         }
-        Ok(None)
+        Ok(best)
+    }
+
+    /// False if the first changes of the store have expired. To look for them would read all segments.
+    fn may_begin_empty(&self, store: &StoreState) -> bool {
+        let first = self.timeline.segments.first().copied().unwrap_or(0);
+        let bases = self
+            .timeline
+            .bases_of(store.cursor.id)
+            .iter()
+            .map(|base| (base.segment, base.revision));
+        let mut known = bases.chain([(store.changed_in, store.cursor.revision)]);
+        store.cursor.id != DEFAULT_STORE
+            && !known.any(|(segment, revision)| segment < first && revision > 1)
+    }
+
+    /// `None` is a new store. The two numbers are its revision and the version of its users, or those of the base.
+    async fn read_from(
+        &mut self,
+        base: Option<Base>,
+        (from, users_of_base): (i64, u64),
+        store: &StoreState,
+        revision: i64,
+    ) -> Result<Option<Reading>> {
+        let mut backup = None;
+        if let Some(base) = &base {
+            let downloaded = self.timeline.download(base, self.scratch).await;
+            backup = self.unless_damaged(downloaded)?;
+            if backup.is_none() {
+                return Ok(None);
+            }
+        }
+        if from < revision {
+            self.read_back_to(store, from).await?;
+        }
+        let (changes, users) = (
+            self.spool.unbroken(store.cursor.id, from, revision)?,
+            store.cursor.users_version,
+        );
+        if base.is_none() && changes.last == from && from < revision {
+            return Ok(None);
+        }
+        let newer_users = match users_of_base == users {
+            true => None,
+            false => self.users(store).await?,
+        };
+        let has_users = users != UNKNOWN_USERS && (users_of_base == users || newer_users.is_some());
+        let users_in = newer_users.as_ref().map(|_| store.users_in);
+        Ok(Some(Reading {
+            base,
+            has_users: has_users || Fault::UnknownUsersAreUnchanged.is_planted(),
+            since: changes.first_segment().into_iter().chain(users_in).min(),
+            replay: Replay {
+                base: backup,
+                revision: match Fault::OlderStoreCountsAsExact.is_planted() {
+                    true => revision,
+                    false => changes.last,
+                },
+                changes: Box::new(changes),
+                users: newer_users,
+            },
+        }))
     }
 
     /// The oldest base with all changes after it, even if some are missing. Returns false in that case.
@@ -222,7 +257,12 @@ impl<'a> Reader<'a> {
 
     async fn users(&mut self, store: &StoreState) -> Result<Option<Users>> {
         let (number, wanted) = (store.users_in, store.cursor);
-        if number == 0 {
+        if self
+            .timeline
+            .segments
+            .first()
+            .is_none_or(|first| number < *first)
+        {
             return Ok(None);
         }
         if self

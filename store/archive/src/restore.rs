@@ -233,8 +233,8 @@ impl Restore {
                 .read(&mut reader, store, wanted, &mut output.restored.notes)
                 .await?
             {
-                let other = Some((settings.name, store.settings.clone()));
-                output
+                let other = Some((settings.name.clone(), store.settings.clone()));
+                let added = output
                     .add(
                         reading.replay,
                         Placement {
@@ -243,7 +243,13 @@ impl Restore {
                             raised,
                         },
                     )
-                    .await?;
+                    .await;
+                added.with_context(|| {
+                    format!(
+                        "store {}, which `--without-store` or `withoutStores` would leave out",
+                        settings.name
+                    )
+                })?;
             }
         }
         Ok(())
@@ -320,7 +326,8 @@ pub(crate) fn lack(store: &StoreState, reached: Option<i64>, reader: &Reader<'_>
     let cause = match reader.damage.last() {
         _ if store.is_behind && reached == Some(store.cursor.revision) => "the archiver was still catching up".to_owned(),
         Some(damage) => damage.to_string(),
-        None if reached.is_none() => "it has no base before the target, which is not complete yet, was deleted or has expired".to_owned(),
+        None if reached.is_none() && store.since == 1 => "it has no base before the target. If the timeline has just begun, prefer the one before it, which `status` lists".to_owned(),
+None if reached.is_none() => "it has no base before the target, which is not complete yet, was deleted or has expired".to_owned(),
         None => "later revisions are not in the archive, because the cluster had compacted them or a file was deleted".to_owned(),
     };
     match reached {

@@ -122,6 +122,13 @@ pub struct Evidence {
     pub hash: Vec<u8>,
 }
 
+impl Header {
+    /// Whether a restore has raised the revision above that of an earlier cluster. A cluster that was created again stays far below.
+    pub fn was_restored_after(&self, revision: i64) -> bool {
+        self.revision > revision.max(1_000_000_000)
+    }
+}
+
 impl Entry {
     pub fn after(&self) -> StoreCursor {
         self.changes.cursor.unwrap_or_default()

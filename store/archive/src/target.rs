@@ -67,6 +67,8 @@ struct Candidate {
     history: u64,
     /// The uptime at its end.
     end: Millis,
+    /// Of the default store, at its end.
+    revision: i64,
     description: String,
 }
 
@@ -113,6 +115,7 @@ impl Target {
                     timeline: None,
                     history: 0,
                     end: 0,
+                    revision: 0,
                     description,
                 });
             }
@@ -134,6 +137,7 @@ impl Target {
                     timeline: Some(timeline.clone()),
                     history: header.map_or(u64::MAX, |header| header.origin.history),
                     end: header.map_or(0, |header| header.uptime),
+                    revision: header.map_or(0, |header| header.revision),
                     description,
                 });
             }
@@ -166,8 +170,15 @@ impl Target {
             .map_or(0, |header| header.uptime.saturating_sub(header.retention));
         let others = Vec::from_iter(fitting.iter().map(|other| &*other.description)).join("; ");
         // A cluster that was created again has the newest timeline, but not the data.
+        let header = best
+            .timeline
+            .as_ref()
+            .and_then(|timeline| timeline.header.as_ref());
+        let is_replaced = |other: &Candidate| {
+            other.end < cutoff || header.is_some_and(|it| it.was_restored_after(other.revision))
+        };
         ensure!(
-            fitting.iter().all(|other| is_newest && other.end < cutoff),
+            fitting.iter().all(|other| is_newest && is_replaced(other)),
             "several timelines fit; name one with the option `timeline`: {others}; {}",
             best.description
         );
@@ -201,8 +212,8 @@ impl Target {
                 .await?
                 .is_empty());
         }
-        let (store, last) = match (self.store_name(), &timeline.header) {
-            (DEFAULT_NAME, Some(header)) => (DEFAULT_STORE, header.revision),
+        let (store, last, needs_base) = match (self.store_name(), &timeline.header) {
+            (DEFAULT_NAME, Some(header)) => (DEFAULT_STORE, header.revision, true),
             (name, Some(_)) if timeline.check_key().is_ok() => {
                 let (Some(newest), None) = timeline.newest_readable().await? else {
                     return Ok(true);
@@ -213,15 +224,19 @@ impl Target {
                     .iter()
                     .rfind(|store| store.name == name);
                 match (newest.state.named(name), deleted) {
-                    (Some(store), _) => (store.cursor.id, store.cursor.revision),
-                    (None, Some(store)) => (store.id, i64::MAX),
+                    (Some(store), _) => (
+                        store.cursor.id,
+                        store.cursor.revision,
+                        store.since == 1 && store.gap_until > 0,
+                    ),
+                    (None, Some(store)) => (store.id, i64::MAX, false),
                     (None, None) => return Ok(false),
                 }
             }
             _ => return Ok(true),
         };
         let bases = timeline.bases_of(store).iter().map(|base| base.revision);
-        let first = bases.min().filter(|_| store == DEFAULT_STORE).unwrap_or(1);
+        let first = bases.min().filter(|_| needs_base).unwrap_or(1);
         Ok(self
             .revision
             .is_none_or(|revision| (first..=last).contains(&revision)))

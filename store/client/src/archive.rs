@@ -48,3 +48,8 @@ pub async fn prove(client: &Client, stamps: &[Stamp]) -> Result<Vec<bool>, Error
 pub fn change_member(client: &Client) {
     client.calls().skip_current();
 }
+
+/// The number of endpoints.
+pub fn members(client: &Client) -> usize {
+    client.calls().members()
+}

@@ -172,6 +172,10 @@ impl Calls {
         }
     }
 
+    pub(crate) fn members(&self) -> usize {
+        self.channels.len()
+    }
+
     pub(crate) fn skip_current(&self) {
         self.skip_index(self.index.load(Ordering::Relaxed));
     }

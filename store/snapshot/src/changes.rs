@@ -14,6 +14,9 @@ use prost::Message;
 
 use crate::{Auth, Error, stores};
 
+/// Users are sent whole. Larger ones take no room from the changes of other stores.
+const SMALL_USERS_BYTES: usize = 64 << 10;
+
 /// Whether the history of the cluster has the state that was sent with this stamp.
 pub fn has_stamp(default: &FrozenStore<'_>, stamp: &Stamp) -> Result<bool, Error> {
     let Some(row) = default.meta(&rows::stamp(stamp).0)? else {
@@ -48,12 +51,22 @@ pub fn changes(
     }
     // A store with many writes must not keep the others behind.
     changed.sort_by_key(|store| store.now.revision.saturating_sub(store.known.revision));
-    let (mut stores, mut bytes_left) = (Vec::new(), bytes_max);
-    for store in changed {
-        let changes = store.read(request.proof.is_none(), bytes_left)?;
-        let users = changes.users.as_ref().map_or(0, Users::encoded_len);
-        bytes_left = bytes_left.saturating_sub(changes.events.len() + users);
-        stores.push(changes);
+    let (mut stores, mut room, last) = (
+        Vec::new(),
+        Room {
+            bytes: bytes_max,
+            for_large_users: bytes_max,
+        },
+        changed.len(),
+    );
+    for (number, store) in (1..).zip(changed) {
+        // Nor must one with large values.
+        let share = if number == last {
+            room.bytes
+        } else {
+            room.bytes.div_ceil(2)
+        };
+        stores.push(store.read(request.proof.is_none(), share, &mut room)?);
     }
     let is_unchanged = stores.is_empty() && cursors.is_empty();
     let last_store_id = default.meta(rows::LAST_STORE)?;
@@ -64,6 +77,12 @@ pub fn changes(
         deleted: cursors.into_keys().collect(),
         last_store_id: last_store_id.map_or(Ok(0), |id| rows::id_of(&id))?,
     })
+}
+
+/// What still fits into a response.
+struct Room {
+    bytes: usize,
+    for_large_users: usize,
 }
 
 struct Changed<'a> {
@@ -95,7 +114,12 @@ impl<'a> Changed<'a> {
         })
     }
 
-    fn read(&self, is_first_call: bool, bytes_max: usize) -> Result<StoreChanges, Error> {
+    fn read(
+        &self,
+        is_first_call: bool,
+        bytes_max: usize,
+        room: &mut Room,
+    ) -> Result<StoreChanges, Error> {
         // Only a backup has the cluster version and the other rows that etcd needs.
         let needs_backup = is_first_call && (self.row.id == DEFAULT_STORE || self.now.revision > 1);
         let events = match needs_backup {
@@ -107,18 +131,33 @@ impl<'a> Changed<'a> {
             has_gap: true,
             ..StoreChanges::default()
         });
-        let has_new_users = self.known.users_version != self.now.users_version;
-        changes.is_behind |= has_new_users && bytes_max == 0;
+        room.bytes = room.bytes.saturating_sub(changes.events.len());
+        if !changes.is_behind && self.known.users_version != self.now.users_version {
+            let Auth {
+                enabled,
+                revision,
+                users,
+                roles,
+            } = Auth::from_store(&self.store)?;
+            let users = Users {
+                enabled,
+                revision,
+                users,
+                roles,
+            };
+            let bytes = users.encoded_len();
+            let left = if bytes > SMALL_USERS_BYTES {
+                &mut room.for_large_users
+            } else {
+                &mut room.bytes
+            };
+            changes.is_behind = *left == 0 && (bytes > SMALL_USERS_BYTES || bytes_max == 0);
+            if !changes.is_behind {
+                (*left, changes.users) = (left.saturating_sub(bytes), Some(users));
+            }
+        }
         if changes.is_behind {
             changes.cursor.get_or_insert_default().users_version = self.known.users_version;
-        } else if has_new_users {
-            let auth = Auth::from_store(&self.store)?;
-            changes.users = Some(Users {
-                enabled: auth.enabled,
-                revision: auth.revision,
-                users: auth.users,
-                roles: auth.roles,
-            });
         }
         let settings = self.row.settings.as_ref();
         if let Some(settings) = settings.filter(|_| self.known.settings_version != self.row.version)

@@ -131,8 +131,10 @@ pub async fn reconcile(
         health.archive_gap = archive.status.gap_at.as_ref().map(|time| time.0);
         health.unrestorable_stores = health
             .archived
-            .and(Some(archive.status.unrestorable_stores));
-        health.damaged_files = health.archived.and(Some(archive.status.damaged_files));
+            .and(Some(archive.status.unrestorable_stores.unwrap_or(0)));
+        health.damaged_files = health
+            .archived
+            .and(Some(archive.status.damaged_files.unwrap_or(0)));
     }
     context.metrics.set_backups(object_name, health);
     write_status(&api, &schedule, status).await?;

@@ -8,6 +8,7 @@ use mainstay_operator_act::render::ClusterInfo;
 use mainstay_operator_act::{Executor, step};
 use mainstay_operator_api::MainstayCluster;
 use mainstay_operator_api::condition::{ConditionType, Reason};
+use mainstay_operator_observe::fetch_notes;
 use mainstay_operator_observe::{Observation, Reader, Route, observe_cluster};
 use mainstay_operator_plan::observed::{MemberView, Observed, Problem};
 use mainstay_operator_plan::step::{ObjectGroup, Part, Plan, Step};
@@ -125,6 +126,16 @@ pub async fn run(
         &plan.events,
     )
     .await;
+    if let Some(notes) = observation.objects.pods.values().find_map(fetch_notes) {
+        events::publish_one(
+            &context.shared.recorder,
+            &cluster.object_ref(&()),
+            true,
+            "RestoreDiffers",
+            notes,
+        )
+        .await;
+    }
     let delay = match &plan.step {
         None => delay_without_step(context, object_name, &observation.observed, &plan),
         Some(step) => act(context, object_name, &info, &cluster, &observation, step).await?,

@@ -20,7 +20,7 @@ pub struct Options {
 pub enum Command {
     /// Tasks that run in the Kubernetes Jobs that the operator creates.
     #[command(subcommand)]
-    Agent(mainstay_operator_agent::Task),
+    Agent(Box<mainstay_operator_agent::Task>),
     /// Checks whether an operator is ready.
     Check(super::check::Arguments),
 }

@@ -37,12 +37,23 @@ use crate::header;
 use crate::logins::{self, NewToken, VerifiedPassword};
 use crate::metadata::RequestMetadata;
 
+/// The name of a user or a role is a key in a backup, which allows no longer ones.
+const NAME_BYTES_MAX: usize = 32_768;
+
 /// Proposes a change of users, roles or authentication itself, and returns the response header.
 async fn propose_change(
     context: &Context,
     metadata: &RequestMetadata,
     body: Body,
 ) -> Result<Option<ResponseHeader>, Status> {
+    let name_bytes = match &body {
+        Body::UserAdd(user) => user.name.len(),
+        Body::RoleAdd(role) => role.name.len(),
+        _ => 0,
+    };
+    if name_bytes > NAME_BYTES_MAX {
+        return Err(Error::NameTooLong.into());
+    }
     let encoded_bytes = body.encoded_len();
     match context.propose(metadata, body, encoded_bytes).await? {
         Outcome::Auth { revision } => Ok(Some(header::at(&context.node, revision))),

@@ -256,6 +256,9 @@ impl<S: Source> Archiver<'_, S> {
             if is_last {
                 return Ok(None);
             }
+            if self.shared.lock().superseded == open.tip.header.origin.timeline {
+                return Ok(Some(End::Superseded));
+            }
         }
     }
 

@@ -21,6 +21,15 @@ pub async fn expire(
     let Some(oldest) = oldest_kept(timeline, cutoff).await? else {
         return Ok(BTreeSet::new());
     };
+    // The states after this one need the first events of an unfinished revision.
+    let is_split = oldest
+        .state
+        .stores
+        .values()
+        .any(|store| store.cursor.events > 0);
+    if is_split && oldest.segment < timeline.last_segment() {
+        return Ok(BTreeSet::new());
+    }
     let has_older_base =
         |pair: &[Base]| pair[0].store == pair[1].store && pair[1].segment <= oldest.segment;
     if timeline.segments.first() >= Some(&oldest.state_since)
@@ -53,17 +62,8 @@ pub async fn expire(
         if !is_whole && !reader.damage.is_empty() {
             return Ok(reader.damage);
         }
-        // A later base can have later users than a cut that needs it.
-        let has_later_users = |base: &Base| {
-            base.users_version > store.cursor.users_version
-                && base.revision <= store.cursor.revision
-        };
-        let users_in = Some(store.users_in)
-            .filter(|number| *number > 0 && timeline.bases_of(*id).iter().any(has_later_users));
-        first_segment = users_in
-            .into_iter()
-            .chain(reading.as_ref().and_then(|it| it.since))
-            .fold(first_segment, u64::min);
+        let since = reading.as_ref().and_then(|it| it.since);
+        first_segment = first_segment.min(since.unwrap_or(u64::MAX));
         kept.extend(reading.and_then(|reading| Some((*id, reading.base?))));
     }
     drop(reader);

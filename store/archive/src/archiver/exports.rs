@@ -13,7 +13,7 @@ use mainstay_proto::admin::Stamp;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::source::Source;
-use super::{Archiver, Task, Tip, is_final};
+use super::{Archiver, Task, Tip};
 use crate::backup::Backup;
 use crate::files::temporary;
 use crate::state::{StoreState, UNKNOWN_USERS};
@@ -21,8 +21,8 @@ use crate::timeline::{Base, Timeline};
 use crate::{blocking, millis, timestamp};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// A base is too expensive for quick retries.
-const RETRY_PAUSE: Duration = Duration::from_secs(15);
+/// The pause after a failure. It doubles, because a base is expensive.
+const RETRY_PAUSE: Duration = Duration::from_secs(4);
 /// The pause between two bases of one store grows from the first to the second.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
@@ -52,6 +52,7 @@ struct Attempt {
     /// When the last base was stored.
     stored: Option<Instant>,
     pause: Duration,
+    retry_pause: Duration,
     next: Instant,
 }
 
@@ -82,6 +83,7 @@ impl Bases {
         let first = || Attempt {
             stored: None,
             pause: PAUSE_MIN,
+            retry_pause: RETRY_PAUSE,
             next: Instant::now(),
         };
         self.attempts.entry(store).or_insert_with(first)
@@ -89,14 +91,11 @@ impl Bases {
 }
 
 impl<S: Source> Archiver<'_, S> {
-    /// Returns only if the cluster denies access.
-    pub(super) async fn keep_bases(&self) -> anyhow::Error {
+    pub(super) async fn keep_bases<T>(&self) -> T {
         let mut bases = None;
         loop {
-            match self.export_lacking(&mut bases).await {
-                Err(error) if is_final(&error) => return error,
-                Err(error) => self.report(Task::StoreBase, Some(&error)),
-                Ok(()) => {}
+            if let Err(error) = self.export_lacking(&mut bases).await {
+                self.report(Task::StoreBase, Some(&error));
             }
             sleep(CHECK_INTERVAL).await;
         }
@@ -141,12 +140,17 @@ impl<S: Source> Archiver<'_, S> {
             }
             self.report(Task::StoreBase, None);
         }
-        lacking.retain(|store| bases.attempt(*store).next <= Instant::now());
+        let is_stuck = self
+            .progress
+            .borrow()
+            .errors
+            .contains_key(&Task::StoreSegment);
+        lacking.retain(|store| !is_stuck && bases.attempt(*store).next <= Instant::now());
         // A store that always fails must not keep the others waiting.
         lacking.sort_by_key(|store| bases.attempt(*store).next);
-        let (mut batch, mut bytes, mut outcome) = (Vec::new(), 0, Ok(()));
+        let (mut tried, mut batch, mut bytes, mut outcome) = (Vec::new(), Vec::new(), 0, Ok(()));
         for store in lacking.into_iter().take(BATCH_FILES) {
-            bases.attempt(store).next = Instant::now() + RETRY_PAUSE;
+            tried.push(store);
             match self.export(store).await {
                 Ok(exported) => {
                     bytes += exported.file.metadata()?.len();
@@ -158,11 +162,16 @@ impl<S: Source> Archiver<'_, S> {
                 break;
             }
         }
+        let began = Instant::now();
         if !batch.is_empty() {
-            for exported in &batch {
-                bases.attempt(exported.store).next = Instant::now() + RETRY_PAUSE;
+            outcome = self.store_batch(bases, batch).await.and(outcome);
+        }
+        for store in tried {
+            let attempt = bases.attempt(store);
+            if attempt.stored.is_none_or(|stored| stored < began) {
+                attempt.next = Instant::now() + attempt.retry_pause;
+                attempt.retry_pause = (attempt.retry_pause * 2).min(PAUSE_MAX).min(self.period());
             }
-            self.store_batch(bases, batch).await?;
         }
         outcome
     }
@@ -197,9 +206,10 @@ impl<S: Source> Archiver<'_, S> {
             .uptime()
             .saturating_sub(millis(self.settings.retention));
         let first = timeline
-            .first_time(cutoff, None)
+            .first_restorable(cutoff, None)
             .await?
-            .context("the timeline has no segment")?;
+            .context("the timeline has no segment")?
+            .last_time;
         self.progress.send_modify(|progress| {
             if progress.timeline == timeline.number.to_string() {
                 progress.from = Some(timestamp(first));
@@ -291,7 +301,8 @@ impl<S: Source> Archiver<'_, S> {
                 true => (attempt.pause * 4).min(PAUSE_MAX).min(self.period()),
                 false => PAUSE_MIN,
             };
-            (attempt.stored, attempt.next) = (Some(now), now + attempt.pause);
+            (attempt.stored, attempt.next, attempt.retry_pause) =
+                (Some(now), now + attempt.pause, RETRY_PAUSE);
         }
         ensure!(
             !is_late,

@@ -71,8 +71,11 @@ pub struct Progress {
 impl Progress {
     /// Whether writes may exist that only the archiver's memory has.
     pub fn has_unsaved_writes(&self) -> bool {
-        let fails = |task| self.errors.contains_key(&task);
-        self.unsaved_bytes > 0 || fails(Task::StoreSegment) || fails(Task::OtherStores)
+        let of_store = self
+            .errors
+            .get(&Task::OtherStores)
+            .is_some_and(|error| error.contains("cannot store a segment"));
+        self.unsaved_bytes > 0 || self.errors.contains_key(&Task::StoreSegment) || of_store
     }
 
     fn metrics(&self) -> Result<String, fmt::Error> {
@@ -172,7 +175,7 @@ mod tests {
             ("store a segment", true),
             ("archive every store", true),
         ] {
-            let json = serde_json::json!({"timeline": "a", "errors": {task: "an error"}});
+            let json = serde_json::json!({"timeline": "a", "errors": {task: "store a: cannot store a segment"}});
             let progress: Progress = serde_json::from_value(json).unwrap();
             assert_eq!(
                 (progress.format, progress.has_unsaved_writes()),

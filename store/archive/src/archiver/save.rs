@@ -54,6 +54,7 @@ impl<S: Source> Archiver<'_, S> {
     /// Writes one timeline. Returns `None` if it may go on, after a request to stop or when its files must be read again.
     pub(super) async fn follow(&self, mut start: Start) -> Result<Option<Ended>> {
         let (origin, mut has_lost) = (start.tip.header.origin.clone(), false);
+        self.shared.lock().superseded = 0;
         tracing::info!(
             timeline = origin.timeline,
             reason = origin.reason,
@@ -142,8 +143,13 @@ impl<S: Source> Archiver<'_, S> {
                 .read(&name, segment::BYTES_MAX)
                 .await
                 .split_damage()?;
-            if found.ok().is_none_or(|found| found != sealed.file) {
-                return Ok(false);
+            match found {
+                Ok(found) if found == sealed.file => {}
+                // S3 also refuses a write while another one is under way.
+                Err(damage) if damage.is_missing() => {
+                    anyhow::bail!("another write of {name} is under way")
+                }
+                Ok(_) | Err(_) => return Ok(false),
             }
         }
         let description = format!("{timeline}/{DESCRIPTION}");
@@ -156,6 +162,14 @@ impl<S: Source> Archiver<'_, S> {
             self.archive
                 .create(&description, DESCRIPTION_TEXT.into())
                 .await?;
+        }
+        // Restores take the newest timeline, so only that may grow.
+        if self
+            .archive
+            .exists(&format!("{}/{DESCRIPTION}", timeline + 1))
+            .await?
+        {
+            self.shared.lock().superseded = timeline;
         }
         Ok(true)
     }

@@ -41,6 +41,8 @@ pub enum End {
     Compacted,
     #[error("the members were upgraded, and now prove their history")]
     Upgraded,
+    #[error("another archiver has begun a newer one")]
+    Superseded,
 }
 
 pub enum Answer {
@@ -92,6 +94,8 @@ struct Mode {
     /// An older release of Mainstay, in which a store can appear at any time.
     lists_stores: bool,
     failures: u32,
+    /// How many members in a row had no proof.
+    without_proof: usize,
 }
 
 /// The client of a store may archive that store, as with etcd.
@@ -138,6 +142,13 @@ impl Cluster {
                     let response = response?;
                     self.feed.close();
                     *self.mode.lock() = Mode::default();
+                    // A member lacks the stamps that it applied before its upgrade.
+                    if response.proof.is_none()
+                        && mode.without_proof + 1 < archive::members(&self.client)
+                    {
+                        self.mode.lock().without_proof = mode.without_proof + 1;
+                        bail!("a member does not prove that it has the last cut");
+                    }
                     return Ok(match response.proof {
                         Some(_) => Answer::Changes(response, None),
                         None => Answer::End(End::NoProof),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use mainstay_bbolt::Writer;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -24,8 +24,6 @@ const RETRY_MIN: Duration = Duration::from_secs(5);
 const RETRY_MAX: Duration = Duration::from_secs(600);
 /// Fewer bytes of segments never cause new bases.
 const NEW_BYTES_MIN: u64 = 64 << 20;
-/// A restore raises the revision at least to this.
-const RAISED_BY_RESTORE: i64 = 1_000_000_000;
 
 /// What one round has found.
 #[derive(Default)]
@@ -37,21 +35,27 @@ struct Findings {
     base_bytes: u64,
     /// Its list of stores could not be read.
     is_incomplete: bool,
+    /// It is reported, but is no reason to repeat the round early.
+    lesser_error: Option<anyhow::Error>,
 }
 
 /// See [`super::Progress::lost_timeline`].
-fn lost_timeline(timelines: &[Timeline], has_format_1: bool, cutoff: Millis) -> Option<String> {
+fn lost_timeline(
+    timelines: &[Timeline],
+    format_1: Option<&String>,
+    cutoff: Millis,
+) -> Option<String> {
     let mut headers = timelines
         .iter()
         .rev()
         .filter_map(|timeline| timeline.header.as_ref());
     let newest = headers.next()?;
-    let was_restored = |lost: i64| newest.revision > lost.max(RAISED_BY_RESTORE);
     match headers.find(|other| other.origin.history != newest.origin.history) {
-        Some(lost) => (lost.uptime >= cutoff && !was_restored(lost.revision))
+        Some(lost) => (lost.uptime >= cutoff && !newest.was_restored_after(lost.revision))
             .then(|| lost.origin.timeline.to_string()),
-        None => (has_format_1 && newest.origin.history != 0 && cutoff <= 0 && !was_restored(0))
-            .then(|| "of format 1".to_owned()),
+        None => format_1
+            .filter(|_| newest.origin.history != 0 && cutoff <= 0 && !newest.was_restored_after(0))
+            .cloned(),
     }
 }
 
@@ -69,13 +73,22 @@ impl<S: Source> Archiver<'_, S> {
             };
             let is_large = std::mem::take(&mut self.shared.lock().new_bytes) > new_bytes_max;
             let outcome = self.tidy(current, is_large).await;
-            self.report(Task::Upkeep, outcome.as_ref().err());
+            self.report(
+                Task::Upkeep,
+                outcome
+                    .as_ref()
+                    .map_or_else(Some, |found| found.lesser_error.as_ref()),
+            );
             let pause = match outcome {
-                Ok(Some(base_bytes)) => {
+                Ok(Findings {
+                    base_bytes,
+                    is_incomplete: false,
+                    ..
+                }) => {
                     (retry_pause, new_bytes_max) = (RETRY_MIN, NEW_BYTES_MIN.max(2 * base_bytes));
                     self.period()
                 }
-                Ok(None) | Err(_) => {
+                Ok(_) | Err(_) => {
                     let doubled = RETRY_MAX.min(retry_pause * 2);
                     std::mem::replace(&mut retry_pause, doubled)
                 }
@@ -111,15 +124,15 @@ impl<S: Source> Archiver<'_, S> {
         }
     }
 
-    /// Returns the size of the newest bases, or `None` if it should soon run again. `is_large` makes all bases due.
-    async fn tidy(&self, current: u64, is_large: bool) -> Result<Option<u64>> {
+    /// `is_large` makes all bases due.
+    async fn tidy(&self, current: u64, is_large: bool) -> Result<Findings> {
         let (began, uptime, scratch) = (Instant::now(), self.uptime(), &self.settings.scratch_dir);
         let cutoff = uptime.saturating_sub(millis(self.settings.retention));
         let (mut timelines, mut findings) = (self.archive.timelines().await?, Findings::default());
         // Deletions come first, because the rest needs space. If they are not allowed, the rest still runs.
-        let mut deleted = Ok(());
         for timeline in &mut timelines {
-            deleted = deleted.and(self.expire(timeline, cutoff, &mut findings).await);
+            let expired = self.expire(timeline, cutoff, &mut findings).await;
+            findings.lesser_error = expired.err().or(findings.lesser_error);
         }
         // The newest first, so that a failure in an old one cannot hide its damage.
         for timeline in timelines
@@ -149,8 +162,11 @@ impl<S: Source> Archiver<'_, S> {
                     .as_ref()
                     .is_some_and(|header| header.uptime <= cutoff);
                 let mut own = Findings::default();
-                self.renew(timeline, if has_expired { uptime } else { -1 }, &mut own)
-                    .await?;
+                let renewed = self
+                    .renew(timeline, if has_expired { uptime } else { -1 }, &mut own)
+                    .await;
+                findings.lesser_error =
+                    renewed.err().or(own.lesser_error).or(findings.lesser_error);
                 findings.damage.extend(own.damage);
             }
         }
@@ -168,8 +184,8 @@ impl<S: Source> Archiver<'_, S> {
                 .filter(|_| !findings.is_incomplete)
                 .or(progress.verified_at);
             progress.damaged_files = findings.damage.len() as u64;
-            progress.ended_timelines = (timelines.len() + format_1).saturating_sub(1) as u64;
-            progress.lost_timeline = lost_timeline(&timelines, format_1 > 0, cutoff);
+            progress.ended_timelines = (timelines.len() + format_1.len()).saturating_sub(1) as u64;
+            progress.lost_timeline = lost_timeline(&timelines, format_1.last(), cutoff);
             progress.bytes = timelines.iter().map(Timeline::bytes).sum();
         });
         let timeline = timelines.iter().find(|timeline| timeline.number == current);
@@ -181,9 +197,8 @@ impl<S: Source> Archiver<'_, S> {
         if timeline.is_none() {
             self.shared.lock().wants_state = true;
         }
-        deleted.map(|()| {
-            (timeline.is_some() && !findings.is_incomplete).then_some(findings.base_bytes)
-        })
+        findings.is_incomplete |= timeline.is_none();
+        Ok(findings)
     }
 
     async fn expire(
@@ -224,7 +239,7 @@ impl<S: Source> Archiver<'_, S> {
             .await?
             .1
             .unwrap_or(u64::MAX);
-        let (scratch, mut outcome) = (&self.settings.scratch_dir, Ok(()));
+        let (scratch, mut uploaded) = (&self.settings.scratch_dir, Ok(()));
         let mut reader = Reader::new(timeline, &newest, None, scratch)?;
         for (id, store) in newest
             .state
@@ -247,24 +262,35 @@ impl<S: Source> Archiver<'_, S> {
                 findings
                     .broken
                     .extend((is_due || cursor.users_version != UNKNOWN_USERS).then_some(*id));
-            } else if is_due && reading.since.is_some() && outcome.is_ok() {
-                let file = self.rebuild(reading).await?;
-                let base = Base::of(
-                    &file,
-                    &header.origin,
-                    *id,
-                    newest.segment,
-                    (cursor.revision, cursor.users_version),
-                )?;
-                // A full disk must not end the check.
-                outcome = self
-                    .archive
-                    .upload(&base.name(timeline.number), file, scratch)
-                    .await;
+            } else if is_due
+                && (reading.since.is_some() || reading.base.is_none())
+                && uploaded.is_ok()
+            {
+                // One store or a full disk must not end the check.
+                match self
+                    .rebuild(reading)
+                    .await
+                    .with_context(|| format!("store {}", store.name()))
+                {
+                    Ok(file) => {
+                        let base = Base::of(
+                            &file,
+                            &header.origin,
+                            *id,
+                            newest.segment,
+                            (cursor.revision, cursor.users_version),
+                        )?;
+                        uploaded = self
+                            .archive
+                            .upload(&base.name(timeline.number), file, scratch)
+                            .await;
+                    }
+                    Err(error) => findings.lesser_error = Some(error),
+                }
             }
         }
         findings.damage.extend(reader.damage);
-        outcome
+        uploaded
     }
 
     async fn rebuild(&self, reading: Reading) -> Result<std::fs::File> {

@@ -50,7 +50,7 @@ impl Health {
         sleep(Duration::from_millis(millis)).await;
         let fails = match self {
             Health::Good => false,
-            Health::Shaky => dice / 40 % 12 == 0,
+            Health::Shaky => (dice / 40).is_multiple_of(12),
             Health::Down => true,
             Health::Full => writes,
         };

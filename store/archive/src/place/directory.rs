@@ -21,6 +21,8 @@ const UNFINISHED: &str = ".unfinished-";
 const LEFTOVER_AGE: Duration = Duration::from_secs(600);
 /// A bad sector.
 const EIO: i32 = 5;
+/// A link to itself.
+const ELOOP: i32 = 40;
 
 pub struct Directory(PathBuf);
 
@@ -49,6 +51,10 @@ impl Place for Directory {
                 match fs::metadata(entry.path()) {
                     Ok(found) if found.is_dir() => listing.folders.push(name),
                     Ok(found) if found.is_file() => listing.files.push((name, found.len())),
+                    Err(error) if !is_absent(&error) && error.raw_os_error() != Some(ELOOP) => {
+                        return Err(error)
+                            .with_context(|| format!("cannot list {}", entry.path().display()));
+                    }
                     Ok(_) | Err(_) => {}
                 }
             }

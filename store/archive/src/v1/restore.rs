@@ -175,15 +175,35 @@ async fn add_store(
             notes.push(format!("the store {name} was gone at {deleted}. If the cluster was replaced then, restore an earlier time"));
             return Ok(());
         }
+        // The archiver of the next cluster may have written the deletion, and the last segment of this timeline.
+        let is_doubtful = |deleted: &Millis| {
+            moment.limit.is_some() && (time - IDLE_LAG_MAX..=time).contains(deleted)
+        };
+        if let Some(deleted) = record.deleted.filter(is_doubtful) {
+            let problem = format!(
+                "the store {name} is left out: it was gone at {}, perhaps with its cluster",
+                timestamp(deleted)
+            );
+            return restore.accept_store(problem, notes);
+        }
         if record.created > latest || record.deleted.is_some_and(|deleted| deleted <= time) {
             return Ok(());
         }
     }
     let source = stores::archive_of(archive, name)?;
     let timelines = catalogue::timelines(&source).await?;
-    let has_begun =
-        |timeline: &Timeline| !timeline.bases.is_empty() && timeline.first_time() <= latest;
-    let Some(place) = timelines.iter().rposition(has_begun) else {
+    let begun_by = |time| {
+        timelines
+            .iter()
+            .rposition(|timeline| !timeline.bases.is_empty() && timeline.first_time() <= time)
+    };
+    // After the end of a timeline, the stores may belong to the next cluster.
+    let certain = if moment.limit == Some(Millis::MAX) {
+        latest
+    } else {
+        time
+    };
+    let Some(place) = begun_by(certain).or(begun_by(latest)) else {
         let is_later =
             record.is_err() && timelines.iter().all(|timeline| timeline.start() > latest);
         return match is_later {
@@ -203,9 +223,16 @@ async fn add_store(
         ));
         return Ok(());
     }
+    if timeline.first_time() > certain {
+        let problem = format!(
+            "the store {name} begins at {}, after the end of the timeline, so it may belong to another cluster",
+            timestamp(timeline.first_time())
+        );
+        restore.accept_store(problem, notes)?;
+    }
     let has_missed = later
         .iter()
-        .any(|next| next.start() <= latest && !next.deltas.is_empty());
+        .any(|next| next.start() <= certain && !next.deltas.is_empty());
     if time - end > IDLE_LAG_MAX || has_missed {
         restore.accept_store(
             format!(
@@ -242,7 +269,7 @@ async fn add_store(
         };
     }
     let target = Target {
-        time: Some(timestamp(time)).filter(|_| moment.limit.is_none() && time < end),
+        time: Some(timestamp(time)).filter(|_| end > latest && timeline.first_time() <= time),
         timeline: Some(timeline.id.clone()),
         ..Target::default()
     };

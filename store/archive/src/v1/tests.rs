@@ -423,6 +423,40 @@ async fn a_name_that_was_used_again_gives_the_last_store_and_no_old_keys_to_its_
 }
 
 #[tokio::test]
+async fn an_ended_timeline_gets_no_store_of_the_next_cluster() {
+    let mut sample = Sample::new(None).await;
+    let mut store = sample.add_store().await;
+    store.start("19700101T000020Z-c", 20_000).await;
+    sample.start("19700101T000030Z-d", 30_000).await;
+    let lost = Target {
+        timeline: Some(A.to_owned()),
+        ..Target::default()
+    };
+    let accepting = Restore {
+        target: lost,
+        accept_older_stores: true,
+        ..Restore::default()
+    };
+    let (file, _) = accepting
+        .build(&sample.archive, sample.dir.path())
+        .await
+        .unwrap();
+    assert!(
+        !crate::backup::Backup::open(file)
+            .unwrap()
+            .table(b"store/s/key")
+            .unwrap()
+            .is_empty()
+    );
+    for (id, store) in [
+        ("19700101T000030Z-d", Some("s")),
+        ("19700101T000030Z-d", None),
+    ] {
+        assert!(super::delete(&sample.archive, id, store).await.is_err());
+    }
+}
+
+#[tokio::test]
 async fn a_store_that_ends_before_the_target_is_named_or_refused() {
     let sample = Sample::new(None).await;
     sample.add_store().await;

@@ -65,8 +65,8 @@ pub async fn end(archive: &Archive) -> Result<Option<End>> {
     }))
 }
 
-/// Returns the number of timelines of the default store.
-pub async fn keep_up(archive: &Archive, has_expired: bool, scratch: &Path) -> Result<usize> {
+/// Returns the timelines of the default store, oldest first.
+pub async fn keep_up(archive: &Archive, has_expired: bool, scratch: &Path) -> Result<Vec<String>> {
     let (names, all_moved) = (
         stores::names(archive).await?,
         format!("{STORES}/{ALL_MOVED}"),
@@ -89,13 +89,14 @@ pub async fn keep_up(archive: &Archive, has_expired: bool, scratch: &Path) -> Re
             shrink(&source, &timeline, scratch).await?;
         }
     }
-    Ok(archive
-        .list("")
-        .await?
-        .folders
-        .iter()
-        .filter(|folder| catalogue::is_id(folder))
-        .count())
+    ids(archive).await
+}
+
+async fn ids(archive: &Archive) -> Result<Vec<String>> {
+    let mut folders = archive.list("").await?.folders;
+    folders.retain(|folder| catalogue::is_id(folder));
+    folders.sort();
+    Ok(folders)
 }
 
 async fn shrink(archive: &Archive, timeline: &Timeline, scratch: &Path) -> Result<()> {
@@ -149,12 +150,6 @@ async fn shrink(archive: &Archive, timeline: &Timeline, scratch: &Path) -> Resul
 
 /// A store goes with the last timeline of the default store. Returns the number of deleted files.
 pub async fn delete(archive: &Archive, id: &str, store: Option<&str>) -> Result<usize> {
-    let ids = async |archive: &Archive| {
-        let folders = archive.list("").await?.folders.into_iter();
-        anyhow::Ok(Vec::from_iter(
-            folders.filter(|folder| catalogue::is_id(folder)),
-        ))
-    };
     let (source, of_default) = (
         stores::archive_of(archive, store.unwrap_or(DEFAULT_NAME))?,
         ids(archive).await?,
@@ -164,14 +159,23 @@ pub async fn delete(archive: &Archive, id: &str, store: Option<&str>) -> Result<
         None if of_default == [id] => {
             Ok(delete_folder(archive, STORES).await? + delete_folder(archive, id).await?)
         }
-        Some(name)
-            if own == [id] || (!own.is_empty() && of_default.iter().any(|other| other == id)) =>
+        // The start of a timeline shows where the stores of the one before it end.
+        None if of_default.iter().skip(1).any(|other| other == id)
+            && !stores::names(archive).await?.is_empty() =>
         {
+            bail!(
+                "timeline {id} separates the stores of earlier timelines from later ones; delete the earlier timelines first"
+            )
+        }
+        Some(name) if own == [id] || (!own.is_empty() && of_default == [id]) => {
             let count = delete_folder(archive, &format!("{STORES}/{name}")).await?;
             Ok(count + archive.delete_all(vec![stores::record_name(name)]).await?)
         }
         _ if own.iter().any(|other| other == id) => delete_folder(&source, id).await,
-        _ => bail!("there is no timeline {id:?}, or it has no such store"),
+        _ => bail!(
+            "there is no timeline {id:?} of this store; in format 1 it has [{}]",
+            own.join(", ")
+        ),
     }
 }
 

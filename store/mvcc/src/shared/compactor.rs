@@ -11,6 +11,7 @@ use std::{
 
 use parking_lot::{Condvar, Mutex, RwLock};
 
+use crate::shared::removal_delays::{AWAITED_DELAY_MAX, DELAY_MAX};
 use crate::{
     error::Error,
     format::progress::Progress,
@@ -58,6 +59,7 @@ pub(crate) struct Job {
     pub resumed: bool,
     /// Logical bytes; 0 if the compaction is resumed.
     pub freed_bytes: u64,
+    submitted: std::time::Instant,
 }
 
 #[derive(Debug, Default)]
@@ -88,9 +90,19 @@ struct Work {
 
 impl Work {
     fn take_job(&mut self, compactor: &Compactor) -> Option<Task> {
-        let revision = self.jobs.front()?.revision;
+        let (revision, age) = self
+            .jobs
+            .front()
+            .map(|job| (job.revision, job.submitted.elapsed()))?;
+        let is_awaited = !self.waiters.0.is_empty() || !self.rewrite_waiters.0.is_empty();
+        let may_wait = age
+            < if is_awaited {
+                AWAITED_DELAY_MAX
+            } else {
+                DELAY_MAX
+            };
         let is_held = self.held.iter().any(|held| *held < revision);
-        if self.closing || is_held || compactor.is_delayed(revision) {
+        if self.closing || is_held || (may_wait && compactor.is_delayed(revision)) {
             return None;
         }
         compactor
@@ -236,6 +248,7 @@ impl Compactor {
                 previous_compact,
                 resumed: false,
                 freed_bytes,
+                submitted: std::time::Instant::now(),
             }),
         }
         self.doorbell.ring();
@@ -257,6 +270,7 @@ impl Compactor {
             previous_compact,
             resumed: true,
             freed_bytes: 0,
+            submitted: std::time::Instant::now(),
         });
         self.doorbell.ring();
     }

@@ -4,6 +4,7 @@
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
+    time::Duration,
 };
 
 use parking_lot::Mutex;
@@ -16,6 +17,10 @@ use crate::shared::{
 /// A backlog slows the writes down when it exceeds a quota. The delay ends well before that.
 const STORE_BACKLOG_BYTES: u64 = 1 << 20;
 const DATABASE_BACKLOG_BYTES: u64 = 16 << 20;
+
+/// A compaction of this age waits for no further call of a reader. A client that waits for it gives up after five seconds.
+pub(crate) const DELAY_MAX: Duration = Duration::from_secs(10);
+pub(crate) const AWAITED_DELAY_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(crate) struct RemovalDelays(Mutex<Delays>);
@@ -69,9 +74,7 @@ impl Database {
         // The records of the compact revision itself stay.
         let is_needed =
             |read: &HashMap<u64, i64>| read.get(&store).is_none_or(|read| *read < revision - 1);
-        let waits = delays.readers.values().any(is_needed)
-            && !exceeds(own, STORE_BACKLOG_BYTES)
-            && !exceeds(self.removal_backlog.get(), DATABASE_BACKLOG_BYTES);
+        let waits = delays.readers.values().any(is_needed) && !is_urgent;
         if waits {
             delays.waiting.insert(turn);
         }

@@ -134,8 +134,7 @@ pub fn lose(kubectl: &Kubectl) -> Result<()> {
         tenant.put("k", "after the disaster")?;
     }
     wait_archived(&host, "after the disaster")?;
-    // The lost timeline has the store too.
-    run(&one_store.replace("--store", "--timeline 2 --store"))?;
+    run(one_store)?;
     ensure!(fs::metadata(folder.path().join("store.db"))?.len() > 0);
     host.kubectl.run(&format!("{IN_ARCHIVER} verify"))?;
     remove(&host)

@@ -53,6 +53,11 @@ pub async fn limits_and_keys(options: &Options) -> Result<()> {
     let full = fixture.tenant("full")?;
     let _watch = full.watch("k").await?;
     full.put("k", "first").await?;
+    hosting::expect_error(
+        full.access().add_role(&"r".repeat(32_769)).await,
+        "name is longer",
+    )?;
+    full.access().add_role(&"r".repeat(32_768)).await?;
     fixture.encrypt("old")?;
     let archiver = fixture.archiver().await?;
     fixture.client.stores().delete("deleted").await?;

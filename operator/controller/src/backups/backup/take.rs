@@ -110,7 +110,10 @@ impl BackupReconciler<'_> {
         status.sha256 = Some(outcome.stored.sha256);
         status.revision = found.restored.map(|restored| restored.revision);
         status.keys = found.restored.map(|restored| restored.keys);
-        status.stores = found.restored.map(|restored| restored.stores);
+        status.stores = found
+            .restored
+            .map(|restored| restored.stores)
+            .filter(|count| *count > 0);
         status.message = None;
         if let Some(seconds) = outcome.found_from {
             // The file is older than this resource, and may be of another cluster than the one that runs now.

@@ -87,6 +87,10 @@ impl Archiver<'_> {
             );
             return Ok(spec.continuous.as_ref().map(|_| State::Waiting(message)));
         }
+        // A restore deletes the Deployment.
+        if let Some(found) = &found {
+            status.older_image = older::image(found);
+        }
         let progress = match &found {
             Some(found) => self.progress(found).await?,
             None => Err(State::Starting("the archiver starts".to_owned())),
@@ -108,8 +112,12 @@ impl Archiver<'_> {
             found.as_ref().and_then(deployment::cluster_uid),
         ) {
             Ok(cluster) => {
-                let missing =
-                    self.start(continuous, cluster, found.as_ref(), progress.as_ref().ok());
+                let missing = self.start(
+                    continuous,
+                    cluster,
+                    &mut status.older_image,
+                    progress.as_ref().ok(),
+                );
                 Ok(Some(missing.await?.unwrap_or(state)))
             }
             // The archiver may have the last copy of these writes.
@@ -123,7 +131,7 @@ impl Archiver<'_> {
         &self,
         continuous: &ContinuousSpec,
         cluster: &MainstayCluster,
-        found: Option<&Deployment>,
+        older_image: &mut Option<String>,
         progress: Option<&Progress>,
     ) -> Result<Option<State>, Error> {
         let (client, namespace) = (&self.context.client, &self.namespace);
@@ -147,13 +155,12 @@ impl Archiver<'_> {
             Ok(key_id) => key_id,
             Err(message) => return Ok(Some(State::Waiting(message))),
         };
-        let kept_image = match found {
-            Some(found) => {
-                older::image_to_keep(&self.context.api(Some(namespace)), found, cluster).await?
-            }
-            None => None,
-        };
-        let image = kept_image.as_ref().unwrap_or(image);
+        if older_image.is_some()
+            && older::are_all_new(&self.context.api(Some(namespace)), cluster).await?
+        {
+            *older_image = None;
+        }
+        let image = older_image.as_ref().unwrap_or(image);
         let mut desired = deployment::render(
             self.context,
             self.schedule,
@@ -162,9 +169,10 @@ impl Archiver<'_> {
             (image, key_id.as_deref()),
         )
         .await?;
-        desired
-            .annotations_mut()
-            .insert(older::KEPT_IMAGE.to_owned(), kept_image.unwrap_or_default());
+        desired.annotations_mut().insert(
+            older::KEPT_IMAGE.to_owned(),
+            older_image.clone().unwrap_or_default(),
+        );
         let applied = DesiredObject::of(&desired)?.apply(client).await;
         applied.map_err(Error::api("the archiver cannot be written"))?;
         let has_other_key =

@@ -17,15 +17,7 @@ use crate::backups::pod::AGENT;
 /// On the Deployment: the image that it keeps, or empty once it has the operator's. Older operators do not write it.
 pub const KEPT_IMAGE: &str = "mainstay.dev/archiver-of-format-1";
 
-/// `None` if the archiver gets the operator's image.
-pub async fn image_to_keep(
-    pods: &Api<Pod>,
-    found: &Deployment,
-    cluster: &MainstayCluster,
-) -> Result<Option<String>, Error> {
-    let Some(image) = older_image(found) else {
-        return Ok(None);
-    };
+pub async fn are_all_new(pods: &Api<Pod>, cluster: &MainstayCluster) -> Result<bool, Error> {
     let members = pods
         .list(&ListParams::default().labels(&labels::selector(&cluster.name_any())))
         .await;
@@ -33,12 +25,11 @@ pub async fn image_to_keep(
         .map_err(Error::api("the members cannot be read"))?
         .items;
     let are_new = futures::future::join_all(members.iter().map(is_new)).await;
-    let are_all_new = are_new.len() >= cluster.spec.replicas as usize && !are_new.contains(&false);
-    Ok((!are_all_new).then_some(image))
+    Ok(are_new.len() >= cluster.spec.replicas as usize && !are_new.contains(&false))
 }
 
 /// A policy may rewrite the image of the container, so that counts only the first time.
-fn older_image(found: &Deployment) -> Option<String> {
+pub fn image(found: &Deployment) -> Option<String> {
     let of_container = || {
         let containers = &found.spec.as_ref()?.template.spec.as_ref()?.containers;
         containers
@@ -88,7 +79,7 @@ mod tests {
             let spec = json!({"selector": {}, "template": {"spec": pod}});
             let found = from_value(json!({"metadata": {"annotations": annotations}, "spec": spec}))
                 .unwrap();
-            assert_eq!(older_image(&found).as_deref(), expected);
+            assert_eq!(image(&found).as_deref(), expected);
         }
     }
 }

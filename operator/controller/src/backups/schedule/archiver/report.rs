@@ -115,13 +115,14 @@ pub fn update(status: &mut ArchiveStatus, progress: &Progress) {
             .ok()
             .map(Time)
     };
+    let count = |count: u64| i64::try_from(count).ok().filter(|count| *count > 0);
     status.timeline.clone_from(&progress.timeline);
     status.reason.clone_from(&progress.reason);
     status.gap_at = progress.gap_at.map(Time).or(status.gap_at.take());
-    status.unrestorable_stores = progress.unrestorable_stores.try_into().unwrap_or(i64::MAX);
+    status.unrestorable_stores = count(progress.unrestorable_stores);
     if let Some(time) = progress.verified_at {
         status.verified_at = second(time, 0);
-        status.damaged_files = progress.damaged_files.try_into().unwrap_or(i64::MAX);
+        status.damaged_files = count(progress.damaged_files);
     }
     status.from = progress.from.and_then(|from| second(from, 1));
     if let Some(until) = progress.until {
