@@ -68,8 +68,10 @@ impl Database {
         own: RemovalBacklog,
         turn: Turn,
     ) -> bool {
-        let exceeds =
-            |backlog: RemovalBacklog, bytes: u64| backlog.compactions > 1 && backlog.bytes > bytes;
+        // A store with few records does not pay for the backlog of others.
+        let all = self.removal_backlog.get();
+        let is_urgent = own.bytes > STORE_BACKLOG_BYTES
+            && (own.compactions > 1 || (all.compactions > 1 && all.bytes > DATABASE_BACKLOG_BYTES));
         let mut delays = self.removal_delays.0.lock();
         // The records of the compact revision itself stay.
         let is_needed =
