@@ -3,7 +3,9 @@
 use mainstay_auth::{AuthUpdate, Caller};
 use mainstay_lease::LeaseUpdate;
 use mainstay_mvcc::{Batch, work};
+use mainstay_proto::admin::Stamp;
 use mainstay_proto::entry::command::Body;
+use prost::Message as _;
 
 use crate::{
     Error, LogPosition, Outcome, Reply, StoreRefusal, Tenant, Tenants,
@@ -161,7 +163,14 @@ fn dispatch(
         Body::Alarm(request) => alarm::apply(context, request),
         Body::Stamp(stamp) => {
             let (key, value) = rows::stamp(stamp);
-            context.batch.put_meta(key, Some(value));
+            // A member repeats the stamp of an idle reader, which must not undo a later one.
+            let known = context
+                .batch
+                .meta(&key)?
+                .and_then(|row| Stamp::decode(row).ok());
+            if known.is_none_or(|known| known.id != stamp.id || known.number < stamp.number) {
+                context.batch.put_meta(key, Some(value));
+            }
             Ok(Outcome::Done)
         }
         Body::Publish(request) => publish::set_attributes(context, members, request),

@@ -74,10 +74,17 @@ pub fn duration(text: &str) -> Result<Duration> {
 )]
 struct KeyMissing;
 
+/// Otherwise two archivers would begin timelines in turn, without an end.
+#[derive(Debug, thiserror::Error)]
+#[error("another archiver writes this archive, with another key or for another cluster")]
+pub(crate) struct Rival;
+
 /// Whether only a person can remove the cause.
 fn is_final(error: &anyhow::Error) -> bool {
     let from_cluster = error.downcast_ref();
-    error.is::<KeyMissing>() || from_cluster.is_some_and(mainstay_client::Error::is_denied)
+    error.is::<KeyMissing>()
+        || error.is::<Rival>()
+        || from_cluster.is_some_and(mainstay_client::Error::is_denied)
 }
 
 /// The end of a timeline: what its next segment continues.
@@ -98,6 +105,8 @@ struct Shared {
     wants_state: bool,
     /// The timeline after which a newer one was last seen.
     superseded: u64,
+    /// Another archiver has begun the newest timeline, and this one has not continued it yet.
+    is_guest: bool,
     /// The oldest segment that exists, with the nonce of its timeline.
     first_segment: (u64, u64),
     /// The stores that the upkeep could not read, and when it began.

@@ -134,6 +134,12 @@ pub struct Placement {
     pub raised: Option<i64>,
 }
 
+pub struct Written {
+    pub keys: usize,
+    /// The number of leases whose TTL the archive does not have.
+    pub unknown_leases: usize,
+}
+
 impl Replay {
     fn table(&self, bucket: &[u8]) -> Result<Table> {
         self.base
@@ -168,8 +174,8 @@ impl Replay {
         })
     }
 
-    /// Writes the buckets of the store, and returns the number of its keys.
-    pub fn write(&self, writer: &mut Writer, placement: &Placement) -> Result<usize> {
+    /// Writes the buckets of the store.
+    pub fn write(&self, writer: &mut Writer, placement: &Placement) -> Result<Written> {
         let mut live: HashMap<Bytes, (Position, i64)> = HashMap::new();
         let extras = self.writes(|position, kv| {
             // An earlier restore has raised the revision with a write of the empty key.
@@ -199,6 +205,8 @@ impl Replay {
                 bucket.put(&Position::encode_main(raised), &[])
             })?)
         };
+        let (leases, unknown_leases) =
+            self.leases(live.values().map(|(_, lease)| *lease).collect(), &extras)?;
         let other = placement.other.as_ref();
         let prefix = other.map_or(Vec::new(), |(name, _)| schema::store_prefix(name));
         for name in BUCKETS.into_iter().chain(other.map(|_| schema::SETTINGS)) {
@@ -209,9 +217,7 @@ impl Replay {
                 // An alarm was about the size or the members of the old cluster.
                 schema::ALARM => Table::new(),
                 schema::AUTH | schema::AUTH_ROLES | schema::AUTH_USERS => self.auth(name)?,
-                schema::LEASE => {
-                    self.leases(live.values().map(|(_, lease)| *lease).collect(), &extras)?
-                }
+                schema::LEASE => leases.clone(),
                 schema::META => self.meta(last, placement.id)?,
                 schema::SETTINGS => {
                     Table::from_iter(other.map(|(_, row)| (name.to_vec(), row.to_vec())))
@@ -223,7 +229,10 @@ impl Replay {
             }
             bucket.finish()?;
         }
-        Ok(live.len())
+        Ok(Written {
+            keys: live.len(),
+            unknown_leases,
+        })
     }
 
     fn auth(&self, bucket: &[u8]) -> Result<Table> {
@@ -256,15 +265,18 @@ impl Replay {
         })
     }
 
-    /// The rows of the leases that have keys, each with its full TTL.
-    fn leases(&self, ids: BTreeSet<i64>, extras: &Extras) -> Result<Table> {
-        let (old, mut rows) = (self.table(schema::LEASE)?, BTreeMap::new());
+    /// The rows of the leases that have keys, each with its full TTL, and the number of unknown TTLs.
+    fn leases(&self, ids: BTreeSet<i64>, extras: &Extras) -> Result<(Table, usize)> {
+        let (old, mut rows, mut unknown) = (self.table(schema::LEASE)?, BTreeMap::new(), 0);
         for id in ids.into_iter().filter(|id| *id != 0) {
             let key = id.to_be_bytes().to_vec();
             let ttl = match (extras.leases.get(&id), old.get(&key)) {
                 (Some(ttl), _) => *ttl,
                 (None, Some(row)) => LeaseRow::decode(&row[..])?.ttl,
-                (None, None) => UNKNOWN_TTL,
+                (None, None) => {
+                    unknown += 1;
+                    UNKNOWN_TTL
+                }
             };
             let row = LeaseRow {
                 id,
@@ -273,7 +285,7 @@ impl Replay {
             };
             rows.insert(key, row.encode_to_vec());
         }
-        Ok(rows)
+        Ok((rows, unknown))
     }
 
     fn meta(&self, compacted: i64, id: Option<u64>) -> Result<Table> {

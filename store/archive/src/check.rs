@@ -162,7 +162,10 @@ impl Check<'_> {
                     }
                     None => problems.push(format!("timeline {number} has no base")),
                 }
-                writeln!(out, "  stores     unknown without its key")?;
+                writeln!(
+                    out,
+                    "  stores     unknown, and their bases not checked, without the timeline's own key"
+                )?;
             }
             (None, _) => writeln!(out, "  revisions  none, because it is damaged")?,
         }
@@ -179,7 +182,13 @@ impl Check<'_> {
         store_lines
             .iter()
             .try_for_each(|line| writeln!(out, "{line}"))?;
-        let of_header = timeline.header.as_ref().map(|header| header.last_time);
+        let of_header = timeline
+            .header
+            .as_ref()
+            .filter(|_| {
+                self.store.is_none() || (timeline.archive.key.is_none() && self.scratch.is_none())
+            })
+            .map(|header| header.last_time);
         Ok(newest.map(|newest| newest.time).or(of_header))
     }
 

@@ -95,7 +95,21 @@ fn max_age(text: &str) -> Result<Duration> {
 
 impl<L: Args> Query<L> {
     pub async fn run(self, open: impl AsyncFn(L) -> Result<Archive>) -> Result<()> {
-        let (scratch, mut out, mut notes) = (std::env::temp_dir(), std::io::stdout(), Vec::new());
+        let mut notes = Vec::new();
+        let outcome = self.answer(open, &mut notes).await;
+        notes.dedup();
+        for note in notes {
+            writeln!(std::io::stderr(), "note: {note}")?;
+        }
+        outcome
+    }
+
+    async fn answer(
+        self,
+        open: impl AsyncFn(L) -> Result<Archive>,
+        notes: &mut Vec<String>,
+    ) -> Result<()> {
+        let (scratch, mut out) = (std::env::temp_dir(), std::io::stdout());
         let is_deep = matches!(self, Query::Verify { .. });
         match self {
             Query::Status {
@@ -131,7 +145,7 @@ impl<L: Args> Query<L> {
                 backup.rewind()?;
                 std::io::copy(&mut backup, &mut out)?;
                 print_restored(&restored, &file, &mut std::io::stderr())?;
-                notes = restored.notes;
+                *notes = restored.notes;
             }
             Query::Restore {
                 file,
@@ -140,7 +154,7 @@ impl<L: Args> Query<L> {
             } => {
                 let restored = restore.write(&open(location).await?, &file).await?;
                 print_restored(&restored, &file, &mut out)?;
-                notes = restored.notes;
+                *notes = restored.notes;
             }
             Query::Get {
                 key,
@@ -149,7 +163,7 @@ impl<L: Args> Query<L> {
             } => {
                 let archive = open(location).await?;
                 let found =
-                    history::get(&archive, &target, key.into_vec(), &scratch, &mut notes).await?;
+                    history::get(&archive, &target, key.into_vec(), &scratch, notes).await?;
                 out.write_all(&found.value)?;
             }
             Query::History {
@@ -168,7 +182,7 @@ impl<L: Args> Query<L> {
                     ..Target::default()
                 };
                 let changes =
-                    history::history(&archive, &target, is_chosen, &scratch, &mut notes).await?;
+                    history::history(&archive, &target, is_chosen, &scratch, notes).await?;
                 print_changes(&changes, &mut out)?;
             }
             Query::Delete {
@@ -185,12 +199,7 @@ impl<L: Args> Query<L> {
                 )?;
             }
         }
-        out.flush()?;
-        notes.dedup();
-        for note in notes {
-            writeln!(std::io::stderr(), "note: {note}")?;
-        }
-        Ok(())
+        Ok(out.flush()?)
     }
 }
 

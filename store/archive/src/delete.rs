@@ -2,12 +2,16 @@
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::state::DEFAULT_STORE;
+use crate::state::DEFAULT_NAME;
 use crate::timeline::{DESCRIPTION, erased_name, segment_name};
 use crate::{Archive, v1};
 
 /// Returns the number of deleted files. If it is interrupted, run it again.
 pub async fn delete(archive: &Archive, id: &str, store: Option<&str>) -> Result<usize> {
+    ensure!(
+        store != Some(DEFAULT_NAME),
+        "the default store can be deleted only with its timeline"
+    );
     let mut timelines = archive.timelines().await?;
     let newest = timelines.pop().context(
         "the archive has no timeline of format 2 yet, so all its timelines may still be needed",
@@ -34,10 +38,7 @@ pub async fn delete(archive: &Archive, id: &str, store: Option<&str>) -> Result<
             .map(|store| store.id);
         let ids = Vec::from_iter(deleted.chain(state.named(name).map(|store| store.cursor.id)));
         ensure!(!ids.is_empty(), "timeline {id} has no store {name:?}");
-        ensure!(
-            !ids.contains(&DEFAULT_STORE),
-            "the default store can be deleted only with its timeline"
-        );
+
         for store in &ids {
             archive
                 .create(&erased_name(number, *store), "deleted\n".into())

@@ -22,7 +22,7 @@ use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use crate::archiver::{Archiver, Progress, Settings};
+use crate::archiver::{Archiver, Progress, Rival, Settings};
 use crate::planted::{Fault, PLANTED};
 use crate::{Archive, Key};
 use bucket::{Bucket, Health};
@@ -124,8 +124,9 @@ impl Run {
             .extract_if(.., |archiver| archiver.task.is_finished())
         {
             let outcome = ended.task.await?;
+            let has_yielded = outcome.as_ref().is_err_and(|error| error.is::<Rival>());
             anyhow::ensure!(
-                ended.stop.is_cancelled(),
+                ended.stop.is_cancelled() || has_yielded,
                 "an archiver has ended: {outcome:?}"
             );
         }
@@ -150,7 +151,13 @@ impl Run {
             self.kill_archivers();
             self.start_archiver();
         }
-        sleep(RETENTION * 5).await;
+        sleep(RETENTION).await;
+        // It may have yielded to the timeline of a killed one.
+        if self.archivers[0].task.is_finished() {
+            self.kill_archivers();
+            self.start_archiver();
+        }
+        sleep(RETENTION * 4).await;
         self.checks.keep_promises(&self.bucket, &self.world).await?;
         self.checks.verify(&self.bucket, &self.key).await?;
         let progress = self.archivers[0].progress.borrow().clone();

@@ -14,7 +14,7 @@ use mainstay_proto::admin::StoreSettings;
 use prost::Message;
 use tempfile::NamedTempFile;
 
-use crate::backup::{self, Placement, Replay};
+use crate::backup::{self, Placement, Replay, Written};
 use crate::files::temporary;
 use crate::reader::{Reader, Reading};
 use crate::state::{DEFAULT_STORE, StoreState};
@@ -70,10 +70,22 @@ impl Output {
         let mut writer = self.writer.take().context("the backup has failed")?;
         let (revision, raised, is_other) =
             (replay.revision, placement.raised, placement.other.is_some());
-        let (keys, writer) =
-            blocking(move || Ok((replay.write(&mut writer, &placement)?, writer))).await?;
+        let name = placement
+            .other
+            .as_ref()
+            .map_or(String::new(), |(name, _)| format!(" of the store {name}"));
+        let (
+            Written {
+                keys,
+                unknown_leases,
+            },
+            writer,
+        ) = blocking(move || Ok((replay.write(&mut writer, &placement)?, writer))).await?;
         self.writer = Some(writer);
         let restored = &mut self.restored;
+        if unknown_leases > 0 {
+            restored.notes.push(format!("{unknown_leases} leases{name} get the minimum TTL, because the archive does not have theirs. Their keys will expire at once"));
+        }
         match is_other {
             true => restored.stores += 1,
             false => {

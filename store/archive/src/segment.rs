@@ -38,6 +38,9 @@ pub struct Origin {
     /// Timelines with the same number here continue each other. Those of format 1 count as 0.
     #[prost(uint64, tag = "6")]
     pub history: u64,
+    /// Of the default store, when the timeline began.
+    #[prost(int64, tag = "7")]
+    pub first_revision: i64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -123,9 +126,9 @@ pub struct Evidence {
 }
 
 impl Header {
-    /// Whether a restore has raised the revision above that of an earlier cluster. A cluster that was created again stays far below.
+    /// Whether the timeline began with a restore, which has raised the revision far above that of an earlier one.
     pub fn was_restored_after(&self, revision: i64) -> bool {
-        self.revision > revision.max(1_000_000_000)
+        self.origin.first_revision.saturating_sub(revision) > 100_000_000
     }
 }
 

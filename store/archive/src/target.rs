@@ -104,7 +104,12 @@ impl Target {
                 notes,
             })
         };
+        let is_newest = self.revision.is_none() && self.time.is_none();
         let Some(newest) = timelines.last() else {
+            ensure!(
+                !is_newest || self.timeline.is_some() || !v1::has_moved(archive).await?,
+                "this folder of a store ends at the upgrade of its archiver; give the whole archive, and `--store`"
+            );
             return chosen(None, Vec::new());
         };
         let (mut all, mut fitting) = (Vec::new(), Vec::new());
@@ -131,18 +136,20 @@ impl Target {
                 return chosen(Some(timeline.clone()), Vec::new());
             }
             let header = timeline.header.as_ref();
-            let is_readable = header.is_some() || timeline.number == newest.number;
-            if is_named.is_none() && is_readable && self.may_be_in(timeline).await? {
+
+            if is_named.is_none()
+                && (timeline.bytes() > 0 || timeline.number == newest.number)
+                && self.may_be_in(timeline).await?
+            {
                 fitting.push(Candidate {
                     timeline: Some(timeline.clone()),
                     history: header.map_or(u64::MAX, |header| header.origin.history),
-                    end: header.map_or(0, |header| header.uptime),
+                    end: header.map_or(Millis::MAX, |header| header.uptime),
                     revision: header.map_or(0, |header| header.revision),
                     description,
                 });
             }
         }
-        let is_newest = self.revision.is_none() && self.time.is_none();
         // Of the timelines of one history, any gives the same state at a time or a revision.
         let has_key = |it: &Candidate| it.timeline.as_ref().is_none_or(|it| it.check_key().is_ok());
         let place = fitting.iter().rposition(|it| is_newest || has_key(it));
@@ -152,7 +159,7 @@ impl Target {
         else {
             return match (&self.timeline, &timelines[..]) {
                 (Some(id), _) => bail!(
-                    "there is no timeline {id:?}. The archive has {}",
+                    "no timeline {id:?} has the target. The archive has {}",
                     all.join("; ")
                 ),
                 // Its own error is more exact.
@@ -183,7 +190,7 @@ impl Target {
             best.description
         );
         let mut notes = Vec::new();
-        if is_newest
+        if (is_newest || (self.time.is_none() && self.store.is_some()))
             && self.timeline.is_none()
             && best
                 .timeline
@@ -191,7 +198,7 @@ impl Target {
                 .is_none_or(|it| it.number != newest.number)
         {
             notes.push(format!(
-                "the store {} is not in the newest timeline, {}",
+                "this state of the store {} is not from the newest timeline, {}",
                 self.store_name(),
                 newest.number
             ));
@@ -223,10 +230,11 @@ impl Target {
                     .deleted
                     .iter()
                     .rfind(|store| store.name == name);
+                // A higher revision must not lead to an earlier store with this name.
                 match (newest.state.named(name), deleted) {
                     (Some(store), _) => (
                         store.cursor.id,
-                        store.cursor.revision,
+                        i64::MAX,
                         store.since == 1 && store.gap_until > 0,
                     ),
                     (None, Some(store)) => (store.id, i64::MAX, false),
@@ -326,7 +334,9 @@ impl Target {
                     .is_some_and(|store| revision <= store.cursor.revision)
             }) => {}
             Some(notes) => notes.push(problem),
-            None => bail!("{problem}; give that time, or accept older stores with {ACCEPT_STORES}"),
+            None => {
+                bail!("{problem}; give that time. A restore also takes it with {ACCEPT_STORES}")
+            }
         }
         Ok(newest)
     }

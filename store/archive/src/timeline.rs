@@ -148,7 +148,8 @@ impl Archive {
         for number in BTreeSet::from_iter(folders.iter().filter_map(|folder| number(folder))) {
             let timeline = Timeline::open(self, number).await?;
             let has_files = !timeline.segments.is_empty() || !timeline.bases.is_empty();
-            if self.has_description(number).await? || has_files {
+            // A readable segment shows the format, whatever has happened to the description.
+            if timeline.header.is_some() || self.has_description(number).await? || has_files {
                 timelines.push(timeline);
             }
         }

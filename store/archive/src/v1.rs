@@ -24,7 +24,7 @@ use catalogue::{Base, Timeline};
 use changes::Changes;
 pub use check::check;
 pub use restore::restore;
-pub use upkeep::{End, delete, end, keep_up};
+pub use upkeep::{End, delete, end, has_moved, keep_up};
 
 /// The archive of the store that the target names, and its timelines.
 async fn open(archive: &Archive, target: &Target) -> Result<(Archive, Vec<Timeline>)> {

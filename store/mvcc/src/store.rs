@@ -112,8 +112,9 @@ impl Store {
         self.inner().compactor.backlog.get()
     }
 
-    /// `revisions` has the last revision that a reader has of each store of the database. It needs all of the other stores.
-    pub fn delay_removal(&self, revisions: HashMap<u64, i64>) -> RemovalDelay {
+    /// `revisions` has the last revision that a reader has of each store of the database, and the backlog in bytes at which its
+    /// delay ends. The reader needs all of the other stores.
+    pub fn delay_removal(&self, revisions: HashMap<u64, (i64, u64)>) -> RemovalDelay {
         let database = self.inner().compactor.doorbell.database.clone();
         RemovalDelay::new(database, revisions)
     }

@@ -5,7 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use mainstay_proto::admin::{ChangesRequest, ExportRequest, ProveRequest, ProveResponse, Stamp};
+use mainstay_apply::limit;
+use mainstay_proto::admin::{
+    ChangesRequest, ExportRequest, ProveRequest, ProveResponse, Stamp, StoreCursor,
+};
 use mainstay_proto::entry::command::Body;
 use mainstay_proto::etcdserverpb::AlarmType;
 use mainstay_snapshot::has_stamp;
@@ -22,6 +25,8 @@ use crate::wire::grpc::{self, Encoding, IncomingBody, MessageReader, MessageStre
 const CHANGES_BYTES_MAX: usize = 4 << 20;
 /// Compacted records wait this long for the next call of a reader.
 const REMOVAL_DELAY: Duration = Duration::from_secs(10);
+/// An unchanged stamp is committed again, for members that have applied it before their upgrade.
+const CALLS_PER_REPEAT: u64 = 16;
 /// No records wait for further readers.
 const READERS_MAX: usize = 16;
 
@@ -35,7 +40,11 @@ pub async fn changes(
     request: ChangesRequest,
     encoding: Encoding,
 ) -> Result<Bytes, Status> {
-    request.stamp.ok_or(Error::StampMissing)?;
+    let repeats = request
+        .stamp
+        .ok_or(Error::StampMissing)?
+        .number
+        .is_multiple_of(CALLS_PER_REPEAT);
     delay_removal(&context, &request);
     let bytes_max = (request.bytes_max as usize).clamp(1, CHANGES_BYTES_MAX);
     let memory = context.response_limits.reserve(2 * bytes_max).await;
@@ -51,7 +60,7 @@ pub async fn changes(
     let (new_proof, encoded) = read.await?;
     // The caller may have lost its role before the state that it would get.
     let _ = context.permit(&metadata, |check| check.root()).await?;
-    if let Some(stamp) = new_proof.filter(|new| Some(*new) != proof) {
+    if let Some(stamp) = new_proof.filter(|new| repeats || Some(*new) != proof) {
         commit(&context, stamp).await?;
     }
     Ok(memory.with(encoded).into_bytes())
@@ -59,7 +68,13 @@ pub async fn changes(
 
 fn delay_removal(context: &Context, request: &ChangesRequest) {
     let cursors = request.stores.iter();
-    let revisions = cursors.map(|cursor| (cursor.id, cursor.revision)).collect();
+    let tenants = context.applied_state.tenants();
+    let need = |cursor: &StoreCursor| {
+        // At its whole quota, the backlog would slow the writes of the store.
+        let bytes_max = limit(tenants.get(cursor.id)?.settings().quota_bytes) as u64 / 2;
+        Some((cursor.id, (cursor.revision, bytes_max)))
+    };
+    let revisions = cursors.filter_map(need).collect();
     let mut tasks = context.archive_readers.0.lock();
     tasks.retain(|_, task| !task.is_finished());
     if tasks.len() < READERS_MAX || tasks.contains_key(&request.reader) {

@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail, ensure};
 use mainstay_proto::admin::{ChangesRequest, ChangesResponse};
 use prost::Message;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
@@ -19,6 +19,9 @@ use crate::{Millis, blocking, millis, timestamp, v1};
 
 const CALL_INTERVAL: Duration = Duration::from_millis(500);
 const LAST_CALL_LIMIT: Duration = Duration::from_secs(2);
+/// After a request to stop, the archiver catches up for this long.
+const LAST_READ_LIMIT: Duration = Duration::from_secs(10);
+const UNREAD: &str = "stopped before the last writes were read; the next start reads them";
 /// While nothing changes, a segment is written this often, to show that nothing has changed.
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 const SEGMENT_BYTES: usize = if cfg!(test) { 2 << 10 } else { 8 << 20 };
@@ -76,6 +79,7 @@ impl Open {
         };
         let is_same = response.stores.is_empty()
             && response.deleted.is_empty()
+            && response.last_store_id == state.last_store_id
             && (response.proof, &evidence) == (state.proof, &state.evidence);
         // The state has not changed since the last answer, so it stands for all the time between.
         let since = self
@@ -108,6 +112,7 @@ impl Open {
         if self.tip.header.origin.cluster == 0 && self.tip.header.number == 0 {
             let origin = &mut self.tip.header.origin;
             origin.cluster = response.header.map_or(0, |header| header.cluster_id);
+            origin.first_revision = self.tip.state.cursor(DEFAULT_STORE).revision;
             if self
                 .format_1
                 .take()
@@ -188,6 +193,7 @@ impl<S: Source> Archiver<'_, S> {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut stamp, reader) = (new_stamp(Purpose::Changes), rand::random());
         let (mut pause, mut bytes_max, mut has_proof) = (Duration::ZERO, ANSWER_BYTES_MAX, true);
+        let mut stopped_at = None;
         loop {
             let (state, is_last) = (&open.tip.state, self.stopping.is_cancelled());
             stamp.number += 1;
@@ -220,16 +226,18 @@ impl<S: Source> Archiver<'_, S> {
             else {
                 stamp = new_stamp(Purpose::Changes);
                 match is_last {
-                    true => return Ok(None),
+                    true => bail!(UNREAD),
                     false => continue,
                 }
             };
             self.report(Task::Read, answer.as_ref().err());
+            let is_answered = answer.is_ok();
             match answer {
                 Ok(Answer::Changes(response, evidence)) => {
                     if time < open.last_time() {
                         self.close(open, queue).await?;
                     }
+                    self.shared.lock().is_guest = false;
                     self.note_gaps(&open.tip.state, &response, time);
                     open.add(response, evidence, (asked, arrived, time));
                     if open.steps.last().is_some_and(|step| !step.is_cut()) {
@@ -254,7 +262,13 @@ impl<S: Source> Archiver<'_, S> {
                 }
             }
             if is_last {
-                return Ok(None);
+                let is_behind = open.tip.state.stores.values().any(|store| store.is_behind);
+                let has_time =
+                    stopped_at.get_or_insert_with(Instant::now).elapsed() < LAST_READ_LIMIT;
+                ensure!(is_answered && (has_time || !is_behind), UNREAD);
+                if !is_behind {
+                    return Ok(None);
+                }
             }
             if self.shared.lock().superseded == open.tip.header.origin.timeline {
                 return Ok(Some(End::Superseded));

@@ -75,6 +75,7 @@ impl<S: Source> Archiver<'_, S> {
             match outcome {
                 Ok((Some(end), ())) => {
                     tracing::warn!(timeline = origin.timeline, "the timeline has ended: {end}");
+                    self.shared.lock().is_guest |= end == End::Superseded;
                     if end == End::Compacted {
                         self.count_gap((self.clock)());
                     }

@@ -3,7 +3,7 @@
 use anyhow::Result;
 
 use super::source::{End, Source};
-use super::{Archiver, KeyMissing, Tip};
+use super::{Archiver, KeyMissing, Rival, Tip};
 use crate::place::SplitDamage;
 use crate::segment::{Header, Origin};
 use crate::state::State;
@@ -59,6 +59,9 @@ impl<S: Source> Archiver<'_, S> {
                 Err(damage) => format!("the end of the last one is lost: {damage}"),
             },
         };
+        if self.shared.lock().is_guest {
+            return Err(Rival.into());
+        }
         let timeline = timelines.last().map_or(1, |newest| newest.number + 1);
         let continues = match (end, last_header.as_ref().and_then(|header| header.proof)) {
             (Some((_, end)), _) => *end == End::Upgraded,
@@ -70,6 +73,7 @@ impl<S: Source> Archiver<'_, S> {
             timeline,
             nonce: rand::random(),
             cluster: 0,
+            first_revision: 0,
             key_id: self.archive.key.as_ref().map(Key::id),
             history: if continues {
                 last.origin.history

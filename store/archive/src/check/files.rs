@@ -9,6 +9,7 @@ use futures::StreamExt;
 
 use crate::locate::CUT_AGE_MAX;
 use crate::place::{Damaged, SplitDamage};
+use crate::segment::Entry;
 use crate::timeline::{Base, Timeline, segment_name};
 use crate::{Millis, timestamp};
 
@@ -86,6 +87,27 @@ pub async fn read_all(
                     "no cut between {} and {}",
                     timestamp(step.last_time()),
                     timestamp(next)
+                ));
+            }
+            let lacks_base = |entry: &&Entry| {
+                let (id, revision) = (entry.before.id, entry.after().revision);
+                let has_base = timeline.erased.contains(&id)
+                    || timeline
+                        .bases_of(id)
+                        .iter()
+                        .any(|base| base.revision >= revision);
+                entry.changes.has_gap && !has_base && only.is_none_or(|only| only == id)
+            };
+            for entry in step
+                .entries
+                .iter()
+                .filter(lacks_base)
+                .take(HOLES_SHOWN.saturating_sub(gaps.len()))
+            {
+                gaps.push(format!(
+                    "the store with the id {} has no base from {} on",
+                    entry.before.id,
+                    timestamp(step.time)
                 ));
             }
             for entry in step

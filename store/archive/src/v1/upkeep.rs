@@ -1,5 +1,6 @@
 //! What happens to format 1 after an archiver of format 2 has taken over. Each timeline shrinks to its last state.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Result, bail};
@@ -22,17 +23,25 @@ pub struct End {
     pub has_key: bool,
     cluster: String,
     revision: i64,
-    stores: Vec<String>,
+    /// With the last revision of each.
+    stores: Vec<(String, i64)>,
 }
 
 impl End {
     /// This is a guess. It decides only whether a restore asks for the timeline.
     pub fn is_continued_by(&self, cluster: u64, state: &State) -> bool {
-        let names =
-            std::collections::BTreeSet::from_iter(state.stores.values().map(|store| store.name()));
+        let revisions = BTreeMap::from_iter(
+            state
+                .stores
+                .values()
+                .map(|store| (store.name(), store.cursor.revision)),
+        );
         self.cluster == format!("{cluster:x}")
             && self.revision <= state.cursor(DEFAULT_STORE).revision
-            && self.stores.iter().all(|name| names.contains(name))
+            && self
+                .stores
+                .iter()
+                .all(|(name, last)| revisions.get(name) >= Some(last))
     }
 }
 
@@ -47,11 +56,13 @@ pub async fn end(archive: &Archive) -> Result<Option<End>> {
     let mut live = Vec::new();
     for name in stores::names(archive).await? {
         let record = stores::record(archive, &name).await.split_damage()?;
-        live.extend(
-            record
-                .is_ok_and(|record| record.deleted.is_none())
-                .then_some(name),
-        );
+        if !record.is_ok_and(|record| record.deleted.is_some()) {
+            let own = catalogue::timelines(&stores::archive_of(archive, &name)?).await?;
+            live.push((
+                name,
+                own.iter().map(Timeline::last_revision).max().unwrap_or(0),
+            ));
+        }
     }
     Ok(Some(End {
         has_key: newest.description.key_id.is_some(),
@@ -155,7 +166,7 @@ pub async fn delete(archive: &Archive, id: &str, store: Option<&str>) -> Result<
         ids(archive).await?,
     );
     let own = ids(&source).await?;
-    match store.filter(|name| *name != DEFAULT_NAME) {
+    match store {
         None if of_default == [id] => {
             Ok(delete_folder(archive, STORES).await? + delete_folder(archive, id).await?)
         }
@@ -200,4 +211,9 @@ async fn delete_folder(archive: &Archive, folder: &str) -> Result<usize> {
             .await?;
     }
     Ok(count)
+}
+
+/// Whether this is the folder of a store whose archive has gone on in format 2.
+pub async fn has_moved(archive: &Archive) -> Result<bool> {
+    archive.exists(&format!("{MOVED}/{DESCRIPTION}")).await
 }

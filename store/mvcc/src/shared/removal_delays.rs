@@ -15,7 +15,7 @@ use crate::shared::{
 };
 
 /// A backlog slows the writes down when it exceeds a quota. The delay ends well before that.
-const STORE_BACKLOG_BYTES: u64 = 1 << 20;
+const SMALL_BACKLOG_BYTES: u64 = 1 << 20;
 const DATABASE_BACKLOG_BYTES: u64 = 16 << 20;
 
 /// A compaction of this age waits for no further call of a reader. A client that waits for it gives up after five seconds.
@@ -28,8 +28,8 @@ pub(crate) struct RemovalDelays(Mutex<Delays>);
 #[derive(Default)]
 struct Delays {
     next_number: u64,
-    /// For each [`RemovalDelay`], the last revision that its reader has of each store.
-    readers: HashMap<u64, HashMap<u64, i64>>,
+    /// For each [`RemovalDelay`], the last revision that its reader has of each store, and the largest backlog of that.
+    readers: HashMap<u64, HashMap<u64, (i64, u64)>>,
     /// The turns of the stores whose compactions wait.
     waiting: HashSet<Turn>,
 }
@@ -41,7 +41,10 @@ pub struct RemovalDelay {
 }
 
 impl RemovalDelay {
-    pub(crate) fn new(database: Arc<Database>, revisions: HashMap<u64, i64>) -> RemovalDelay {
+    pub(crate) fn new(
+        database: Arc<Database>,
+        revisions: HashMap<u64, (i64, u64)>,
+    ) -> RemovalDelay {
         let mut delays = database.removal_delays.0.lock();
         delays.next_number += 1;
         let number = delays.next_number;
@@ -70,12 +73,16 @@ impl Database {
     ) -> bool {
         // A store with few records does not pay for the backlog of others.
         let all = self.removal_backlog.get();
-        let is_urgent = own.bytes > STORE_BACKLOG_BYTES
-            && (own.compactions > 1 || (all.compactions > 1 && all.bytes > DATABASE_BACKLOG_BYTES));
+        let is_urgent = own.bytes > SMALL_BACKLOG_BYTES
+            && all.compactions > 1
+            && all.bytes > DATABASE_BACKLOG_BYTES;
         let mut delays = self.removal_delays.0.lock();
         // The records of the compact revision itself stay.
-        let is_needed =
-            |read: &HashMap<u64, i64>| read.get(&store).is_none_or(|read| *read < revision - 1);
+        let is_needed = |read: &HashMap<u64, (i64, u64)>| {
+            read.get(&store).is_none_or(|(read, bytes_max)| {
+                *read < revision - 1 && (own.compactions <= 1 || own.bytes <= *bytes_max)
+            })
+        };
         let waits = delays.readers.values().any(is_needed) && !is_urgent;
         if waits {
             delays.waiting.insert(turn);

@@ -117,9 +117,9 @@ pub async fn lost_host(options: &Options) -> Result<()> {
         .stores()
         .create(&StoreSettings::named("b"))
         .await?;
-    let has_shrunk = |status: &str| {
-        status.contains("store b") && !fixture.path("1/cuts/000000000001.seg").exists()
-    };
+    // A store gets a base from the segments only after half of the retention.
+    let has_shrunk =
+        |status: &str| status.contains("store b") && status.matches(" 2 bases").count() == 2;
     fixture
         .wait_status("the old timeline has expired", has_shrunk)
         .await?;

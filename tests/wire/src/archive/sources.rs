@@ -45,6 +45,8 @@ pub async fn last_second(options: &Options, product: Product) -> Result<()> {
     fixture
         .wait_archived(root.put("k", "").await?.revision)
         .await?;
+    // The users of etcd come with a base.
+    fixture.wait_output(&["verify"], "times").await?;
     let lease = root.lease(ttl).await?;
     fixture
         .wait_archived(root.put("k", "").lease(lease.id()).await?.revision)
