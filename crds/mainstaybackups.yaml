@@ -405,7 +405,7 @@ spec:
                 nullable: true
                 type: string
               keys:
-                description: Number of keys that a restore of the file has found.
+                description: Number of keys that a restore of the file has found in the default store.
                 format: int64
                 nullable: true
                 type: integer
@@ -433,7 +433,7 @@ spec:
                 nullable: true
                 type: string
               revision:
-                description: Revision of the cluster's store that the snapshot contains.
+                description: Revision of the cluster's default store that the snapshot contains.
                 format: int64
                 nullable: true
                 type: integer
@@ -478,6 +478,11 @@ spec:
                 format: date-time
                 nullable: true
                 type: string
+              stores:
+                description: Number of other stores that the restore has found.
+                format: int64
+                nullable: true
+                type: integer
             type: object
         required:
         - spec

@@ -428,14 +428,23 @@ spec:
                 description: The archive of `spec.continuous`.
                 nullable: true
                 properties:
+                  damagedFiles:
+                    description: The number of damaged or missing files that it has met then.
+                    format: int64
+                    nullable: true
+                    type: integer
                   from:
                     description: The first time that can be restored in this timeline.
                     format: date-time
                     nullable: true
                     type: string
                   gapAt:
-                    description: When this timeline began, if the archiver had missed writes before it.
+                    description: When the archiver last missed writes, because a store had compacted them.
                     format: date-time
+                    nullable: true
+                    type: string
+                  olderImage:
+                    description: The image of an archiver of release 0.1, which stays until all members are upgraded.
                     nullable: true
                     type: string
                   path:
@@ -448,15 +457,25 @@ spec:
                     type: string
                   revision:
                     default: 0
-                    description: The last revision that can be restored.
+                    description: The last revision of the default store that can be restored.
                     format: int64
                     type: integer
                   timeline:
                     default: ''
-                    description: The history that is being written. After a gap, a restore or a loss of writes, another one begins.
+                    description: The history that is being written. After a restore, a loss of writes or a change of the key, another one begins.
                     type: string
+                  unrestorableStores:
+                    description: The number of stores whose newest state cannot be restored.
+                    format: int64
+                    nullable: true
+                    type: integer
                   until:
                     description: The last time that can be restored. The archive is ahead of this field by up to a minute.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  verifiedAt:
+                    description: When the archiver last read the newest state of all stores from the archive. It does so at its start and once a day.
                     format: date-time
                     nullable: true
                     type: string

@@ -121,8 +121,13 @@ spec:
                         description: A second or a revision of a continuous backup. With this field, `from` is the folder of the archive.
                         nullable: true
                         properties:
+                          acceptOlderStores:
+                            description: |-
+                              Restore a store that lacks the target at its last complete state, or leave it out if it has none. The cluster's
+                              event `RestoreDiffers` names them.
+                            type: boolean
                           acceptOlderUsers:
-                            description: Restore even if users or roles changed after the archive's last full backup. A deleted user may then be back.
+                            description: Restore even if the archive does not know the users and roles at the target. A deleted user may then be back.
                             type: boolean
                           encryptionKeySecret:
                             description: 'The key of an encrypted archive. Default: that of the schedule.'
@@ -169,6 +174,15 @@ spec:
                             nullable: true
                             pattern: ^[-0-9A-Za-z]+$
                             type: string
+                          withoutStores:
+                            description: 'Stores to leave out, by their names in the cluster: `<namespace>.<name>`.'
+                            items:
+                              maxLength: 128
+                              minLength: 1
+                              pattern: ^[-.0-9a-z]+$
+                              type: string
+                            maxItems: 2000
+                            type: array
                         type: object
                         x-kubernetes-validations:
                         - message: set either time or revision

@@ -1,7 +1,8 @@
 # Alert rules of Prometheus for the members of clusters and for the operator.
 #
 # They expect the members as job "mainstay" with the labels namespace, pod and cluster, and the operator as job
-# "mainstay-operator". The monitors of the chart configure this. `promtool check rules` checks this file.
+# "mainstay-operator". The monitors of the chart configure this. An archiver outside of Kubernetes is the job
+# "mainstay-archive". `promtool check rules` checks this file.
 groups:
   - name: mainstay-members
     rules:
@@ -165,6 +166,40 @@ groups:
         annotations:
           summary: "Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} dropped {{ $value | humanize }} log lines."
           runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayloglinesdropped
+  - name: mainstay-archiver
+    rules:
+      - alert: MainstayArchiverBehind
+        expr: time() - mainstay_archive_last_cut_timestamp_seconds{job="mainstay-archive"} > 180 or up{job="mainstay-archive"} == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Recent writes are missing in the archive of {{ $labels.instance }}."
+          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchiverbehind
+      - alert: MainstayArchiverIncomplete
+        expr: mainstay_archive_unrestorable_stores{job="mainstay-archive"} > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The archive of {{ $labels.instance }} lacks the newest state of a store."
+          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchiverincomplete
+      - alert: MainstayArchiverDamaged
+        expr: mainstay_archive_damaged_files{job="mainstay-archive"} > 0
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The archive of {{ $labels.instance }} has damaged files."
+          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchiverdamaged
+      - alert: MainstayArchiverUnverified
+        expr: time() - mainstay_archive_last_verified_timestamp_seconds{job="mainstay-archive"} > 26 * 3600
+        for: 3h
+        labels:
+          severity: warning
+        annotations:
+          summary: "The archive of {{ $labels.instance }} has not been read back for more than a day."
+          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchiverunverified
   - name: mainstay-operator
     rules:
       - alert: MainstayOperatorDown
@@ -255,6 +290,22 @@ groups:
         annotations:
           summary: "The archive of the schedule {{ $labels.namespace }}/{{ $labels.name }} has a gap."
           runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchivegap
+      - alert: MainstayArchiveIncomplete
+        expr: mainstay_operator_archive_unrestorable_stores{job="mainstay-operator"} > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The archive of the schedule {{ $labels.namespace }}/{{ $labels.name }} lacks the newest state of a store."
+          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchiveincomplete
+      - alert: MainstayArchiveDamaged
+        expr: mainstay_operator_archive_damaged_files{job="mainstay-operator"} > 0
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The archive of the schedule {{ $labels.namespace }}/{{ $labels.name }} has damaged files."
+          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchivedamaged
       - alert: MainstayBackupFailed
         expr: mainstay_operator_backup_last_failed{job="mainstay-operator"} == 1
         for: 0m

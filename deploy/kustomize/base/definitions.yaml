@@ -412,7 +412,7 @@ spec:
                 nullable: true
                 type: string
               keys:
-                description: Number of keys that a restore of the file has found.
+                description: Number of keys that a restore of the file has found in the default store.
                 format: int64
                 nullable: true
                 type: integer
@@ -440,7 +440,7 @@ spec:
                 nullable: true
                 type: string
               revision:
-                description: Revision of the cluster's store that the snapshot contains.
+                description: Revision of the cluster's default store that the snapshot contains.
                 format: int64
                 nullable: true
                 type: integer
@@ -485,6 +485,11 @@ spec:
                 format: date-time
                 nullable: true
                 type: string
+              stores:
+                description: Number of other stores that the restore has found.
+                format: int64
+                nullable: true
+                type: integer
             type: object
         required:
         - spec
@@ -934,14 +939,23 @@ spec:
                 description: The archive of `spec.continuous`.
                 nullable: true
                 properties:
+                  damagedFiles:
+                    description: The number of damaged or missing files that it has met then.
+                    format: int64
+                    nullable: true
+                    type: integer
                   from:
                     description: The first time that can be restored in this timeline.
                     format: date-time
                     nullable: true
                     type: string
                   gapAt:
-                    description: When this timeline began, if the archiver had missed writes before it.
+                    description: When the archiver last missed writes, because a store had compacted them.
                     format: date-time
+                    nullable: true
+                    type: string
+                  olderImage:
+                    description: The image of an archiver of release 0.1, which stays until all members are upgraded.
                     nullable: true
                     type: string
                   path:
@@ -954,15 +968,25 @@ spec:
                     type: string
                   revision:
                     default: 0
-                    description: The last revision that can be restored.
+                    description: The last revision of the default store that can be restored.
                     format: int64
                     type: integer
                   timeline:
                     default: ''
-                    description: The history that is being written. After a gap, a restore or a loss of writes, another one begins.
+                    description: The history that is being written. After a restore, a loss of writes or a change of the key, another one begins.
                     type: string
+                  unrestorableStores:
+                    description: The number of stores whose newest state cannot be restored.
+                    format: int64
+                    nullable: true
+                    type: integer
                   until:
                     description: The last time that can be restored. The archive is ahead of this field by up to a minute.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  verifiedAt:
+                    description: When the archiver last read the newest state of all stores from the archive. It does so at its start and once a day.
                     format: date-time
                     nullable: true
                     type: string
@@ -1188,8 +1212,13 @@ spec:
                         description: A second or a revision of a continuous backup. With this field, `from` is the folder of the archive.
                         nullable: true
                         properties:
+                          acceptOlderStores:
+                            description: |-
+                              Restore a store that lacks the target at its last complete state, or leave it out if it has none. The cluster's
+                              event `RestoreDiffers` names them.
+                            type: boolean
                           acceptOlderUsers:
-                            description: Restore even if users or roles changed after the archive's last full backup. A deleted user may then be back.
+                            description: Restore even if the archive does not know the users and roles at the target. A deleted user may then be back.
                             type: boolean
                           encryptionKeySecret:
                             description: 'The key of an encrypted archive. Default: that of the schedule.'
@@ -1236,6 +1265,15 @@ spec:
                             nullable: true
                             pattern: ^[-0-9A-Za-z]+$
                             type: string
+                          withoutStores:
+                            description: 'Stores to leave out, by their names in the cluster: `<namespace>.<name>`.'
+                            items:
+                              maxLength: 128
+                              minLength: 1
+                              pattern: ^[-.0-9a-z]+$
+                              type: string
+                            maxItems: 2000
+                            type: array
                         type: object
                         x-kubernetes-validations:
                         - message: set either time or revision

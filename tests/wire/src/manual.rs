@@ -10,7 +10,7 @@ use crate::case::{Case, case};
 use crate::options::{Flags, Options};
 use machines::Machines;
 
-const ARCHIVE_SETTINGS: &str = "ARCHIVE=archive ENDPOINTS=$CLIENT_URL CERTS=certs/clients/root\n";
+const ARCHIVE_SETTINGS: &str = "ARCHIVE=archive CERTS=certs/clients/root\n";
 
 pub fn cases(_flags: &Flags) -> Vec<Case> {
     vec![

@@ -43,7 +43,7 @@ impl Machines {
             .zip(&peer_urls)
             .map(|(number, url)| format!("m{number}={url}"));
         let cluster = Vec::from_iter(members).join(",");
-        let mut variables = Vec::new();
+        let (endpoints, mut variables) = (client_urls.join(","), Vec::new());
         for (index, (client_url, peer_url)) in client_urls.iter().zip(&peer_urls).enumerate() {
             let name = format!("m{}", index + 1);
             fs::create_dir_all(root.join(&name).join("etc"))?;
@@ -51,7 +51,7 @@ impl Machines {
             variables.push(format!(
                 "PATH=\"$PWD/bin:$PATH\" MACHINE=\"$PWD/{name}\" OWNER=$(id -un) NEW_PROGRAM={subject:?}
                  PROGRAM=\"$MACHINE/mainstay\" CONFIG_DIR=\"$MACHINE/etc\" DATA_DIR=\"$MACHINE/data\"
-                 NAME={name} CLIENT_URL={client_url} PEER_URL={peer_url} CLUSTER={cluster}
+                 NAME={name} CLIENT_URL={client_url} PEER_URL={peer_url} CLUSTER={cluster} ENDPOINTS={endpoints}
                  HOST1=127.0.0.1 HOST2=127.0.0.1 HOST3=127.0.0.1 TOKEN=restored BACKUP=\"$PWD/backup.db\"
                  export ETCDCTL_ENDPOINTS={client_url} ETCDCTL_DIAL_TIMEOUT=15s ETCDCTL_COMMAND_TIMEOUT=15s\n"
             ));
