@@ -50,9 +50,10 @@ fn create(kubectl: &Kubectl, namespace: &str, folder: &Path) -> Result<Cluster> 
             "control-plane",
             &spec,
         )])?;
+        kubectl
+            .in_namespace(team)
+            .run("wait mainstaystores --all --for=condition=Ready --timeout=120s")?;
     }
-    kubectl
-        .run("wait mainstaystores --all --all-namespaces --for=condition=Ready --timeout=120s")?;
     fs::write(
         folder.join("db.yaml"),
         host.kubectl.output("get msc db -o=yaml")?,

@@ -28,7 +28,9 @@ pub fn run_commands(cluster: &Cluster, folder: &Path, script: &str) -> Result<St
     // kubectl accepts no flags before the name of a plugin.
     let in_namespace = format!(
         r#"kubectl() {{
-            if [ "$1" = mainstay ]; then {plugin:?} "${{@:2}}" --namespace={0}; else command kubectl --namespace={0} "$@"; fi
+            if [ "$1" = mainstay ]; then {plugin:?} "${{@:2}}" --namespace={0}
+            elif [[ $* = *--all-namespaces* ]]; then command kubectl "$@"
+            else command kubectl --namespace={0} "$@"; fi
         }}"#,
         cluster.namespace
     );
