@@ -287,6 +287,10 @@ tests:
         values: 1x30
       - series: mainstay_operator_archive_damaged_files{job="mainstay-operator", namespace="n", name="good"}
         values: 0x30
+      - series: mainstay_operator_archive_problem{job="mainstay-operator", namespace="n", name="a"}
+        values: 1x30
+      - series: mainstay_operator_archive_problem{job="mainstay-operator", namespace="n", name="good"}
+        values: 1x10 0x20
       - series: mainstay_archive_unrestorable_stores{job="mainstay-archive", instance="a"}
         values: 1x30
       - series: mainstay_archive_unrestorable_stores{job="mainstay-archive", instance="good"}
@@ -318,6 +322,13 @@ tests:
             exp_annotations:
               summary: The archive of the schedule n/a has damaged files.
               runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchivedamaged
+      - alertname: MainstayArchiveProblem
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: mainstay-operator, namespace: n, name: a}
+            exp_annotations:
+              summary: The archive of the schedule n/a needs attention.
+              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchiveproblem
       - alertname: MainstayArchiverBehind
         eval_time: 20m
         exp_alerts:

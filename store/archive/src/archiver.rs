@@ -17,7 +17,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use backon::{BackoffBuilder, ExponentialBuilder};
 use clap::Args;
 use jiff::{Span, SpanRelativeTo};
@@ -107,6 +107,10 @@ struct Shared {
     superseded: u64,
     /// Another archiver has begun the newest timeline, and this one has not continued it yet.
     is_guest: bool,
+    /// After a request to stop, the last answer was a cut.
+    has_read_all: bool,
+    /// The last segment of the timeline at which no store lacked a base.
+    complete_at: Option<u64>,
     /// The oldest segment that exists, with the nonce of its timeline.
     first_segment: (u64, u64),
     /// The stores that the upkeep could not read, and when it began.
@@ -196,10 +200,20 @@ impl<'a, S: Source> Archiver<'a, S> {
         loop {
             let start = self.retry(Task::Start, async || self.start(end.as_ref()).await);
             let Some(start) = self.stopping.run_until_cancelled(start).await else {
-                return Ok(());
+                return self.finish().await;
             };
             end = self.follow(start?).await?;
         }
+    }
+
+    /// After a request to stop: succeeds as soon as the last writes can be restored.
+    async fn finish(&self) -> Result<()> {
+        ensure!(self.shared.lock().has_read_all, collect::UNREAD);
+        let last = self.stored.borrow().as_ref().map(|tip| tip.header.number);
+        while self.shared.lock().complete_at != last {
+            sleep(Duration::from_millis(50)).await;
+        }
+        Ok(())
     }
 
     /// How often each store gets a new base.

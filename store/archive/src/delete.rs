@@ -39,6 +39,11 @@ pub async fn delete(archive: &Archive, id: &str, store: Option<&str>) -> Result<
         let ids = Vec::from_iter(deleted.chain(state.named(name).map(|store| store.cursor.id)));
         ensure!(!ids.is_empty(), "timeline {id} has no store {name:?}");
 
+        ensure!(
+            ids.len() == 1,
+            "{} stores have had the name {name:?} in timeline {id}; the deleted ones expire with the retention",
+            ids.len()
+        );
         for store in &ids {
             archive
                 .create(&erased_name(number, *store), "deleted\n".into())

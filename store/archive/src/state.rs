@@ -27,6 +27,9 @@ pub struct State {
     pub proof: Option<Stamp>,
     #[prost(message, optional, tag = "5")]
     pub evidence: Option<Evidence>,
+    /// Whether a store has expired from `deleted`.
+    #[prost(bool, tag = "6")]
+    pub has_forgotten: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -189,6 +189,16 @@ impl Target {
             "several timelines fit; name one with the option `timeline`: {others}; {}",
             best.description
         );
+        let number = best.timeline.as_ref().map_or(0, |timeline| timeline.number);
+        for later in timelines.iter().filter(|timeline| timeline.number > number) {
+            ensure!(
+                !self.may_be_other_store(later, number == 0).await?,
+                "timeline {} may have had another store named {}. To read the earlier one, name its timeline: {}",
+                later.number,
+                self.store_name(),
+                best.description
+            );
+        }
         let mut notes = Vec::new();
         if (is_newest || (self.time.is_none() && self.store.is_some()))
             && self.timeline.is_none()
@@ -209,6 +219,26 @@ impl Target {
             ));
         }
         chosen(best.timeline, notes)
+    }
+
+    /// Without a time, a name means the last store that had it. `is_format_1` is about the timeline that has the target.
+    async fn may_be_other_store(&self, later: &Timeline, is_format_1: bool) -> Result<bool> {
+        let name = self.store_name();
+        if name == DEFAULT_NAME || self.time.is_some() || self.timeline.is_some() {
+            return Ok(false);
+        }
+        let Some(header) = later.header.as_ref().filter(|_| later.check_key().is_ok()) else {
+            return Ok(true);
+        };
+        let (Some(Located { state, .. }), None) = later.newest_readable().await? else {
+            return Ok(true);
+        };
+        let is_continued =
+            |store: &StoreState| is_format_1 && header.origin.history == 0 && store.since == 1;
+        Ok(match state.named(name) {
+            Some(store) => !is_continued(store),
+            None => state.has_forgotten || state.deleted.iter().any(|store| store.name == name),
+        })
     }
 
     /// True also if the timeline cannot be read.

@@ -128,6 +128,9 @@ pub async fn reconcile(
         status.conditions.push(archive.condition(&schedule));
         status.archive = Some(archive.status.clone());
         health.archived = archive.restorable_until();
+        health.archive_problem = health
+            .archived
+            .and(Some(i64::from(archive.state != archiver::State::Running)));
         health.archive_gap = archive.status.gap_at.as_ref().map(|time| time.0);
         health.unrestorable_stores = health
             .archived

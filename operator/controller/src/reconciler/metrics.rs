@@ -125,6 +125,8 @@ metrics! {
         "The stores whose newest state cannot be restored from the archive of a schedule.";
     archive_damaged: ObjectGauges, "archive_damaged_files",
         "The damaged or missing files that the archiver of a schedule has met in its last check.";
+    archive_problem: ObjectGauges, "archive_problem",
+        "1 if an archiver should run, and the condition Archiving of its schedule has another reason than Running.";
     drill_failed: ObjectGauges, "restore_drill_last_failed",
         "1 if the last restore drill of a schedule failed.";
 }

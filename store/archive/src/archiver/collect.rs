@@ -21,7 +21,8 @@ const CALL_INTERVAL: Duration = Duration::from_millis(500);
 const LAST_CALL_LIMIT: Duration = Duration::from_secs(2);
 /// After a request to stop, the archiver catches up for this long.
 const LAST_READ_LIMIT: Duration = Duration::from_secs(10);
-const UNREAD: &str = "stopped before the last writes were read; the next start reads them";
+pub(super) const UNREAD: &str =
+    "stopped before the last writes were read; the next start reads them";
 /// While nothing changes, a segment is written this often, to show that nothing has changed.
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 const SEGMENT_BYTES: usize = if cfg!(test) { 2 << 10 } else { 8 << 20 };
@@ -131,6 +132,10 @@ impl Open {
             &mut self.tip.state,
             &mut self.tip.header,
         );
+        state.has_forgotten |= state
+            .deleted
+            .iter()
+            .any(|store| store.segment <= first_segment);
         state.deleted.retain(|store| store.segment > first_segment);
         let before = std::mem::replace(&mut self.before, state.clone());
         let is_recent = |(segments, bytes): &(u64, usize)| {

@@ -177,7 +177,7 @@ impl<S: Source> Archiver<'_, S> {
     }
 
     fn lacking(&self, bases: &mut Bases) -> Vec<u64> {
-        let (stored, shared) = (self.stored.borrow(), self.shared.lock());
+        let (stored, mut shared) = (self.stored.borrow(), self.shared.lock());
         let Some(tip) = stored
             .as_ref()
             .filter(|tip| tip.header.origin.nonce == bases.nonce)
@@ -195,10 +195,13 @@ impl<S: Source> Archiver<'_, S> {
                 .is_some_and(|found| stored.is_none_or(|stored| stored < *found))
         };
         let stores = tip.state.stores.iter();
-        stores
-            .filter(|(id, store)| bases.lack(store) || is_broken(id))
-            .map(|(id, _)| *id)
-            .collect()
+        let lacking = Vec::from_iter(
+            stores
+                .filter(|(id, store)| bases.lack(store) || is_broken(id))
+                .map(|(id, _)| *id),
+        );
+        shared.complete_at = lacking.is_empty().then_some(tip.header.number);
+        lacking
     }
 
     pub(super) async fn report_first_time(&self, timeline: &Timeline) -> Result<()> {

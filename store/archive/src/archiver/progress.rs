@@ -62,7 +62,7 @@ pub struct Progress {
     pub damaged_files: u64,
     pub ended_timelines: u64,
     pub bytes: u64,
-    /// A timeline within the retention whose cluster was replaced by one that was not restored from it.
+    /// The timelines whose clusters were replaced without a restore.
     pub lost_timeline: Option<String>,
     /// The work that fails now, with its last error.
     pub errors: BTreeMap<Task, String>,

@@ -55,6 +55,7 @@ impl<S: Source> Archiver<'_, S> {
     pub(super) async fn follow(&self, mut start: Start) -> Result<Option<Ended>> {
         let (origin, mut has_lost) = (start.tip.header.origin.clone(), false);
         self.shared.lock().superseded = 0;
+        self.shared.lock().complete_at = None;
         tracing::info!(
             timeline = origin.timeline,
             reason = origin.reason,
@@ -81,7 +82,10 @@ impl<S: Source> Archiver<'_, S> {
                     }
                     return Ok(Some((origin.nonce, end)));
                 }
-                Ok((None, ())) => return Ok(None),
+                Ok((None, ())) => {
+                    self.shared.lock().has_read_all = true;
+                    return Ok(None);
+                }
                 Err(error) if !error.is::<Taken>() => return Err(error),
                 Err(error) if !std::mem::replace(&mut has_lost, true) => tracing::warn!("{error}"),
                 Err(_) => {}

@@ -40,23 +40,33 @@ struct Findings {
 }
 
 /// See [`super::Progress::lost_timeline`].
-fn lost_timeline(
-    timelines: &[Timeline],
-    format_1: Option<&String>,
-    cutoff: Millis,
-) -> Option<String> {
-    let mut headers = timelines
+fn lost_timeline(timelines: &[Timeline], format_1: Option<&String>) -> Option<String> {
+    let headers = Vec::from_iter(
+        timelines
+            .iter()
+            .filter_map(|timeline| timeline.header.as_ref()),
+    );
+    let is_lost = |number: u64, history: u64, revision: i64| {
+        let mut later = headers
+            .iter()
+            .filter(|later| later.origin.timeline > number)
+            .peekable();
+        later.peek().is_some()
+            && !later
+                .any(|later| later.origin.history == history || later.was_restored_after(revision))
+    };
+    let lost = headers
         .iter()
-        .rev()
-        .filter_map(|timeline| timeline.header.as_ref());
-    let newest = headers.next()?;
-    match headers.find(|other| other.origin.history != newest.origin.history) {
-        Some(lost) => (lost.uptime >= cutoff && !newest.was_restored_after(lost.revision))
-            .then(|| lost.origin.timeline.to_string()),
-        None => format_1
-            .filter(|_| newest.origin.history != 0 && cutoff <= 0 && !newest.was_restored_after(0))
-            .cloned(),
-    }
+        .filter(|it| is_lost(it.origin.timeline, it.origin.history, it.revision));
+    let lost = lost.map(|it| format!("{} with revision {}", it.origin.timeline, it.revision));
+    let names = Vec::from_iter(
+        format_1
+            .filter(|_| is_lost(0, 0, 0))
+            .cloned()
+            .into_iter()
+            .chain(lost),
+    );
+    (!names.is_empty()).then(|| names.join(", and "))
 }
 
 impl<S: Source> Archiver<'_, S> {
@@ -185,7 +195,7 @@ impl<S: Source> Archiver<'_, S> {
                 .or(progress.verified_at);
             progress.damaged_files = findings.damage.len() as u64;
             progress.ended_timelines = (timelines.len() + format_1.len()).saturating_sub(1) as u64;
-            progress.lost_timeline = lost_timeline(&timelines, format_1.last(), cutoff);
+            progress.lost_timeline = lost_timeline(&timelines, format_1.last());
             progress.bytes = timelines.iter().map(Timeline::bytes).sum();
         });
         let timeline = timelines.iter().find(|timeline| timeline.number == current);

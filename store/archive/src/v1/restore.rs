@@ -19,7 +19,6 @@ use crate::{Archive, Millis, Restore, Target, blocking, timestamp};
 const IDLE_LAG_MAX: Millis = 66_000;
 /// Marks had the revision of the users. If they end so long before the writes, the archiver could not read it.
 const MARK_LAG_MAX: Millis = 15_000;
-const KEY_CHANGED: &str = "the key has changed";
 
 /// The time of the target, for the other stores.
 #[derive(Clone, Copy)]
@@ -247,17 +246,13 @@ async fn add_store(
             timestamp(end)
         ));
     }
-    let is_same_store = |next: &Timeline| {
-        next.bases.is_empty()
-            || next.description.continues.is_some()
-            || next.description.reason == KEY_CHANGED
-    };
+
     let mut settings = record
         .as_ref()
         .ok()
         .and_then(|record| record.settings.clone())
         .unwrap_or_default();
-    if record.is_err() || !later.iter().all(is_same_store) {
+    if record.is_err() || !later.iter().all(Timeline::is_of_same_store) {
         let cause = record.as_ref().map_or_else(ToString::to_string, |_| {
             "its name may since belong to another store".to_owned()
         });

@@ -100,7 +100,16 @@ pub fn choose<'a>(target: &Target, timelines: &'a [Timeline]) -> Result<&'a Time
         };
         usable.retain(|other| other.id == newest.id || may_be_lost(other));
     }
+    let is_by_name = target.store.is_some() && target.time.is_none() && target.timeline.is_none();
+    let is_reused = |timeline: &Timeline| {
+        timelines
+            .iter()
+            .any(|later| later.id > timeline.id && !later.is_of_same_store())
+    };
     match usable[..] {
+        [timeline] if is_by_name && is_reused(timeline) => {
+            bail!("a later store may have had the same name; name the timeline: {all}")
+        }
         [timeline] => Ok(timeline),
         [] => bail!("the target is not in the archive, which has {all}"),
         _ => bail!(

@@ -403,6 +403,15 @@ async fn a_name_that_was_used_again_gives_the_last_store_and_no_old_keys_to_its_
     store.start(B, 8500).await;
     assert_eq!(sample.restore(Target::default()).await.unwrap().stores, 1);
     sample
+        .refuses(
+            Target {
+                store: Some("s".into()),
+                ..revision(3)
+            },
+            &["same name"],
+        )
+        .await;
+    sample
         .refuses(time(3000), &["without clients", "another store"])
         .await;
     let accepting = Restore {

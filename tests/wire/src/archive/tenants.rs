@@ -38,7 +38,19 @@ pub async fn name_used_again(options: &Options) -> Result<()> {
             "permission denied",
         )?;
     }
-    Ok(())
+
+    // In another timeline, nothing shows which store has the name.
+    fixture.restore_in_place(&[]).await?;
+    fixture.wait_timelines(2).await?;
+    fixture
+        .expect_error(
+            &["get", "k", "--store=a", "--revision=2"],
+            "another store named a",
+        )
+        .await?;
+    fixture
+        .expect_error(&["delete", "--timeline=1", "--store=a"], "2 stores")
+        .await
 }
 
 pub async fn limits_and_keys(options: &Options) -> Result<()> {

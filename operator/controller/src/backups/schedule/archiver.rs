@@ -106,11 +106,12 @@ impl Archiver<'_> {
         let cluster = cluster.map_err(Error::api("the cluster cannot be read"))?;
         let has_unsaved_writes = progress.as_ref().is_ok_and(Progress::has_unsaved_writes);
         let state = progress.as_ref().map_or_else(State::clone, State::of);
-        match report::cluster_to_archive(
-            spec,
-            cluster.as_ref(),
-            found.as_ref().and_then(deployment::cluster_uid),
-        ) {
+        // The archiver may have the last copy of the writes of a cluster that is gone.
+        let must_stay = has_unsaved_writes
+            || (matches!(state, State::Unknown(_)) && !report::is_long_unknown(self.schedule));
+        let archived = found.as_ref().and_then(deployment::cluster_uid);
+        match report::cluster_to_archive(spec, cluster.as_ref(), archived) {
+            Ok(cluster) if must_stay && archived != cluster.uid().as_deref() => Ok(Some(state)),
             Ok(cluster) => {
                 let missing = self.start(
                     continuous,
@@ -120,8 +121,7 @@ impl Archiver<'_> {
                 );
                 Ok(Some(missing.await?.unwrap_or(state)))
             }
-            // The archiver may have the last copy of these writes.
-            Err(_) if has_unsaved_writes && !spec.suspend => Ok(Some(state)),
+            Err(_) if must_stay && !spec.suspend => Ok(Some(state)),
             Err(reason) => self.stop(found.as_ref()).await.map(|()| Some(reason)),
         }
     }

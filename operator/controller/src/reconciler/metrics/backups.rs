@@ -23,6 +23,7 @@ pub struct BackupHealth {
     pub archive_gap: Option<Timestamp>,
     pub unrestorable_stores: Option<i64>,
     pub damaged_files: Option<i64>,
+    pub archive_problem: Option<i64>,
 }
 
 impl Metrics {
@@ -41,6 +42,7 @@ impl Metrics {
             health.unrestorable_stores,
         );
         set(&self.archive_damaged, schedule, health.damaged_files);
+        set(&self.archive_problem, schedule, health.archive_problem);
     }
 
     pub fn set_backup_stuck(&self, backup: &ObjectName, is_stuck: bool) {

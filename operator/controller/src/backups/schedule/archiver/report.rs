@@ -8,7 +8,7 @@ use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::ResourceExt;
-use mainstay_archive::archiver::Progress;
+use mainstay_archive::archiver::{Progress, Task};
 use mainstay_operator_api::archive::{ARCHIVING, ArchiveStatus};
 use mainstay_operator_api::backup::MainstayBackupScheduleSpec;
 use mainstay_operator_api::status::Phase;
@@ -23,6 +23,8 @@ pub enum State {
     Running,
     /// It runs, but for a cluster that has replaced the one with the data.
     Replaced(String),
+    /// It stores all writes, but cannot delete or check files.
+    Untidy(String),
     /// The newest state of some stores cannot be restored.
     Incomplete(String),
     Starting(String),
@@ -42,7 +44,7 @@ impl State {
             .iter()
             .map(|(what, error)| format!("cannot {what}: {error}"));
         match Vec::from_iter(errors).join("; ") {
-            errors if !errors.is_empty() => State::Failing(errors),
+            errors if progress.errors.keys().any(|task| *task != Task::Upkeep) => State::Failing(errors),
             _ if progress.from.is_none() => {
                 State::Starting("the archiver stores its first backup".to_owned())
             }
@@ -50,10 +52,11 @@ impl State {
                 "the newest state of {} stores cannot be restored until they have new bases; `archive verify` names them",
                 progress.unrestorable_stores
             )),
-            _ => progress.lost_timeline.as_ref().map_or(State::Running, |timeline| {
+            errors if !errors.is_empty() && progress.lost_timeline.is_none() => State::Untidy(errors),
+_ => progress.lost_timeline.as_ref().map_or(State::Running, |timeline| {
                 State::Replaced(format!(
-                    "the archive's timeline {timeline} is of a former cluster, and the cluster of today was not restored from it. \
-                     Restore it with --timeline, or remove it with `archive delete` if you do not need its data"
+                    "the cluster of today was not restored from the former ones in the archive: timeline {timeline}. \
+                     `archive status` lists their stores. Restore one with --timeline, or remove them with `archive delete`"
                 ))
             }),
         }
@@ -71,6 +74,7 @@ impl Report {
         let (status, reason, message) = match self.state.clone() {
             State::Running => ("True", "Running", String::new()),
             State::Replaced(message) => ("True", "ClusterReplaced", message),
+            State::Untidy(message) => ("True", "UpkeepFailing", message),
             State::Incomplete(message) => ("False", "Incomplete", message),
             State::Starting(message) => ("False", "Starting", message),
             State::Waiting(message) => ("False", "Waiting", message),
@@ -99,6 +103,15 @@ impl Report {
         let is_stopped = matches!(self.state, State::Suspended | State::Hibernated);
         (!is_stopped).then(|| until.map_or(Timestamp::UNIX_EPOCH, |until| until.0))
     }
+}
+
+/// Whether the archiver has not answered for two minutes. A network policy may keep it from ever answering.
+pub fn is_long_unknown(schedule: &MainstayBackupSchedule) -> bool {
+    let mut conditions = schedule.status.iter().flat_map(|status| &status.conditions);
+    conditions.any(|known| {
+        let age = Timestamp::now().duration_since(known.last_transition_time.0);
+        known.type_ == ARCHIVING && known.status == "Unknown" && age.as_mins() >= 2
+    })
 }
 
 /// Copies the progress into the status. After its start, an archiver knows only a part of it.
@@ -290,6 +303,10 @@ mod tests {
         assert!(matches!(
             state(json!({"unrestorableStores": 1})),
             State::Incomplete(_)
+        ));
+        assert!(matches!(
+            state(json!({"errors": {"tidy the archive": "denied"}})),
+            State::Untidy(_)
         ));
         assert!(matches!(
             state(json!({"lostTimeline": "1"})),
