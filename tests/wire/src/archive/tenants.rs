@@ -42,9 +42,15 @@ pub async fn name_used_again(options: &Options) -> Result<()> {
     // In another timeline, nothing shows which store has the name.
     fixture.restore_in_place(&[]).await?;
     fixture.wait_timelines(2).await?;
+    let file = fixture.cluster.dir().join("refused.db");
     fixture
         .expect_error(
-            &["get", "k", "--store=a", "--revision=2"],
+            &[
+                "restore",
+                &file.to_string_lossy(),
+                "--store=a",
+                "--revision=2",
+            ],
             "another store named a",
         )
         .await?;
