@@ -61,6 +61,11 @@ pub fn peak_resident(pid: u32) -> Result<u64> {
     memory(pid, "VmHWM")
 }
 
+/// The resident pages of mapped files, such as the program, in bytes.
+pub fn resident_of_files(pid: u32) -> Result<u64> {
+    memory(pid, "RssFile")
+}
+
 fn memory(pid: u32, row: &str) -> Result<u64> {
     let status =
         fs::read_to_string(format!("/proc/{pid}/status")).context("the process has ended")?;

@@ -14,6 +14,7 @@ use anyhow::{Result, ensure};
 use xtask::release;
 
 use crate::case::{Case, case};
+use crate::network::Network;
 use crate::options::{Flags, Options};
 use crate::snapshot::Product;
 use fixture::Fixture;
@@ -39,6 +40,8 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
             tenants::limits_and_keys,
         ),
         case("a member that does not answer", sources::silent_member),
+        case("a member that is behind", sources::slow_member).needs("root", Network::is_possible()),
+        case("etcd 3.4", sources::oldest_etcd).needs("--long", flags.long),
         case("a changed password in etcd", sources::changed_password),
         case("a long way behind etcd", sources::catch_up),
         case(

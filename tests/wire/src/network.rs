@@ -84,6 +84,16 @@ impl Network {
         ip(&["link", "set", &self.link(at), "up"])
     }
 
+    /// Lets only 20 kB/s reach a member. What it sends is not slowed.
+    pub fn throttle(&self, at: usize) -> Result<()> {
+        let limit = "root tbf rate 160kbit burst 16kb latency 100ms";
+        tc(&format!("qdisc add dev {} {limit}", self.link(at)))
+    }
+
+    pub fn end_throttle(&self, at: usize) -> Result<()> {
+        tc(&format!("qdisc delete dev {} root", self.link(at)))
+    }
+
     fn bridge(&self) -> String {
         format!("{}b", self.tag)
     }
@@ -151,4 +161,8 @@ fn ip(arguments: &[&str]) -> Result<()> {
 
 fn ip_output(arguments: &[&str]) -> Result<String> {
     command::output(Command::new("ip").args(arguments))
+}
+
+fn tc(line: &str) -> Result<()> {
+    command::output(Command::new("tc").args(line.split(' '))).map(drop)
 }

@@ -32,6 +32,11 @@ pub fn ensure(program: &str) -> Result<Option<PathBuf>> {
     let Some((package, _)) = packages.find(|(_, programs)| programs.contains(&program)) else {
         return Ok(None);
     };
+    install(package, program)
+}
+
+/// Like [`ensure`], for a program of any package.
+pub fn install(package: &str, program: &str) -> Result<Option<PathBuf>> {
     let root = paths::cache()?.join("peers/conda-forge");
     let folder = root.join(package.replace('=', "-"));
     // An installation cannot be moved, so this file marks a complete one.
@@ -59,7 +64,7 @@ pub fn ensure(program: &str) -> Result<Option<PathBuf>> {
         command.arg("--root-prefix").arg(root.join("downloads"));
         command.arg("--prefix").arg(&folder);
         if let Err(error) = tasks::run_build(package, &mut command, &root.join("install.log")) {
-            eprintln!("{error:#}\n{program} is built from its source instead");
+            eprintln!("{error:#}\nconda-forge has not supplied {program}");
             return Ok(None);
         }
         fs::write(&mark, "").with_context(|| format!("cannot write {}", mark.display()))?;

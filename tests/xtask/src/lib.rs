@@ -4,7 +4,7 @@
 
 pub mod cache;
 pub mod clients;
-mod conda;
+pub mod conda;
 pub mod paths;
 pub mod peers;
 mod progress;

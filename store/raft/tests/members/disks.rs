@@ -14,7 +14,10 @@ const LIMIT: Duration = Duration::from_secs(60);
 const HUNG: Duration = Duration::MAX;
 
 fn started_cluster(size: usize) -> Vec<Member> {
-    let members = cluster(size);
+    after_first_writes(cluster(size))
+}
+
+fn after_first_writes(members: Vec<Member>) -> Vec<Member> {
     for member in &members {
         member.put("warm", LIMIT).expect("a write");
     }
@@ -128,7 +131,7 @@ fn heartbeats_confirm_the_leader_while_the_followers_write() {
 fn a_slow_follower_does_not_keep_the_log_of_the_leader() {
     let _cpu = CPU.lock();
     // The leader has only one quick follower, and must stay if a busy machine stalls that for a second.
-    let members = cluster_with_timeout(3, ELECTION_TIMEOUT * 4);
+    let members = after_first_writes(cluster_with_timeout(3, ELECTION_TIMEOUT * 4));
     let (leader, slow) = (&members[0], &members[2]);
     slow.log_disk.set_delay(ELECTION_TIMEOUT * 2);
     write_mib(leader, 48);

@@ -315,10 +315,13 @@ async fn start(
         term: Arc::new(AtomicU64::new(0)),
         offline_time: Duration::ZERO,
     };
-    let settings = Settings {
+    let settings = settings(
+        identity,
+        initial.clone(),
+        store_options,
+        path,
         election_timeout,
-        ..settings(identity, initial.clone(), store_options, path)
-    };
+    );
     let node = mainstay_raft::start(settings, parts).await;
     Member {
         node: node.expect("the member starts"),
@@ -337,6 +340,7 @@ fn settings(
     initial: InitialCluster,
     store: mainstay_mvcc::Options,
     dir: &Path,
+    election_timeout: Duration,
 ) -> Settings {
     let own = initial
         .by_id()
@@ -353,7 +357,7 @@ fn settings(
             learners_max: 1,
         },
         heartbeat: Duration::from_millis(100),
-        election_timeout: ELECTION_TIMEOUT,
+        election_timeout,
         pre_vote: true,
         request_bytes_max: 64 << 20,
         quota_bytes: 1 << 30,

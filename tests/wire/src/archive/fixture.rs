@@ -41,10 +41,13 @@ fn client(cluster: &Cluster) -> Result<Client> {
 
 impl Fixture {
     pub async fn start(options: &Options, product: Product, size: usize) -> Result<Fixture> {
-        let tools = Tools::new(options)?;
-        let cluster = Cluster::start(&product.plan(&tools, size)).await?;
+        Fixture::of_plan(options, &product.plan(&Tools::new(options)?, size)).await
+    }
+
+    pub async fn of_plan(options: &Options, plan: &Plan) -> Result<Fixture> {
+        let cluster = Cluster::start(plan).await?;
         let client = client(&cluster)?;
-        Ok(Fixture::of(tools, cluster, client))
+        Ok(Fixture::of(Tools::new(options)?, cluster, client))
     }
 
     /// A cluster with authentication and these stores, each of which has a client with its name.

@@ -3,13 +3,13 @@
 use std::fs;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
 use mainstay_client::Client;
 use mainstay_harness::process::{self, wait_async};
 use tokio::process::Command;
 use tokio::time::sleep;
-use xtask::release;
+use xtask::{conda, release};
 
 use super::fixture::{Fixture, WAIT};
 use crate::cluster::Plan;
@@ -122,6 +122,55 @@ pub async fn silent_member(options: &Options) -> Result<()> {
         fixture.cluster.members[silent].resume()?;
     }
     fixture.wait_timelines(1).await.map(drop)
+}
+
+/// In turn, each member is a follower that needs minutes for the writes.
+pub async fn slow_member(options: &Options) -> Result<()> {
+    let plan = Plan::new(options.subject(), "mainstay", 3).network();
+    let fixture = Fixture::of_plan(options, &plan).await?;
+    let network = fixture.cluster.network.as_ref().context("no network")?;
+    let _archiver = fixture.archiver().await?;
+    let load = Vec::from_iter((0..1 << 20).map(|_| rand::random::<u8>()));
+    for slow in 0..3 {
+        let url = fixture.cluster.members[(slow + 1) % 3].client_url();
+        let leader = Client::builder().endpoint(url).build()?;
+        let id = leader.maintenance().status().await?.member_id;
+        wait_async("another leader", WAIT, sleep, async || {
+            Ok(fixture.client.maintenance().move_leader(id).await.is_ok())
+        })
+        .await?;
+        network.throttle(slow)?;
+        for _ in 0..4 {
+            leader.put("load", load.clone()).await?;
+        }
+        let value = format!("member {slow} is behind");
+        leader.put("k", &*value).await?;
+        fixture.wait_output(&["get", "k"], &value).await?;
+        network.end_throttle(slow)?;
+    }
+    fixture.wait_timelines(1).await.map(drop)
+}
+
+/// etcd 3.4 has no `AuthStatus`. Its times can be restored, but only with consent about the users.
+pub async fn oldest_etcd(options: &Options) -> Result<()> {
+    let etcd = conda::install("etcd=3.4.16", "etcd")?.context("this needs micromamba")?;
+    let fixture = Fixture::of_plan(options, &Plan::new(&etcd, "etcd", 1)).await?;
+    let _archiver = fixture.archiver().await?;
+    let revision = fixture.client.put("k", "first").await?.revision;
+    fixture.wait_archived(revision).await?;
+    let time = format!("--time={}", Timestamp::now());
+    fixture.wait_output(&["get", "k", &time], "first").await?;
+    let revision = fixture.client.put("k", "second").await?.revision;
+    fixture.wait_archived(revision).await?;
+    let consent = "--accept-older-users";
+    let file = fixture.cluster.dir().join("refused.db");
+    fixture
+        .expect_error(&["restore", &file.to_string_lossy(), &time], consent)
+        .await?;
+    let (_cluster, restored) = fixture
+        .restore(Product::Mainstay, &[&time, consent])
+        .await?;
+    expect_content(&restored, "k=first").await
 }
 
 /// Members first, then the archiver. Each phase can be restored afterwards.

@@ -20,7 +20,7 @@ use crate::cluster::{Cluster, Plan};
 use crate::compare::compare_servers;
 use crate::http_endpoint::{HttpEndpoint, Stream};
 use crate::options::Options;
-use crate::plain_http::watch_streams;
+use crate::plain_http::{metric, watch_streams};
 use crate::target::{Connection, Target};
 
 /// How long an expected change may take.
@@ -72,6 +72,19 @@ impl Side {
         let what = format!("there are {expected} keys below {prefix}");
         wait_async(&what, WAIT, tokio::time::sleep, async || {
             Ok(self.count(prefix).await? == expected)
+        })
+        .await
+        .map(drop)
+    }
+
+    /// Waits until this many contenders watch the key before their own. The key of a contender shows earlier, and stays
+    /// with its lease if the client leaves before the server has read the result of the put.
+    async fn wait_for_watchers(&self, expected: u32) -> Result<()> {
+        let endpoint = self.cluster.http_endpoint(0);
+        let what = format!("{expected} contenders wait");
+        wait_async(&what, WAIT, tokio::time::sleep, async || {
+            let watchers = metric(&endpoint, "etcd_debugging_mvcc_watcher_total ").await?;
+            Ok(watchers == Some(expected.into()))
         })
         .await
         .map(drop)
@@ -359,18 +372,21 @@ pub async fn cancellation(options: &Options) -> Result<()> {
         ];
         let socket = post(&endpoint, "/v3/lock/lock", r#"{"name":"Yw=="}"#).await?;
         side.wait_for_count("c/", 4).await?;
+        side.wait_for_watchers(3).await?;
         for call in &waiting {
             call.abort();
         }
         side.wait_for_count("c/", 2).await?;
         drop(socket);
         side.wait_for_count("c/", 1).await?;
+        side.wait_for_watchers(0).await?;
         let mut election = side.election(0);
         let result = campaign(&mut election, 0x400, "lead").await;
         result.map_err(anyhow::Error::msg)?;
         let mut other = side.election(0);
         let second = tokio::spawn(async move { campaign(&mut other, 0x401, "wait").await });
         side.wait_for_count("e/", 2).await?;
+        side.wait_for_watchers(1).await?;
         second.abort();
         side.wait_for_count("e/", 1).await?;
         // Check only the subject: etcd counts the watches of its lock service differently.

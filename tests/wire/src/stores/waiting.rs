@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, TryStreamExt, future::try_join_all, stream};
-use mainstay_harness::process::{peak_resident, wait_async};
+use mainstay_harness::process::{peak_resident, resident_of_files, wait_async};
 use mainstay_proto::etcdserverpb::{self as pb, request_op::Request};
 use mainstay_proto::v3electionpb::{LeaderRequest, election_client::ElectionClient};
 use mainstay_proto::v3lockpb::{LockRequest, lock_client::LockClient};
@@ -31,11 +31,7 @@ async fn start(options: &Options) -> Result<(Hosting, Connection)> {
 fn check_peak(hosting: &Hosting) -> Result<()> {
     let pid = hosting.cluster.members[0].pid();
     let pid = pid.context("the member has died")?;
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let mapped = status.split("RssFile:").nth(1);
-    let mapped = mapped.and_then(|rest| rest.split_whitespace().next());
-    let mapped = mapped.context("no RssFile")?.parse::<u64>()? << 10;
-    let peak = peak_resident(pid)? - mapped;
+    let peak = peak_resident(pid)? - resident_of_files(pid)?;
     ensure!(peak < MEMORY_BYTES, "the member has used {peak} bytes");
     Ok(())
 }

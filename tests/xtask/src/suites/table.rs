@@ -70,7 +70,10 @@ pub const SUITES: &[Suite] = &[
         .long("mainstay-wire snapshot --long")
         .after("etcd")
         .root_part("a volume that grows"),
-    suite("archive", 15, 50, "mainstay-wire archive").long("mainstay-wire archive --long").after("etcd api-server s3 old-servers"),
+    suite("archive", 20, 50, "mainstay-wire archive")
+        .long("mainstay-wire archive --long")
+        .after("etcd api-server s3 old-servers")
+        .root_part("a slow link"),
     suite("member", 15, 50, "mainstay-wire member").long("mainstay-wire member --long").after("etcd").root_part("SRV records"),
     demanding("auth", 15, 50, "mainstay-wire auth")
         .long("mainstay-wire auth --long --timed && mainstay-wire auth --tls --timed")
