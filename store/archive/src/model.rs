@@ -221,16 +221,17 @@ fn seeds() {
 
 #[test]
 fn a_fault_against_each_rule_is_found() {
-    for fault in [
-        Fault::TimelineGrowsWithoutProof,
-        Fault::OlderStoreCountsAsExact,
-        Fault::DeletedStoreStays,
-        Fault::SegmentIsOverwritten,
-        Fault::BaseIsNotReadBack,
-        Fault::UnknownUsersAreUnchanged,
+    // The search begins at a seed that has found the fault.
+    for (fault, first) in [
+        (Fault::TimelineGrowsWithoutProof, 2),
+        (Fault::OlderStoreCountsAsExact, 16),
+        (Fault::DeletedStoreStays, 2),
+        (Fault::SegmentIsOverwritten, 25),
+        (Fault::BaseIsNotReadBack, 18),
+        (Fault::UnknownUsersAreUnchanged, 11),
     ] {
         PLANTED.set(Some(fault));
-        let found = (1..300).find_map(|seed| Some((seed, run_seed(seed).err()?)));
+        let found = (first..300).find_map(|seed| Some((seed, run_seed(seed).err()?)));
         let (seed, error) = found.unwrap_or_else(|| panic!("{fault:?} was not found"));
         println!("{fault:?}: seed {seed}: {:.100}", format!("{error:#}"));
         PLANTED.set(None);

@@ -8,15 +8,18 @@ use flate2::Compression;
 use flate2::read::DeflateDecoder;
 use flate2::write::DeflateEncoder;
 use mainstay_bbolt::trailer::Hasher;
+use mainstay_intent::revision_after_restore;
 use mainstay_proto::admin::{Stamp, StoreChanges, StoreCursor};
 use prost::Message;
 
 use crate::state::State;
-use crate::{Key, Millis};
+use crate::{Key, Millis, timestamp};
 
 const MAGIC: &[u8; 8] = b"MSTYSEG\x02";
 /// Applies with and without compression. Only one revision of etcd that deletes millions of keys comes near it.
 pub const BYTES_MAX: u64 = 1 << 31;
+/// The file of a restore may be written this long before the cluster that it replaces stops.
+const RESTORE_LEAD_MAX: Millis = 600_000;
 
 pub type Checksum = [u8; 32];
 
@@ -126,9 +129,13 @@ pub struct Evidence {
 }
 
 impl Header {
-    /// Whether the timeline began with a restore, which has raised the revision far above that of an earlier one.
-    pub fn was_restored_after(&self, revision: i64) -> bool {
-        self.origin.first_revision.saturating_sub(revision) > 100_000_000
+    /// Whether the timeline began with a restore after the end of another one. A restore raises the revision far, to a number
+    /// that tells its time.
+    pub fn was_restored_after(&self, revision: i64, time: Millis) -> bool {
+        let earliest = timestamp(time.saturating_sub(RESTORE_LEAD_MAX));
+        let first = self.origin.first_revision;
+        first.saturating_sub(revision) > 100_000_000
+            && first >= revision_after_restore(0, earliest.into())
     }
 }
 
@@ -259,4 +266,23 @@ fn binding(start: &[u8]) -> String {
         .iter()
         .map(|byte| format!("{byte:02x}"))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_restore_after_the_end_of_a_timeline_replaces_it() {
+        let (end, day) = (1_800_000_000_000, 86_400_000);
+        let restored_at = |time| {
+            let mut header = Header::default();
+            header.origin.first_revision = revision_after_restore(5000, timestamp(time).into());
+            header
+        };
+        assert!(restored_at(end + day).was_restored_after(5000, end));
+        assert!(restored_at(end - 1000).was_restored_after(5000, end));
+        assert!(!restored_at(end - day).was_restored_after(5000, end));
+        assert!(!Header::default().was_restored_after(5000, end));
+    }
 }

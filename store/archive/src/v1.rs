@@ -51,6 +51,12 @@ pub async fn has_target(archive: &Archive, target: &Target) -> Result<bool> {
         .any(|timeline| target::fits(target, timeline)))
 }
 
+/// Whether the archiver of format 1 has seen the end of this store, or its record does not tell.
+pub async fn may_be_deleted(archive: &Archive, store: &str) -> Result<bool> {
+    let record = stores::record(archive, store).await.split_damage()?;
+    Ok(!record.is_ok_and(|record| record.deleted.is_none()))
+}
+
 pub async fn at_target(archive: &Archive, target: &Target, scratch: &Path) -> Result<Replay> {
     let (source, timelines) = open(archive, target).await?;
     let found = target::find(target, &source, &timelines).await?;

@@ -32,9 +32,15 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         ),
         case("a gap", forks::gap),
         case("a lost host", forks::lost_host),
+        case("an archiver that wakes up late", forks::late_rival),
         case("a deleted namespace", kubernetes::undo_namespace_deletion),
         case("damaged and foreign files", damage::files),
         case("a store that is created again", tenants::name_used_again),
+        case(
+            "a name that is used again at the upgrade",
+            tenants::name_used_across_formats,
+        )
+        .needs(release::NEED, release::is_available(release::PREVIOUS)),
         case(
             "a tenant at its limits, and a new key",
             tenants::limits_and_keys,

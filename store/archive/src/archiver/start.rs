@@ -59,7 +59,16 @@ impl<S: Source> Archiver<'_, S> {
                 Err(damage) => format!("the end of the last one is lost: {damage}"),
             },
         };
-        if self.shared.lock().is_guest {
+        // Also an archiver whose cluster was gone must yield: it has stored nothing, so it has not met the newer timeline.
+        let own = self
+            .stored
+            .borrow()
+            .as_ref()
+            .map(|tip| tip.header.origin.timeline);
+        let is_superseded = own
+            .zip(timelines.last())
+            .is_some_and(|(own, newest)| newest.number > own);
+        if is_superseded || self.shared.lock().is_guest {
             return Err(Rival.into());
         }
         let timeline = timelines.last().map_or(1, |newest| newest.number + 1);

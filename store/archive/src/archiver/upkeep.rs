@@ -46,22 +46,28 @@ fn lost_timeline(timelines: &[Timeline], format_1: Option<&String>) -> Option<St
             .iter()
             .filter_map(|timeline| timeline.header.as_ref()),
     );
-    let is_lost = |number: u64, history: u64, revision: i64| {
+    let is_lost = |number: u64, history: u64, revision: i64, time: Millis| {
         let mut later = headers
             .iter()
             .filter(|later| later.origin.timeline > number)
             .peekable();
         later.peek().is_some()
-            && !later
-                .any(|later| later.origin.history == history || later.was_restored_after(revision))
+            && !later.any(|later| {
+                later.origin.history == history || later.was_restored_after(revision, time)
+            })
     };
-    let lost = headers
-        .iter()
-        .filter(|it| is_lost(it.origin.timeline, it.origin.history, it.revision));
+    let lost = headers.iter().filter(|it| {
+        is_lost(
+            it.origin.timeline,
+            it.origin.history,
+            it.revision,
+            it.last_time,
+        )
+    });
     let lost = lost.map(|it| format!("{} with revision {}", it.origin.timeline, it.revision));
     let names = Vec::from_iter(
         format_1
-            .filter(|_| is_lost(0, 0, 0))
+            .filter(|_| is_lost(0, 0, 0, 0))
             .cloned()
             .into_iter()
             .chain(lost),

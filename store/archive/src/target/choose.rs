@@ -22,6 +22,7 @@ struct Candidate {
     history: u64,
     /// The uptime at its end.
     end: Millis,
+    last_time: Millis,
     /// Of the default store, at its end.
     revision: i64,
     description: String,
@@ -62,6 +63,7 @@ impl Target {
                     timeline: None,
                     history: 0,
                     end: 0,
+                    last_time: 0,
                     revision: 0,
                     description,
                 });
@@ -87,6 +89,7 @@ impl Target {
                     timeline: Some(timeline.clone()),
                     history: header.map_or(u64::MAX, |header| header.origin.history),
                     end: header.map_or(Millis::MAX, |header| header.uptime),
+                    last_time: header.map_or(0, |header| header.last_time),
                     revision: header.map_or(0, |header| header.revision),
                     description,
                 });
@@ -124,7 +127,8 @@ impl Target {
             .as_ref()
             .and_then(|timeline| timeline.header.as_ref());
         let is_replaced = |other: &Candidate| {
-            other.end < cutoff || header.is_some_and(|it| it.was_restored_after(other.revision))
+            other.end < cutoff
+                || header.is_some_and(|it| it.was_restored_after(other.revision, other.last_time))
         };
         ensure!(
             fitting.iter().all(|other| is_newest && is_replaced(other)),
@@ -132,9 +136,12 @@ impl Target {
             best.description
         );
         let number = best.timeline.as_ref().map_or(0, |timeline| timeline.number);
+        let may_go_on = number == 0
+            && timelines[0].number == 1
+            && !v1::may_be_deleted(archive, self.store_name()).await?;
         for later in timelines.iter().filter(|timeline| timeline.number > number) {
             ensure!(
-                !self.may_be_other_store(later, number == 0).await?,
+                !self.may_be_other_store(later, may_go_on).await?,
                 "timeline {} may have had another store named {}. To read the earlier one, name its timeline: {}",
                 later.number,
                 self.store_name(),
@@ -163,8 +170,9 @@ impl Target {
         chosen(best.timeline, notes)
     }
 
-    /// Without a time, a name means the last store that had it. `is_format_1` is about the timeline that has the target.
-    async fn may_be_other_store(&self, later: &Timeline, is_format_1: bool) -> Result<bool> {
+    /// Without a time, a name means the last store that had it. With `may_go_on`, the target is in a store that
+    /// existed at the end of format 1, and the timeline after that is still there.
+    async fn may_be_other_store(&self, later: &Timeline, may_go_on: bool) -> Result<bool> {
         let name = self.store_name();
         if name == DEFAULT_NAME || self.time.is_some() || self.timeline.is_some() {
             return Ok(false);
@@ -176,7 +184,7 @@ impl Target {
             return Ok(true);
         };
         let is_continued =
-            |store: &StoreState| is_format_1 && header.origin.history == 0 && store.since == 1;
+            |store: &StoreState| may_go_on && header.origin.history == 0 && store.since == 1;
         Ok(match state.named(name) {
             Some(store) => !is_continued(store),
             None => state.has_forgotten || state.deleted.iter().any(|store| store.name == name),

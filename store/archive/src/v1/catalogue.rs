@@ -82,9 +82,7 @@ impl Timeline {
 
     /// Whether the store is certainly that of the timeline before.
     pub fn is_of_same_store(&self) -> bool {
-        self.bases.is_empty()
-            || self.description.continues.is_some()
-            || self.description.reason == "the key has changed"
+        self.description.continues.is_some() || self.description.reason == "the key has changed"
     }
 
     pub fn description_name(&self) -> String {

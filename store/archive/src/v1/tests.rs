@@ -432,6 +432,23 @@ async fn a_name_that_was_used_again_gives_the_last_store_and_no_old_keys_to_its_
 }
 
 #[tokio::test]
+async fn a_later_store_counts_before_it_has_a_base_and_is_not_deleted_with_the_earlier_one() {
+    let sample = Sample::new(None).await;
+    let mut store = sample.add_store().await;
+    store.start(B, 8500).await;
+    let deleted = super::delete(&sample.archive, A, Some("s")).await;
+    assert_eq!(deleted.unwrap(), 3, "only the files of the earlier store");
+
+    let sample = Sample::new(None).await;
+    let mut store = sample.add_store().await;
+    store.start(B, 8500).await;
+    let timelines = super::catalogue::timelines(&store.archive).await.unwrap();
+    let base = timelines[1].base_name(&timelines[1].bases[0]);
+    store.archive.delete(base).await.unwrap();
+    sample.refuses(time(3000), &["without clients"]).await;
+}
+
+#[tokio::test]
 async fn an_ended_timeline_gets_no_store_of_the_next_cluster() {
     let mut sample = Sample::new(None).await;
     let mut store = sample.add_store().await;

@@ -166,6 +166,11 @@ pub async fn delete(archive: &Archive, id: &str, store: Option<&str>) -> Result<
         ids(archive).await?,
     );
     let own = ids(&source).await?;
+    let is_one_store = catalogue::timelines(&source)
+        .await?
+        .iter()
+        .skip(1)
+        .all(Timeline::is_of_same_store);
     match store {
         None if of_default == [id] => {
             Ok(delete_folder(archive, STORES).await? + delete_folder(archive, id).await?)
@@ -178,7 +183,7 @@ pub async fn delete(archive: &Archive, id: &str, store: Option<&str>) -> Result<
                 "timeline {id} separates the stores of earlier timelines from later ones; delete the earlier timelines first"
             )
         }
-        Some(name) if own == [id] || (!own.is_empty() && of_default == [id]) => {
+        Some(name) if own == [id] || (!own.is_empty() && is_one_store && of_default == [id]) => {
             let count = delete_folder(archive, &format!("{STORES}/{name}")).await?;
             Ok(count + archive.delete_all(vec![stores::record_name(name)]).await?)
         }

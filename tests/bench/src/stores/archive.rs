@@ -32,8 +32,8 @@ pub async fn measure(host: &Host, program: &Path, options: &Options, rounds: u32
     let cpu = process::cpu_time(pid)?;
     sleep(IDLE_TIME).await;
     println!(
-        "  idle: {:.0} files a day, {} MiB at most, {:.2} % of a core",
-        (files(host)? - before) as f64 * DAY.div_duration_f64(IDLE_TIME),
+        "  idle: at most {:.0} files a day and {} MiB, {:.2} % of a core",
+        ((files(host)? - before + 1) as f64) * DAY.div_duration_f64(IDLE_TIME),
         process::peak_resident(pid)? >> 20,
         100.0 * (process::cpu_time(pid)? - cpu).div_duration_f64(IDLE_TIME),
     );
@@ -87,8 +87,11 @@ async fn start(host: &Host, program: &Path) -> Result<Background> {
     let mut run = archive(&format!(
         "run --scratch-dir=. --endpoints={urls} --cacert=ca.crt --cert={ROOT}.crt --key={ROOT}.key"
     ));
-    let archiver = Background::start(&mut run, &host.folder.join("archiver.log"))?;
-    let is_ready = async || Ok(command::run(&mut archive("status"), "")?.success());
+    let mut archiver = Background::start(&mut run, &host.folder.join("archiver.log"))?;
+    let is_ready = async || {
+        archiver.check_running()?;
+        Ok(command::run(&mut archive("status"), "")?.success())
+    };
     let waited = process::wait_async(
         "the first bases",
         LIMIT,

@@ -156,28 +156,36 @@ fn mark(host: &Cluster, value: &str) -> Result<Timestamp> {
         .iter()
         .try_for_each(|tenant| tenant.put("k", value))?;
     clients.push(Etcdctl::open(host)?);
-    let time = Timestamp::now() + Duration::from_secs(3);
     let of_stores = TEAMS.map(|team| {
         format!(
             "--name=archives/{}/db/stores/{team}.control-plane",
             host.namespace
         )
     });
-    for store in of_stores.iter().map(String::as_str).chain([""]) {
-        // An idle store of format 1 gets its times only once a minute.
-        let read = || {
-            clients.iter().try_for_each(|client| client.put("t", ""))?;
+    // An idle store of format 1 gets its times only once a minute.
+    let touch = || clients.iter().try_for_each(|client| client.put("t", ""));
+    // A time before the first bases of a new archiver never comes into the archive.
+    let archive_a_time = || {
+        touch()?;
+        let time = Timestamp::now() + Duration::from_secs(3);
+        let get = |what: &str| {
             host.kubectl
-                .output(&format!("{IN_ARCHIVER} get t --time={time} {store}"))
+                .output(&format!("{IN_ARCHIVER} get {what} --time={time}"))
         };
-        wait_output(
-            &format!("{value}: the archive has {time}"),
-            LIMIT,
-            read,
-            |_| true,
-        )?;
-    }
-    Ok(time)
+        let read = || {
+            touch()?;
+            for store in &of_stores {
+                ensure!(
+                    get(&format!("k {store}"))? == value,
+                    "{store} has an older value"
+                );
+            }
+            get("t")
+        };
+        wait_output("the time is archived", LIMIT / 6, read, |_| true)?;
+        Ok(time.to_string())
+    };
+    Ok(wait_output(value, LIMIT, archive_a_time, |_| true)?.parse()?)
 }
 
 /// The operator of the previous release runs. `new` is the chart of this one.
@@ -196,6 +204,7 @@ pub fn upgrade(kubectl: &Kubectl, new: &Release) -> Result<()> {
         host.kubectl
             .run("wait mbs/nightly --for=condition=Archiving --timeout=120s")
     };
+    let mut tenants = connect(&host)?;
     let mut phases = vec![("all old", mark(&host, "all old")?)];
 
     new.apply_chart("upgrade")?;
@@ -230,9 +239,13 @@ pub fn upgrade(kubectl: &Kubectl, new: &Release) -> Result<()> {
         );
         run_commands(&host, folder.path(), &restore)?;
         host.wait_ready(3)?;
-        connect(&host)?
-            .iter()
-            .try_for_each(|tenant| tenant.wait_value("k", Some(value)))?;
+        for tenant in &mut tenants {
+            tenant.redirect(host.client_address()?)?;
+            tenant.wait_value("k", Some(value))?;
+        }
+        kubectl.run(
+            "wait mainstaystores --all --all-namespaces --for=condition=Ready --timeout=120s",
+        )?;
     }
     remove(&host)
 }

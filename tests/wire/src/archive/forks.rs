@@ -5,8 +5,11 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use mainstay_client::stores::StoreSettings;
+use mainstay_harness::process::wait_async;
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::time::sleep;
 
-use super::fixture::Fixture;
+use super::fixture::{Fixture, WAIT};
 use crate::options::Options;
 use crate::snapshot::Product;
 use crate::stores::hosting::{self, expect_content};
@@ -146,4 +149,26 @@ pub async fn lost_host(options: &Options) -> Result<()> {
             "of the lost host",
         )
         .await
+}
+
+/// An archiver sleeps through the loss of its cluster, and through the start of its successor, which has a new key.
+pub async fn late_rival(options: &Options) -> Result<()> {
+    let mut fixture = Fixture::start(options, Product::Mainstay, 1).await?;
+    fixture.encrypt("old key")?;
+    let mut old = fixture.archiver().await?;
+    kill_process(Pid::from_child(&old.child), Signal::STOP)?;
+    fixture.lose_data().await?;
+    fixture.encrypt("new key")?;
+    fixture.client.put("k", "first").await?;
+    let mut new = fixture.archiver().await?;
+    let get = ["get", "k", "--timeline=2"];
+    fixture.wait_output(&get, "first").await?;
+    kill_process(Pid::from_child(&old.child), Signal::CONT)?;
+    wait_async("an archiver ends", WAIT, sleep, async || {
+        Ok(old.check_running().and(new.check_running()).is_err())
+    })
+    .await?;
+    new.check_running()?;
+    fixture.client.put("k", "second").await?;
+    fixture.wait_output(&get, "second").await
 }

@@ -1,10 +1,16 @@
 //! No tenant gets the data of another from a restore, or keeps it from working.
 
+use std::fs;
+
 use anyhow::{Result, ensure};
 use jiff::Timestamp;
 use mainstay_client::stores::StoreSettings;
+use mainstay_harness::process::wait_async;
+use tokio::process::Command;
+use tokio::time::sleep;
+use xtask::release;
 
-use super::fixture::Fixture;
+use super::fixture::{Fixture, WAIT};
 use crate::options::Options;
 use crate::stores::hosting::{self, expect_content};
 
@@ -103,4 +109,44 @@ pub async fn limits_and_keys(options: &Options) -> Result<()> {
         .await?;
     let mut restored = fixture.restore_host(&["--timeline=1"]).await?;
     expect_content(&restored.client("full")?, "k=second").await
+}
+
+/// The archiver of the previous release sees the end of the store `b`, and only the new one sees the next `b`.
+pub async fn name_used_across_formats(options: &Options) -> Result<()> {
+    let mut fixture = Fixture::host(options, &hosting::plan(options, 1), &["a", "b"]).await?;
+    let mut run = Command::new(release::server(release::PREVIOUS)?);
+    run.arg("archive");
+    let old = fixture.archiver_of(run).await?;
+    for store in ["a", "b"] {
+        fixture.tenant(store)?.put("k", "early").await?;
+        let get = ["get", "k", &format!("--store={store}")];
+        fixture.wait_output(&get, "early").await?;
+    }
+    let path = fixture.path("stores/b_settings");
+    let record = fs::read(&path)?;
+    fixture.client.stores().delete("b").await?;
+    wait_async("the deletion is recorded", WAIT, sleep, async || {
+        Ok(fs::read(&path)? != record)
+    })
+    .await?;
+    drop(old);
+    let mut settings = StoreSettings::named("b");
+    settings.clients = vec!["second".to_owned()];
+    fixture.client.stores().create(&settings).await?;
+    for client in ["a", "second", "second"] {
+        fixture.tenant(client)?.put("k", "late").await?;
+    }
+    let _archiver = fixture.archiver().await?;
+    for store in ["--store=a", "--store=b"] {
+        fixture.wait_output(&["get", "k", store], "late").await?;
+    }
+    fixture
+        .wait_output(&["get", "k", "--store=a", "--revision=2"], "early")
+        .await?;
+    fixture
+        .expect_error(
+            &["get", "k", "--store=b", "--revision=2"],
+            "another store named b",
+        )
+        .await
 }
