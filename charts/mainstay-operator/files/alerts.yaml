@@ -306,6 +306,14 @@ groups:
         annotations:
           summary: "The archive of the schedule {{ $labels.namespace }}/{{ $labels.name }} has damaged files."
           runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchivedamaged
+      - alert: MainstayArchiveProblem
+        expr: mainstay_operator_archive_problem{job="mainstay-operator"} == 1
+        for: 20m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The archive of the schedule {{ $labels.namespace }}/{{ $labels.name }} needs attention."
+          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchiveproblem
       - alert: MainstayBackupFailed
         expr: mainstay_operator_backup_last_failed{job="mainstay-operator"} == 1
         for: 0m

@@ -223,7 +223,7 @@ fn seeds() {
 fn a_fault_against_each_rule_is_found() {
     // The search begins at a seed that has found the fault.
     for (fault, first) in [
-        (Fault::TimelineGrowsWithoutProof, 2),
+        (Fault::TimelineGrowsWithoutProof, 6),
         (Fault::OlderStoreCountsAsExact, 16),
         (Fault::DeletedStoreStays, 2),
         (Fault::SegmentIsOverwritten, 25),

@@ -114,9 +114,13 @@ impl Store {
 
     /// `revisions` has the last revision that a reader has of each store of the database, and the backlog in bytes at which its
     /// delay ends. The reader needs all of the other stores.
-    pub fn delay_removal(&self, revisions: HashMap<u64, (i64, u64)>) -> RemovalDelay {
+    pub fn delay_removal(
+        &self,
+        revisions: HashMap<u64, (i64, u64)>,
+        now: std::time::Instant,
+    ) -> RemovalDelay {
         let database = self.inner().compactor.doorbell.database.clone();
-        RemovalDelay::new(database, revisions)
+        RemovalDelay::new(database, revisions, now)
     }
 
     /// Whether RocksDB slows down or stops writes, because the disk does not keep up.

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use mainstay_apply::limit;
@@ -78,7 +78,7 @@ fn delay_removal(context: &Context, request: &ChangesRequest) {
     let mut tasks = context.archive_readers.0.lock();
     tasks.retain(|_, task| !task.is_finished());
     if tasks.len() < READERS_MAX || tasks.contains_key(&request.reader) {
-        let delay = context.store().delay_removal(revisions);
+        let delay = context.store().delay_removal(revisions, Instant::now());
         let task = tokio::spawn(async move {
             let _delay = delay;
             tokio::time::sleep(REMOVAL_DELAY).await;

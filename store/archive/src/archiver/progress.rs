@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 
-use http::{HeaderValue, Response, StatusCode, header::CONTENT_TYPE};
+use http::{HeaderValue, Response, StatusCode as HttpStatus, header::CONTENT_TYPE};
 use jiff::Timestamp;
 use prometheus_client::metrics::{counter::ConstCounter, gauge::ConstGauge};
 use prometheus_client::registry::Registry;
@@ -149,7 +149,7 @@ pub(super) async fn serve(
         };
         let status = page
             .as_ref()
-            .map_or(StatusCode::NOT_FOUND, |_| StatusCode::OK);
+            .map_or(HttpStatus::NOT_FOUND, |_| HttpStatus::OK);
         let mut response = Response::new(page.unwrap_or_default().into());
         response
             .headers_mut()

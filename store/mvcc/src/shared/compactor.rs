@@ -59,7 +59,8 @@ pub(crate) struct Job {
     pub resumed: bool,
     /// Logical bytes; 0 if the compaction is resumed.
     pub freed_bytes: u64,
-    submitted: std::time::Instant,
+    /// The time of the readers when the job first met one of them.
+    delayed_since: Option<std::time::Instant>,
 }
 
 #[derive(Debug, Default)]
@@ -90,10 +91,13 @@ struct Work {
 
 impl Work {
     fn take_job(&mut self, compactor: &Compactor) -> Option<Task> {
-        let (revision, age) = self
-            .jobs
-            .front()
-            .map(|job| (job.revision, job.submitted.elapsed()))?;
+        let (job, now) = (
+            self.jobs.front_mut()?,
+            compactor.doorbell.database.time_of_readers(),
+        );
+        job.delayed_since = job.delayed_since.or(now);
+        let age = now.zip(job.delayed_since).map(|(now, since)| now - since);
+        let (revision, age) = (job.revision, age.unwrap_or_default());
         let is_awaited = !self.waiters.0.is_empty() || !self.rewrite_waiters.0.is_empty();
         let may_wait = age
             < if is_awaited {
@@ -248,7 +252,7 @@ impl Compactor {
                 previous_compact,
                 resumed: false,
                 freed_bytes,
-                submitted: std::time::Instant::now(),
+                delayed_since: self.doorbell.database.time_of_readers(),
             }),
         }
         self.doorbell.ring();
@@ -270,7 +274,7 @@ impl Compactor {
             previous_compact,
             resumed: true,
             freed_bytes: 0,
-            submitted: std::time::Instant::now(),
+            delayed_since: self.doorbell.database.time_of_readers(),
         });
         self.doorbell.ring();
     }

@@ -4,7 +4,7 @@
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
@@ -28,6 +28,7 @@ pub(crate) struct RemovalDelays(Mutex<Delays>);
 #[derive(Default)]
 struct Delays {
     next_number: u64,
+    last_call: Option<Instant>,
     /// For each [`RemovalDelay`], the last revision that its reader has of each store, and the largest backlog of that.
     readers: HashMap<u64, HashMap<u64, (i64, u64)>>,
     /// The turns of the stores whose compactions wait.
@@ -44,9 +45,11 @@ impl RemovalDelay {
     pub(crate) fn new(
         database: Arc<Database>,
         revisions: HashMap<u64, (i64, u64)>,
+        now: Instant,
     ) -> RemovalDelay {
         let mut delays = database.removal_delays.0.lock();
         delays.next_number += 1;
+        delays.last_call = delays.last_call.max(Some(now));
         let number = delays.next_number;
         delays.readers.insert(number, revisions);
         drop(delays);
@@ -63,6 +66,12 @@ impl Drop for RemovalDelay {
 }
 
 impl Database {
+    /// This crate reads no clock, so time passes with the calls of the readers. `None` without a reader.
+    pub fn time_of_readers(&self) -> Option<Instant> {
+        let delays = self.removal_delays.0.lock();
+        delays.last_call.filter(|_| !delays.readers.is_empty())
+    }
+
     /// Whether the compaction of this store to `revision` has to wait. If so, the store gets `turn` when that may have changed.
     pub fn delays_removal(
         &self,

@@ -143,10 +143,9 @@ pub async fn name_used_across_formats(options: &Options) -> Result<()> {
     fixture
         .wait_output(&["get", "k", "--store=a", "--revision=2"], "early")
         .await?;
-    fixture
-        .expect_error(
-            &["get", "k", "--store=b", "--revision=2"],
-            "another store named b",
-        )
-        .await
+    let value = fixture
+        .output(&["get", "k", "--store=b", "--revision=2"])
+        .await?;
+    ensure!(value == "late", "the second store has given {value:?}");
+    Ok(())
 }

@@ -14,6 +14,8 @@ pub struct Lineage<'a> {
     current: Vec<&'a MainstayBackup>,
     /// Those of a former cluster with the same name.
     pub former: Vec<&'a MainstayBackup>,
+    /// The cluster offers stores. The backups of older operators do not count theirs.
+    is_host: bool,
 }
 
 impl<'a> Lineage<'a> {
@@ -32,7 +34,11 @@ impl<'a> Lineage<'a> {
             }
         };
         let (current, former) = in_phase(existing, BackupPhase::Complete).partition(is_current);
-        Lineage { current, former }
+        Lineage {
+            current,
+            former,
+            is_host: cluster.spec.stores.is_some(),
+        }
     }
 
     /// A backup of a former cluster from which the cluster of today was not restored: a restore raises the revision. The
@@ -44,7 +50,7 @@ impl<'a> Lineage<'a> {
             .filter_map(|backup| revision(backup))
             .max()?;
         let newest = self.former.first().copied()?;
-        let has_stores = newest.status.as_ref()?.stores > Some(0);
+        let has_stores = self.is_host || newest.status.as_ref()?.stores > Some(0);
         (reached <= revision(newest)? || (has_stores && reached < RAISED_BY_RESTORE))
             .then_some(newest)
     }
@@ -204,6 +210,17 @@ mod tests {
                 "{revision}"
             );
         }
+    }
+
+    #[test]
+    fn a_backup_that_has_not_counted_the_stores_of_its_host_is_kept_too() {
+        let existing = [complete("b", "new", 9), complete("a", "old", 1)];
+        let host = cluster(json!({"stores": {"namespaces": ["a"]}}), Some("new"));
+        assert!(
+            Lineage::of(&existing, Some(&host))
+                .not_continued()
+                .is_some()
+        );
     }
 
     #[test]
