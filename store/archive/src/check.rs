@@ -301,11 +301,7 @@ fn stores<'a>(
 
 /// By the names of the files.
 fn has_base(timeline: &Timeline, store: &StoreState) -> bool {
-    let has_start = store.cursor.revision == 1
-        || timeline
-            .segments
-            .first()
-            .is_some_and(|first| *first <= store.since);
+    let has_start = store.has_start_in(&timeline.segments);
     let mut bases = timeline.bases_of(store.cursor.id).iter();
     (has_start && store.gap_until == 0) || bases.any(|base| base.revision >= store.gap_until)
 }

@@ -219,6 +219,12 @@ fn seeds() {
     assert!(restores >= count);
 }
 
+/// In this seed, a store gets its first write after the segment of its creation has expired.
+#[test]
+fn an_old_empty_store_needs_no_base_for_its_first_writes() {
+    run_seed(1350).unwrap();
+}
+
 #[test]
 fn a_fault_against_each_rule_is_found() {
     // The search begins at a seed that has found the fault.

@@ -97,7 +97,8 @@ impl<'a> Reader<'a> {
                 base.segment,
             )
         });
-        let new_store = self.may_begin_empty(store).then_some(None);
+        let may_begin_empty = id != DEFAULT_STORE && store.has_start_in(&self.timeline.segments);
+        let new_store = may_begin_empty.then_some(None);
         let (mut best, new): (Option<Reading>, _) = (None, StoreCursor::of_new_store(id));
         for base in bases.into_iter().rev().map(Some).chain(new_store) {
             let start = base.map_or((new.revision, new.users_version), |base| {
@@ -117,19 +118,6 @@ impl<'a> Reader<'a> {
             }
         }
         Ok(best)
-    }
-
-    /// False if the first changes of the store have expired. To look for them would read all segments.
-    fn may_begin_empty(&self, store: &StoreState) -> bool {
-        let first = self.timeline.segments.first().copied().unwrap_or(0);
-        let bases = self
-            .timeline
-            .bases_of(store.cursor.id)
-            .iter()
-            .map(|base| (base.segment, base.revision));
-        let mut known = bases.chain([(store.changed_in, store.cursor.revision)]);
-        store.cursor.id != DEFAULT_STORE
-            && !known.any(|(segment, revision)| segment < first && revision > 1)
     }
 
     /// `None` is a new store. The two numbers are its revision and the version of its users, or those of the base.
@@ -183,12 +171,7 @@ impl<'a> Reader<'a> {
     /// The oldest base with all changes after it, even if some are missing. Returns false in that case.
     pub async fn read_all(&mut self, store: &StoreState) -> Result<(Replay, bool)> {
         let (id, revision) = (store.cursor.id, store.cursor.revision);
-        let has_start = store.gap_until == 0
-            && self
-                .timeline
-                .segments
-                .first()
-                .is_some_and(|first| *first <= store.since);
+        let has_start = store.gap_until == 0 && store.has_start_in(&self.timeline.segments);
         let (mut from, mut backup) = (1, None);
         for base in self
             .timeline

@@ -52,6 +52,9 @@ pub struct StoreState {
     /// Only a base with at least this revision leads to this state. 0 if the timeline has all its revisions.
     #[prost(int64, tag = "7")]
     pub gap_until: i64,
+    /// The segment with the first write of the store, or 0 while it is empty.
+    #[prost(uint64, tag = "8")]
+    pub written_since: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -66,6 +69,14 @@ pub struct DeletedStore {
 }
 
 impl StoreState {
+    /// Whether the store is still empty, or its first write has not expired from these segments.
+    pub fn has_start_in(&self, segments: &[u64]) -> bool {
+        self.written_since == 0
+            || segments
+                .first()
+                .is_some_and(|first| *first <= self.written_since)
+    }
+
     pub fn name(&self) -> String {
         match StoreSettings::decode(&self.settings[..]) {
             _ if self.cursor.id == DEFAULT_STORE => DEFAULT_NAME.to_owned(),
@@ -119,6 +130,9 @@ impl State {
                 store.users_in = segment;
             } else if cursor.users_version != entry.before.users_version {
                 store.users_in = 0;
+            }
+            if store.written_since == 0 && (cursor.revision > 1 || cursor.events > 0) {
+                store.written_since = segment;
             }
             if changes.has_gap {
                 store.gap_until = cursor.revision;
