@@ -177,8 +177,8 @@ monitoring:
     enabled: false
     # Labels, for the selector of your Prometheus.
     labels: {}
-    # URL of the runbook, to which the alerts link.
-    runbook: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md
+    # URL of your copy of deploy/monitoring/runbook.md. Each alert links to its section there. Default: no links.
+    runbook: ""
   # A dashboard for Grafana.
   dashboard:
     # Whether to create a ConfigMap with the dashboard.

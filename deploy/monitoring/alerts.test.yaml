@@ -18,7 +18,6 @@ tests:
           - exp_labels: {severity: warning, job: mainstay, namespace: n, cluster: db, pod: db-1}
             exp_annotations:
               summary: Member db-1 of n/db is down.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaymemberdown
 
   - name: a member has no leader
     interval: 1m
@@ -34,7 +33,6 @@ tests:
           - exp_labels: {severity: critical, job: mainstay, namespace: n, cluster: db, pod: db-0}
             exp_annotations:
               summary: "Member db-0 of n/db has no leader and accepts no writes."
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaynoleader
 
   - name: one leader change causes no alert, many changes do
     interval: 1m
@@ -50,7 +48,6 @@ tests:
           - exp_labels: {severity: warning, job: mainstay, namespace: n, cluster: b, pod: b-0}
             exp_annotations:
               summary: Member b-0 of n/b has seen 15 leader changes within 15 minutes.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayleaderchanges
 
   - name: an alarm fires immediately and once for each cluster
     interval: 1m
@@ -66,7 +63,6 @@ tests:
           - exp_labels: {severity: critical, namespace: n, cluster: db, alarm_type: NOSPACE}
             exp_annotations:
               summary: Cluster n/db has raised the alarm NOSPACE.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayalarm
 
   - name: the quota alert fires before the quota is reached
     interval: 1m
@@ -82,7 +78,6 @@ tests:
           - exp_labels: {severity: warning, job: mainstay, namespace: n, cluster: db, pod: db-0}
             exp_annotations:
               summary: Member db-0 of n/db will reach its quota within four hours at the current growth.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayspacefilling
       - alertname: MainstaySpaceLow
         eval_time: 5h
 
@@ -107,7 +102,6 @@ tests:
               pod: db-0
             exp_annotations:
               summary: The volume of db-0 of n/db has 8% free space.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaydiskfull
 
   - name: the 99th percentile of log syncs is slow
     interval: 1m
@@ -125,7 +119,6 @@ tests:
           - exp_labels: {severity: warning, job: mainstay, namespace: n, cluster: db, pod: db-0}
             exp_annotations:
               summary: "Log syncs of db-0 of n/db are slow: the 99th percentile is 972.8ms."
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaydiskslow
 
   - name: errors of the server count, errors of callers do not
     interval: 1m
@@ -145,7 +138,6 @@ tests:
           - exp_labels: {severity: critical, namespace: n, cluster: db, grpc_service: etcdserverpb.KV, grpc_method: Put}
             exp_annotations:
               summary: 50% of the Put calls to n/db fail.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayrequestsfail
 
   - name: no operator runs, or none has the Lease
     interval: 1m
@@ -161,14 +153,12 @@ tests:
           - exp_labels: {severity: critical}
             exp_annotations:
               summary: "No Mainstay operator is running. Clusters are not repaired or changed."
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayoperatordown
       - alertname: MainstayOperatorIdle
         eval_time: 5m
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
               summary: "No Mainstay operator has the Lease. Clusters are not repaired or changed."
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayoperatoridle
 
   - name: a hibernated cluster causes no quorum alert
     interval: 1m
@@ -188,7 +178,6 @@ tests:
           - exp_labels: {severity: critical, job: mainstay-operator, namespace: n, name: broken}
             exp_annotations:
               summary: n/broken has no quorum.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayclusterwithoutquorum
 
   - name: a certificate that is renewed in time causes no alert
     interval: 1m
@@ -204,7 +193,6 @@ tests:
           - exp_labels: {severity: warning, job: mainstay, namespace: n, cluster: b, pod: b-0, side: client}
             exp_annotations:
               summary: A certificate that b-0 of n/b uses expires in 1d 0h 0m 0s.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaycertificateexpiring
 
   - name: failed and late backups cause alerts, a suspended schedule does not
     interval: 1m
@@ -231,14 +219,12 @@ tests:
           - exp_labels: {severity: warning, job: mainstay-operator, namespace: n, name: failed}
             exp_annotations:
               summary: The last backup of the schedule n/failed failed.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaybackupfailed
       - alertname: MainstayRestoreDrillFailed
         eval_time: 30m
         exp_alerts:
           - exp_labels: {severity: critical, job: mainstay-operator, namespace: n, name: failed}
             exp_annotations:
               summary: The newest backup of the schedule n/failed failed its restore drill.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayrestoredrillfailed
       - alertname: MainstayBackupOld
         eval_time: 2h50m
       - alertname: MainstayBackupOld
@@ -247,7 +233,6 @@ tests:
           - exp_labels: {severity: warning, job: mainstay-operator, namespace: n, name: late}
             exp_annotations:
               summary: The schedule n/late has had no verified backup since one was due 3h 0m 0s ago.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaybackupold
 
   - name: an archive that stops or has a gap causes an alert
     interval: 1m
@@ -265,14 +250,12 @@ tests:
           - exp_labels: {severity: warning, job: mainstay-operator, namespace: n, name: stopped}
             exp_annotations:
               summary: Recent writes are missing in the archive of the schedule n/stopped.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchivebehind
       - alertname: MainstayArchiveGap
         eval_time: 15m
         exp_alerts:
           - exp_labels: {severity: warning, job: mainstay-operator, namespace: n, name: good}
             exp_annotations:
               summary: The archive of the schedule n/good has a gap.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchivegap
       - alertname: MainstayArchiveGap
         eval_time: 70m
 
@@ -314,49 +297,42 @@ tests:
           - exp_labels: {severity: warning, job: mainstay-operator, namespace: n, name: a}
             exp_annotations:
               summary: The archive of the schedule n/a lacks the newest state of a store.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchiveincomplete
       - alertname: MainstayArchiveDamaged
         eval_time: 20m
         exp_alerts:
           - exp_labels: {severity: warning, job: mainstay-operator, namespace: n, name: a}
             exp_annotations:
               summary: The archive of the schedule n/a has damaged files.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchivedamaged
       - alertname: MainstayArchiveProblem
         eval_time: 25m
         exp_alerts:
           - exp_labels: {severity: warning, job: mainstay-operator, namespace: n, name: a}
             exp_annotations:
               summary: The archive of the schedule n/a needs attention.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchiveproblem
       - alertname: MainstayArchiverBehind
         eval_time: 20m
         exp_alerts:
           - exp_labels: {severity: warning, job: mainstay-archive, instance: a}
             exp_annotations:
               summary: Recent writes are missing in the archive of a.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchiverbehind
       - alertname: MainstayArchiverIncomplete
         eval_time: 20m
         exp_alerts:
           - exp_labels: {severity: warning, job: mainstay-archive, instance: a}
             exp_annotations:
               summary: The archive of a lacks the newest state of a store.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchiverincomplete
       - alertname: MainstayArchiverDamaged
         eval_time: 20m
         exp_alerts:
           - exp_labels: {severity: warning, job: mainstay-archive, instance: a}
             exp_annotations:
               summary: The archive of a has damaged files.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchiverdamaged
       - alertname: MainstayArchiverUnverified
         eval_time: 30h
         exp_alerts:
           - exp_labels: {severity: warning, job: mainstay-archive, instance: a}
             exp_annotations:
               summary: The archive of a has not been read back for more than a day.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchiverunverified
 
   - name: a backup that stays stuck causes an alert, one that waits for a moment does not
     interval: 1m
@@ -372,7 +348,6 @@ tests:
           - exp_labels: {severity: warning, job: mainstay-operator, namespace: n, name: stuck}
             exp_annotations:
               summary: The backup n/stuck has been stuck for 15 minutes.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaybackupstuck
 
   - name: a problem without a failed member causes its own alert
     interval: 1m
@@ -398,7 +373,6 @@ tests:
           - exp_labels: {severity: warning, job: mainstay-operator, namespace: n, name: refused}
             exp_annotations:
               summary: n/refused needs attention, although all its members are ready.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayclusterdegraded
 
   - name: a cluster that stays paused causes an alert
     interval: 4m
@@ -418,7 +392,6 @@ tests:
           - exp_labels: {severity: warning, namespace: n, name: forgotten}
             exp_annotations:
               summary: n/forgotten has been paused for a day. The operator does not repair it or renew its certificates.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayclusterpaused
 
   - name: what the operator cannot read causes alerts
     interval: 1m
@@ -436,14 +409,12 @@ tests:
           - exp_labels: {severity: warning, job: mainstay-operator, kind: MainstayBackupSchedule, namespace: n, name: odd}
             exp_annotations:
               summary: The operator cannot read MainstayBackupSchedule n/odd, and ignores it.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayresourceunreadable
       - alertname: MainstayNamespaceUnreadable
         eval_time: 20m
         exp_alerts:
           - exp_labels: {severity: warning, job: mainstay-operator, namespace: gone}
             exp_annotations:
               summary: The operator cannot list the clusters of the namespace gone.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaynamespaceunreadable
   - name: unmet declarations and repeated drift cause alerts
     interval: 1m
     input_series:
@@ -464,14 +435,12 @@ tests:
           - exp_labels: {severity: warning, job: mainstay-operator, kind: MainstayKeySet, namespace: n, name: web}
             exp_annotations:
               summary: MainstayKeySet n/web has not matched its spec for 15 minutes.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaydeclarationunmet
       - alertname: MainstayDriftsRepeat
         eval_time: 40m
         exp_alerts:
           - exp_labels: {severity: warning, kind: MainstayKeySet}
             exp_annotations:
               summary: The operator corrected 150 changes that others made to resources of kind MainstayKeySet within 15 minutes.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaydriftsrepeat
   - name: a store stays at a limit
     interval: 1m
     input_series:
@@ -486,4 +455,3 @@ tests:
           - exp_labels: {severity: warning, namespace: n, cluster: db, store: a, limit: OVER-MEMORY}
             exp_annotations:
               summary: The store a of cluster n/db is in the state OVER-MEMORY.
-              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaystoreatlimit

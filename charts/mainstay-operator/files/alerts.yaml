@@ -3,6 +3,8 @@
 # They expect the members as job "mainstay" with the labels namespace, pod and cluster, and the operator as job
 # "mainstay-operator". The monitors of the chart configure this. An archiver outside of Kubernetes is the job
 # "mainstay-archive". `promtool check rules` checks this file.
+#
+# runbook.md has a section for each alert. The chart adds a link to it if `monitoring.rules.runbook` is set.
 groups:
   - name: mainstay-members
     rules:
@@ -13,7 +15,6 @@ groups:
           severity: warning
         annotations:
           summary: "Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is down."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaymemberdown
       - alert: MainstayNoLeader
         expr: etcd_server_has_leader{job="mainstay"} == 0
         for: 1m
@@ -21,7 +22,6 @@ groups:
           severity: critical
         annotations:
           summary: "Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} has no leader and accepts no writes."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaynoleader
       - alert: MainstayLeaderChanges
         expr: increase(etcd_server_leader_changes_seen_total{job="mainstay"}[15m]) >= 4
         for: 5m
@@ -29,7 +29,6 @@ groups:
           severity: warning
         annotations:
           summary: "Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} has seen {{ $value | humanize }} leader changes within 15 minutes."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayleaderchanges
       - alert: MainstayAlarm
         expr: max by (namespace, cluster, alarm_type) (etcd_debugging_server_alarms{job="mainstay"}) > 0
         for: 0m
@@ -37,7 +36,6 @@ groups:
           severity: critical
         annotations:
           summary: "Cluster {{ $labels.namespace }}/{{ $labels.cluster }} has raised the alarm {{ $labels.alarm_type }}."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayalarm
       - alert: MainstayStoreAtLimit
         expr: max by (namespace, cluster, store, limit) (mainstay_store_limit_reached{job="mainstay"}) > 0
         for: 2m
@@ -45,7 +43,6 @@ groups:
           severity: warning
         annotations:
           summary: "The store {{ $labels.store }} of cluster {{ $labels.namespace }}/{{ $labels.cluster }} is in the state {{ $labels.limit }}."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaystoreatlimit
       - alert: MainstaySpaceLow
         expr: etcd_mvcc_db_total_size_in_bytes{job="mainstay"} / etcd_server_quota_backend_bytes{job="mainstay"} > 0.85
         for: 10m
@@ -53,7 +50,6 @@ groups:
           severity: warning
         annotations:
           summary: "Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} uses {{ $value | humanizePercentage }} of its quota."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayspacelow
       - alert: MainstaySpaceFilling
         expr: predict_linear(etcd_mvcc_db_total_size_in_bytes{job="mainstay"}[4h], 4 * 3600) > etcd_server_quota_backend_bytes{job="mainstay"}
         for: 15m
@@ -61,7 +57,6 @@ groups:
           severity: warning
         annotations:
           summary: "Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} will reach its quota within four hours at the current growth."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayspacefilling
       - alert: MainstayDiskFull
         expr: mainstay_disk_free_bytes{job="mainstay"} / mainstay_disk_size_bytes{job="mainstay"} < 0.1
         for: 5m
@@ -69,7 +64,6 @@ groups:
           severity: critical
         annotations:
           summary: "The volume of {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} has {{ $value | humanizePercentage }} free space."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaydiskfull
       - alert: MainstayDiskSlow
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job="mainstay"}[5m])) > 0.5
         for: 10m
@@ -77,7 +71,6 @@ groups:
           severity: warning
         annotations:
           summary: "Log syncs of {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} are slow: the 99th percentile is {{ $value | humanizeDuration }}."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaydiskslow
       - alert: MainstayCommitSlow
         expr: histogram_quantile(0.99, rate(etcd_disk_backend_commit_duration_seconds_bucket{job="mainstay"}[5m])) > 0.25
         for: 10m
@@ -85,7 +78,6 @@ groups:
           severity: warning
         annotations:
           summary: "Database commits of {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} are slow: the 99th percentile is {{ $value | humanizeDuration }}."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaycommitslow
       - alert: MainstayPeerSlow
         expr: histogram_quantile(0.99, rate(etcd_network_peer_round_trip_time_seconds_bucket{job="mainstay"}[5m])) > 0.15
         for: 10m
@@ -93,7 +85,6 @@ groups:
           severity: warning
         annotations:
           summary: "Messages from {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} to {{ $labels.To }} have a round trip time of {{ $value | humanizeDuration }}."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaypeerslow
       - alert: MainstayPeerUnreachable
         expr: rate(etcd_network_peer_sent_failures_total{job="mainstay"}[5m]) > 0.1
         for: 10m
@@ -101,7 +92,6 @@ groups:
           severity: warning
         annotations:
           summary: "Messages from {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} to {{ $labels.To }} fail."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaypeerunreachable
       - alert: MainstayProposalsFail
         expr: increase(etcd_server_proposals_failed_total{job="mainstay"}[15m]) > 5
         for: 15m
@@ -109,7 +99,6 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value | humanize }} proposals have failed on {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} within 15 minutes."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayproposalsfail
       - alert: MainstayRequestsFail
         expr: sum by (namespace, cluster, grpc_service, grpc_method) (rate(grpc_server_handled_total{job="mainstay", grpc_type="unary", grpc_code=~"Unknown|DeadlineExceeded|Internal|Unavailable|DataLoss"}[5m])) / sum by (namespace, cluster, grpc_service, grpc_method) (rate(grpc_server_handled_total{job="mainstay", grpc_type="unary"}[5m])) > 0.05
         for: 10m
@@ -117,7 +106,6 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $value | humanizePercentage }} of the {{ $labels.grpc_method }} calls to {{ $labels.namespace }}/{{ $labels.cluster }} fail."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayrequestsfail
       - alert: MainstayRequestsSlow
         expr: histogram_quantile(0.99, sum by (namespace, cluster, type, le) (rate(etcd_server_request_duration_seconds_bucket{job="mainstay"}[5m]))) > 1
         for: 10m
@@ -125,7 +113,6 @@ groups:
           severity: warning
         annotations:
           summary: "Requests of type {{ $labels.type }} to {{ $labels.namespace }}/{{ $labels.cluster }} are slow: the 99th percentile is {{ $value | humanizeDuration }}."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayrequestsslow
       - alert: MainstayWatchersSlow
         expr: etcd_debugging_mvcc_slow_watcher_total{job="mainstay"} > 0
         for: 15m
@@ -133,7 +120,6 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value | humanize }} watchers of {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} have been behind for 15 minutes."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaywatchersslow
       - alert: MainstayFilesFew
         expr: process_open_fds{job="mainstay"} / process_max_fds{job="mainstay"} > 0.8
         for: 10m
@@ -141,7 +127,6 @@ groups:
           severity: warning
         annotations:
           summary: "Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} uses {{ $value | humanizePercentage }} of its open file limit."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayfilesfew
       - alert: MainstayCertificateExpiring
         expr: mainstay_tls_certificate_expiry_timestamp_seconds{job="mainstay"} - time() < 7 * 86400
         for: 1h
@@ -149,7 +134,6 @@ groups:
           severity: warning
         annotations:
           summary: "A certificate that {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} uses expires in {{ $value | humanizeDuration }}."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaycertificateexpiring
       - alert: MainstayVersionsDiffer
         expr: count by (namespace, cluster) (count by (namespace, cluster, server_version) (etcd_server_version{job="mainstay"})) > 1
         for: 1h
@@ -157,7 +141,6 @@ groups:
           severity: warning
         annotations:
           summary: "The members of {{ $labels.namespace }}/{{ $labels.cluster }} have run different versions for an hour."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayversionsdiffer
       - alert: MainstayLogLinesDropped
         expr: increase(mainstay_log_dropped_lines_total{job="mainstay"}[15m]) > 0
         for: 0m
@@ -165,7 +148,6 @@ groups:
           severity: warning
         annotations:
           summary: "Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} dropped {{ $value | humanize }} log lines."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayloglinesdropped
   - name: mainstay-archiver
     rules:
       - alert: MainstayArchiverBehind
@@ -175,7 +157,6 @@ groups:
           severity: warning
         annotations:
           summary: "Recent writes are missing in the archive of {{ $labels.instance }}."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchiverbehind
       - alert: MainstayArchiverIncomplete
         expr: mainstay_archive_unrestorable_stores{job="mainstay-archive"} > 0
         for: 15m
@@ -183,7 +164,6 @@ groups:
           severity: warning
         annotations:
           summary: "The archive of {{ $labels.instance }} lacks the newest state of a store."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchiverincomplete
       - alert: MainstayArchiverDamaged
         expr: mainstay_archive_damaged_files{job="mainstay-archive"} > 0
         for: 0m
@@ -191,7 +171,6 @@ groups:
           severity: warning
         annotations:
           summary: "The archive of {{ $labels.instance }} has damaged files."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchiverdamaged
       - alert: MainstayArchiverUnverified
         expr: time() - mainstay_archive_last_verified_timestamp_seconds{job="mainstay-archive"} > 26 * 3600
         for: 3h
@@ -199,7 +178,6 @@ groups:
           severity: warning
         annotations:
           summary: "The archive of {{ $labels.instance }} has not been read back for more than a day."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchiverunverified
   - name: mainstay-operator
     rules:
       - alert: MainstayOperatorDown
@@ -209,7 +187,6 @@ groups:
           severity: critical
         annotations:
           summary: "No Mainstay operator is running. Clusters are not repaired or changed."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayoperatordown
       - alert: MainstayOperatorIdle
         expr: max(mainstay_operator_leader{job="mainstay-operator"}) == 0
         for: 5m
@@ -217,7 +194,6 @@ groups:
           severity: critical
         annotations:
           summary: "No Mainstay operator has the Lease. Clusters are not repaired or changed."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayoperatoridle
       - alert: MainstayOperatorFailing
         expr: sum by (kind) (rate(mainstay_operator_reconcile_failures_total{job="mainstay-operator"}[10m])) / sum by (kind) (rate(mainstay_operator_reconciles_total{job="mainstay-operator"}[10m])) > 0.25
         for: 15m
@@ -225,7 +201,6 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value | humanizePercentage }} of the operator's reconciles of kind {{ $labels.kind }} fail."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayoperatorfailing
       - alert: MainstayClusterStale
         expr: time() - mainstay_operator_cluster_last_success_timestamp_seconds{job="mainstay-operator"} > 1800
         for: 5m
@@ -233,7 +208,6 @@ groups:
           severity: warning
         annotations:
           summary: "The operator has not reconciled {{ $labels.namespace }}/{{ $labels.name }} successfully for {{ $value | humanizeDuration }}."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayclusterstale
       - alert: MainstayClusterWithoutQuorum
         expr: mainstay_operator_cluster_quorum{job="mainstay-operator"} == 0 and mainstay_operator_cluster_members{job="mainstay-operator"} > 0
         for: 2m
@@ -241,7 +215,6 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.name }} has no quorum."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayclusterwithoutquorum
       - alert: MainstayClusterIncomplete
         expr: mainstay_operator_cluster_ready_members{job="mainstay-operator"} < mainstay_operator_cluster_members{job="mainstay-operator"}
         for: 15m
@@ -249,7 +222,6 @@ groups:
           severity: warning
         annotations:
           summary: "Only {{ $value | humanize }} members of {{ $labels.namespace }}/{{ $labels.name }} are ready."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayclusterincomplete
       - alert: MainstayClusterDegraded
         expr: mainstay_operator_cluster_degraded{job="mainstay-operator"} == 1 unless mainstay_operator_cluster_ready_members{job="mainstay-operator"} < mainstay_operator_cluster_members{job="mainstay-operator"}
         for: 15m
@@ -257,7 +229,6 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.name }} needs attention, although all its members are ready."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayclusterdegraded
       - alert: MainstayClusterPaused
         expr: max by (namespace, name) (mainstay_operator_cluster_paused{job="mainstay-operator"}) == 1
         for: 1d
@@ -265,7 +236,6 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.name }} has been paused for a day. The operator does not repair it or renew its certificates."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayclusterpaused
       - alert: MainstayClusterCertificateExpiring
         expr: mainstay_operator_cluster_certificate_expiry_timestamp_seconds{job="mainstay-operator"} - time() < 7 * 86400
         for: 1h
@@ -273,7 +243,6 @@ groups:
           severity: warning
         annotations:
           summary: "A certificate of {{ $labels.namespace }}/{{ $labels.name }} expires in {{ $value | humanizeDuration }} and has not been renewed."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayclustercertificateexpiring
       - alert: MainstayArchiveBehind
         expr: time() - mainstay_operator_archive_last_timestamp_seconds{job="mainstay-operator"} > 180
         for: 5m
@@ -281,7 +250,6 @@ groups:
           severity: warning
         annotations:
           summary: "Recent writes are missing in the archive of the schedule {{ $labels.namespace }}/{{ $labels.name }}."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchivebehind
       - alert: MainstayArchiveGap
         expr: time() - mainstay_operator_archive_gap_timestamp_seconds{job="mainstay-operator"} < 3600
         for: 0m
@@ -289,7 +257,6 @@ groups:
           severity: warning
         annotations:
           summary: "The archive of the schedule {{ $labels.namespace }}/{{ $labels.name }} has a gap."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchivegap
       - alert: MainstayArchiveIncomplete
         expr: mainstay_operator_archive_unrestorable_stores{job="mainstay-operator"} > 0
         for: 15m
@@ -297,7 +264,6 @@ groups:
           severity: warning
         annotations:
           summary: "The archive of the schedule {{ $labels.namespace }}/{{ $labels.name }} lacks the newest state of a store."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchiveincomplete
       - alert: MainstayArchiveDamaged
         expr: mainstay_operator_archive_damaged_files{job="mainstay-operator"} > 0
         for: 0m
@@ -305,7 +271,6 @@ groups:
           severity: warning
         annotations:
           summary: "The archive of the schedule {{ $labels.namespace }}/{{ $labels.name }} has damaged files."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchivedamaged
       - alert: MainstayArchiveProblem
         expr: mainstay_operator_archive_problem{job="mainstay-operator"} == 1
         for: 20m
@@ -313,7 +278,6 @@ groups:
           severity: warning
         annotations:
           summary: "The archive of the schedule {{ $labels.namespace }}/{{ $labels.name }} needs attention."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchiveproblem
       - alert: MainstayBackupFailed
         expr: mainstay_operator_backup_last_failed{job="mainstay-operator"} == 1
         for: 0m
@@ -321,7 +285,6 @@ groups:
           severity: warning
         annotations:
           summary: "The last backup of the schedule {{ $labels.namespace }}/{{ $labels.name }} failed."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaybackupfailed
       - alert: MainstayBackupOld
         expr: time() - mainstay_operator_backup_due_timestamp_seconds{job="mainstay-operator"} > 0
         for: 2h
@@ -329,7 +292,6 @@ groups:
           severity: warning
         annotations:
           summary: "The schedule {{ $labels.namespace }}/{{ $labels.name }} has had no verified backup since one was due {{ $value | humanizeDuration }} ago."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaybackupold
       - alert: MainstayBackupStuck
         expr: mainstay_operator_backup_stuck{job="mainstay-operator"} == 1
         for: 15m
@@ -337,7 +299,6 @@ groups:
           severity: warning
         annotations:
           summary: "The backup {{ $labels.namespace }}/{{ $labels.name }} has been stuck for 15 minutes."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaybackupstuck
       - alert: MainstayRestoreDrillFailed
         expr: mainstay_operator_restore_drill_last_failed{job="mainstay-operator"} == 1
         for: 0m
@@ -345,7 +306,6 @@ groups:
           severity: critical
         annotations:
           summary: "The newest backup of the schedule {{ $labels.namespace }}/{{ $labels.name }} failed its restore drill."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayrestoredrillfailed
       - alert: MainstayResourceUnreadable
         expr: mainstay_operator_resource_unreadable{job="mainstay-operator"} == 1
         for: 15m
@@ -353,7 +313,6 @@ groups:
           severity: warning
         annotations:
           summary: "The operator cannot read {{ $labels.kind }} {{ $labels.namespace }}/{{ $labels.name }}, and ignores it."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayresourceunreadable
       - alert: MainstayNamespaceUnreadable
         expr: mainstay_operator_namespace_readable{job="mainstay-operator"} == 0
         for: 15m
@@ -361,7 +320,6 @@ groups:
           severity: warning
         annotations:
           summary: "The operator cannot list the clusters of the namespace {{ $labels.namespace }}."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaynamespaceunreadable
       - alert: MainstayDeclarationUnmet
         expr: mainstay_operator_declared_ready{job="mainstay-operator"} == 0
         for: 15m
@@ -369,7 +327,6 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.kind }} {{ $labels.namespace }}/{{ $labels.name }} has not matched its spec for 15 minutes."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaydeclarationunmet
       - alert: MainstayDriftsRepeat
         expr: sum by (kind) (increase(mainstay_operator_drifts_corrected_total{job="mainstay-operator"}[15m])) > 30
         for: 15m
@@ -377,4 +334,3 @@ groups:
           severity: warning
         annotations:
           summary: "The operator corrected {{ $value | humanize }} changes that others made to resources of kind {{ $labels.kind }} within 15 minutes."
-          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaydriftsrepeat

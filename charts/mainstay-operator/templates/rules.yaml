@@ -1,5 +1,12 @@
 {{- if and .Values.monitoring.rules.enabled (.Capabilities.APIVersions.Has "monitoring.coreos.com/v1/PrometheusRule") }}
-{{- $page := "https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md" }}
+{{- $alerts := include "operator.withClusterLabel" (list . "files/alerts.yaml") | fromYaml }}
+{{- with $page := .Values.monitoring.rules.runbook }}
+{{- range $alerts.groups }}
+{{- range .rules }}
+{{- $_ := set .annotations "runbook_url" (printf "%s#%s" $page (lower .alert)) }}
+{{- end }}
+{{- end }}
+{{- end }}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
@@ -8,5 +15,5 @@ metadata:
   labels:
     {{- include "operator.labelsWith" (list . .Values.monitoring.rules.labels) | nindent 4 }}
 spec:
-  {{- include "operator.withClusterLabel" (list . "files/alerts.yaml") | replace $page .Values.monitoring.rules.runbook | nindent 2 }}
+  {{- toYaml $alerts | nindent 2 }}
 {{- end }}

@@ -119,7 +119,11 @@ fn queries() -> Result<Vec<String>> {
 
 fn alerts() -> Result<Vec<Value>> {
     let file: Value = serde_yaml::from_str(&paths::read("deploy/monitoring/alerts.yaml")?)?;
-    let groups = manifest::list(&file, "groups")?;
+    alerts_of(&file)
+}
+
+fn alerts_of(rules: &Value) -> Result<Vec<Value>> {
+    let groups = manifest::list(rules, "groups")?;
     let rules = groups.iter().filter_map(|group| group["rules"].as_array());
     Ok(rules.flatten().cloned().collect())
 }
@@ -192,7 +196,7 @@ fn sources(folder: &Path) -> Result<String> {
     Ok(text)
 }
 
-/// Each alert has a severity, a summary, a link to the runbook, and a section there.
+/// Each alert has a severity, a summary, and a section in the runbook.
 pub fn check_runbook() -> Result<()> {
     let page = paths::read("deploy/monitoring/runbook.md")?;
     let sections = page.lines().filter_map(|line| line.strip_prefix("## "));
@@ -206,18 +210,35 @@ pub fn check_runbook() -> Result<()> {
         if severity != "warning" && severity != "critical" {
             bail!("{name} has the severity {severity}");
         }
-        let annotations = &alert["annotations"];
-        let link = annotations["runbook_url"].as_str().unwrap_or_default();
-        let section = name.to_lowercase();
-        if !link.ends_with(&format!("/deploy/monitoring/runbook.md#{section}")) {
-            bail!("{name} has a wrong runbook_url: {link:?}");
-        }
-        if annotations["summary"].as_str().is_none_or(str::is_empty) {
+        let summary = alert["annotations"]["summary"].as_str();
+        if summary.is_none_or(str::is_empty) {
             bail!("{name} has no summary");
         }
     }
     if !sections.is_empty() {
         bail!("sections of the runbook without an alert: {sections:?}");
+    }
+    Ok(())
+}
+
+/// The chart's alerts are those of the file. They have links only if `monitoring.rules.runbook` is set.
+pub fn check_runbook_links(helm: &Helm) -> Result<()> {
+    const PAGE: &str = "https://wiki.example/mainstay?page=1&view=full";
+    let rendered = |page: &str| {
+        let runbook = format!("monitoring.rules.runbook:={}", json!(page));
+        let objects = helm.template(&["monitoring.rules.enabled=true", &runbook])?;
+        alerts_of(&manifest::only(&objects, "PrometheusRule")?["spec"])
+    };
+    let mut expected = alerts()?;
+    if rendered("")? != expected || json!(expected).to_string().contains("://") {
+        bail!("without a runbook, the alerts must be those of the file, and have no link");
+    }
+    for alert in &mut expected {
+        let section = manifest::text(alert, "alert")?.to_lowercase();
+        alert["annotations"]["runbook_url"] = json!(format!("{PAGE}#{section}"));
+    }
+    if rendered(PAGE)? != expected {
+        bail!("with a runbook, each alert must link to its section");
     }
     Ok(())
 }

@@ -117,6 +117,7 @@ fn without_server(flags: &Flags) -> Vec<Case> {
         Case::new("dockerfiles", images::check),
         Case::new("alerts", |_| alerts::check_rules()),
         Case::new("alerts-have-a-runbook", |_| alerts::check_runbook()),
+        Case::new("alerts-link-to-the-runbook", alerts::check_runbook_links),
         Case::new("cluster-label", alerts::check_cluster_label),
         Case::new("dashboard", |_| alerts::check_dashboard()),
         Case::new("metrics-exist", |_| alerts::check_metrics_exist()),
