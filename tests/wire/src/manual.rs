@@ -1,6 +1,11 @@
-//! Runs the commands of the manual's pages, as they are written there, on three simulated machines.
+//! Runs the commands of the manual's pages, as they are written there. Those for administrators run on three simulated
+//! machines, and `examples` follows those for users.
 
+mod computer;
+mod examples;
 mod machines;
+mod shown;
+mod terminal;
 
 use anyhow::{Result, ensure};
 use mainstay_harness::manual::blocks;
@@ -13,11 +18,13 @@ use machines::Machines;
 const ARCHIVE_SETTINGS: &str = "ARCHIVE=archive CERTS=certs/clients/root\n";
 
 pub fn cases(_flags: &Flags) -> Vec<Case> {
-    vec![
+    let mut cases = examples::cases();
+    cases.extend([
         case("three members with TLS, an upgrade, a restore", operate)
             .needs(release::NEED, release::is_available(release::PREVIOUS)),
         case("a migration from etcd, and back", migrate),
-    ]
+    ]);
+    cases
 }
 
 /// The shell blocks of a page. Fails if it has another number, so that no new block goes untested.

@@ -1,0 +1,18 @@
+#!/bin/sh
+# The cargo of the pages. It compiles nothing: it runs the programs that were built for this test run.
+built="$HOME/../built"
+case "$1 $2" in
+"xtask up")
+    shift
+    MAINSTAY_BIN="$built/mainstay" exec "$built/xtask" "$@"
+    ;;
+"xtask check" | "xtask test")
+    # These tasks run this test, so only their arguments are checked.
+    shift
+    exec "$built/xtask" "$@" --help
+    ;;
+*)
+    echo "the test of the manual cannot run: cargo $*" >&2
+    exit 1
+    ;;
+esac
