@@ -3,7 +3,7 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
@@ -25,6 +25,9 @@ const START_LIMIT: Duration = Duration::from_secs(60);
 
 #[derive(clap::Args)]
 pub struct Options {
+    /// Also run `cargo install --path`, with optimisation, and print its time and size; takes long
+    #[arg(long)]
+    from_clone: bool,
     /// Also run `cargo install --git` for the last commit, with and without `--locked`; takes long
     #[arg(long)]
     from_git: bool,
@@ -35,6 +38,9 @@ pub fn run(options: &Options) -> Result<()> {
     let folder = env::temp_dir().join(format!("mainstay-installed-{}", std::process::id()));
     fs::create_dir(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     let mut outcome = from_packages(&folder);
+    if options.from_clone {
+        outcome = outcome.and_then(|()| from_clone(&folder));
+    }
     if options.from_git && !paths::checkout()?.join(".git").exists() {
         println!("skipped, needs {}: cargo install --git", release::NEED);
     } else if options.from_git {
@@ -90,6 +96,27 @@ fn from_packages(folder: &Path) -> Result<()> {
     ensure!(is_valid, "systemd refuses the unit: {}", output.stderr);
     println!("systemd-analyze accepts the unit");
     Ok(())
+}
+
+fn from_clone(folder: &Path) -> Result<()> {
+    let root = folder.join("clone");
+    let begin = Instant::now();
+    let mut cargo = paths::cargo(&["install", "--locked", "--path", "store/server", "--root"])?;
+    tasks::run_command(cargo.arg(&root))?;
+    let program = root.join("bin/mainstay");
+    let megabytes = fs::metadata(&program)?.len() / 1_000_000;
+    println!("installed {megabytes} MB in {:.0?}", begin.elapsed());
+    // binutils comes with the C++ compiler.
+    let sections = command::output(Command::new("readelf").arg("-SW").arg(&program))?;
+    ensure!(
+        !sections.contains(".debug_info"),
+        "the installed server has debug information"
+    );
+    ensure!(
+        sections.contains(".symtab"),
+        "the installed server has no symbols, which perf and backtraces need"
+    );
+    store_a_key("the clone", &program, folder)
 }
 
 fn from_git(folder: &Path) -> Result<()> {

@@ -30,7 +30,7 @@ pub fn quick_build() -> Result<PathBuf> {
     if let Some(program) = std::env::var_os("MAINSTAY_BIN") {
         return Ok(PathBuf::from(program));
     }
-    eprintln!("building mainstay (the first time, this takes about 10 minutes on two cores)");
+    eprintln!("building mainstay (the first time, this takes about 12 minutes on two cores)");
     // The only default feature is jemalloc, which takes more than a minute to compile.
     let mut cargo = paths::cargo(&["build", "--profile", "test", "--no-default-features"])?;
     let mut cache = paths::cache()?;

@@ -1,5 +1,6 @@
 //! The rules of this repository.
 
+mod addresses;
 mod dependencies;
 mod links;
 mod sources;
