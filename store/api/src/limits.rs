@@ -180,9 +180,12 @@ pub const CLIENT_VERSIONS: usize = 16;
 /// The maximum length of a `client-api-version`. Longer ones count as `other`.
 pub const CLIENT_VERSION_BYTES: usize = 32;
 
-/// The default of `--max-concurrent-streams`, per connection. At this limit, a client must wait until
-/// one of its streams ends. Kubernetes and etcd clients open a few hundred streams. etcd has no limit.
-pub const CONCURRENT_STREAMS: u32 = 10_000;
+/// The default of `--max-concurrent-streams`, as in etcd: no limit. At a limit, gRPC libraries wait without an error, and
+/// jetcd has a stream for each watcher.
+pub const CONCURRENT_STREAMS: u32 = u32::MAX;
+
+/// A connection that opens more streams before it is authenticated is closed.
+pub const UNAUTHENTICATED_STREAMS: usize = 10_000;
 
 /// A message or JSON object up to this size, compressed or not, is decoded before its client is
 /// authenticated. Longer ones are read only with a valid token or certificate.

@@ -16,6 +16,7 @@ mod password_cost;
 mod passwords;
 mod refusals;
 mod throttle;
+mod wrong_passwords;
 
 use std::sync::Arc;
 
@@ -275,12 +276,29 @@ impl Logins {
         // A backup or an earlier release can bring such a hash.
         let cost = user.map_or(Ok(()), |user| self.check_cost(user.password_hash()));
         cost.inspect_err(|_| log_refusal("the hash costs more than --max-store-password-cost"))?;
-        let attempt = self.throttle.attempt(name, credentials.address());
-        let attempt = attempt.ok_or_else(|| {
+        let too_many = || {
             refuse(Reason::ManyFailures);
             Error::TooManyRequests
-        })?;
+        };
+        let wrong = || {
+            tracing::warn!(
+                reason = user.map_or("unknown user", |_| "invalid password"),
+                user = %name_in_log,
+                %remote,
+                "login failed: wrong password or unknown user"
+            );
+            Error::AuthFailed
+        };
         let hash = user.map(|user| Bytes::copy_from_slice(user.password_hash()));
+        let address = credentials.address();
+        let guess = self
+            .throttle
+            .guess(name, address, hash.as_deref(), password);
+        if self.throttle.has_failed_before(guess) {
+            let is_within_limit = self.throttle.count_repetition(name, address);
+            return Err(if is_within_limit { wrong() } else { too_many() });
+        }
+        let attempt = self.throttle.attempt(name, address).ok_or_else(too_many)?;
         let queue = attempt.queue();
         let verified = self.passwords.verify(password.clone(), hash, &queue).await;
         let is_correct = verified.inspect_err(|error| {
@@ -289,13 +307,8 @@ impl Logins {
             }
         })?;
         if !is_correct {
-            tracing::warn!(
-                reason = user.map_or("unknown user", |_| "invalid password"),
-                user = %name_in_log,
-                %remote,
-                "login failed: wrong password or unknown user"
-            );
-            return Err(Error::AuthFailed);
+            attempt.record_failure(guess);
+            return Err(wrong());
         }
         attempt.record_success();
         Ok(VerifiedPassword {
@@ -318,6 +331,18 @@ impl Logins {
     /// Hashes a password for storage.
     pub async fn hash(&self, password: Zeroizing<String>) -> Result<Bytes, Error> {
         self.passwords.hash(password).await
+    }
+
+    /// Hashes the new password of a user. If it is the present one, the hash stays, and so do the user's open calls.
+    /// Only for callers with the role root: the time of this call depends on the user's hash.
+    pub async fn hash_for(&self, name: &str, password: Zeroizing<String>) -> Result<Bytes, Error> {
+        let stored = self
+            .registry()
+            .user(name)
+            .map(|user| Bytes::copy_from_slice(user.password_hash()));
+        self.passwords
+            .hash_or_keep(password, stored.unwrap_or_default())
+            .await
     }
 
     /// Returns a signed token, or `None` for simple tokens. A simple token needs a log entry instead of a signature.

@@ -254,10 +254,7 @@ async fn respond(
         Listener::Client {
             protocols: Protocols::Grpc,
             ..
-        } => {
-            http::wrong_port::log_not_grpc(&request);
-            return Err(GrpcOnly);
-        }
+        } => http::wrong_port::refuse_not_grpc(&request).ok_or(GrpcOnly)?,
         _ => {
             Box::pin(http_response(
                 &context,
@@ -297,8 +294,7 @@ async fn http_response(
     response.map(|body| body.with_active_request(active_request))
 }
 
-/// The error for a request that is not gRPC, at a URL that only serves gRPC. The client gets no response:
-/// with HTTP/1 the connection is closed, and with HTTP/2 the request is reset.
+/// Closes an HTTP/1 connection at a URL that only serves gRPC.
 #[derive(Debug, thiserror::Error)]
 #[error("this URL only serves gRPC")]
 struct GrpcOnly;
@@ -319,7 +315,7 @@ fn builder(context: &Context, executor: ConnectionExecutor) -> Builder<Connectio
         .timer(TokioTimer::new())
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .max_concurrent_streams(limits.concurrent_streams)
+        .max_concurrent_streams(Some(limits.concurrent_streams).filter(|max| *max < u32::MAX))
         .max_send_buf_size(SEND_BUFFER_BYTES)
         .max_header_list_size(HEADER_LIST_BYTES)
         .max_pending_accept_reset_streams(PENDING_RESETS)

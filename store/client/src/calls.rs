@@ -64,6 +64,8 @@ impl Interceptor for CallMetadata {
 pub(crate) enum CallKind {
     /// Changes nothing, so it can always be retried.
     Read,
+    /// A read that a member may take the whole deadline to answer.
+    LongRead,
     /// May be retried only if no member processed it.
     Write,
 }
@@ -72,6 +74,8 @@ pub(crate) enum CallKind {
 /// next member becomes the current one.
 pub(crate) struct Calls {
     channels: Vec<Channel>,
+    /// The endpoints of the channels, for errors. Empty if the program has chosen the only member itself.
+    endpoints: Arc<[String]>,
     index: AtomicUsize,
     tokens: Arc<Tokens>,
     retries: bool,
@@ -96,11 +100,17 @@ impl std::fmt::Debug for SelectedMember {
 
 impl Calls {
     /// `channels` must not be empty. Without `retries`, each call has one attempt.
-    pub(crate) fn new(channels: Vec<Channel>, tokens: Tokens, retries: bool) -> Arc<Calls> {
+    pub(crate) fn new(
+        channels: Vec<Channel>,
+        endpoints: Vec<String>,
+        tokens: Tokens,
+        retries: bool,
+    ) -> Arc<Calls> {
         // Start at a random member, so that clients with the same endpoints spread over the members.
         let index = AtomicUsize::new(rand::random_range(0..channels.len().max(1)));
         Arc::new(Calls {
             channels,
+            endpoints: endpoints.into(),
             index,
             tokens: Arc::new(tokens),
             retries,
@@ -112,6 +122,7 @@ impl Calls {
     pub(crate) fn in_store(&self, name: &str) -> Arc<Calls> {
         Arc::new(Calls {
             channels: self.channels.clone(),
+            endpoints: self.endpoints.clone(),
             index: AtomicUsize::new(self.index.load(Ordering::Relaxed)),
             tokens: self.tokens.clone(),
             retries: self.retries,
@@ -203,6 +214,7 @@ impl Calls {
         F: Future<Output = Result<Response<R>, Status>>,
     {
         let mut state = CallState {
+            endpoints: &self.endpoints,
             call,
             kind,
             within,
@@ -235,7 +247,7 @@ impl Calls {
         }
     }
 
-    async fn attempt<R, A, F>(&self, state: &mut CallState, send: &A) -> Result<R, NextStep>
+    async fn attempt<R, A, F>(&self, state: &mut CallState<'_>, send: &A) -> Result<R, NextStep>
     where
         A: Fn(MemberChannel) -> F,
         F: Future<Output = Result<Response<R>, Status>>,
@@ -267,7 +279,8 @@ impl Calls {
 }
 
 /// The state of one call over all its attempts.
-struct CallState {
+struct CallState<'a> {
+    endpoints: &'a [String],
     call: &'static str,
     kind: CallKind,
     within: Duration,
@@ -285,13 +298,20 @@ enum NextStep {
     Fail(Error),
 }
 
-impl CallState {
+impl CallState<'_> {
+    fn note_failure(&mut self, index: usize, reason: String) {
+        self.last_failure = match self.endpoints.get(index % self.endpoints.len().max(1)) {
+            Some(endpoint) => format!("{endpoint}: {reason}"),
+            None => reason,
+        };
+    }
+
     /// The deadline of this attempt. A write cannot move to another member once it is sent, so it gets all
     /// the time that is left.
     fn attempt_deadline(&self, members: usize) -> Instant {
         let members = u32::try_from(members.max(1)).unwrap_or(u32::MAX);
         match self.kind {
-            CallKind::Write => self.deadline,
+            CallKind::Write | CallKind::LongRead => self.deadline,
             CallKind::Read => {
                 let share = (self.within / members).max(READ_ATTEMPT_MIN);
                 self.deadline.min(Instant::now() + share)
@@ -300,12 +320,13 @@ impl CallState {
     }
 
     fn after_error(&mut self, index: usize, class: ErrorClass, status: &Status) -> NextStep {
-        self.last_failure = status_text(status);
+        self.note_failure(index, status_text(status));
         match (class, self.kind) {
             (ErrorClass::Refused | ErrorClass::TokenStale, _) => {
                 NextStep::Fail(refused(self.call, status))
             }
-            (ErrorClass::NotProcessed, _) | (ErrorClass::Unknown, CallKind::Read) => {
+            (ErrorClass::NotProcessed, _)
+            | (ErrorClass::Unknown, CallKind::Read | CallKind::LongRead) => {
                 if self.retries {
                     NextStep::RetryOtherMember(index)
                 } else {
@@ -320,7 +341,7 @@ impl CallState {
     }
 
     fn after_login_error(&mut self, index: usize, status: &Status) -> NextStep {
-        self.last_failure = status_text(status);
+        self.note_failure(index, status_text(status));
         match ErrorClass::of(status) {
             ErrorClass::Refused | ErrorClass::TokenStale => {
                 NextStep::Fail(refused(LOGIN_CALL, status))
@@ -331,10 +352,10 @@ impl CallState {
     }
 
     fn after_timeout(&mut self, index: usize) -> NextStep {
-        self.last_failure = "the member did not respond".to_owned();
+        self.note_failure(index, "the member did not respond".to_owned());
         match self.kind {
             CallKind::Read if Instant::now() < self.deadline => NextStep::RetryOtherMember(index),
-            CallKind::Read => NextStep::Fail(self.deadline_error()),
+            CallKind::Read | CallKind::LongRead => NextStep::Fail(self.deadline_error()),
             CallKind::Write => NextStep::Fail(Error::OutcomeUnknown {
                 call: self.call,
                 reason: format!("no response within {:?}", self.within),
@@ -345,7 +366,7 @@ impl CallState {
     /// The error if the deadline passes before a member has processed the call.
     fn deadline_error(&self) -> Error {
         match self.kind {
-            CallKind::Read => Error::Deadline {
+            CallKind::Read | CallKind::LongRead => Error::Deadline {
                 call: self.call,
                 within: self.within,
                 reason: self.last_failure.clone(),
@@ -393,7 +414,12 @@ mod tests {
     /// Whether the current member changes after a failed write. If `failure` is `None`, the write gets no response.
     async fn changes_member(failure: Option<Status>) -> bool {
         let channel = Channel::from_static("http://127.0.0.1:1").connect_lazy();
-        let calls = Calls::new(vec![channel.clone(), channel], Tokens::new(None), true);
+        let calls = Calls::new(
+            vec![channel.clone(), channel],
+            Vec::new(),
+            Tokens::new(None),
+            true,
+        );
         let first = calls.index.load(Ordering::Relaxed);
         let send = |_| async {
             match &failure {

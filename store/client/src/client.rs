@@ -59,7 +59,7 @@ impl Client {
     /// by themselves. It does not log in, and it gives each call one attempt.
     pub fn over(channel: Channel) -> Client {
         Client {
-            calls: Calls::new(vec![channel], Tokens::new(None), false),
+            calls: Calls::new(vec![channel], Vec::new(), Tokens::new(None), false),
             namespace: Namespace::new(&[]),
             deadline: DEADLINE,
             max_response_bytes: usize::MAX,

@@ -83,6 +83,13 @@ impl Leases {
         self.0.lessor.read().exists(id)
     }
 
+    /// All ids, sorted. Waits while a batch is being applied.
+    pub fn ids(&self) -> Vec<i64> {
+        let mut ids: Vec<i64> = self.0.lessor.read().granted().map(|(id, _)| id).collect();
+        ids.sort_unstable();
+        ids
+    }
+
     /// Granted seconds; `None` if the lease does not exist.
     pub fn granted_ttl(&self, id: i64) -> Option<i64> {
         self.0.lessor.read().granted_seconds(id)

@@ -8,6 +8,7 @@ use mainstay_rocksdb::Cache;
 pub const CACHE_BYTES: usize = 64 << 20;
 /// Default size of a memtable in bytes.
 pub const WRITE_BUFFER_BYTES: usize = 32 << 20;
+const OPEN_FILES_MAX: u16 = 2048;
 
 /// Options for opening a store.
 #[derive(Debug, Clone)]
@@ -21,6 +22,8 @@ pub struct Options {
     pub write_buffer_bytes: usize,
     /// Threads that RocksDB uses for flushes and compactions; at least two.
     pub background_threads: usize,
+    /// Files that RocksDB keeps open.
+    pub open_files_max: u16,
     /// For a simulation: no thread works in the background, and the caller calls [`crate::Store::work_in_background`].
     pub manual_background: bool,
     /// Whether the compactions of a large store also compute etcd's hash, which reads the whole store.
@@ -40,6 +43,7 @@ impl Options {
             cache: BlockCache::new(CACHE_BYTES),
             write_buffer_bytes: WRITE_BUFFER_BYTES,
             background_threads: 2,
+            open_files_max: OPEN_FILES_MAX,
             manual_background: false,
             hash_large_compactions: false,
             on_compaction: CompactionObserver::default(),

@@ -37,6 +37,8 @@ use crate::settings::Settings;
 /// What `main` must do.
 pub enum Action {
     Run(Box<Settings>),
+    /// Only say whether the member would start.
+    Check(Box<Settings>),
     /// Exit with this code.
     Exit(i32),
 }
@@ -63,6 +65,7 @@ pub fn from_process(commands: clap::Command) -> Action {
         .filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?)));
     match read(&arguments, environment, commands) {
         Ok(ParsedArguments::Settings(settings)) => Action::Run(settings),
+        Ok(ParsedArguments::Check(settings)) => Action::Check(settings),
         Ok(ParsedArguments::Text(text)) => {
             // Ignore errors: stdout may be closed.
             let _ = std::io::stdout().write_all(text.as_bytes());
@@ -75,6 +78,7 @@ pub fn from_process(commands: clap::Command) -> Action {
 /// The result of parsing the command line.
 enum ParsedArguments {
     Settings(Box<Settings>),
+    Check(Box<Settings>),
     /// The text of `--help` or `--version`.
     Text(String),
 }
@@ -84,10 +88,14 @@ fn read(
     environment: impl Iterator<Item = (String, String)>,
     commands: clap::Command,
 ) -> Result<ParsedArguments, FlagError> {
-    let mut values = match command_line::read(arguments, &commands)? {
+    let (mut values, action): (_, fn(_) -> _) = match command_line::read(arguments, &commands)? {
+        command_line::CommandLine::Summary => {
+            return Ok(ParsedArguments::Text(help::summary(commands)));
+        }
         command_line::CommandLine::Help => return Ok(ParsedArguments::Text(help::help(commands))),
         command_line::CommandLine::Version => return Ok(ParsedArguments::Text(help::version())),
-        command_line::CommandLine::Values(values) => values,
+        command_line::CommandLine::Values(values) => (values, ParsedArguments::Settings),
+        command_line::CommandLine::Check(values) => (values, ParsedArguments::Check),
     };
     let environment: Vec<(String, String)> = environment.collect();
     let file = config_file::path(&values, &environment);
@@ -96,9 +104,7 @@ fn read(
     } else {
         env::read(&mut values, environment.into_iter())?;
     }
-    Ok(ParsedArguments::Settings(Box::new(check::settings(
-        values,
-    )?)))
+    Ok(action(Box::new(check::settings(values)?)))
 }
 
 fn print_error(error: &FlagError) -> Action {
@@ -117,7 +123,9 @@ mod tests {
             .iter()
             .map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
         match read(&arguments, pairs, crate::commands::definitions()) {
-            Ok(ParsedArguments::Settings(settings)) => Ok(*settings),
+            Ok(ParsedArguments::Settings(settings) | ParsedArguments::Check(settings)) => {
+                Ok(*settings)
+            }
             Ok(ParsedArguments::Text(text)) => Err(text),
             Err(error) => Err(error.to_string()),
         }
@@ -136,6 +144,8 @@ mod tests {
                 .unwrap_err()
                 .contains("--listen-client-urls")
         );
+        let lines = |flag| settings(&[flag], &[]).unwrap_err().lines().count();
+        assert!(4 * lines("-h") < lines("--help"));
         let version = settings(&["--version"], &[]).unwrap_err();
         assert!(
             version.starts_with("etcd Version: 3.7.1\nGit SHA: "),

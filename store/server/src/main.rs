@@ -24,6 +24,7 @@ fn main() {
     }
     let settings = match flags::from_process(commands::definitions()) {
         flags::Action::Run(settings) => *settings,
+        flags::Action::Check(settings) => std::process::exit(member::dry_run::report(&settings)),
         flags::Action::Exit(code) => std::process::exit(code),
     };
     let log = logging::start(&settings.log);

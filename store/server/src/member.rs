@@ -2,6 +2,7 @@
 
 mod bootstrap;
 mod components;
+pub mod dry_run;
 mod listeners;
 mod not_ready;
 mod running;

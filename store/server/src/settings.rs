@@ -145,6 +145,18 @@ impl std::fmt::Debug for Registry {
 pub struct ListenUrl {
     pub address: ListenAddress,
     pub tls: bool,
+    /// `--socket-reuse-port`.
+    pub reuse_port: bool,
+}
+
+impl std::fmt::Display for ListenUrl {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let s = if self.tls { "s" } else { "" };
+        match &self.address {
+            ListenAddress::Tcp(address) => write!(f, "http{s}://{address}"),
+            ListenAddress::Unix(path) => write!(f, "unix{s}://{}", path.display()),
+        }
+    }
 }
 
 /// TLS settings for clients or for peers.

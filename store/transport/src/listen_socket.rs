@@ -25,8 +25,15 @@ pub enum ListenSocket {
 
 impl ListenSocket {
     pub fn bind(address: &ListenAddress) -> io::Result<ListenSocket> {
+        ListenSocket::bind_with(address, false)
+    }
+
+    /// With `reuse_port`, other sockets that have this option too can listen on the same port.
+    pub fn bind_with(address: &ListenAddress, reuse_port: bool) -> io::Result<ListenSocket> {
         match address {
-            ListenAddress::Tcp(address) => bind_tcp(canonical(*address)).map(ListenSocket::Tcp),
+            ListenAddress::Tcp(address) => {
+                bind_tcp(canonical(*address), reuse_port).map(ListenSocket::Tcp)
+            }
             ListenAddress::Unix(path) => {
                 let (listener, file) = SocketFile::bind(path)?;
                 Ok(ListenSocket::Unix(listener, file))
@@ -71,7 +78,7 @@ impl ListenSocket {
 
 /// Binds a TCP socket. Both wildcard addresses, `0.0.0.0` and `[::]`, accept IPv4 and IPv6 if the
 /// machine supports that.
-fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
+fn bind_tcp(address: SocketAddr, reuse_port: bool) -> io::Result<TcpListener> {
     let address = match address.ip().is_unspecified() && has_dual_stack() {
         true => SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), address.port()),
         false => address,
@@ -79,6 +86,9 @@ fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = new_socket(Domain::for_address(address))?;
     // Lets a restarted member bind its port while old connections linger.
     socket.set_reuse_address(true)?;
+    if reuse_port {
+        rustix::net::sockopt::set_socket_reuseport(&socket, true)?;
+    }
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
     TcpListener::from_std(socket.into())

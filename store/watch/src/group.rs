@@ -42,6 +42,8 @@ pub(crate) struct CollectSummary {
     pub events: usize,
     /// Size of these events in bytes.
     pub bytes: usize,
+    /// Number of the responses that have these events.
+    pub responses: usize,
 }
 
 fn is_range(watcher: &Watcher) -> bool {
@@ -112,8 +114,8 @@ impl Group {
     }
 
     /// Collects the events of the revisions for each watch. `header_revision` is the revision in the
-    /// header of the responses. It is `None` for live watches: as in etcd, their header has the
-    /// revision of the last event in the response.
+    /// header of the responses. It is `None` for live watches. As in etcd, they get one response for each
+    /// revision, in the order of revisions: many clients read only the first event of a response.
     ///
     /// An event at or below `compact_revision` is sent without its previous record, even if that record
     /// is still known. etcd does the same: it reads the previous record only when it sends the event,
@@ -132,6 +134,7 @@ impl Group {
             processed_all: true,
             events: 0,
             bytes: 0,
+            responses: 0,
         };
         for revision in revisions {
             if collected.events >= BATCH_EVENTS_MAX || !self.can_collect(revision) {
@@ -146,28 +149,13 @@ impl Group {
                 &mut collected,
             );
             collected.last = Some(revision.main);
+            if header_revision.is_none() {
+                collected.responses +=
+                    respond(watchers, &mut watches_with_events, revision.main, out);
+            }
         }
-        for watch_id in watches_with_events {
-            let Some(watcher) = watchers.get_mut(&watch_id) else {
-                continue;
-            };
-            watcher.idle = false;
-            let events = std::mem::take(&mut watcher.events);
-            let last_revision = events.last().map_or(0, |event| event.revision);
-            let has_unread = watcher.prev_kv && events.iter().any(|it| it.unread_sub.is_some());
-            let batch = WatchEvents {
-                watch_id,
-                revision: header_revision.unwrap_or(last_revision),
-                events,
-                sent: 0,
-                fragment: watcher.fragment,
-            };
-            out.push_back(if has_unread {
-                let batch = Arc::new(batch);
-                Outgoing::Unread(UnreadEvents { batch, sent: 0 })
-            } else {
-                Outgoing::Events(batch)
-            });
+        if let Some(revision) = header_revision {
+            collected.responses += respond(watchers, &mut watches_with_events, revision, out);
         }
         collected
     }
@@ -193,6 +181,8 @@ impl Group {
                     let event = event.collect(revision.main, want_prev);
                     if watcher.events.is_empty() {
                         watches_with_events.push(*watch_id);
+                        // Most responses have one event.
+                        watcher.events.reserve_exact(1);
                     }
                     collected.events += 1;
                     collected.bytes += event.encoded.len();
@@ -201,4 +191,36 @@ impl Group {
             });
         }
     }
+}
+
+/// Moves the collected events of each watch into a response. Returns the number of responses.
+fn respond(
+    watchers: &mut HashMap<i64, Watcher>,
+    watches_with_events: &mut Vec<i64>,
+    header_revision: i64,
+    out: &mut VecDeque<Outgoing>,
+) -> usize {
+    let responses = watches_with_events.len();
+    for watch_id in watches_with_events.drain(..) {
+        let Some(watcher) = watchers.get_mut(&watch_id) else {
+            continue;
+        };
+        watcher.idle = false;
+        let events = std::mem::take(&mut watcher.events);
+        let has_unread = watcher.prev_kv && events.iter().any(|it| it.unread_sub.is_some());
+        let batch = WatchEvents {
+            watch_id,
+            revision: header_revision,
+            events,
+            sent: 0,
+            fragment: watcher.fragment,
+        };
+        out.push_back(if has_unread {
+            let batch = Arc::new(batch);
+            Outgoing::Unread(UnreadEvents { batch, sent: 0 })
+        } else {
+            Outgoing::Events(batch)
+        });
+    }
+    responses
 }

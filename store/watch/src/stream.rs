@@ -32,6 +32,9 @@ use crate::{
 /// Maximum number of watches on one stream. Further create requests are refused.
 const WATCHES_MAX: usize = 1 << 20;
 
+/// A stream that has sent everything keeps the memory for this many responses.
+const IDLE_RESPONSES_MAX: usize = 16;
+
 /// The watches of one watch stream. All work happens in [`Stream::next`], on the task that
 /// calls it. Dropping the stream ends its watches.
 ///
@@ -212,11 +215,16 @@ impl Stream {
         if is_done {
             self.out.pop_front();
         }
+        self.release_if_sent();
+        Ok(Some(frame))
+    }
+
+    fn release_if_sent(&mut self) {
         if self.out.is_empty() {
             self.pending_bytes.release();
             self.list_bytes.release();
+            self.out.shrink_to(IDLE_RESPONSES_MAX);
         }
-        Ok(Some(frame))
     }
 
     fn cancel_too_large(&mut self, watch_id: i64) -> Frame {
@@ -229,10 +237,7 @@ impl Stream {
             unsent.is_none()
         });
         self.count_events(-(dropped as i64));
-        if self.out.is_empty() {
-            self.pending_bytes.release();
-            self.list_bytes.release();
-        }
+        self.release_if_sent();
         let mut response = empty_response(watch_id, self.hub.published());
         response.canceled = true;
         response.cancel_reason = self.hub.options.reasons.too_large.clone();

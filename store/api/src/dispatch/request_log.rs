@@ -106,8 +106,11 @@ impl Drop for UnaryCall<'_> {
 impl LoggedRequest<'_> {
     #[cold]
     fn log_slow(&self, took: Duration, response_bytes: usize, error: Option<&str>) {
-        // These calls wait for other clients, so they can take any time.
-        if matches!(self.rpc.method, Method::Lock | Method::Campaign) {
+        // These calls wait for other clients, or for as long as their client has asked.
+        if matches!(
+            self.rpc.method,
+            Method::Lock | Method::Campaign | Method::Usage
+        ) {
             return;
         }
         let (limits, credentials) = (&self.context.limits, self.credentials());

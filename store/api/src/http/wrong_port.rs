@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use http::{Request, Response, StatusCode};
+use http::{Request, Response, StatusCode, Version};
 use tonic::Status;
 
 use crate::dispatch::is_grpc;
@@ -35,9 +35,15 @@ pub fn refuse<B>(request: &Request<B>, listener: Listener) -> Option<Response<Bo
     })
 }
 
-/// Logs a request that is not gRPC at a URL that serves only gRPC. It gets no response, as in etcd.
-pub fn log_not_grpc<B>(request: &Request<B>) {
-    log(request, GRPC_URL);
+/// The response to a request that is not gRPC, at a URL that serves only gRPC. As in etcd, HTTP/1 gets none, so only the
+/// log can tell the reason.
+pub fn refuse_not_grpc<B>(request: &Request<B>) -> Option<Response<Body>> {
+    if request.version() < Version::HTTP_2 {
+        log(request, GRPC_URL);
+        return None;
+    }
+    let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
+    Some(grpc::text(status, format!("{GRPC_URL}\n")))
 }
 
 fn log<B>(request: &Request<B>, reason: &str) {

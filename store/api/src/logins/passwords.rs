@@ -97,6 +97,18 @@ impl Passwords {
             .await?
     }
 
+    /// Like [`Passwords::hash`], but returns `stored` if that is a hash of this password with the same algorithm and cost.
+    pub async fn hash_or_keep(
+        &self,
+        password: Zeroizing<String>,
+        stored: Bytes,
+    ) -> Result<Bytes, Error> {
+        let new = self.hash(password.clone()).await?;
+        let is_same = parameters(&new) == parameters(&stored)
+            && (self.verify(password, Some(stored.clone()), &self.new_passwords)).await?;
+        Ok(if is_same { stored } else { new })
+    }
+
     /// Whether the password matches the hash. Without a hash the result is false, but the check
     /// takes the same time. Waits until the request is first in its queue.
     pub async fn verify(
@@ -181,6 +193,12 @@ fn hash_with_salt(
     }
 }
 
+/// The algorithm and the cost of a hash: its fields before the salt.
+fn parameters(hash: &[u8]) -> Vec<&[u8]> {
+    let fields = if hash.starts_with(b"$argon2") { 4 } else { 3 };
+    hash.split(|byte| *byte == b'$').take(fields).collect()
+}
+
 fn argon2() -> Option<Argon2<'static>> {
     let params = Params::new(ARGON2_KIB, ARGON2_PASSES, ARGON2_LANES, None).ok()?;
     Some(Argon2::new(Algorithm::Argon2id, Version::V0x13, params))
@@ -234,6 +252,34 @@ mod tests {
         assert!(verify(hash_of_empty).await.unwrap());
         for invalid in [&b""[..], b"\xff", b"$2a$10$short", b"$argon2id$x"] {
             assert!(!verify(Bytes::copy_from_slice(invalid)).await.unwrap());
+        }
+    }
+
+    #[tokio::test]
+    async fn a_hash_is_kept_only_for_the_same_password_and_parameters() {
+        let algorithms = [
+            FAST,
+            PasswordAlgorithm::Bcrypt { cost: 5 },
+            PasswordAlgorithm::Argon2id,
+        ];
+        for old in algorithms {
+            let stored = Passwords::new(old).hash(secret("same")).await.unwrap();
+            for (new, password) in algorithms
+                .map(|new| (new, "same"))
+                .into_iter()
+                .chain([(old, "other")])
+            {
+                let passwords = Passwords::new(new);
+                let hash = passwords
+                    .hash_or_keep(secret(password), stored.clone())
+                    .await
+                    .unwrap();
+                assert_eq!(
+                    hash == stored,
+                    (new, password) == (old, "same"),
+                    "{old:?} {new:?} {password}"
+                );
+            }
         }
     }
 

@@ -3,6 +3,8 @@
 //! Failures count for one user at one address, so guesses from other addresses do not lock the user
 //! out. They also count for all untrusted users of an address, so guesses with many names are
 //! limited too. A user is trusted at an address after the first successful login from there.
+//!
+//! A password that has failed before counts against a limit of its own, and is not hashed again.
 
 use std::collections::{HashMap, VecDeque};
 use std::net::{IpAddr, Ipv6Addr};
@@ -16,6 +18,7 @@ use tokio::time::Instant;
 use super::hashing_queues::{HashingQueue, HashingQueues};
 use super::leaky_buckets::{LeakyBuckets, WINDOW};
 use super::passwords;
+use super::wrong_passwords::{Guess, WrongPasswords};
 use crate::limits::{HASHING_QUEUES, THROTTLED_NETWORKS, THROTTLED_USERS, TRUSTED_USERS};
 
 /// The limit for the failures of all untrusted users of an address is the limit for one user, multiplied
@@ -39,6 +42,8 @@ pub struct Throttle {
 struct State {
     failures_by_user: LeakyBuckets<UserAtAddress>,
     untrusted_failures_by_address: LeakyBuckets<IpAddr>,
+    wrong_passwords: WrongPasswords,
+    repetitions_by_user: LeakyBuckets<UserAtAddress>,
     /// Each trusted user has its own queue.
     trusted_users: HashMap<UserAtAddress, Arc<HashingQueue>>,
     /// The trusted users by age. The oldest is removed first.
@@ -62,6 +67,11 @@ fn network(address: Option<IpAddr>) -> IpAddr {
     host_network(address.to_canonical())
 }
 
+fn user_at_address(user: &str, address: Option<IpAddr>) -> UserAtAddress {
+    let name: String = user.chars().take(NAME_CHARACTERS).collect();
+    (network(address), name.into())
+}
+
 impl Throttle {
     /// If `attempts_per_minute` is 0, there is no limit.
     pub fn new(attempts_per_minute: u32) -> Throttle {
@@ -74,11 +84,36 @@ impl Throttle {
             state: Mutex::new(State {
                 failures_by_user: LeakyBuckets::new(THROTTLED_USERS),
                 untrusted_failures_by_address: LeakyBuckets::new(THROTTLED_NETWORKS),
+                wrong_passwords: WrongPasswords::default(),
+                repetitions_by_user: LeakyBuckets::new(THROTTLED_USERS),
                 trusted_users: HashMap::new(),
                 trusted_order: VecDeque::new(),
                 queues_by_address: HashMap::new(),
             }),
         }
+    }
+
+    /// `hash` is the stored hash of the user, so a password is a new guess after each change.
+    pub fn guess(
+        &self,
+        user: &str,
+        address: Option<IpAddr>,
+        hash: Option<&[u8]>,
+        password: &str,
+    ) -> Guess {
+        let login = (network(address), user, hash, password);
+        self.state.lock().wrong_passwords.guess(login)
+    }
+
+    pub fn has_failed_before(&self, guess: Guess) -> bool {
+        self.state.lock().wrong_passwords.contains(guess)
+    }
+
+    /// Counts a guess that has failed before. Returns false after too many.
+    pub fn count_repetition(&self, user: &str, address: Option<IpAddr>) -> bool {
+        let (key, mut state) = (user_at_address(user, address), self.state.lock());
+        let add = |amount| state.repetitions_by_user.add(&key, Instant::now(), amount);
+        self.amount_per_failure().is_none_or(add)
     }
 
     /// Returns `None` after too many failures.
@@ -87,8 +122,7 @@ impl Throttle {
     }
 
     fn attempt_at(&self, now: Instant, user: &str, address: Option<IpAddr>) -> Option<Attempt<'_>> {
-        let name: String = user.chars().take(NAME_CHARACTERS).collect();
-        let user_at_address = (network(address), name.into());
+        let user_at_address = user_at_address(user, address);
         let mut state = self.state.lock();
         let own_queue = state.trusted_users.get(&user_at_address).cloned();
         let is_untrusted = own_queue.is_none();
@@ -186,20 +220,31 @@ impl Attempt<'_> {
 
     fn record_success_at(self, now: Instant) {
         let mut state = self.throttle.state.lock();
-        if let Some(amount) = self.throttle.amount_per_failure() {
-            state
-                .failures_by_user
-                .subtract(&self.user_at_address, now, amount);
-            if self.is_untrusted {
-                let address_amount = amount / UNTRUSTED_FACTOR;
-                state.untrusted_failures_by_address.subtract(
-                    &self.user_at_address.0,
-                    now,
-                    address_amount,
-                );
-            }
-        }
+        self.uncount(&mut state, now);
         state.trust(self.user_at_address, &self.throttle.trusted_queues);
+    }
+
+    /// Logins that have tried the same password at the same time count once.
+    pub fn record_failure(self, guess: Guess) {
+        let mut state = self.throttle.state.lock();
+        if !state.wrong_passwords.insert(guess) {
+            self.uncount(&mut state, Instant::now());
+        }
+    }
+
+    fn uncount(&self, state: &mut State, now: Instant) {
+        let Some(amount) = self.throttle.amount_per_failure() else {
+            return;
+        };
+        state
+            .failures_by_user
+            .subtract(&self.user_at_address, now, amount);
+        if self.is_untrusted {
+            let (address, amount) = (&self.user_at_address.0, amount / UNTRUSTED_FACTOR);
+            state
+                .untrusted_failures_by_address
+                .subtract(address, now, amount);
+        }
     }
 }
 

@@ -68,7 +68,13 @@ async fn read_registry(
     metadata: &RequestMetadata,
     check_permission: impl FnOnce(&PermissionCheck<'_>) -> Result<(), AuthError>,
 ) -> Result<Arc<Registry>, Status> {
-    context.read_barrier().await?;
+    context.read_barrier().await.map_err(|status| {
+        // etcd proposes these reads, so without a leader they fail like a write.
+        match status.message() == Error::Timeout.text() && context.node.leader().is_none() {
+            true => Error::DeadlineExceeded.into(),
+            false => status,
+        }
+    })?;
     let (caller, registry) = context
         .logins
         .identify_with_registry(&metadata.credentials, context.deadline())

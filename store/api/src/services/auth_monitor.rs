@@ -4,14 +4,14 @@
 //! Mainstay ends the call with the error that a new call would get.
 //!
 //! The user is identified when the call starts, so the call continues after its token has expired.
-//! But a call with a token ends when the password of the user changes.
+//! But a call with a token ends when the user gets another password.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::StreamExt;
 use mainstay_apply::PermissionCheck;
-use mainstay_auth::{Caller, Error as AuthError, Registry};
+use mainstay_auth::{Caller, Error as AuthError, Registry, User};
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -26,6 +26,8 @@ pub struct AuthMonitor {
     changes: watch::Receiver<Arc<Registry>>,
     /// The user of the call, once it is known.
     initial_caller: Option<Caller>,
+    /// That user's record at the start.
+    initial_user: Option<Arc<User>>,
 }
 
 impl AuthMonitor {
@@ -36,6 +38,7 @@ impl AuthMonitor {
             context,
             metadata,
             initial_caller: None,
+            initial_user: None,
         }
     }
 
@@ -48,6 +51,7 @@ impl AuthMonitor {
             .await?;
         if registry.is_enabled() {
             self.initial_caller = Some(caller.clone());
+            self.initial_user = caller.name().and_then(|name| registry.user(name)).cloned();
         }
         Ok((caller, registry))
     }
@@ -77,7 +81,11 @@ impl AuthMonitor {
         let Caller::User { name, .. } = &initial_caller else {
             return Ok(initial_caller);
         };
-        if self.metadata.credentials.token().is_some() {
+        let hashes = [self.initial_user.as_ref(), registry.user(name)]
+            .map(|user| user.map(|user| user.password_hash()));
+        let has_same_password =
+            matches!(hashes, [Some(old), Some(new)] if old == new && !old.is_empty());
+        if self.metadata.credentials.token().is_some() && !has_same_password {
             registry.check_credentials(&initial_caller)?;
         }
         Ok(Caller::User {

@@ -95,7 +95,12 @@ pub async fn member_promote(
     context: Arc<Context>,
     request: MemberPromoteRequest,
 ) -> Result<MemberPromoteResponse, Status> {
-    let result = propose_change(&context, MembershipChange::Promote { id: request.id }).await;
+    let promoted = propose_change(&context, MembershipChange::Promote { id: request.id }).await;
+    let result = promoted.map_err(|error| match (error, context.node.leader()) {
+        // etcd's error. Like a timeout, it does not say that nothing has changed.
+        (Error::Timeout, None) => Error::NoLeader,
+        (error, _) => error,
+    });
     context.metrics.promotions.count(result.err());
     result?;
     Ok(MemberPromoteResponse {

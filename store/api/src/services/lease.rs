@@ -13,6 +13,7 @@ use mainstay_proto::etcdserverpb::{
     LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseStatus,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
+use mainstay_raft::LeaseError;
 use prost::Message;
 use tonic::Status;
 
@@ -182,11 +183,7 @@ pub async fn leases(
     context.wait_for_work(bytes).await;
     let memory = context.response_limits.reserve(bytes).await;
     let turn = context.wait_for_lease_call(true).await;
-    let ids = context
-        .node
-        .lease_list(context.tenant.id, context.deadline())
-        .await
-        .map_err(Error::from)?;
+    let ids = lease_ids(&context).await?;
     drop(turn);
     let permit = permit_keys_of_leases(&context, &metadata, Access::Read, ids.clone()).await?;
     context.ensure_auth_unchanged(permit)?;
@@ -194,6 +191,21 @@ pub async fn leases(
         header: Some(context.header()),
         leases: ids.into_iter().map(|id| LeaseStatus { id }).collect(),
     }))
+}
+
+/// Only the leader knows the order. Without a leader the member lists what it has applied, as etcd always does.
+async fn lease_ids(context: &Context) -> Result<Vec<i64>, Status> {
+    let node = &context.node;
+    if node.leader().is_some() {
+        match node.lease_list(context.tenant.id, context.deadline()).await {
+            Ok(ids) => return Ok(ids),
+            Err(LeaseError::NoLeader) => {}
+        }
+    }
+    let leases = context.tenant.leases.clone();
+    context
+        .scan_for(Payer::Work, move |_| Ok(leases.ids()))
+        .await
 }
 
 /// Checks the permission for every key of the leases. The check waits for the batch that is being

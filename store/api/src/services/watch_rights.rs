@@ -3,14 +3,16 @@
 //!
 //! After a change of users or roles, the stream sends no events until its watches are checked again.
 //! The applier publishes the change before any later write, so a user gets no event that was written
-//! after the user lost the permission.
+//! after the user lost the permission, unless the user has got it back.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use mainstay_apply::describe::{Keys, Text};
-use mainstay_auth::{Access, Registry};
+use mainstay_auth::{Access, Caller, Registry};
 use mainstay_proto::etcdserverpb::{WatchCreateRequest, WatchRequest, watch_request::RequestUnion};
 use mainstay_watch::{StreamControl, StreamEnded};
+use tokio::time::{Instant, timeout_at};
 
 use super::auth_monitor::AuthMonitor;
 use crate::context::Context;
@@ -21,6 +23,10 @@ use crate::spans;
 
 /// The key of a watch is in its request, and in the hub.
 const KEY_COPIES: usize = 2;
+
+/// Scripts revoke a permission and grant it again. A stream waits this long for that before a watch ends, because Go's
+/// client does not tell its program why a watch has ended.
+const REGRANT_TIME: Duration = Duration::from_secs(3);
 
 pub struct WatchRights<'a> {
     context: &'a Context,
@@ -106,9 +112,27 @@ impl<'a> WatchRights<'a> {
     pub async fn recheck(
         &mut self,
         control: &StreamControl,
-        registry: Arc<Registry>,
+        mut registry: Arc<Registry>,
     ) -> Result<(), StreamEnded> {
-        self.end_denied_watches(control, registry).await?;
+        let deadline = Instant::now() + REGRANT_TIME;
+        while registry.is_enabled() {
+            let caller = self.auth_monitor.current_caller(&registry).await;
+            let exists =
+                |caller: &Caller| caller.name().and_then(|name| registry.user(name)).is_some();
+            if let Some(caller) = caller.ok().filter(exists) {
+                if are_all_allowed(control, registry.clone(), caller).await? {
+                    break;
+                }
+                if Instant::now() < deadline
+                    && let Ok(changed) = timeout_at(deadline, self.changed()).await
+                {
+                    registry = changed;
+                    continue;
+                }
+            }
+            self.end_denied_watches(control, registry).await?;
+            break;
+        }
         self.pause_at_next_change(control).await
     }
 
@@ -117,9 +141,6 @@ impl<'a> WatchRights<'a> {
         control: &StreamControl,
         registry: Arc<Registry>,
     ) -> Result<(), StreamEnded> {
-        if !registry.is_enabled() {
-            return Ok(());
-        }
         let caller = self.auth_monitor.current_caller(&registry).await;
         let error = match &caller {
             Ok(caller) if caller.name().is_some() => Error::PermissionDenied,
@@ -145,6 +166,29 @@ impl<'a> WatchRights<'a> {
         };
         control.recheck_permissions(is_allowed, reason(error)).await
     }
+}
+
+/// Checks all watches of the stream, and ends none.
+async fn are_all_allowed(
+    control: &StreamControl,
+    registry: Arc<Registry>,
+    caller: Caller,
+) -> Result<bool, StreamEnded> {
+    let (denial, mut denials) = tokio::sync::watch::channel(());
+    let note_denial = move |key: &[u8], range_end: &[u8]| {
+        if registry
+            .check_access(&caller, Access::Read, key, range_end)
+            .is_err()
+        {
+            denial.send_replace(());
+        }
+        true
+    };
+    control
+        .recheck_permissions(note_denial, String::new())
+        .await?;
+    // The stream drops the sender after the last watch.
+    Ok(denials.changed().await.is_err())
 }
 
 /// Formats a gRPC error as Go prints it. Clients look for this text in the reason of a cancelled

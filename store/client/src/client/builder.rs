@@ -179,8 +179,10 @@ impl Builder {
     }
 
     fn client(self, channels: Vec<Channel>, retries: bool) -> Client {
+        // Without retries there is one channel, which may belong to any of the endpoints.
+        let endpoints = if retries { self.endpoints } else { Vec::new() };
         Client {
-            calls: Calls::new(channels, Tokens::new(self.user), retries),
+            calls: Calls::new(channels, endpoints, Tokens::new(self.user), retries),
             namespace: Namespace::new(&self.namespace),
             deadline: self.deadline.unwrap_or(DEADLINE),
             max_response_bytes: self.max_response_bytes.unwrap_or(usize::MAX),

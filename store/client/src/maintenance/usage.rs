@@ -104,7 +104,7 @@ impl Maintenance {
             .client
             .clone()
             .with_deadline(self.client.deadline().saturating_add(sample));
-        let response = client.call("Usage", CallKind::Write, send).await?;
+        let response = client.call("GetUsage", CallKind::LongRead, send).await?;
         let stores = response.stores.into_iter().map(|usage| StoreUsage {
             store: Store::of(usage.store.unwrap_or_default()),
             revisions_per_second: usage.revisions_per_second,

@@ -20,8 +20,6 @@ const ZSTD_LEVEL: i32 = 1;
 const WINDOW_BITS: i32 = -14;
 /// The block index of each open table is in memory. Only one of this many entries has a whole key.
 const INDEX_RESTART_INTERVAL: i32 = 8;
-/// Files that RocksDB keeps open.
-const OPEN_FILES_MAX: i32 = 2048;
 /// Number of info logs that RocksDB keeps.
 const INFO_LOGS: usize = 2;
 
@@ -32,7 +30,7 @@ pub(super) fn rocks_options(options: &Options) -> RocksOptions {
     rocks.set_max_write_buffer_number(WRITE_BUFFERS);
     rocks.set_max_background_jobs(i32::try_from(options.background_threads).unwrap_or(i32::MAX));
     rocks.set_disable_auto_compactions(options.manual_background);
-    rocks.set_max_open_files(OPEN_FILES_MAX);
+    rocks.set_max_open_files(options.open_files_max.into());
     rocks.set_allow_concurrent_memtable_write(false);
     rocks.set_enable_write_thread_adaptive_yield(false);
     rocks.set_target_file_size_base(TABLE_BYTES);

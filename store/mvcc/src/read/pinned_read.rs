@@ -49,7 +49,7 @@ impl PinnedRead {
     /// Returns the first `limit` records of a range that begins at `from`. `range_end` has the same
     /// meaning as in a range request (empty means one key). If there are fewer than `limit` records, this
     /// is the last chunk. Otherwise the next one begins at the [`PinnedRead::next_key`] of the last key.
-    /// With `keys_only`, value and lease are left out.
+    /// With `keys_only`, the values are left out.
     ///
     /// Errors: `Compacted`, also if the compaction happened while this chunk was read.
     pub fn range_chunk(

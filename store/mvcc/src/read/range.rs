@@ -150,7 +150,6 @@ fn hits_to_kvs(
     read_revision: &ReadRevision,
 ) -> Result<Vec<KeyValue>, Error> {
     match request.keys_only {
-        // Served from the index without value and lease, as in etcd 3.7.
         true => Ok(hits.into_iter().map(Hit::into_keys_only_kv).collect()),
         false => reader.fetch(hits, read_revision),
     }

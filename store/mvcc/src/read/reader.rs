@@ -480,7 +480,8 @@ fn merge(hits: Vec<Hit>, writes: Vec<&PendingWrite>) -> Vec<Hit> {
 }
 
 impl Latest {
-    /// What a client gets for a request with `keys_only`: no value, no lease.
+    /// What a client gets for a request with `keys_only`. It has the lease, as in etcd 3.6; etcd 3.7 has lost it
+    /// (<https://github.com/etcd-io/etcd/issues/22209>).
     pub fn keys_only_kv(&self, key: Bytes) -> KeyValue {
         KeyValue {
             key,
@@ -488,7 +489,7 @@ impl Latest {
             mod_revision: self.main,
             version: self.version,
             value: Bytes::new(),
-            lease: 0,
+            lease: self.lease,
         }
     }
 }
@@ -513,20 +514,12 @@ impl Hit {
     fn into_kv(mut self) -> KeyValue {
         KeyValue {
             value: self.value.take().unwrap_or_default(),
-            ..self.into_kv_without_value()
+            ..self.latest.keys_only_kv(self.key)
         }
     }
 
     pub fn into_keys_only_kv(self) -> KeyValue {
         let hit = self.without_value();
         hit.latest.keys_only_kv(hit.key)
-    }
-
-    /// Like [`Hit::into_keys_only_kv`], but with the lease.
-    pub fn into_kv_without_value(self) -> KeyValue {
-        KeyValue {
-            lease: self.latest.lease,
-            ..self.latest.keys_only_kv(self.key)
-        }
     }
 }

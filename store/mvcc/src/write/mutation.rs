@@ -96,10 +96,7 @@ impl<'a> Mutation<'a> {
         let key = Bytes::copy_from_slice(key);
         let prev_kv = match &live_state {
             Some(latest) if want_value || is_watched => Some(reader.kv(&key, latest)?),
-            Some(latest) => Some(KeyValue {
-                lease: latest.lease,
-                ..latest.keys_only_kv(key.clone())
-            }),
+            Some(latest) => Some(latest.keys_only_kv(key.clone())),
             None => None,
         };
         self.core
@@ -153,7 +150,7 @@ impl<'a> Mutation<'a> {
             true => reader.fetch(hits, &read_revision)?,
             false => hits
                 .into_iter()
-                .map(|hit| hit.into_kv_without_value())
+                .map(|hit| hit.latest.keys_only_kv(hit.key))
                 .collect(),
         };
         for (kv, latest) in prev_kvs.iter().zip(states) {

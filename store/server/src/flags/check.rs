@@ -11,7 +11,8 @@ use super::gates::{self, Gates};
 use super::table::find;
 use super::values::Values;
 use super::{
-    access, auth, cluster, discovery, go, memory, memory_limit, rotation, telemetry, tls, urls,
+    access, auth, cluster, discovery, go, memory, memory_limit, removed, rotation, telemetry, tls,
+    urls,
 };
 use crate::data_dir::foreign_data;
 use crate::settings::{
@@ -31,6 +32,7 @@ const CLIENT_THREADS_MAX: usize = 1024;
 const HOUR: Duration = Duration::from_secs(3600);
 
 pub fn settings(mut values: Values) -> Result<Settings, FlagError> {
+    removed::translate(&mut values)?;
     values.warn_about_ignored_flags();
     check_choices(&values)?;
     let gates = gates::read(&mut values)?;
@@ -392,6 +394,7 @@ mod tests {
         let plain = |port| crate::settings::ListenUrl {
             address: std::net::SocketAddr::from(([127, 0, 0, 1], port)).into(),
             tls: false,
+            reuse_port: false,
         };
         assert_eq!(settings.listen_client, [plain(2379)]);
         assert_eq!(settings.listen_peer, [plain(2380)]);
@@ -403,7 +406,7 @@ mod tests {
         assert_eq!(settings.initial_cluster, [only_member]);
         assert_eq!(settings.max_request_bytes, 1_572_864);
         assert_eq!(settings.keepalive.interval.as_secs(), 7200);
-        assert_eq!(settings.max_concurrent_streams, 10_000);
+        assert_eq!(settings.max_concurrent_streams, u32::MAX);
         assert_eq!(settings.auto_compaction, AutoCompaction::Off);
         assert_eq!(settings.log.outputs, [LogOutput::Stderr]);
         assert!(!settings.join && settings.membership_policy.strict);

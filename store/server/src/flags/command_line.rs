@@ -2,6 +2,7 @@
 //! an equals sign or is the next argument. A boolean flag never takes the next argument; without a value it is true.
 
 use super::error::FlagError;
+use super::removed::{self, OldValue};
 use super::suggest;
 use super::table::{Kind, find};
 use super::values::Values;
@@ -10,13 +11,17 @@ use super::values::Values;
 #[derive(Debug)]
 pub enum CommandLine {
     Values(Values),
+    /// `--check-flags`.
+    Check(Values),
+    /// `-h`.
+    Summary,
     Help,
     Version,
 }
 
 pub fn read(arguments: &[String], commands: &clap::Command) -> Result<CommandLine, FlagError> {
     let mut values = Values::default();
-    let mut wants_version = false;
+    let (mut wants_version, mut wants_check) = (false, false);
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
         let Some(flag) = without_dashes(argument)? else {
@@ -29,30 +34,44 @@ pub fn read(arguments: &[String], commands: &clap::Command) -> Result<CommandLin
             None => (flag, None),
         };
         match name {
-            "h" | "help" => return Ok(CommandLine::Help),
+            "h" => return Ok(CommandLine::Summary),
+            "help" => return Ok(CommandLine::Help),
+            "check-flags" if value.is_none() => {
+                wants_check = true;
+                continue;
+            }
             "version" => {
                 wants_version = value.is_none_or(|value| value != "false");
                 continue;
             }
             _ => {}
         }
-        let Some(definition) = find(name) else {
+        let mut value_of = |kind| match value {
+            Some(value) => Ok(value),
+            None if matches!(kind, Kind::Bool | Kind::Any) => Ok("true"),
+            None => (rest.next().map(String::as_str))
+                .ok_or_else(|| FlagError::new(format!("flag needs an argument: -{name}"))),
+        };
+        if let Some(definition) = find(name) {
+            values.set(definition, value_of(definition.kind)?)?;
+        } else if let Some(meaning) = removed::meaning(name) {
+            let text = value_of(meaning.kind())?.to_owned();
+            values.old.insert(
+                name.to_owned(),
+                OldValue {
+                    meaning,
+                    text,
+                    is_on_command_line: true,
+                },
+            );
+        } else {
             return Err(FlagError::new(unknown_flag(name)));
-        };
-        let value = match value {
-            Some(value) => value,
-            None if matches!(definition.kind, Kind::Bool | Kind::Any) => "true",
-            None => match rest.next() {
-                Some(value) => value,
-                None => return Err(FlagError::new(format!("flag needs an argument: -{name}"))),
-            },
-        };
-        values.set(definition, value)?;
+        }
     }
-    Ok(if wants_version {
-        CommandLine::Version
-    } else {
-        CommandLine::Values(values)
+    Ok(match (wants_version, wants_check) {
+        (true, _) => CommandLine::Version,
+        (false, true) => CommandLine::Check(values),
+        (false, false) => CommandLine::Values(values),
     })
 }
 

@@ -18,7 +18,7 @@ use std::path::Path;
 use super::error::FlagError;
 use super::table::{Flag, Kind, find};
 use super::values::Values;
-use super::{env, go, suggest};
+use super::{env, go, removed, suggest};
 use crate::settings::DEFAULT_INITIAL_CLUSTER;
 pub use keys::CLIENT_ALLOWED_CN;
 use yaml::{Map, Node};
@@ -66,7 +66,11 @@ pub fn load(given: &Values, path: &str) -> Result<Values, FlagError> {
     let invalid = |reason: String| FlagError::new(format!("--{FLAG} {path}: {reason}"));
     let bytes = read_file(Path::new(path)).map_err(|error| invalid(error.to_string()))?;
     let mut values = read(&bytes).map_err(invalid)?;
-    for name in given.names().filter(|name| *name != FLAG) {
+    let names = given
+        .names()
+        .filter(|name| *name != FLAG)
+        .map(str::to_owned);
+    for name in names.chain(given.old.keys().cloned()) {
         let warning = format!("--{name} is ignored: --{FLAG} replaces it");
         values.warnings.push(warning);
     }
@@ -142,6 +146,10 @@ fn skip_unknown(values: &mut Values, path: &[String], value: &Node) -> Result<()
         ));
     }
     let name = path.join(".");
+    if let (Some(meaning), Node::Scalar(text)) = (removed::meaning(&name), value) {
+        values.set_old(&name, meaning, scalar(meaning.kind(), text));
+        return Ok(());
+    }
     let section = keys::section_hint(path);
     let advice = suggest::advice(&name, keys::path_of);
     let warning = format!("--{FLAG}: unrecognized key {name}{section}{advice}");

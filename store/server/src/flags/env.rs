@@ -2,8 +2,8 @@
 //! `_` instead of `-`.
 
 use super::error::FlagError;
-use super::table;
 use super::values::Values;
+use super::{removed, table};
 
 const PREFIX: &str = "ETCD_";
 
@@ -15,8 +15,19 @@ pub fn read(
 ) -> Result<(), FlagError> {
     for (variable, value) in environment.filter(|(name, _)| name.starts_with(PREFIX)) {
         let Some(flag) = table::all().find(|flag| variable_of(flag.name) == variable) else {
-            let name = variable.trim_start_matches(PREFIX).to_ascii_lowercase();
-            let advice = super::suggest::advice(&name.replace('_', "-"), variable_of);
+            let name = variable
+                .trim_start_matches(PREFIX)
+                .to_ascii_lowercase()
+                .replace('_', "-");
+            if let Some(meaning) =
+                removed::meaning(&name).filter(|_| variable_of(&name) == variable)
+            {
+                if !value.is_empty() {
+                    values.set_old(&name, meaning, value);
+                }
+                continue;
+            }
+            let advice = super::suggest::advice(&name, variable_of);
             let warning = format!("unrecognized environment variable {variable}{advice}");
             values.warnings.push(warning);
             continue;

@@ -1,6 +1,8 @@
 //! `--feature-gates`: the names and values are checked as in etcd. Gates that only change the internals of etcd have
 //! no effect in Mainstay.
 
+use std::collections::BTreeMap;
+
 use mainstay_api::Feature;
 
 use super::error::FlagError;
@@ -20,6 +22,16 @@ const GATES: &[(&str, &str, bool)] = &[
     ("SetMemberLocalAddr", "ALPHA", false),
     ("FastLeaseKeepAlive", "BETA", true),
     ("PriorityRequest", "ALPHA", false),
+];
+
+/// The gates that have an effect, or a warning of their own.
+const HANDLED: [&str; 6] = [
+    "AllAlpha",
+    "InitialCorruptCheck",
+    "CompactHashCheck",
+    "SetMemberLocalAddr",
+    "LeaseCheckpoint",
+    "LeaseCheckpointPersist",
 ];
 
 /// The gates with an effect in Mainstay.
@@ -49,63 +61,61 @@ impl Gates {
 
 /// Fails for the same names and values as etcd, and warns about gates without effect.
 pub fn read(values: &mut Values) -> Result<Gates, FlagError> {
-    // The value of a single gate overrides `AllAlpha`.
-    let (mut all_alpha, mut initial_corrupt_check, mut compact_hash_check) = (false, None, None);
-    let (mut lease_checkpoint, mut lease_checkpoint_persist) = (None, None);
-    let mut set_member_local_addr = None;
-    let flag_value = values.text("feature-gates").to_owned();
-    for entry in flag_value
-        .split(',')
-        .map(str::trim)
-        .filter(|entry| !entry.is_empty())
-    {
-        let invalid = |reason: String| {
+    let (mut given, mut all_alpha) = (BTreeMap::new(), None);
+    for flag_value in &values.gates {
+        let gates = parse(flag_value).map_err(|reason| {
             FlagError::new(format!(
                 "invalid value {flag_value:?} for flag -feature-gates: {reason}"
             ))
-        };
-        let (name, value) = match entry.split_once('=') {
-            Some((name, value)) => (name.trim(), value.trim()),
-            None => return Err(invalid(format!("missing bool value for {entry}"))),
-        };
-        let Some((_, _, default)) = GATES.iter().find(|(gate, ..)| *gate == name) else {
-            return Err(invalid(format!("unrecognized feature gate: {name}")));
-        };
-        let value = go::boolean(value).map_err(|_| {
-            invalid(format!(
-                "invalid value of {name}={value}, err: not a boolean"
-            ))
         })?;
-        match name {
-            "LeaseCheckpoint" => lease_checkpoint = Some(value),
-            "LeaseCheckpointPersist" => lease_checkpoint_persist = Some(value),
-            "SetMemberLocalAddr" => set_member_local_addr = Some(value),
-            "AllAlpha" => all_alpha = value,
-            "InitialCorruptCheck" => initial_corrupt_check = Some(value),
-            "CompactHashCheck" => compact_hash_check = Some(value),
-            _ if value != *default => {
-                let warning = format!("--feature-gates {name}={value} has no effect in Mainstay");
-                values.warnings.push(warning);
-            }
-            _ => {}
-        }
+        // `AllAlpha` sets the gates that have no value yet, so a second one changes nothing.
+        all_alpha = all_alpha.or(gates.get("AllAlpha").copied());
+        given.extend(gates);
     }
-    if lease_checkpoint_persist.unwrap_or(all_alpha) && !lease_checkpoint.unwrap_or(all_alpha) {
+    let is_on = |gate: &str| given.get(gate).copied().or(all_alpha).unwrap_or(false);
+    if is_on("LeaseCheckpointPersist") && !is_on("LeaseCheckpoint") {
         return Err(FlagError::new(
             "--feature-gates: enabling feature gate LeaseCheckpointPersist requires enabling feature gate \
              LeaseCheckpoint",
         ));
     }
-    if lease_checkpoint.unwrap_or(all_alpha) {
+    for (name, _, default) in GATES.iter().filter(|(name, ..)| !HANDLED.contains(name)) {
+        if let Some(value) = given.get(name).filter(|value| *value != default) {
+            let warning = format!("--feature-gates {name}={value} has no effect in Mainstay");
+            values.warnings.push(warning);
+        }
+    }
+    if is_on("LeaseCheckpoint") {
         let warning = "--feature-gates LeaseCheckpoint has no effect in Mainstay: a new leader gives \
             every lease its full TTL again; end a long lease on time with `etcdctl lease revoke`";
         values.warnings.push(warning.to_owned());
     }
     Ok(Gates {
-        set_member_local_addr: set_member_local_addr.unwrap_or(all_alpha),
-        initial_corrupt_check: initial_corrupt_check.unwrap_or(all_alpha),
-        compact_hash_check: compact_hash_check.unwrap_or(all_alpha),
+        set_member_local_addr: is_on("SetMemberLocalAddr"),
+        initial_corrupt_check: is_on("InitialCorruptCheck"),
+        compact_hash_check: is_on("CompactHashCheck"),
     })
+}
+
+/// The gates in one value of the flag.
+fn parse(flag_value: &str) -> Result<BTreeMap<&'static str, bool>, String> {
+    let entries = flag_value.split(',').map(str::trim);
+    let parse_entry = |entry: &str| {
+        let Some((name, value)) = entry.split_once('=') else {
+            return Err(format!("missing bool value for {entry}"));
+        };
+        let (name, value) = (name.trim(), value.trim());
+        let Some((gate, ..)) = GATES.iter().find(|(gate, ..)| *gate == name) else {
+            return Err(format!("unrecognized feature gate: {name}"));
+        };
+        let is_on = go::boolean(value)
+            .map_err(|_| format!("invalid value of {name}={value}, err: not a boolean"))?;
+        Ok((*gate, is_on))
+    };
+    entries
+        .filter(|entry| !entry.is_empty())
+        .map(parse_entry)
+        .collect()
 }
 
 #[cfg(test)]
@@ -166,5 +176,31 @@ mod tests {
         );
         assert!(warnings("AllBeta").is_err());
         assert!(warnings("AllBeta=2").is_err());
+    }
+
+    #[test]
+    fn the_gates_of_a_repeated_flag_add_up() {
+        for (first, second, expected) in [
+            (
+                "InitialCorruptCheck=true",
+                "CompactHashCheck=true",
+                (true, true),
+            ),
+            ("InitialCorruptCheck=true", "", (true, false)),
+            (
+                "InitialCorruptCheck=true",
+                "InitialCorruptCheck=false",
+                (false, false),
+            ),
+            ("InitialCorruptCheck=false", "AllAlpha=true", (false, true)),
+            ("AllAlpha=true", "AllAlpha=false", (true, true)),
+        ] {
+            let mut values = Values::default();
+            values.set(find("feature-gates").unwrap(), first).unwrap();
+            values.set(find("feature-gates").unwrap(), second).unwrap();
+            let gates = read(&mut values).unwrap();
+            let found = (gates.initial_corrupt_check, gates.compact_hash_check);
+            assert_eq!(found, expected, "{first} {second}");
+        }
     }
 }

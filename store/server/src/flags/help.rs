@@ -7,6 +7,29 @@ use super::table::{Flag, Kind, Status, TOPICS};
 const ABOUT: &str =
     "Runs a member of a Mainstay cluster, a key-value store with the v3 API of etcd.";
 
+const CHECK_FLAGS: &str = "Say whether a member would start with the other flags and the variables, and exit. Changes nothing";
+
+/// The flags that `-h` shows.
+const COMMON: [&str; 17] = [
+    "name",
+    "data-dir",
+    "config-file",
+    "import-etcd-data",
+    "listen-client-urls",
+    "advertise-client-urls",
+    "listen-peer-urls",
+    "initial-advertise-peer-urls",
+    "initial-cluster",
+    "initial-cluster-state",
+    "cert-file",
+    "key-file",
+    "trusted-ca-file",
+    "client-cert-auth",
+    "quota-backend-bytes",
+    "auto-compaction-retention",
+    "log-level",
+];
+
 /// What is true for all flags of a member.
 pub const RULES: &str = "\
     Flags and defaults are those of etcd 3.7. Each flag has a variable, such as `ETCD_DATA_DIR` for \
@@ -24,7 +47,10 @@ pub fn command(commands: Command) -> Command {
         .version(env!("CARGO_PKG_VERSION"))
         .disable_version_flag(true)
         .max_term_width(100)
-        .arg(switch("version").help("Print the version"));
+        .after_help("These are the most common flags. `mainstay --help` lists all.")
+        .after_long_help("")
+        .arg(switch("version").help("Print the version"))
+        .arg(switch("check-flags").help(CHECK_FLAGS));
     for (heading, flags) in TOPICS {
         command = command.args(
             flags
@@ -44,7 +70,9 @@ fn argument(flag: &'static Flag) -> Arg {
     if !flag.default.is_empty() {
         text.push_str(&format!(" [default: {}]", flag.default));
     }
-    let argument = switch(flag.name).help(text);
+    let argument = switch(flag.name)
+        .help(text)
+        .hide_short_help(!COMMON.contains(&flag.name));
     if matches!(flag.kind, Kind::Bool | Kind::Any) {
         return argument;
     }
@@ -62,6 +90,10 @@ pub fn description(flag: &Flag) -> String {
         Status::Used | Status::Ignored => flag.help.to_owned(),
         Status::Replaced(alternative) => format!("{} In Mainstay, {alternative}.", flag.help),
     }
+}
+
+pub fn summary(commands: Command) -> String {
+    command(commands).render_help().to_string()
 }
 
 pub fn help(commands: Command) -> String {

@@ -49,7 +49,11 @@ pub fn listeners(values: &Values, flag: &str) -> Result<Vec<ListenUrl>, FlagErro
             let address =
                 address.map_err(|reason| FlagError::new(format!("--{flag}: {reason}")))?;
             let tls = url.starts_with("https://") || url.starts_with("unixs://");
-            Ok(ListenUrl { address, tls })
+            Ok(ListenUrl {
+                address,
+                tls,
+                reuse_port: values.boolean("socket-reuse-port"),
+            })
         })
         .collect()
 }

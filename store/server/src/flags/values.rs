@@ -5,19 +5,34 @@ use std::time::Duration;
 
 use super::error::FlagError;
 use super::go;
+use super::removed::{Meaning, OldValue};
 use super::table::{self, Flag, Kind, Status, find};
+
+const URL_LISTS: [&str; 7] = [
+    "listen-client-urls",
+    "listen-client-http-urls",
+    "listen-peer-urls",
+    "listen-metrics-urls",
+    "advertise-client-urls",
+    "initial-advertise-peer-urls",
+    "cors",
+];
 
 /// The values that were set by flags, environment variables or a config file. If a method takes the name of a flag, this
 /// name must be in the table of flags.
 #[derive(Debug, Default)]
 pub struct Values {
     set: BTreeMap<&'static str, String>,
+    /// Each value of `--feature-gates`. They add up.
+    pub gates: Vec<String>,
+    /// The settings that only etcd 3.4 to 3.6 have, until `removed.rs` translates them.
+    pub old: BTreeMap<String, OldValue>,
     /// Warnings to log when logging has started.
     pub warnings: Vec<String>,
 }
 
 impl Values {
-    /// Sets a flag. A later value replaces an earlier one.
+    /// Sets a flag. A later value replaces an earlier one, with etcd's exceptions.
     pub fn set(&mut self, flag: &'static Flag, value: &str) -> Result<(), FlagError> {
         go::check(flag.kind, value).map_err(|reason| {
             let kind = if flag.kind == Kind::Bool {
@@ -35,8 +50,35 @@ impl Values {
                 "invalid {kind} {value:?} for flag -{name}: {reason}; expected {expected}"
             ))
         })?;
-        self.set.insert(flag.name, value.to_owned());
+        if flag.name == "feature-gates" {
+            self.gates.push(value.to_owned());
+        }
+        if !self.keeps_urls(flag, value) {
+            self.set.insert(flag.name, value.to_owned());
+        }
         Ok(())
+    }
+
+    /// Keeps an old setting from a variable or a file. A flag of the same name comes first.
+    pub fn set_old(&mut self, name: &str, meaning: Meaning, text: String) {
+        let old = OldValue {
+            meaning,
+            text,
+            is_on_command_line: false,
+        };
+        self.old.entry(name.to_owned()).or_insert(old);
+    }
+
+    /// etcd keeps a list of URLs if the later value is empty, or is one URL of the list.
+    fn keeps_urls(&self, flag: &Flag, later: &str) -> bool {
+        let earlier = self
+            .set
+            .get(flag.name)
+            .filter(|_| URL_LISTS.contains(&flag.name));
+        earlier.is_some_and(|urls| {
+            (later.is_empty() && flag.name != "cors")
+                || urls.split(',').any(|url| url.trim() == later)
+        })
     }
 
     pub fn is_set(&self, name: &str) -> bool {
@@ -146,6 +188,26 @@ mod tests {
             ("max-wals", "0", "snapshot save"),
         ] {
             assert!(warnings(name, value)[0].contains(advice), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_repeated_flag_means_what_it_means_to_etcd() {
+        let (one, both) = ("http://a:1", "http://a:1,http://b:2");
+        for (name, first, second, expected) in [
+            ("name", "a", "b", "b"),
+            ("cipher-suites", "a,b", "a", "a"),
+            ("peer-cert-allowed-cn", "a", "b", "b"),
+            ("log-outputs", "stdout", "stderr", "stderr"),
+            ("listen-client-urls", one, "http://b:2", "http://b:2"),
+            ("listen-client-urls", both, one, both),
+            ("listen-metrics-urls", one, "", one),
+            ("cors", one, "*", "*"),
+        ] {
+            let mut values = Values::default();
+            values.set(find(name).unwrap(), first).unwrap();
+            values.set(find(name).unwrap(), second).unwrap();
+            assert_eq!(values.text(name), expected, "{name}");
         }
     }
 

@@ -130,6 +130,7 @@ fn store_options(settings: &Settings, dir: &DataDir) -> mainstay_mvcc::Options {
         cache: mainstay_mvcc::BlockCache::new(memory.cache_bytes),
         write_buffer_bytes: memory.write_buffer_bytes,
         background_threads: (mainstay_threads::cores() / 2).clamp(STORE_THREADS.0, STORE_THREADS.1),
+        open_files_max: crate::process::open_files::OpenFiles::of_this_process().store,
         hash_large_compactions: settings.corruption.compaction_hashes_interval.is_some(),
         ..mainstay_mvcc::Options::new(&dir.store)
     }

@@ -29,12 +29,13 @@ pub struct BoundListener {
 }
 
 /// Listens on one address. The error names the address.
-fn listen(address: &ListenAddress, only_tls: bool) -> Result<ListenSocket> {
+fn listen(url: &ListenUrl, only_tls: bool) -> Result<ListenSocket> {
+    let address = &url.address;
     let network = match address {
         ListenAddress::Tcp(_) => "tcp",
         ListenAddress::Unix(_) => "unix",
     };
-    let socket = ListenSocket::bind(address);
+    let socket = ListenSocket::bind_with(address, url.reuse_port);
     let socket = socket.with_context(|| format!("listen {network} {address}"))?;
     if !only_tls && !address.is_local() {
         tracing::warn!(%address, "listening without TLS on an address that other hosts can reach");
@@ -55,7 +56,7 @@ fn tls_of(url: &ListenUrl, tls: Option<&Tls>) -> Result<Option<Tls>> {
 pub fn bind_each(urls: &[ListenUrl], tls: Option<&Tls>) -> Result<Vec<BoundListener>> {
     let bind = |url: &ListenUrl| {
         let tls = tls_of(url, tls)?;
-        let socket = listen(&url.address, url.tls)?;
+        let socket = listen(url, url.tls)?;
         let security = Security {
             accepts_plain: !url.tls,
             tls,
@@ -68,11 +69,13 @@ pub fn bind_each(urls: &[ListenUrl], tls: Option<&Tls>) -> Result<Vec<BoundListe
 /// Creates one socket for each address. If an address has both a TLS URL and a plain URL, its socket accepts both
 /// kinds of connections, as in etcd for client URLs.
 pub fn bind_merged(urls: &[ListenUrl], tls: Option<&Tls>) -> Result<Vec<BoundListener>> {
-    let mut merged: Vec<(&ListenAddress, Security)> = Vec::new();
+    let mut merged: Vec<(&ListenUrl, Security)> = Vec::new();
     for url in urls {
-        let position = merged.iter().position(|(known, _)| **known == url.address);
+        let position = merged
+            .iter()
+            .position(|(known, _)| known.address == url.address);
         let at = position.unwrap_or_else(|| {
-            merged.push((&url.address, Security::default()));
+            merged.push((url, Security::default()));
             merged.len() - 1
         });
         let tls = tls_of(url, tls)?;
@@ -81,8 +84,8 @@ pub fn bind_merged(urls: &[ListenUrl], tls: Option<&Tls>) -> Result<Vec<BoundLis
             security.tls = security.tls.take().or(tls);
         }
     }
-    let bind = |(address, security): (&ListenAddress, Security)| {
-        let socket = listen(address, !security.accepts_plain)?;
+    let bind = |(url, security): (&ListenUrl, Security)| {
+        let socket = listen(url, !security.accepts_plain)?;
         Ok(BoundListener { socket, security })
     };
     merged.into_iter().map(bind).collect()
@@ -101,6 +104,19 @@ pub fn bind_peers(
         limiter: limiter.clone(),
     };
     Ok(bound.into_iter().map(listener).collect())
+}
+
+pub fn check_separate(settings: &Settings) -> Result<()> {
+    let clients = &settings.listen_client;
+    let is_shared = |http: &&ListenUrl| clients.iter().any(|url| url.address == http.address);
+    if let Some(url) = settings.listen_client_http.iter().find(is_shared) {
+        bail!(
+            "cannot bind both --listen-client-urls and --listen-client-http-urls on the same \
+             address {}",
+            url.address
+        );
+    }
+    Ok(())
 }
 
 /// The limits of the API that flags can change.
@@ -137,17 +153,9 @@ pub struct ClientListeners {
 
 impl ClientListeners {
     pub fn bind(settings: &Settings, tls: Option<&Tls>) -> Result<ClientListeners> {
-        let clients = &settings.listen_client;
-        let is_shared = |http: &&ListenUrl| clients.iter().any(|url| url.address == http.address);
-        if let Some(url) = settings.listen_client_http.iter().find(is_shared) {
-            bail!(
-                "cannot bind both --listen-client-urls and --listen-client-http-urls on the same \
-                 address {}",
-                url.address
-            );
-        }
+        check_separate(settings)?;
         Ok(ClientListeners {
-            clients: bind_merged(clients, tls)?,
+            clients: bind_merged(&settings.listen_client, tls)?,
             http: bind_merged(&settings.listen_client_http, tls)?,
             metrics: bind_each(&settings.listen_metrics, tls)?,
         })
@@ -220,6 +228,7 @@ mod tests {
         let url = |address: SocketAddr| ListenUrl {
             address: address.into(),
             tls: false,
+            reuse_port: false,
         };
         let any_port = url(([127, 0, 0, 1], 0).into());
         let first = bind_each(&[any_port], None).unwrap();

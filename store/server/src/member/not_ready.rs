@@ -108,6 +108,7 @@ mod tests {
         let url = ListenUrl {
             address: SocketAddr::from(([127, 0, 0, 1], 0)).into(),
             tls: false,
+            reuse_port: false,
         };
         let bound = listeners::bind_each(&[url.clone(), url], None).unwrap();
         let client_listeners: Vec<&BoundListener> = bound.iter().collect();

@@ -22,7 +22,7 @@ use crate::flags::cluster::Members;
 use crate::logging;
 use crate::process::open_files;
 use crate::process::signals::{self, ShutdownSignals};
-use crate::settings::Settings;
+use crate::settings::{ListenUrl, Settings};
 
 /// Time between two attempts to join a cluster that does not accept this member. An operator may write the intent
 /// before it adds the member to the cluster.
@@ -32,6 +32,7 @@ const DATA_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs the member until a signal or an error stops it.
 pub async fn run(settings: Settings, log: &logging::Guard) -> Result<()> {
+    log_start(&settings);
     open_files::raise();
     tls::check(&settings)?;
     // Install the signal handlers early, because it may take long to join or form a cluster.
@@ -49,6 +50,26 @@ pub async fn run(settings: Settings, log: &logging::Guard) -> Result<()> {
         StopReason::Signal | StopReason::Removed | StopReason::IntentChanged => Ok(()),
         StopReason::Refused(reason) => bail!(reason),
     }
+}
+
+/// The fields have etcd's names, because people search for them.
+fn log_start(settings: &Settings) {
+    let joined =
+        |urls: &[ListenUrl]| Vec::from_iter(urls.iter().map(ListenUrl::to_string)).join(",");
+    tracing::info!(
+        version = env!("CARGO_PKG_VERSION"),
+        "etcd-version" = mainstay_api::SERVER_VERSION,
+        name = settings.name,
+        "data-dir" = %settings.data_dir.display(),
+        "wal-dir" = settings.wal_dir.as_deref().map(|dir| tracing::field::display(dir.display())),
+        "listen-client-urls" = joined(&settings.listen_client),
+        "listen-client-http-urls" = joined(&settings.listen_client_http),
+        "listen-peer-urls" = joined(&settings.listen_peer),
+        "listen-metrics-urls" = joined(&settings.listen_metrics),
+        "advertise-client-urls" = settings.advertise_client_urls.join(","),
+        "initial-advertise-peer-urls" = settings.advertised_peer_urls.join(","),
+        "starting Mainstay"
+    );
 }
 
 /// Does what the intent file says. If that is not possible, reports the reason and waits for a change.

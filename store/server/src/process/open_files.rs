@@ -2,10 +2,39 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// File descriptors that client connections cannot use. They are for RocksDB (1024 per database, and two
-/// databases while a snapshot is installed), peer connections (512), metrics connections (768) and the log.
-/// Without a free descriptor the member could not create its next log segment and would have to stop.
-const RESERVE: u64 = 4096;
+/// The member keeps three eighths of the files for itself, within these bounds. Without a free descriptor it could not
+/// create its next log segment and would have to stop.
+const RESERVE_MIN: usize = 768;
+const RESERVE_MAX: usize = 4096;
+const STORE_FILES_MAX: u16 = 2048;
+
+/// How the limit of open files is divided.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OpenFiles {
+    pub clients: usize,
+    /// For each RocksDB. A member has two while it installs a snapshot.
+    pub store: u16,
+    /// For the connections of peers, and again for those of metrics. As many may be pending, and for metrics twice as many.
+    pub listener: usize,
+}
+
+impl OpenFiles {
+    pub fn of_this_process() -> OpenFiles {
+        // `None` means no limit.
+        let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+        OpenFiles::of(usize::try_from(files).unwrap_or(usize::MAX))
+    }
+
+    fn of(files: usize) -> OpenFiles {
+        let reserve = (files / 8 * 3).clamp(RESERVE_MIN, RESERVE_MAX);
+        let reserve = reserve.min(files / 4 * 3);
+        OpenFiles {
+            clients: files - reserve,
+            store: u16::try_from(files / 16).map_or(STORE_FILES_MAX, |it| it.min(STORE_FILES_MAX)),
+            listener: reserve / 16,
+        }
+    }
+}
 
 /// Raises the soft limit to the hard limit, as Go does for etcd. Call it before any file is opened.
 pub fn raise() {
@@ -15,19 +44,29 @@ pub fn raise() {
         maximum: limit.maximum,
     };
     match setrlimit(Resource::Nofile, raised) {
-        Ok(()) => tracing::info!(open_files = limit.maximum, "limit of open files"),
+        Ok(()) => tracing::info!(
+            open_files = limit.maximum,
+            for_clients = OpenFiles::of_this_process().clients,
+            "limit of open files"
+        ),
         Err(error) => tracing::warn!(%error, "cannot raise the limit of open files"),
     }
 }
 
-/// Largest number of client connections: the limit of open files minus `RESERVE`, but at least a quarter
-/// of that limit.
-pub fn connections_max() -> usize {
-    // `None` means no limit.
-    let connections = getrlimit(Resource::Nofile)
-        .current
-        .map_or(u64::MAX, |files| {
-            files.saturating_sub(RESERVE).max(files / 4)
-        });
-    usize::try_from(connections).unwrap_or(usize::MAX)
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_shares_leave_files_for_the_log_and_clients_get_most() {
+        for files in [1024, 2048, 4096, 8192, 10_000] {
+            let shares = OpenFiles::of(files);
+            let used = shares.clients + 2 * usize::from(shares.store) + 5 * shares.listener;
+            assert!(used + 256 <= files, "{files}: {shares:?}");
+        }
+        assert_eq!(OpenFiles::of(1024).clients, 256);
+        assert_eq!(OpenFiles::of(4096).clients, 2560);
+        assert_eq!(OpenFiles::of(72_000).clients, 72_000 - RESERVE_MAX);
+        assert_eq!(OpenFiles::of(usize::MAX).store, STORE_FILES_MAX);
+    }
 }

@@ -34,7 +34,8 @@ impl Stream {
             self.count_events(collected.events as i64);
             self.pending_bytes.grow(collected.bytes);
             let of_revisions: usize = revisions.iter().map(|revision| revision.bytes).sum();
-            let lists = collected.events * size_of::<Collected>();
+            let lists = collected.events * size_of::<Collected>()
+                + collected.responses * size_of::<Outgoing>();
             self.list_bytes
                 .grow(lists + collected.bytes.min(of_revisions));
         }

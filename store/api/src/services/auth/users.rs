@@ -55,7 +55,11 @@ pub async fn user_change_password(
             let decoded = STANDARD.decode(&request.hashed_password);
             decoded.map_err(|_| Error::NoPasswordUser)?.into()
         }
-        false => hash_password(&context, password).await?,
+        false => match context.permit(&metadata, |check| check.root()).await {
+            Ok(_) => context.logins.hash_for(&request.name, password).await?,
+            // Apply refuses the change, with etcd's error.
+            Err(_) => hash_password(&context, password).await?,
+        },
     };
     context.logins.check_cost(&password_hash)?;
     let body = Body::UserChangePassword(UserChangePassword {

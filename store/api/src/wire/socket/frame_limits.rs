@@ -9,7 +9,7 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use super::frames::{FrameHeader, Kind};
-use crate::limits::HEADER_LIST_BYTES;
+use crate::limits::{HEADER_LIST_BYTES, UNAUTHENTICATED_STREAMS};
 use crate::wire::budget::names;
 
 /// How many pings may come too early before the connection is closed (grpc-go: `maxPingStrikes`).
@@ -21,7 +21,7 @@ const IDLE_MIN_TIME: Duration = Duration::from_secs(2 * 60 * 60);
 const DEFAULT_MIN_TIME: Duration = Duration::from_secs(5 * 60);
 
 /// How many resets without credit a client can send within [`FLOOD_TIME`] (CVE-2023-44487). This is
-/// twice the limit for open calls, because a client cancels all its open calls when it exits.
+/// twice the limit for open calls without credit, because a client cancels all its open calls when it exits.
 const RESETS_MAX: u32 = 20_000;
 /// How many control frames without credit a client can send within [`FLOOD_TIME`]: settings,
 /// priorities, empty data frames, unknown frames and window updates.
@@ -38,6 +38,7 @@ pub enum TooMany {
     Resets,
     ControlFrames,
     HeaderFields,
+    UnauthenticatedStreams,
 }
 
 impl TooMany {
@@ -48,6 +49,7 @@ impl TooMany {
             TooMany::Resets => "too_many_resets",
             TooMany::ControlFrames => "too_many_control_frames",
             TooMany::HeaderFields => "too_many_header_fields",
+            TooMany::UnauthenticatedStreams => "too_many_unauthenticated_streams",
         }
     }
 
@@ -59,6 +61,7 @@ impl TooMany {
             TooMany::Resets => Some(names::STREAM_RESETS),
             TooMany::ControlFrames => Some(names::CONTROL_FRAMES),
             TooMany::HeaderFields => Some(names::HEADER_FIELDS),
+            TooMany::UnauthenticatedStreams => Some(names::UNAUTHENTICATED_STREAMS),
         }
     }
 }
@@ -94,7 +97,7 @@ pub struct FrameLimits {
     /// Whether the server has sent headers or data since the last ping. If so, the next ping is always
     /// allowed.
     sent_since_ping: bool,
-    /// The streams of running calls. The transport limits their number.
+    /// The streams of running calls.
     open_streams: HashSet<u32>,
     newest_stream: u32,
     /// How many resets and control frames the client may still send without being counted.
@@ -105,7 +108,7 @@ pub struct FrameLimits {
     /// The encoded size of the newest request headers.
     header_bytes: usize,
     is_ping_unanswered: bool,
-    /// A limit that hyper enforces without telling us, and that the client has exceeded.
+    /// A limit that hyper enforces without telling us, and that the client has reached.
     pub exceeded: Option<&'static str>,
     resets: FloodCounter,
     control_frames: FloodCounter,
@@ -140,7 +143,9 @@ impl FrameLimits {
         let (allowed, too_many) = match head.kind {
             Kind::Headers | Kind::Continuation => {
                 self.count_headers(head);
-                return Ok(());
+                let allowed =
+                    self.is_authenticated || self.open_streams.len() <= UNAUTHENTICATED_STREAMS;
+                (allowed, TooMany::UnauthenticatedStreams)
             }
             Kind::Data if head.length > 0 || head.ends_stream() => return Ok(()),
             Kind::Reset => {
@@ -171,7 +176,8 @@ impl FrameLimits {
         if head.kind == Kind::Headers && head.stream > self.newest_stream {
             self.newest_stream = head.stream;
             self.open_streams.insert(head.stream);
-            if self.open_streams.len() > self.streams_max {
+            // A client that obeys the limit never exceeds it. Its next call waits, so report that now.
+            if self.open_streams.len() >= self.streams_max {
                 self.exceeded = Some(names::MAX_CONCURRENT_STREAMS);
             }
             // A cancelled call costs the server no more than a call that this client may make.

@@ -160,9 +160,6 @@ impl ReferenceStore {
         if request.keys_only {
             for kv in &mut kvs {
                 kv.value = Bytes::new();
-                if request.sort_target() != SortTarget::Value {
-                    kv.lease = 0;
-                }
             }
         }
         Ok((kvs, count, more))

@@ -10,10 +10,10 @@ mod names;
 mod tests;
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::SystemTime;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use clap::Args;
 use mainstay_transport::issue::{CertificateRequest, Purpose};
 use time::Duration;
@@ -49,16 +49,20 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     let member_dir = |member: &Member| arguments.dir.join("members").join(&member.name);
     let client_dir = |name: &String| arguments.dir.join("clients").join(name);
     let dirs = arguments.members.iter().map(member_dir);
-    check_unused(
-        dirs.chain(arguments.clients.iter().map(client_dir)),
-        arguments.renew,
-    )?;
+    let dirs: Vec<PathBuf> = dirs
+        .chain(arguments.clients.iter().map(client_dir))
+        .collect();
+    let kept = kept_dirs(&dirs, arguments.renew)?;
 
     // No running member would trust new CAs.
+    let (has_cas, shown) = (arguments.dir.join("ca").exists(), arguments.dir.display());
     ensure!(
-        !arguments.renew || arguments.dir.join("ca").exists(),
-        "{} has no CAs, so there is nothing to renew; check --dir",
-        arguments.dir.display()
+        !arguments.renew || has_cas,
+        "{shown} has no CAs, so there is nothing to renew; check --dir"
+    );
+    ensure!(
+        kept.is_empty() || has_cas,
+        "{shown} has certificates, but not their CAs; put the directory `ca` back"
     );
 
     let _lock = files::lock(&arguments.dir)?;
@@ -104,23 +108,31 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         outputs.push((client_dir(name), files));
     }
     for (dir, files) in outputs {
-        files.write(&dir)?;
+        if kept.contains(&dir) {
+            println!("kept {}; --renew replaces its certificates", dir.display());
+        } else {
+            files.write(&dir)?;
+        }
     }
     Ok(())
 }
 
-fn check_unused(dirs: impl Iterator<Item = PathBuf>, renew: bool) -> Result<()> {
+/// The directories that stay as they are. It is an error if nothing else is requested.
+fn kept_dirs(dirs: &[PathBuf], renew: bool) -> Result<BTreeSet<&PathBuf>> {
     let mut seen = BTreeSet::new();
     for dir in dirs {
         let shown = dir.display();
         ensure!(
-            renew || !Path::exists(&dir),
-            "{shown} already exists; add --renew to replace its certificates"
-        );
-        ensure!(
-            seen.insert(dir.clone()),
+            seen.insert(dir),
             "{shown} is requested twice; use each name once"
         );
     }
-    Ok(())
+    seen.retain(|dir| !renew && dir.exists());
+    if let Some(dir) = seen.first().filter(|_| seen.len() == dirs.len()) {
+        bail!(
+            "{} already exists; add --renew to replace its certificates",
+            dir.display()
+        );
+    }
+    Ok(seen)
 }

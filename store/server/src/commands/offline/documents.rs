@@ -15,6 +15,7 @@ pub fn print_completion(mut program: Command, shell: Shell) -> Result<()> {
 }
 
 pub fn write_man_pages(program: Command, dir: &Path) -> Result<()> {
-    clap_mangen::generate_to(program, dir)
+    std::fs::create_dir_all(dir)
+        .and_then(|()| clap_mangen::generate_to(program, dir))
         .with_context(|| format!("cannot write to {}", dir.display()))
 }

@@ -1,4 +1,5 @@
-//! Connects the commands `snapshot save`, `archive run`, `store` and `usage` to running members. The flags are those of etcdctl.
+//! Connects the commands `snapshot save`, `archive run`, `store` and `usage` to running members. The flags and their
+//! variables are those of etcdctl.
 
 use std::fs::File;
 use std::io::Read;
@@ -11,14 +12,16 @@ use mainstay_client::{Builder, Client, Resolver, TlsFiles};
 use zeroize::Zeroizing;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
 const PASSWORD_VARIABLE: &str = "MAINSTAY_PASSWORD";
 const PASSWORD_FILE_BYTES_MAX: u64 = 1 << 16;
 
 #[derive(Debug, Args)]
 pub struct Server {
     /// The member to connect to. All commands but those that save a backup take several, separated by commas.
-    #[arg(long, default_value = "127.0.0.1:2379")]
-    endpoints: String,
+    /// Without this flag and the following ones, the variables of etcdctl count, such as `ETCDCTL_ENDPOINTS` [default: 127.0.0.1:2379]
+    #[arg(long)]
+    endpoints: Option<String>,
     /// PEM file with the CAs that verify the member's certificate; the CAs of the system by default.
     #[arg(long)]
     cacert: Option<PathBuf>,
@@ -63,33 +66,47 @@ impl std::fmt::Debug for Secret {
     }
 }
 
+/// Reads `ETCDCTL_<name>`. An empty variable counts as not set.
+fn variable(name: &str) -> Option<String> {
+    let value = std::env::var(format!("ETCDCTL_{name}")).ok();
+    value.filter(|value| !value.is_empty())
+}
+
 impl Server {
-    /// Connects to the only endpoint, and logs in if a user is set. Each call has one attempt, with this deadline.
-    pub async fn connect(&self, deadline: Duration) -> Result<Client> {
-        self.connect_to(self.only_endpoint()?, deadline).await
+    fn endpoints(&self) -> String {
+        let given = self.endpoints.clone().or_else(|| variable("ENDPOINTS"));
+        given.unwrap_or_else(|| DEFAULT_ENDPOINT.to_owned())
     }
 
-    fn only_endpoint(&self) -> Result<&str> {
-        let endpoints = &self.endpoints;
+    /// Connects to the only endpoint, and logs in if a user is set. Each call has one attempt, with this deadline.
+    pub async fn connect(&self, deadline: Duration) -> Result<Client> {
+        self.connect_to(&self.only_endpoint()?, deadline).await
+    }
+
+    fn only_endpoint(&self) -> Result<String> {
+        let endpoints = self.endpoints();
         if endpoints.contains(',') {
-            bail!("snapshot must be requested to one selected node, not multiple {endpoints}");
+            bail!(
+                "snapshot must be requested to one selected node, not multiple {endpoints}; choose one with --endpoints"
+            );
         }
         Ok(endpoints)
     }
 
     /// Like [`Server::connect`], for each endpoint.
     pub async fn connect_to_each(&self, deadline: Duration) -> Result<Vec<Client>> {
-        let endpoints = self.endpoints.split(',').map(str::trim);
+        let list = self.endpoints();
+        let endpoints = list.split(',').map(str::trim);
         futures::future::try_join_all(endpoints.map(|endpoint| self.connect_to(endpoint, deadline)))
             .await
     }
 
     pub fn has_certificate(&self) -> bool {
-        self.cert.is_some()
+        self.files().pair.is_some()
     }
 
     pub fn uses_tls(&self) -> bool {
-        self.url(&self.endpoints)
+        self.url(&self.endpoints())
             .is_ok_and(|url| url.starts_with("https") || url.starts_with("unixs"))
     }
 
@@ -104,7 +121,8 @@ impl Server {
 
     /// A client of all endpoints.
     pub fn client(&self) -> Result<Client> {
-        let endpoints = self.endpoints.split(',').map(str::trim);
+        let list = self.endpoints();
+        let endpoints = list.split(',').map(str::trim);
         Ok(self.credentials()?.endpoints(endpoints).build()?)
     }
 
@@ -120,7 +138,7 @@ impl Server {
     }
 
     fn url(&self, endpoints: &str) -> Result<String> {
-        let secure = self.cacert.is_some() || self.cert.is_some() || self.insecure_skip_tls_verify;
+        let secure = self.files() != TlsFiles::default();
         match endpoints.split_once("://") {
             // As in etcdctl, a certificate flag enables TLS.
             None if secure => Ok(format!("https://{endpoints}")),
@@ -131,16 +149,21 @@ impl Server {
     }
 
     fn files(&self) -> TlsFiles {
+        let path = |name| variable(name).map(PathBuf::from);
+        let pair = self.cert.clone().zip(self.key.clone());
+        let skip_verify = variable("INSECURE_SKIP_TLS_VERIFY");
         TlsFiles {
-            trusted_ca: self.cacert.clone(),
-            pair: self.cert.clone().zip(self.key.clone()),
-            skip_verify: self.insecure_skip_tls_verify,
+            trusted_ca: self.cacert.clone().or_else(|| path("CACERT")),
+            pair: pair.or_else(|| path("CERT").zip(path("KEY"))),
+            skip_verify: self.insecure_skip_tls_verify
+                || (self.cacert.is_none() && matches!(skip_verify.as_deref(), Some("true" | "1"))),
         }
     }
 
     /// The user's name and password. A flag comes before the variable.
-    fn login(&self, variable: Option<String>) -> Result<Option<(&str, Secret)>> {
-        let Some(Secret(user)) = &self.user else {
+    fn login(&self, password_in_variable: Option<String>) -> Result<Option<(String, Secret)>> {
+        let in_variable = || variable("USER").map(|user| Secret(user.into()));
+        let Some(Secret(user)) = self.user.clone().or_else(in_variable) else {
             return Ok(None);
         };
         let in_file = self
@@ -152,11 +175,11 @@ impl Server {
             match (
                 in_file.or(self.password.clone()),
                 user.split_once(':'),
-                variable,
+                password_in_variable.or_else(|| variable("PASSWORD")),
             ) {
-                (Some(password), _, _) => (user.as_str(), password),
-                (None, Some((name, password)), _) => (name, password.into()),
-                (None, None, Some(password)) => (user.as_str(), Secret(password.into())),
+                (Some(password), _, _) => (user.to_string(), password),
+                (None, Some((name, password)), _) => (name.to_owned(), password.into()),
+                (None, None, Some(password)) => (user.to_string(), Secret(password.into())),
                 (None, None, None) => bail!(
                     "--user {} needs --password, --password-file, {PASSWORD_VARIABLE}, or user:password",
                     user.as_str()
@@ -196,7 +219,7 @@ mod tests {
     fn url(arguments: &[&str]) -> Result<String> {
         let line = ["x"].iter().chain(arguments);
         let server = CommandLine::try_parse_from(line)?.server;
-        server.url(server.only_endpoint()?)
+        server.url(&server.only_endpoint()?)
     }
 
     #[test]

@@ -198,7 +198,7 @@ fn values_that_only_a_file_may_have_mean_the_default() {
     assert_eq!(settings.access.origins, mainstay_api::AllowList::All);
     assert_eq!(settings.access.hosts, mainstay_api::AllowList::All);
     assert_eq!(settings.log.outputs, [LogOutput::Stderr]);
-    assert_eq!(settings.max_concurrent_streams, 10_000);
+    assert_eq!(settings.max_concurrent_streams, u32::MAX);
     assert_eq!(settings.advertise_client_urls, ["http://localhost:2379"]);
     assert!(!settings.join);
     for empty in ["", "# nothing", "---\n", "{}"] {

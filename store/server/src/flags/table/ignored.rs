@@ -30,8 +30,6 @@ pub const IGNORED: &[Flag] = &[
         "Tunes bbolt, the storage engine of etcd.").ignored(),
     flag("backend-batch-limit", "0", Int, "NUMBER",
         "Tunes bbolt, the storage engine of etcd.").ignored(),
-    flag("socket-reuse-port", "false", Bool, "",
-        "Two processes cannot listen on one port. Stop the old one before you start the new one.").ignored(),
     flag("raft-read-timeout", "5s", Duration, "DURATION",
         "In etcd, a time limit for connections between members.").replaced(PEER_TIMEOUT),
     flag("raft-write-timeout", "5s", Duration, "DURATION",

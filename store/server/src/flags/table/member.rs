@@ -60,7 +60,7 @@ pub const CLIENTS: &[Flag] = &[
         "The largest request. Values above 63 MiB are lowered."),
     flag("max-txn-ops", "128", Uint, "COUNT",
         "The most comparisons or operations in one branch of a transaction."),
-    flag("max-concurrent-streams", "10000", Uint, "COUNT",
+    flag("max-concurrent-streams", "4294967295", Uint, "COUNT",
         "The most calls and streams that one connection can have open."),
     flag("max-client-connections", "65536", Uint, "COUNT",
         "The most connections of clients. The limit of open files can lower it. Not in etcd."),
@@ -74,6 +74,8 @@ pub const CLIENTS: &[Flag] = &[
     flag("watch-progress-notify-interval", "0s", Duration, "DURATION",
         "How often an idle watch gets a progress notification, if it asked for them. 0 means 10 \
          minutes."),
+    flag("socket-reuse-port", "false", Bool, "",
+        "Listens with `SO_REUSEPORT`, so that several listeners can have the same port."),
     flag("socket-reuse-address", "false", Bool, "",
         "Accepted for etcd. Listeners always have the option `SO_REUSEADDR`."),
 ];

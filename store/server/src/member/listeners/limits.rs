@@ -7,20 +7,11 @@ use mainstay_api::RefusalCounters;
 use mainstay_transport::{ConnectionLimit, ConnectionLimiter};
 
 use super::handshake::OpenTimeouts;
-use crate::process::open_files;
+use crate::process::open_files::OpenFiles;
 
 /// Largest number of client connections that have not received a response yet. It is high enough for a thousand
 /// clients that reconnect at the same time.
 const CLIENT_PENDING_MAX: usize = 2048;
-
-/// The corresponding limits for the metrics URLs, which Prometheus, the kubelet and the operator use.
-const METRICS_CONNECTIONS_MAX: usize = 256;
-const METRICS_PENDING_MAX: usize = 512;
-
-/// Largest number of connections from other members. Each member opens three, and three more while it reconnects.
-const PEER_CONNECTIONS_MAX: usize = 256;
-/// Largest number of peer connections that have not sent their cluster id yet.
-const PEER_PENDING_MAX: usize = 256;
 
 /// Largest number of connections to a process that is not ready and serves only probes.
 const NOT_READY_CONNECTIONS_MAX: usize = 256;
@@ -35,9 +26,9 @@ pub struct ListenerLimits {
 impl ListenerLimits {
     /// `client_connections_max` is lowered if the process is not allowed to open enough files.
     pub fn new(refusals: &RefusalCounters, client_connections_max: usize) -> ListenerLimits {
-        let connections_max = open_files::connections_max();
-        let pending = CLIENT_PENDING_MAX.min(connections_max / 4);
-        let active = client_connections_max.min(connections_max - pending);
+        let files = OpenFiles::of_this_process();
+        let pending = CLIENT_PENDING_MAX.min(files.clients / 4);
+        let active = client_connections_max.min(files.clients - pending);
         let limit = |name, max| ConnectionLimit {
             max,
             refused: refusals.counter(name),
@@ -50,30 +41,24 @@ impl ListenerLimits {
             ),
             metrics: ConnectionLimiter::new(
                 "metrics",
-                limit(
-                    "metrics_connections_pending",
-                    METRICS_PENDING_MAX.min(connections_max / 4),
-                ),
-                limit(
-                    "metrics_connections",
-                    METRICS_CONNECTIONS_MAX.min(connections_max / 4),
-                ),
+                limit("metrics_connections_pending", 2 * files.listener),
+                limit("metrics_connections", files.listener),
             ),
             timeouts: OpenTimeouts::new(refusals),
         }
     }
 }
 
-/// The limits that all peer listeners share.
+/// The limits that all peer listeners share. A connection is pending until it has sent its cluster id.
 pub fn peer_limiter(refusals: &RefusalCounters) -> ConnectionLimiter {
-    let limit = |name, max| ConnectionLimit {
-        max,
+    let limit = |name| ConnectionLimit {
+        max: OpenFiles::of_this_process().listener,
         refused: refusals.counter(name),
     };
     ConnectionLimiter::new(
         "peer",
-        limit("peer_connections_pending", PEER_PENDING_MAX),
-        limit("peer_connections", PEER_CONNECTIONS_MAX),
+        limit("peer_connections_pending"),
+        limit("peer_connections"),
     )
 }
 

@@ -63,9 +63,12 @@ fn a_renewal_in_a_wrong_directory_creates_nothing() {
 fn a_second_run_keeps_the_cas_and_replaces_only_on_request() {
     let dir = with_one_member();
     let before = files(dir.path());
-    let error = certs(dir.path(), &["--client=app", "--client=root"]).unwrap_err();
+    let error = certs(dir.path(), &["--client=root"]).unwrap_err();
     assert!(error.contains("--renew"), "{error}");
-    assert_eq!(files(dir.path()), before);
+    certs(dir.path(), &["--client=app", "--client=root"]).unwrap();
+    let with_app = files(dir.path());
+    assert_eq!(with_app.len(), before.len() + 3);
+    assert!(before.iter().all(|(path, old)| with_app[path] == *old));
 
     certs(dir.path(), &["--client=app", "--client=root", "--renew"]).unwrap();
     let after = files(dir.path());

@@ -1,0 +1,104 @@
+//! `--check-flags`: makes the checks of a start that change nothing, and that etcd does not disturb while it runs.
+
+use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
+
+use anyhow::{Context as _, Result, bail};
+use mainstay_raft::identity;
+use mainstay_transport::ListenAddress;
+use rustix::fs::{Access, access};
+
+use super::{listeners, tls};
+use crate::data_dir::foreign_data::{self, ForeignData};
+use crate::data_dir::{MEMBER, parent};
+use crate::settings::{LogOutput, Settings};
+
+/// Prints the warnings of a start, and each reason why it would fail. Returns the exit code.
+pub fn report(settings: &Settings) -> i32 {
+    for warning in &settings.log.warnings {
+        eprintln!("warning: {warning}");
+    }
+    let errors: Vec<anyhow::Error> = checks(settings).filter_map(Result::err).collect();
+    for error in &errors {
+        eprintln!("mainstay: {error:#}");
+    }
+    if errors.is_empty() {
+        println!("Mainstay would start with these flags and variables.");
+    }
+    i32::from(!errors.is_empty())
+}
+
+fn checks(settings: &Settings) -> impl Iterator<Item = Result<()>> {
+    let urls = [
+        &settings.listen_client,
+        &settings.listen_client_http,
+        &settings.listen_peer,
+        &settings.listen_metrics,
+    ];
+    let addresses = urls
+        .into_iter()
+        .flatten()
+        .map(|url| can_listen(&url.address).with_context(|| format!("cannot listen on {url}")));
+    let dirs = settings.wal_dir.iter().chain([&settings.data_dir]);
+    let logs = settings
+        .log
+        .outputs
+        .iter()
+        .filter_map(|output| match output {
+            LogOutput::File(path) => Some(can_create(path).context("--log-outputs")),
+            _ => None,
+        });
+    [
+        tls::check(settings),
+        listeners::check_separate(settings),
+        has_usable_data(settings),
+    ]
+    .into_iter()
+    .chain(addresses)
+    .chain(dirs.map(|dir| can_create_all(dir)))
+    .chain(logs)
+}
+
+/// etcd may still have the port or the socket, so only the address is tried.
+fn can_listen(address: &ListenAddress) -> Result<()> {
+    match address {
+        ListenAddress::Tcp(address) if address.ip().is_unspecified() => Ok(()),
+        ListenAddress::Tcp(address) => {
+            let mut any_port: SocketAddr = *address;
+            any_port.set_port(0);
+            Ok(TcpListener::bind(any_port).map(drop)?)
+        }
+        ListenAddress::Unix(path) => can_write(parent(path)),
+    }
+}
+
+fn has_usable_data(settings: &Settings) -> Result<()> {
+    let dir = &settings.data_dir;
+    // With an intent file, the member starts and reports what is wrong.
+    if settings.intent_file.is_some() || identity::load(&dir.join(MEMBER))?.is_some() {
+        return Ok(());
+    }
+    match foreign_data::find(dir, settings.wal_dir.as_deref(), settings.join) {
+        Some(ForeignData::Etcd { .. }) if settings.import_etcd_data => Ok(()),
+        Some(foreign) => bail!(foreign.error_message(dir)),
+        None => Ok(()),
+    }
+}
+
+fn can_write(path: &Path) -> Result<()> {
+    access(path, Access::WRITE_OK).with_context(|| format!("cannot write to {}", path.display()))
+}
+
+fn can_create(file: &Path) -> Result<()> {
+    can_write(if file.exists() { file } else { parent(file) })
+}
+
+/// A start creates the missing parents of a directory.
+fn can_create_all(dir: &Path) -> Result<()> {
+    let existing = dir.ancestors().find(|dir| dir.exists());
+    let existing = existing.unwrap_or(Path::new("."));
+    if !existing.is_dir() {
+        bail!("{} is not a directory", existing.display());
+    }
+    can_write(existing)
+}
