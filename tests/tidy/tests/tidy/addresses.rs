@@ -47,7 +47,7 @@ fn addresses_of_the_project_differ_from_other_names() {
         assert!(has_unpublished_address(line), "{line}");
     }
     for line in [
-        "apiVersion: mainstay.io/v1alpha1",
+        "apiVersion: mainstay.dev/v1alpha1",
         "https://github.com/etcd-io/etcd",
         "https://mainstay.example.com:2379 oci://registry.example/mainstay",
         "https://mainstay-0.mainstay.default.svc:2379",
