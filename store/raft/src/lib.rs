@@ -59,7 +59,7 @@ pub use offline::describe;
 pub use offline::imported_log::ImportedLog;
 #[doc(hidden)]
 pub use peer::fuzzing;
-pub use peer::handshake::Dialler;
+pub use peer::handshake::{Dialler, fetch_members};
 pub use peer::peers::PeerMetrics;
 pub use peer::simulated::SimulatedNetwork;
 pub use peer::{PeerError, ROUND_TRIP_BOUND_MICROS, SharedTraffic, Traffic};

@@ -1,5 +1,5 @@
 //! Commands that run instead of a member. Those in `online/` are clients of a cluster, and those in `offline/` work on
-//! files. `snapshot save` can do both. Flags and defaults are those of etcdutl; for `save`, those of etcdctl.
+//! files. `snapshot save` and those in `pod/` do both. Flags and defaults are those of etcdutl; for `save`, those of etcdctl.
 //!
 //! After an error, a command prints one line on stderr and exits with code 1. With wrong flags, it exits with code 2.
 //! A new data directory appears only when it is complete.
@@ -7,6 +7,7 @@
 mod backup_file;
 mod offline;
 mod online;
+mod pod;
 mod save;
 
 use std::ffi::OsStr;
@@ -54,6 +55,8 @@ enum Command {
     Usage(usage::Arguments),
     /// Writes CAs, and certificates for members and clients.
     Certs(certs::Arguments),
+    /// What the pods of the chart `mainstay` run: prepares volumes, starts the cluster and saves backups.
+    Pod(pod::Arguments),
     /// Prints a script with which a shell completes commands and flags.
     Completion {
         /// The shell that reads the script.
@@ -61,7 +64,7 @@ enum Command {
     },
     /// Writes the manual pages.
     ManPages {
-        /// An existing directory for the pages.
+        /// The directory for the pages.
         dir: std::path::PathBuf,
     },
 }
@@ -105,6 +108,7 @@ pub fn run_if_requested() -> Option<i32> {
         Command::Inspect(arguments) => inspect::run(&arguments),
         Command::Usage(arguments) => usage::run(arguments),
         Command::Certs(arguments) => certs::run(&arguments),
+        Command::Pod(arguments) => pod::run(&arguments),
         Command::Completion { shell } => {
             documents::print_completion(help::command(definitions()), shell)
         }

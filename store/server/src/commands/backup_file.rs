@@ -50,6 +50,14 @@ impl NewBackup {
         })
     }
 
+    /// Gives the complete backup another name in the same directory.
+    pub fn named(self, destination: PathBuf) -> NewBackup {
+        NewBackup {
+            destination,
+            ..self
+        }
+    }
+
     pub fn file(&self) -> &File {
         self.part.as_file()
     }

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use mainstay_client::Client;
 
 use super::connect::Server;
 use crate::commands::backup_file::NewBackup;
@@ -11,7 +12,7 @@ use crate::progress;
 
 /// Timeout for the next message of the snapshot stream. It is long, because a member of the first releases writes the
 /// whole backup to disk before it sends the first byte.
-const MESSAGE_TIMEOUT: Duration = Duration::from_secs(600);
+pub const MESSAGE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Downloads a backup into its file, verifies the checksum and syncs the file. Returns the member's version.
 pub async fn download(server: &Server, store: Option<&str>, backup: &NewBackup) -> Result<String> {
@@ -19,6 +20,11 @@ pub async fn download(server: &Server, store: Option<&str>, backup: &NewBackup) 
     if let Some(store) = store {
         client = client.in_store(store);
     }
+    download_from(&client, backup).await
+}
+
+/// Like [`download`], with a client whose deadline is [`MESSAGE_TIMEOUT`].
+pub async fn download_from(client: &Client, backup: &NewBackup) -> Result<String> {
     let mut bar = progress::step("the member prepares the backup");
     let mut snapshot = client.maintenance().snapshot().await?;
     let path_for_error = || backup.path().display().to_string();

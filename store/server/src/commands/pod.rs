@@ -1,0 +1,87 @@
+//! `mainstay pod`: what the pods of the chart `charts/mainstay` run besides the member.
+//!
+//! One rule keeps the data safe: **a member never forms a cluster by itself.** With an empty volume it waits in `prepare`
+//! until it can join a running cluster as a new member. Only `init` starts a cluster, and only after every member has
+//! said that its volume is empty. The new cluster has one member, and the others join it.
+
+mod backup;
+mod config;
+mod continue_alone;
+mod first_data;
+mod init;
+mod prepare;
+mod setup_port;
+mod volume;
+
+use std::path::PathBuf;
+
+use anyhow::{Result, bail};
+use clap::{Args, Subcommand};
+
+use self::config::Config;
+use crate::process::signals;
+
+#[derive(Debug, Args)]
+pub struct Arguments {
+    /// The description of the cluster, which the chart writes.
+    #[arg(long, value_name = "FILE", default_value = config::PATH)]
+    config: PathBuf,
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Runs before the member. If its volume is empty, waits until the member has joined the cluster or `init` has started one.
+    Prepare,
+    /// Starts the cluster if the volumes of all members are empty. Never changes existing data.
+    Init(init::Arguments),
+    /// Saves a backup into a directory, and then deletes the oldest backups of the same cluster.
+    Backup(backup::Arguments),
+    /// Continues with the data of this member after a majority has lost its volumes. Writes that only they had are lost.
+    ContinueAlone,
+}
+
+pub fn run(arguments: &Arguments) -> Result<()> {
+    let config = Config::read(&arguments.config)?;
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.enable_all().build()?;
+    let result = runtime.block_on(async {
+        // The first process of a container ignores signals for which it has no handler.
+        let mut signals = signals::install()?;
+        tokio::select! {
+            result = act(&arguments.action, config) => result,
+            signal = signals.recv() => bail!("stopped by {signal}"),
+        }
+    });
+    // An interrupted import leaves only a temporary directory, so do not wait for it.
+    runtime.shutdown_background();
+    result
+}
+
+async fn act(action: &Action, config: Config) -> Result<()> {
+    match action {
+        Action::Prepare => prepare::run(config).await,
+        Action::Init(arguments) => init::run(&config, arguments).await,
+        Action::Backup(arguments) => backup::run(&config, arguments).await,
+        Action::ContinueAlone => continue_alone::run(&config).await,
+    }
+}
+
+/// Prints why a command waits, but not the same reason twice in a row.
+#[derive(Default)]
+struct Waiting {
+    reason: String,
+}
+
+impl Waiting {
+    const PAUSE: std::time::Duration = std::time::Duration::from_secs(1);
+
+    async fn because(&mut self, reason: String) {
+        if reason != self.reason {
+            eprintln!("waiting: {reason}");
+            self.reason = reason;
+        }
+        tokio::time::sleep(Self::PAUSE).await;
+    }
+}

@@ -1,0 +1,106 @@
+//! Creates the data directory of a new cluster with one member. The user root is in it before the member starts, so the
+//! cluster never serves a client without authentication.
+
+use std::fs::File;
+use std::time::SystemTime;
+
+use anyhow::{Context as _, Result, ensure};
+use mainstay_apply::TenantOptions;
+use mainstay_auth::{Auth, ROOT};
+use mainstay_intent::revision_after_restore;
+use mainstay_mvcc::{Options, Store};
+use mainstay_proto::entry::{UserAdd, UserChangePassword};
+use mainstay_proto::etcdserverpb::AuthUserGrantRoleRequest;
+use mainstay_raft::{InitialCluster, Peer};
+use mainstay_snapshot::trailer;
+
+use super::config::{Config, Member};
+use super::volume::Volume;
+use crate::data_dir::new_dir::NewDir;
+
+/// The default of `--bcrypt-cost`.
+const BCRYPT_COST: u32 = 10;
+
+/// Returns a sentence about the new cluster.
+pub fn create(config: &Config, member: &Member, backup: Option<File>) -> Result<String> {
+    let password = config.root_password()?;
+    let initial = InitialCluster {
+        members: vec![Peer {
+            name: member.name.clone(),
+            peer_urls: vec![member.peer_url.clone()],
+            joining: false,
+        }],
+        // A cluster that replaces another one has the same names, but must get other ids.
+        token: chrono::Utc::now().to_rfc3339(),
+    };
+    let dir = NewDir::of(Volume(&config.volume).data_dir(), &initial, &member.name)?;
+    let content = match backup {
+        Some(file) => import(&dir, file).context("cannot restore the backup")?,
+        None => "without keys".to_owned(),
+    };
+    set_up_root(&dir, password.as_deref().map(String::as_str))?;
+    let cluster = dir.identity().cluster;
+    dir.finish()?;
+    Ok(format!("started cluster {cluster:x} {content}"))
+}
+
+/// Raises the revision, so that clients of the earlier cluster read their keys again.
+fn import(dir: &NewDir, file: File) -> Result<String> {
+    trailer::verify(&file)?;
+    let saved = mainstay_snapshot::status(file.try_clone()?)?.revision;
+    let now = SystemTime::now();
+    let raise_by = revision_after_restore(saved, now).abs_diff(saved);
+    let imported = dir.import_with_stores(file, raise_by, revision_after_restore(0, now))?;
+    let keys = imported.keys;
+    Ok(format!("with {keys} keys from revision {saved}"))
+}
+
+/// Gives root this password and enables authentication. Other users of a backup stay as they are.
+fn set_up_root(dir: &NewDir, password: Option<&str>) -> Result<()> {
+    let (store, mut writer) = Store::open(Options::new(dir.store()))?;
+    let auth = Auth::new(TenantOptions::default().auth);
+    auth.load(&store)?;
+    let (mut update, mut batch) = (auth.begin_update(), writer.begin());
+    if let Some(password) = password {
+        let hash = bcrypt::non_truncating_hash_with_result(password, BCRYPT_COST);
+        let hash = hash.context("cannot use the password of root")?;
+        let password_hash = hash.format_for_version(bcrypt::Version::TwoA).into();
+        let name = ROOT.to_owned();
+        let root = update.registry().user(ROOT);
+        if root.is_some_and(|root| !root.has_no_password()) {
+            let change = UserChangePassword {
+                name,
+                password_hash,
+            };
+            update.change_password(&mut batch, &change)?;
+        } else {
+            // A user that has only a certificate cannot get a password.
+            if root.is_some() {
+                update.disable(&mut batch);
+                update.delete_user(&mut batch, ROOT)?;
+            }
+            let user = UserAdd {
+                name,
+                password_hash,
+                options: None,
+            };
+            update.add_user(&mut batch, &user)?;
+        }
+        if !update.registry().role_names().iter().any(|it| it == ROOT) {
+            update.add_role(&mut batch, ROOT)?;
+        }
+        let grant = AuthUserGrantRoleRequest {
+            user: ROOT.to_owned(),
+            role: ROOT.to_owned(),
+        };
+        update.grant_role(&mut batch, &grant)?;
+        update.enable(&mut batch)?;
+    } else {
+        ensure!(
+            !update.registry().is_enabled(),
+            "the backup has authentication enabled; set the value auth.enabled"
+        );
+    }
+    batch.commit(dir.applied.encode())?;
+    Ok(store.prepare_to_close()?)
+}

@@ -1,0 +1,170 @@
+//! `mainstay pod prepare`: the init container of a member. It succeeds when the volume has the data of a member.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use mainstay_raft::{Dialler, Identity};
+use mainstay_transport::{ListenSocket, RemoteAddress, Socket};
+use tokio::sync::Mutex;
+use tokio::task::{JoinSet, spawn_blocking};
+
+use super::config::{Config, Member};
+use super::setup_port::{Connection, Request};
+use super::volume::{Content, Volume};
+use super::{Waiting, first_data};
+
+const CONNECTIONS_MAX: usize = 64;
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+struct Pod {
+    config: Config,
+    member: Member,
+    dialler: Dialler,
+    /// Held while the volume gets data, from a join or from `init`.
+    filling: Mutex<()>,
+}
+
+pub async fn run(config: Config) -> Result<()> {
+    let pod = Arc::new(Pod {
+        member: config.own_member()?.clone(),
+        dialler: config.dialler()?,
+        config,
+        filling: Mutex::default(),
+    });
+    match pod.volume().content()? {
+        Content::Member(identity) => return pod.check_cluster(identity).await,
+        Content::Unknown => return Ok(()),
+        Content::Empty | Content::Removed => pod.volume().clear()?,
+    }
+    eprintln!(
+        "the volume is empty; this member waits for a cluster with a quorum, or for `mainstay pod init`"
+    );
+    tokio::select! {
+        result = pod.join_when_possible() => result,
+        result = pod.clone().wait_for_init() => result,
+    }
+}
+
+impl Pod {
+    fn volume(&self) -> Volume<'_> {
+        Volume(&self.config.volume)
+    }
+
+    /// A volume can be left from an earlier, larger cluster. Several of them would serve that cluster beside the present one.
+    async fn check_cluster(&self, own: Identity) -> Result<()> {
+        let first = self.config.first_member()?;
+        // If the first member is down, the others must start without it.
+        if first.name != self.member.name
+            && let Ok(running) = first.cluster(&self.dialler).await
+            && running.cluster != own.cluster
+        {
+            bail!(
+                "the volume has data of cluster {:x}, but {} is in cluster {:x}; delete the volume that you do not need",
+                own.cluster,
+                first.name,
+                running.cluster
+            );
+        }
+        Ok(())
+    }
+
+    async fn join_when_possible(&self) -> Result<()> {
+        let mut waiting = Waiting::default();
+        loop {
+            let filling = self.filling.lock().await;
+            if self.volume().content()? != Content::Empty {
+                // `init` was first, and still needs its response.
+                drop(filling);
+                return std::future::pending().await;
+            }
+            match self.replace_member().await {
+                Ok(added) => {
+                    self.volume().save_new_member(added)?;
+                    let Identity { member, cluster } = added;
+                    println!("joined cluster {cluster:x} as member {member:x}");
+                    return Ok(());
+                }
+                Err(error) => {
+                    drop(filling);
+                    waiting.because(format!("cannot join: {error:#}")).await;
+                }
+            }
+        }
+    }
+
+    /// The earlier member of this pod has forgotten its votes and entries, so its id must never be used again. Both
+    /// changes need a quorum of the other members, which has every acknowledged write.
+    async fn replace_member(&self) -> Result<Identity> {
+        let cluster = self.config.connect(CALL_TIMEOUT).await?.cluster();
+        let (list, url) = (cluster.members().await?, &self.member.peer_url);
+        if let Some(old) = list.members.iter().find(|it| it.peer_urls.contains(url)) {
+            cluster.remove(old.id).await?;
+            println!("removed member {:x}, whose data is lost", old.id);
+        }
+        Ok(Identity {
+            member: cluster.add_voter([url]).await?.id,
+            cluster: list.cluster_id,
+        })
+    }
+
+    async fn wait_for_init(self: Arc<Self>) -> Result<()> {
+        // As in a member, this address also accepts IPv6.
+        let address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, self.member.setup_port));
+        let listener = ListenSocket::bind(&address.into());
+        let listener = listener.with_context(|| format!("listen tcp {address}"))?;
+        let mut connections = JoinSet::new();
+        loop {
+            tokio::select! {
+                accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => {
+                    connections.spawn(self.clone().serve(accepted?));
+                }
+                Some(served) = connections.join_next() => match served? {
+                    Ok(true) => return Ok(()),
+                    Ok(false) => {}
+                    Err(error) => eprintln!("warning: a connection to the setup port has failed: {error:#}"),
+                },
+            }
+        }
+    }
+
+    /// Returns whether the volume has got data.
+    async fn serve(self: Arc<Self>, accepted: (Socket, RemoteAddress)) -> Result<bool> {
+        let tls = self.dialler.tls.as_ref();
+        let request = Connection::accept(accepted, tls, &self.member.name).await?;
+        let Some((mut connection, request)) = request else {
+            return Ok(false);
+        };
+        let result = self.start_cluster(&mut connection, request).await;
+        let result = result.map_err(|error| format!("{error:#}"));
+        match &result {
+            Ok(summary) => println!("{summary}"),
+            Err(error) => eprintln!("cannot start a cluster: {error}"),
+        }
+        if let Err(error) = connection.send(&result).await {
+            eprintln!("warning: cannot send the result to `mainstay pod init`: {error:#}");
+        }
+        Ok(result.is_ok())
+    }
+
+    async fn start_cluster(
+        self: &Arc<Self>,
+        connection: &mut Connection,
+        request: Request,
+    ) -> Result<String> {
+        let backup = match request {
+            Request::StartEmpty => None,
+            Request::Restore => {
+                let mut file = tokio::fs::File::from(tempfile::tempfile_in(&self.config.volume)?);
+                connection.receive_backup(&mut file).await?;
+                Some(file.into_std().await)
+            }
+        };
+        let _filling = self.filling.lock().await;
+        let is_empty = self.volume().content()? == Content::Empty;
+        ensure!(is_empty, "the volume has got data meanwhile");
+        let pod = self.clone();
+        spawn_blocking(move || first_data::create(&pod.config, &pod.member, backup)).await?
+    }
+}

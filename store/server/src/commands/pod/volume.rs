@@ -1,0 +1,133 @@
+//! The volume of a member: its data directory, and next to it the intent file of the member.
+
+use std::fs::{self, DirBuilder};
+use std::io::Write as _;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result};
+use mainstay_intent::{Intent, Mode};
+use mainstay_raft::{Identity, identity};
+use tempfile::NamedTempFile;
+
+use crate::data_dir::{self, MEMBER, MODE, STORE, WAL};
+
+pub struct Volume<'a>(pub &'a Path);
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Content {
+    Empty,
+    /// The data of a member that was removed from its cluster.
+    Removed,
+    Member(Identity),
+    /// Data without a readable identity. The member says what is wrong with it.
+    Unknown,
+}
+
+impl Volume<'_> {
+    pub fn data_dir(&self) -> PathBuf {
+        self.0.join("data")
+    }
+
+    fn intent_file(&self) -> PathBuf {
+        self.0.join("intent.json")
+    }
+
+    pub fn content(&self) -> Result<Content> {
+        let member = self.data_dir().join(MEMBER);
+        let has = |name| member.join(name).try_exists();
+        Ok(match identity::load(&member) {
+            Ok(Some(saved)) if saved.removed => Content::Removed,
+            Ok(Some(saved)) => Content::Member(saved.identity),
+            Ok(None) if !has(STORE)? && !has(WAL)? => Content::Empty,
+            Ok(None) | Err(_) => Content::Unknown,
+        })
+    }
+
+    /// Makes room for new data. Nothing is deleted: an old data directory gets another name.
+    pub fn clear(&self) -> Result<()> {
+        let old = self.data_dir();
+        if old.try_exists()? {
+            let time = chrono::Utc::now().format("%Y%m%dT%H%M%S%.3fZ");
+            let moved = self.0.join(format!("data.{time}"));
+            fs::rename(&old, &moved).with_context(|| old.display().to_string())?;
+            eprintln!("moved the old data to {}", moved.display());
+        }
+        // With this mode, the member never forms a cluster.
+        self.write_intent(&Intent {
+            mode: Mode::Join,
+            ..Intent::default()
+        })
+    }
+
+    /// Creates the data directory of a member that was just added to a running cluster.
+    pub fn save_new_member(&self, added: Identity) -> Result<()> {
+        let member = self.data_dir().join(MEMBER);
+        let created = DirBuilder::new().recursive(true).mode(MODE).create(&member);
+        created.with_context(|| member.display().to_string())?;
+        data_dir::sync(self.0)?;
+        data_dir::sync(&self.data_dir())?;
+        Ok(identity::save(&member, added, true)?)
+    }
+
+    pub fn read_intent(&self) -> Result<Intent> {
+        let path = self.intent_file();
+        let text = fs::read_to_string(&path).map_err(|error| error.to_string());
+        let intent = text.and_then(|text| Intent::parse(&text));
+        intent
+            .map_err(anyhow::Error::msg)
+            .with_context(|| path.display().to_string())
+    }
+
+    pub fn write_intent(&self, intent: &Intent) -> Result<()> {
+        let path = self.intent_file();
+        let write = || {
+            let mut file = NamedTempFile::new_in(self.0)?;
+            file.write_all(&serde_json::to_vec(intent)?)?;
+            file.as_file().sync_all()?;
+            file.persist(&path)?;
+            data_dir::sync(self.0)
+        };
+        write().with_context(|| path.display().to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ADDED: Identity = Identity {
+        member: 1,
+        cluster: 2,
+    };
+
+    #[test]
+    fn a_volume_with_any_data_is_not_empty() {
+        let dir = tempfile::tempdir().unwrap();
+        let volume = Volume(dir.path());
+        let member = volume.data_dir().join(MEMBER);
+        assert_eq!(volume.content().unwrap(), Content::Empty);
+        volume.save_new_member(ADDED).unwrap();
+        assert_eq!(volume.content().unwrap(), Content::Member(ADDED));
+        fs::write(member.join("identity"), "").unwrap();
+        assert_eq!(volume.content().unwrap(), Content::Unknown);
+        identity::delete(&member).unwrap();
+        assert_eq!(volume.content().unwrap(), Content::Empty);
+        fs::create_dir(member.join(WAL)).unwrap();
+        assert_eq!(volume.content().unwrap(), Content::Unknown);
+    }
+
+    #[test]
+    fn the_data_of_a_removed_member_is_kept() {
+        let dir = tempfile::tempdir().unwrap();
+        let volume = Volume(dir.path());
+        volume.save_new_member(ADDED).unwrap();
+        identity::save_removed(&volume.data_dir().join(MEMBER)).unwrap();
+        assert_eq!(volume.content().unwrap(), Content::Removed);
+        volume.clear().unwrap();
+        assert_eq!(volume.content().unwrap(), Content::Empty);
+        assert_eq!(volume.read_intent().unwrap().mode, Mode::Join);
+        let mut entries = fs::read_dir(dir.path()).unwrap();
+        assert!(entries.any(|entry| entry.unwrap().path().join("member/identity").exists()));
+    }
+}
