@@ -1,0 +1,145 @@
+{{- /* What the members and the Jobs have in common. */ -}}
+
+{{- define "mainstay.image" -}}
+{{- $image := .Values.image -}}
+{{- $repository := required "Mainstay publishes no images. Build one, and set image.repository; see docs/kubernetes/chart.md" $image.repository -}}
+{{- with .Values.global.imageRegistry -}}
+{{- $repository = printf "%s/%s" . $repository -}}
+{{- end -}}
+{{- if $image.digest -}}
+{{- printf "%s@%s" $repository $image.digest -}}
+{{- else -}}
+{{- printf "%s:%s" $repository (default .Chart.AppVersion $image.tag) -}}
+{{- end -}}
+{{- end -}}
+
+{{- /* Takes the root and a component. */ -}}
+{{- define "mainstay.podMetadata" -}}
+{{- $values := (first .).Values -}}
+labels:
+  {{- include "mainstay.labels" (append . $values.podLabels) | nindent 2 }}
+{{- with $values.podAnnotations }}
+annotations:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end -}}
+
+{{- define "mainstay.podSettings" -}}
+{{- $security := dict "runAsNonRoot" true "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") -}}
+{{- /* OpenShift assigns user IDs itself and rejects pods that set one. */ -}}
+{{- if not (.Capabilities.APIVersions.Has "security.openshift.io/v1") -}}
+{{- $security = merge $security (dict "runAsUser" 65532 "runAsGroup" 65532 "fsGroup" 65532) -}}
+{{- end -}}
+securityContext:
+  {{- toYaml (mergeOverwrite $security .Values.podSecurityContext) | nindent 2 }}
+automountServiceAccountToken: false
+{{- /* A Service with the name etcd would otherwise give the server variables that begin with ETCD_. */}}
+enableServiceLinks: false
+{{- with concat .Values.image.pullSecrets (default list .Values.global.imagePullSecrets) }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ if kindIs "map" . }}{{ quote .name }}{{ else }}{{ quote . }}{{ end }}
+  {{- end }}
+{{- end }}
+{{- range $field, $value := pick .Values "serviceAccountName" "priorityClassName" "nodeSelector" "tolerations" }}
+{{- with $value }}
+{{ toYaml (dict $field .) }}
+{{- end }}
+{{- end }}
+{{- end -}}
+
+{{- define "mainstay.containerSettings" -}}
+{{- $security := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) -}}
+image: {{ include "mainstay.image" . | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+terminationMessagePolicy: FallbackToLogsOnError
+securityContext:
+  {{- toYaml (mergeOverwrite $security .Values.containerSecurityContext) | nindent 2 }}
+{{- end -}}
+
+{{- /* Takes the root and a list of names. Returns the sources of those of these volumes that the values need. */ -}}
+{{- define "mainstay.volumeSources" -}}
+{{- $root := first . -}}
+{{- $name := include "mainstay.fullname" $root -}}
+{{- $sources := dict "pod" (dict "configMap" (dict "name" (printf "%s-pod" $name))) -}}
+{{- if $root.Values.auth.enabled -}}
+{{- $item := dict "key" (include "mainstay.passwordKey" $root) "path" "password" -}}
+{{- $_ := set $sources "root" (dict "secret" (dict "secretName" (include "mainstay.passwordSecret" $root) "items" (list $item))) -}}
+{{- end -}}
+{{- range $volume, $tls := dict "server-tls" $root.Values.tls.client "peer-tls" $root.Values.tls.peer -}}
+{{- if $tls.enabled -}}
+{{- $_ := set $sources $volume (dict "secret" (dict "secretName" (default (printf "%s-%s" $name $volume) $tls.existingSecret))) -}}
+{{- end -}}
+{{- end -}}
+{{- range $volume, $source := $sources -}}
+{{- if has $volume (last $) }}
+{{ toYaml (dict $volume $source) }}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{- /* These two take the same arguments as mainstay.volumeSources. */ -}}
+{{- define "mainstay.volumes" -}}
+{{- range $name, $source := include "mainstay.volumeSources" . | fromYaml }}
+{{ toYaml (list (set $source "name" $name)) }}
+{{- end -}}
+{{- end -}}
+
+{{- define "mainstay.mounts" -}}
+{{- range $name, $_ := include "mainstay.volumeSources" . | fromYaml }}
+- name: {{ $name }}
+  mountPath: /etc/mainstay/{{ $name }}
+  readOnly: true
+{{- end -}}
+{{- end -}}
+
+{{- /* The spec of a claim. Takes the root, and values with size and storageClass. */ -}}
+{{- define "mainstay.claim" -}}
+{{- $global := (first .).Values.global -}}
+accessModes: [ReadWriteOnce]
+{{- with coalesce (last .).storageClass $global.defaultStorageClass $global.storageClass }}
+storageClassName: {{ eq . "-" | ternary "" . | quote }}
+{{- end }}
+resources:
+  requests:
+    storage: {{ (last .).size | quote }}
+{{- end -}}
+
+{{- /*
+The spec of a Job. Takes a dict with root, component, args, volumes, and optionally the claim that is mounted at /backups.
+*/ -}}
+{{- define "mainstay.job" -}}
+backoffLimit: 3
+podFailurePolicy:
+  rules:
+    - action: Ignore
+      onPodConditions:
+        - type: DisruptionTarget
+          status: "True"
+template:
+  metadata:
+    {{- include "mainstay.podMetadata" (list .root .component) | nindent 4 }}
+  spec:
+    restartPolicy: Never
+    {{- include "mainstay.podSettings" .root | nindent 4 }}
+    containers:
+      - name: {{ .component }}
+        {{- include "mainstay.containerSettings" .root | nindent 8 }}
+        {{- /* The kubelet replaces $(NAME) and $$ in arguments. */}}
+        args: {{ toJson .args | replace "$" "$$" }}
+        resources: {{ toJson .root.Values.jobResources }}
+        volumeMounts:
+          {{- include "mainstay.mounts" (list .root .volumes) | trim | nindent 10 }}
+          {{- if .claim }}
+          - name: backups
+            mountPath: /backups
+            readOnly: {{ eq .component "init" }}
+          {{- end }}
+    volumes:
+      {{- include "mainstay.volumes" (list .root .volumes) | trim | nindent 6 }}
+      {{- with .claim }}
+      - name: backups
+        persistentVolumeClaim:
+          claimName: {{ quote . }}
+      {{- end }}
+{{- end -}}

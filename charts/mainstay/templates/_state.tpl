@@ -1,0 +1,85 @@
+{{- /*
+What depends on the objects that exist already. Without an API server, as in `helm template`, lookup finds nothing, so
+every run looks like the first installation.
+*/ -}}
+
+{{- /* Settings that are part of the data. The claim template has them, so Kubernetes refuses a change even without lookup. */ -}}
+{{- define "mainstay.fixed" -}}
+auth.enabled={{ .Values.auth.enabled }}, tls.peer.enabled={{ .Values.tls.peer.enabled }}
+{{- end -}}
+
+{{- define "mainstay.restoreSource" -}}
+{{- with .Values.restore.file -}}
+{{ default (include "mainstay.backupClaim" $) $.Values.restore.existingClaim }}:{{ . }}
+{{- end -}}
+{{- end -}}
+
+{{- /* Not empty if there is no StatefulSet, or if its first Job has not succeeded. Only then may a Job start a cluster. */ -}}
+{{- define "mainstay.isNew" -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "mainstay.fullname" .) -}}
+{{- with dig "metadata" "annotations" "mainstay.dev/init-job" "" . -}}
+{{- with lookup "batch/v1" "Job" $.Release.Namespace . -}}
+{{- if not (dig "status" "succeeded" 0 .) }}true{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- else -}}
+true
+{{- end -}}
+{{- end -}}
+
+{{- define "mainstay.initJob" -}}
+{{- $job := dict "root" . "component" "init" "args" (list "pod" "init") "volumes" (list "pod" "root" "server-tls" "peer-tls") -}}
+{{- with .Values.restore.file -}}
+{{- $_ := set $job "args" (append $job.args (printf "--restore=/backups/%s" .)) -}}
+{{- $_ = set $job "claim" (default (include "mainstay.backupClaim" $) $.Values.restore.existingClaim) -}}
+{{- end -}}
+{{- include "mainstay.job" $job -}}
+{{- end -}}
+
+{{- /* The end of the Job's name, or nothing if there is no Job. A Job cannot be changed, so each change gives a new name. */ -}}
+{{- define "mainstay.initSuffix" -}}
+{{- if and (or .Values.init.enabled .Values.restore.file) (include "mainstay.isNew" .) -}}
+-init-{{ print (include "mainstay.initJob" .) .Release.Revision | sha256sum | trunc 8 }}
+{{- end -}}
+{{- end -}}
+
+{{- /* Refuses values that do not fit the existing cluster, before Helm changes anything. */ -}}
+{{- define "mainstay.checkChanges" -}}
+{{- $name := include "mainstay.fullname" . -}}
+{{- $namespace := .Release.Namespace -}}
+{{- $count := int .Values.replicaCount -}}
+{{- $set := lookup "apps/v1" "StatefulSet" $namespace $name -}}
+{{- $claims := list -}}
+{{- if $set -}}
+{{- $claims = dig "spec" "volumeClaimTemplates" list $set -}}
+{{- if not (hasKey (dig "metadata" "annotations" dict $set) "mainstay.dev/init-job") -}}
+{{- fail (printf "The StatefulSet %s is from another chart. To move its data, see docs/kubernetes/from-bitnami.md" $name) -}}
+{{- end -}}
+{{- if gt (int $set.spec.replicas) $count -}}
+{{- fail (printf "replicaCount is %d, but %s has %d members. To remove members, see docs/kubernetes/chart.md" $count $name (int $set.spec.replicas)) -}}
+{{- end -}}
+{{- $source := include "mainstay.restoreSource" . -}}
+{{- if and $source (ne $source (get $set.metadata.annotations "mainstay.dev/restore")) (not (include "mainstay.isNew" .)) -}}
+{{- fail (printf "restore.file is only for a new cluster, and %s exists. To replace its data, see docs/kubernetes/chart.md" $name) -}}
+{{- end -}}
+{{- end -}}
+{{- $hasVolume := false -}}
+{{- range $ordinal := until 7 -}}
+{{- with lookup "v1" "PersistentVolumeClaim" $namespace (printf "member-%s-%d" $name $ordinal) -}}
+{{- if ge $ordinal $count -}}
+{{- fail (printf "replicaCount is %d, but the volume %s exists. Raise replicaCount, or delete the volume if its member was removed" $count .metadata.name) -}}
+{{- end -}}
+{{- $claims = append $claims . -}}
+{{- $hasVolume = true -}}
+{{- end -}}
+{{- end -}}
+{{- range $claims -}}
+{{- $fixed := dig "metadata" "annotations" "mainstay.dev/fixed" "" . -}}
+{{- if and $fixed (ne $fixed (include "mainstay.fixed" $)) -}}
+{{- fail (printf "The data of %s needs %s. To change this, save a backup and restore it; see docs/kubernetes/chart.md" $name $fixed) -}}
+{{- end -}}
+{{- end -}}
+{{- if and .Values.init.enabled (not (or $set $hasVolume .Values.restore.file)) (lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-0" $name)) -}}
+{{- fail (printf "The volume data-%s-0 is from another chart, and the new cluster would be empty. To move its data, see docs/kubernetes/from-bitnami.md" $name) -}}
+{{- end -}}
+{{- end -}}

@@ -1,0 +1,58 @@
+{{- /* Generated certificates are valid for ten years. An upgrade keeps them; one whose Secret is missing is made again. */}}
+{{- $days := 3650 }}
+{{- $name := include "mainstay.fullname" . }}
+{{- $namespace := .Release.Namespace }}
+{{- $members := printf "*.%s" (include "mainstay.memberDomain" .) }}
+{{- $secrets := dict }}
+{{- $stored := dict }}
+{{- range list "peer-tls" "ca" "server-tls" "client-tls" }}
+{{- $_ := set $stored . (lookup "v1" "Secret" $namespace (printf "%s-%s" $name .)) }}
+{{- end }}
+
+{{- /* The members have their own CA, so no client can be a member. Its key is not kept. */}}
+{{- if and .Values.tls.peer.enabled (not .Values.tls.peer.existingSecret) }}
+{{- $data := (get $stored "peer-tls").data }}
+{{- if not $data }}
+{{- $ca := genCA (printf "%s members" $name) $days }}
+{{- $pair := genSignedCert $name nil (list $members) $days $ca }}
+{{- $data = dict "ca.crt" (b64enc $ca.Cert) "tls.crt" (b64enc $pair.Cert) "tls.key" (b64enc $pair.Key) }}
+{{- end }}
+{{- $_ := set $secrets "peer-tls" (dict "data" $data "hosts" $members) }}
+{{- end }}
+
+{{- if and .Values.tls.client.enabled (not .Values.tls.client.existingSecret) }}
+{{- $authority := $stored.ca.data }}
+{{- if not $authority }}
+{{- $ca := genCA (printf "%s clients" $name) $days }}
+{{- $authority = dict "tls.crt" (b64enc $ca.Cert) "tls.key" (b64enc $ca.Key) }}
+{{- end }}
+{{- $_ := set $secrets "ca" (dict "data" $authority "hosts" "") }}
+{{- $caCert := get $authority "tls.crt" }}
+{{- $service := printf "%s.%s.svc" $name $namespace }}
+{{- $hosts := list $name (printf "%s.%s" $name $namespace) $service $members "localhost" }}
+{{- $hosts = concat $hosts (list (print $service "." .Values.clusterDomain) (print $members "." .Values.clusterDomain)) .Values.tls.client.extraHosts }}
+{{- $server := dict "name" $name "addresses" (list "127.0.0.1" "::1") "hosts" $hosts }}
+{{- range $suffix, $wanted := dict "server-tls" $server "client-tls" (dict "name" "client" "addresses" list "hosts" list) }}
+{{- $old := get $stored $suffix }}
+{{- $data := $old.data }}
+{{- $listed := join "," $wanted.hosts }}
+{{- if or (ne (dig "data" "ca.crt" "" $old) $caCert) (ne (dig "metadata" "annotations" "mainstay.dev/hosts" "" $old) $listed) }}
+{{- $pair := genSignedCert $wanted.name $wanted.addresses $wanted.hosts $days (buildCustomCert $caCert (get $authority "tls.key")) }}
+{{- $data = dict "ca.crt" $caCert "tls.crt" (b64enc $pair.Cert) "tls.key" (b64enc $pair.Key) }}
+{{- end }}
+{{- $_ := set $secrets $suffix (dict "data" $data "hosts" $listed) }}
+{{- end }}
+{{- end }}
+
+{{- range $suffix, $secret := $secrets }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  {{- include "mainstay.metadata" (list $ (print "-" $suffix) "config" dict) | nindent 2 }}
+  annotations:
+    mainstay.dev/hosts: {{ quote $secret.hosts }}
+type: kubernetes.io/tls
+data:
+  {{- toYaml $secret.data | nindent 2 }}
+{{- end }}

@@ -1,0 +1,26 @@
+{{- /* The file that `mainstay pod` reads. It is not part of the pod template, so more members restart no member. */}}
+{{- $members := list }}
+{{- range until (int .Values.replicaCount) }}
+{{- $name := printf "%s-%d" (include "mainstay.fullname" $) . }}
+{{- $host := printf "%s.%s" $name (include "mainstay.memberDomain" $) }}
+{{- $url := printf "%s://%s:2380" (ternary "https" "http" $.Values.tls.peer.enabled) $host }}
+{{- $members = append $members (dict "name" $name "host" $host "peerUrl" $url "setupPort" 2382) }}
+{{- end }}
+{{- $config := dict "members" $members "volume" "/var/lib/mainstay" "endpoint" (include "mainstay.endpoint" .) }}
+{{- if .Values.auth.enabled }}
+{{- $_ := set $config "rootPasswordFile" "/etc/mainstay/root/password" }}
+{{- end }}
+{{- if .Values.tls.client.enabled }}
+{{- $_ := set $config "clientTls" "/etc/mainstay/server-tls" }}
+{{- $_ = set $config "needsClientCertificate" .Values.tls.client.requireCertificate }}
+{{- end }}
+{{- if .Values.tls.peer.enabled }}
+{{- $_ := set $config "peerTls" "/etc/mainstay/peer-tls" }}
+{{- end }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "mainstay.metadata" (list . "-pod" "config" dict) | nindent 2 }}
+data:
+  config.json: |
+    {{- toPrettyJson $config | nindent 4 }}

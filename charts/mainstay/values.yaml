@@ -1,0 +1,188 @@
+# Values that a parent chart shares with its subcharts. The chart reads imageRegistry, imagePullSecrets,
+# defaultStorageClass and storageClass.
+global: {}
+# Replaces the name of the chart, or its alias, in names and labels.
+nameOverride: ""
+# Replaces the whole name, which is RELEASE-CHART. A name of more than 45 characters is shortened.
+fullnameOverride: ""
+# Labels for all objects.
+commonLabels: {}
+# The DNS domain of the Kubernetes cluster, for generated certificates.
+clusterDomain: cluster.local
+
+# The image of the server.
+image:
+  # Required, because Mainstay publishes no images. global.imageRegistry is put before it.
+  repository: ""
+  # Default: the version of the chart.
+  tag: ""
+  # Used instead of the tag.
+  digest: ""
+  # When the kubelet pulls the image.
+  pullPolicy: IfNotPresent
+  # Names of Secrets with credentials for the registry.
+  pullSecrets: []
+
+# The number of members: 1, 3, 5 or 7. An upgrade can raise it, but not lower it.
+replicaCount: 3
+
+# The volumes of the members. Kubernetes does not let an upgrade change these values.
+persistence:
+  # Twice the quota, which is 2 GiB by default, and 1 GiB for the log are a safe size.
+  size: 8Gi
+  # Default: global.defaultStorageClass, or else the default of the Kubernetes cluster. "-" means no class.
+  storageClass: ""
+
+# Authentication with users and passwords.
+auth:
+  # Whether clients must log in. An upgrade cannot change this.
+  enabled: true
+  # The password of the user root, at most 71 bytes. Default: a random one. An upgrade cannot change it.
+  rootPassword: ""
+  # A Secret with the password, instead of rootPassword.
+  existingSecret: ""
+  # The key of the password in existingSecret.
+  existingSecretPasswordKey: password
+
+# Encryption. Your own Secrets need the keys ca.crt, tls.crt and tls.key.
+tls:
+  # Between clients and members.
+  client:
+    # Whether clients connect with https.
+    enabled: false
+    # Whether each client needs a certificate of the CA.
+    requireCertificate: false
+    # The Secret with the certificate of the members. Default: the chart generates it.
+    existingSecret: ""
+    # More DNS names for the generated certificate.
+    extraHosts: []
+  # Between members. Without it, every pod that reaches them can read and change all data.
+  peer:
+    # Whether members use TLS and verify each other. An upgrade cannot change this.
+    enabled: true
+    # The Secret with the certificate of the members. Default: the chart generates it.
+    existingSecret: ""
+
+# The Job that starts a new cluster if the volumes of all members are empty.
+init:
+  # With Argo CD or `helm template`, set this to false after the first installation.
+  enabled: true
+
+# A backup with which a new cluster starts.
+restore:
+  # The path of the backup on its volume.
+  file: ""
+  # The PersistentVolumeClaim of that volume. Default: the claim of the scheduled backups.
+  existingClaim: ""
+
+# Scheduled backups to a volume.
+backup:
+  # Whether to create the CronJob.
+  enabled: false
+  # When a backup starts, in the format of cron and in UTC.
+  schedule: "0 * * * *"
+  # How many backups of the present cluster stay.
+  keep: 24
+  # A backup that takes longer is stopped, so that the next one can start.
+  timeoutSeconds: 3600
+  # Your own PersistentVolumeClaim. Default: the chart creates one, and `helm uninstall` keeps it.
+  existingClaim: ""
+  # The size of the volume. It needs room for one backup more than `keep`.
+  size: 20Gi
+  # As in persistence.
+  storageClass: ""
+
+# `periodic` or `revision`. Default: periodic.
+autoCompactionMode: ""
+# How much history stays, such as "1h" or "1000". Default: all, until a client compacts or the quota is reached.
+autoCompactionRetention: ""
+# `debug`, `info`, `warn` or `error`. Default: info.
+logLevel: ""
+# More flags of the server, such as --quota-backend-bytes=4294967296.
+extraArgs: []
+# More variables of the server, with `name` and `value` or `valueFrom`.
+extraEnvVars: []
+
+# The Service for clients. It leads to the ready members.
+service:
+  # ClusterIP, NodePort or LoadBalancer.
+  type: ClusterIP
+  # The port for clients.
+  port: 2379
+  # Annotations of the Service.
+  annotations: {}
+
+# Requests and limits of each member. The member sizes its caches by the limit of memory.
+resources:
+  requests:
+    cpu: 100m
+    memory: 256Mi
+# Requests and limits of the Jobs, which only copy a backup.
+jobResources:
+  requests:
+    cpu: 50m
+    memory: 64Mi
+# Timing of the probe /livez, which does not depend on a quorum.
+livenessProbe:
+  periodSeconds: 10
+  timeoutSeconds: 5
+  failureThreshold: 6
+# Timing of the probe /readyz. An upgrade waits for it at each member.
+readinessProbe:
+  periodSeconds: 2
+  timeoutSeconds: 5
+  failureThreshold: 2
+
+# Labels for all pods.
+podLabels: {}
+# Annotations for all pods.
+podAnnotations: {}
+# Replaces fields of the pods' security context. The defaults meet the Pod Security standard `restricted`.
+podSecurityContext: {}
+# Replaces fields of the containers' security context.
+containerSecurityContext: {}
+# An existing ServiceAccount for all pods. They get no token, because they do not use the Kubernetes API.
+serviceAccountName: ""
+# The PriorityClass of all pods.
+priorityClassName: ""
+# The nodes for all pods.
+nodeSelector: {}
+# The tolerations of all pods.
+tolerations: []
+# The affinity of the members. Default: they prefer different nodes.
+affinity: {}
+# How the members are spread. Default: they prefer different zones.
+topologySpreadConstraints: []
+
+# The PodDisruptionBudget, which lets a drain evict one member at a time.
+pdb:
+  # Whether to create it. A cluster of one member never has one.
+  create: true
+
+# A NetworkPolicy that opens the ports between members only to the pods of this chart.
+networkPolicy:
+  # Whether to create it.
+  enabled: false
+  # Who may reach the ports for clients and metrics, as in `from` of a NetworkPolicy. Default: everybody.
+  clients: []
+
+# Objects for the Prometheus operator.
+monitoring:
+  # Collects the metrics of the members.
+  podMonitor:
+    # Whether to create the PodMonitor.
+    enabled: false
+    # Labels, for the selector of your Prometheus.
+    labels: {}
+    # The time between two scrapes.
+    interval: 30s
+  # The alerts for this cluster. They need the PodMonitor.
+  rules:
+    # Whether to create the PrometheusRule.
+    enabled: false
+    # Labels, for the selector of your Prometheus.
+    labels: {}
+    # URL of your copy of deploy/monitoring/runbook.md. Each alert links to its section there. Default: no links.
+    runbook: ""
+    # An alert fires if no backup has succeeded for this time. It needs kube-state-metrics.
+    backupMaxAgeSeconds: 10800
