@@ -3,6 +3,7 @@
 //! The server sets the mode of a directory only when it creates it. A volume may belong to another user and be shared
 //! with a group (`fsGroup` in Kubernetes); then the server has no permission to change the mode.
 
+pub mod etcd_guard;
 pub mod foreign_data;
 pub mod new_dir;
 
@@ -48,6 +49,7 @@ pub enum DataDirError {
 /// <data-dir>/member/identity   ids of the member and its cluster
 /// <data-dir>/member/lock       locked while a process uses the directory
 /// <data-dir>/member/log-mark   which log belongs to this member, and how far it was durable
+/// <data-dir>/member/snap       a file that keeps etcd from starting here
 /// <data-dir>/member/wal/       the raft log, unless `--wal-dir` is set
 /// <data-dir>/member/wal-dir    a file that contains the log's path, if `--wal-dir` is set
 /// <data-dir>/member/store/     RocksDB and the checkpoint of the index
@@ -99,6 +101,7 @@ impl DataDir {
         for dir in [&self.wal, &self.store, &self.transfer] {
             create_private(dir)?;
         }
+        etcd_guard::place(&self.member);
         save_log_dir(&self.member, self.has_wal_flag.then_some(&self.wal))
     }
 }

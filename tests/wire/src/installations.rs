@@ -5,6 +5,7 @@
 mod backup;
 mod certificates;
 mod config_file;
+mod etcd_by_mistake;
 mod etcd_data;
 mod file_permissions;
 mod listeners;
@@ -75,6 +76,7 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         // Starts each server 450 times.
         case("values of all flags", values::values).needs("--long", flags.long),
     ];
+    cases.extend(etcd_by_mistake::cases(flags.long));
     cases.extend(listeners::cases());
     cases.extend(log_texts::cases());
     cases.extend(requests::busy_clients::cases());

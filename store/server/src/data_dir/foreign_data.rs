@@ -192,7 +192,7 @@ fn has_file(dir: &Path, matches: impl Fn(&str) -> bool) -> bool {
     find_file(dir, matches).is_some()
 }
 
-fn find_file(dir: &Path, matches: impl Fn(&str) -> bool) -> Option<PathBuf> {
+pub fn find_file(dir: &Path, matches: impl Fn(&str) -> bool) -> Option<PathBuf> {
     let mut entries = fs::read_dir(dir).ok()?.flatten();
     let found = entries.find(|entry| matches(&entry.file_name().to_string_lossy()));
     found.map(|entry| entry.path())

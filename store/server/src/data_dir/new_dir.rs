@@ -11,7 +11,7 @@ use mainstay_mvcc::Options;
 use mainstay_raft::{Identity, InitialCluster, identity};
 use mainstay_snapshot::ImportSummary;
 
-use super::{MEMBER, MODE, STORE, parent, sync, sync_parent};
+use super::{MEMBER, MODE, STORE, etcd_guard, parent, sync, sync_parent};
 use crate::progress;
 
 /// A data directory with a temporary name until it is complete. Dropping this value before
@@ -93,6 +93,7 @@ impl NewDir {
     /// Syncs the directory and gives it its final name.
     pub fn finish(mut self) -> Result<()> {
         identity::save(&self.member(), self.identity, false)?;
+        etcd_guard::place(&self.member());
         fs::set_permissions(self.store(), fs::Permissions::from_mode(MODE))?;
         for dir in [self.store(), self.member(), self.temporary.clone()] {
             sync(&dir)?;

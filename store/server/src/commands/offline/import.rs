@@ -37,6 +37,12 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments) -> Result<()> {
     let member_dir = arguments.from_data_dir.join("member");
     let path = member_dir.join("snap/db");
+    if member_dir.join("snap").is_file() {
+        let dir = arguments.from_data_dir.display();
+        bail!(
+            "{dir} has the data of Mainstay, not of etcd: use `mainstay snapshot save --data-dir`"
+        );
+    }
     let path_for_error = || path.display().to_string();
     let file = open(&path)?;
     lock(&file, &path)?;

@@ -29,7 +29,7 @@ use rustix::fs::{
 use crate::data_dir::foreign_data::{
     self, ETCD_DB, ETCD_SNAP, ForeignData, is_etcd_segment, is_own_segment,
 };
-use crate::data_dir::{MEMBER, MODE, STORE, WAL, parent, sync, sync_parent};
+use crate::data_dir::{MEMBER, MODE, STORE, WAL, etcd_guard, parent, sync, sync_parent};
 use crate::settings::Settings;
 
 const IMPORTING_SUFFIX: &str = "importing";
@@ -40,10 +40,10 @@ const ETCD_SUFFIX: &str = "etcd";
 pub fn prepare(settings: &Settings, joins: bool) -> Result<()> {
     let dirs = Dirs::of(settings)?;
     dirs.finish()?;
-    if identity::load(&dirs.member)?.is_some() {
-        return dirs.check_no_etcd_data();
-    }
     let wal_dir = settings.wal_dir.as_deref();
+    if identity::load(&dirs.member)?.is_some() {
+        return etcd_guard::check_and_clean(&dirs.member, wal_dir);
+    }
     let found = foreign_data::find(&settings.data_dir, wal_dir, joins);
     match found {
         None if settings.import_etcd_data => {
@@ -114,24 +114,6 @@ impl Dirs {
         Ok(())
     }
 
-    /// Fails if the directory has data of both Mainstay and etcd, for example after a wrong copy. Only the user knows
-    /// which data to keep.
-    fn check_no_etcd_data(&self) -> Result<()> {
-        let etcd_snap = self.member.join(ETCD_SNAP);
-        if etcd_snap.join(ETCD_DB).exists() {
-            bail!(
-                "{} contains both a Mainstay member and an etcd member. To continue with the data of Mainstay: `mv {} {}`. \
-                 To import the data of etcd: move {} and {} away and start with --import-etcd-data",
-                self.member.display(),
-                etcd_snap.display(),
-                with_suffix(&self.member, "snap").display(),
-                self.member.join("identity").display(),
-                self.member.join(STORE).display()
-            );
-        }
-        Ok(())
-    }
-
     /// The error message if the new directory cannot replace the old one.
     fn cannot_replace_message(&self) -> String {
         let (old, new) = (self.data.display(), with_suffix(&self.data, "new"));
@@ -189,6 +171,7 @@ impl Dirs {
         };
         // The member already has a cluster and must not form a new one.
         identity::save(&self.importing, id, true)?;
+        etcd_guard::place(&self.importing);
         for dir in [&store, &self.importing] {
             sync(dir)?;
         }
