@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
-use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
+use http::{HeaderName, HeaderValue, Method, Request, Response, header};
 use http_body_util::BodyDataStream;
 use tonic::{Code, Status};
 
@@ -132,21 +132,6 @@ fn error_response(status: &Status) -> Response<Body> {
     response
 }
 
-/// Answers `/v3` with a redirect to `/v3/`. For GET, the body is the same as that of Go's HTTP
-/// server.
-pub fn redirect(method: &Method) -> Response<Body> {
-    let mut response = Response::new(Body::empty());
-    if *method == Method::GET {
-        *response.body_mut() = Body::full("<a href=\"/v3/\">Temporary Redirect</a>.\n\n");
-        let html = HeaderValue::from_static("text/html; charset=utf-8");
-        response.headers_mut().insert(header::CONTENT_TYPE, html);
-    }
-    *response.status_mut() = StatusCode::TEMPORARY_REDIRECT;
-    let location = HeaderValue::from_static("/v3/");
-    response.headers_mut().insert(header::LOCATION, location);
-    response
-}
-
 #[cfg(test)]
 mod tests {
     use http_body_util::BodyExt;
@@ -210,12 +195,5 @@ mod tests {
             (empty.status().as_u16(), content(empty).await.as_str()),
             (200, "")
         );
-    }
-
-    #[tokio::test]
-    async fn v3_without_a_slash_is_redirected() {
-        let response = redirect(&Method::POST);
-        assert_eq!(response.status(), 307);
-        assert_eq!(response.headers()["location"], "/v3/");
     }
 }

@@ -6,6 +6,7 @@ pub mod member;
 mod metrics;
 pub mod page_cache;
 mod readyz;
+mod redirect;
 mod vars;
 mod version;
 pub mod wrong_port;
@@ -93,6 +94,9 @@ async fn route<B: IncomingBody>(
     upgrade_task: &UpgradeTask,
 ) -> Response<Body> {
     let path = request.uri().path();
+    if let Some(location) = redirect::to_clean_path(request.uri()) {
+        return redirect::respond(request.method(), location);
+    }
     if context.access.gateway_disabled {
         return page(context, &request, listener).await;
     }
@@ -121,7 +125,7 @@ async fn route<B: IncomingBody>(
         .await;
     }
     if path == "/v3" {
-        return gateway::redirect(request.method());
+        return redirect::respond(request.method(), HeaderValue::from_static("/v3/"));
     }
     page(context, &request, listener).await
 }

@@ -243,7 +243,7 @@ impl Logins {
     pub async fn verify(
         &self,
         name: &str,
-        password: &Zeroizing<String>,
+        password: &Zeroizing<Vec<u8>>,
         credentials: &Credentials,
     ) -> Result<VerifiedPassword, Error> {
         let registry = self.auth.registry();
@@ -329,13 +329,13 @@ impl Logins {
     }
 
     /// Hashes a password for storage.
-    pub async fn hash(&self, password: Zeroizing<String>) -> Result<Bytes, Error> {
+    pub async fn hash(&self, password: Zeroizing<Vec<u8>>) -> Result<Bytes, Error> {
         self.passwords.hash(password).await
     }
 
     /// Hashes the new password of a user. If it is the present one, the hash stays, and so do the user's open calls.
     /// Only for callers with the role root: the time of this call depends on the user's hash.
-    pub async fn hash_for(&self, name: &str, password: Zeroizing<String>) -> Result<Bytes, Error> {
+    pub async fn hash_for(&self, name: &str, password: Zeroizing<Vec<u8>>) -> Result<Bytes, Error> {
         let stored = self
             .registry()
             .user(name)
@@ -404,7 +404,7 @@ fn hash(secret: &str) -> TokenHash {
 }
 
 /// Moves a password out of a request. The password is overwritten when the result is dropped.
-pub fn take_password(password: &mut String) -> Zeroizing<String> {
+pub fn take_password(password: &mut Vec<u8>) -> Zeroizing<Vec<u8>> {
     Zeroizing::new(std::mem::take(password))
 }
 

@@ -45,11 +45,19 @@ impl Auth {
         }))
     }
 
-    /// Loads the users and roles of a store that was just opened or installed. Removes all tokens,
-    /// because users may have changed.
+    /// Loads the users and roles of a store that was just opened or installed. A token stays only if its user
+    /// has the same password as before. Some clients log in again only by a timer.
     pub fn load(&self, store: &Store) -> Result<(), StoreError> {
-        let registry = Registry::load(store)?;
-        self.0.tokens.clear();
+        let (old, registry) = (self.registry(), Registry::load(store)?);
+        self.0
+            .tokens
+            .retain_users(|name| match (old.user(name), registry.user(name)) {
+                (Some(old), Some(new)) if registry.is_enabled() => {
+                    (old.password_revision, old.password_hash())
+                        == (new.password_revision, new.password_hash())
+                }
+                _ => false,
+            });
         self.0.bytes.store(registry.bytes(), Relaxed);
         self.0.registry.send_replace(Arc::new(registry));
         Ok(())

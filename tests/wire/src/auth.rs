@@ -12,6 +12,7 @@ mod long_calls;
 mod matrix;
 mod members;
 mod password_guessing;
+mod provisioning;
 mod ranges;
 mod rpc;
 mod secrets;
@@ -33,6 +34,12 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
         case("secrets", secrets::run),
         case("certificate", certificate::run),
         case("password-guessing", password_guessing::run),
+        case("provisioning-keeps-watch", provisioning::watch_goes_on),
+        case("provisioning-old-password", provisioning::old_password),
+        case(
+            "provisioning-binary-password",
+            provisioning::binary_password,
+        ),
         case("members", members::run),
         case("long-calls", long_calls::run),
         case("split-requests", split_requests::run),

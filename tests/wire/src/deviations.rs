@@ -8,6 +8,8 @@
 //! - **RangeStream of more than ten records with sort order NONE and a sort target other than KEY**: etcd
 //!   sorts each chunk and continues after its last record, so some records are repeated and others
 //!   missing. The generator drops the sort target, and the suite `script` sorts at most ten records.
+//! - **The lease in a keys-only range**: etcd 3.7 leaves it out, unlike 3.6. The tests remove it, and the suite `habits`
+//!   checks it.
 //! - **Txn nested more than 40 levels deep**: the protobuf library decodes at most 100 nested messages,
 //!   and every member must be able to decode the log entry. The tests send 40 levels, which both servers accept, and 129
 //!   levels, which both refuse.

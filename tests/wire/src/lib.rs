@@ -26,6 +26,7 @@ pub mod disk;
 pub mod etcdctl;
 pub mod generate;
 pub mod go_client;
+pub mod habits;
 pub mod http;
 pub mod http_endpoint;
 pub mod installations;
@@ -97,6 +98,11 @@ pub const SUITES: &[Suite] = &[
         name: "installations",
         about: "replacing an etcd installation: data directories, flags, certificates, addresses",
         cases: installations::cases,
+    },
+    Suite {
+        name: "habits",
+        about: "what real programs expect of etcd, although its API does not promise it",
+        cases: habits::cases,
     },
     Suite {
         name: "json",

@@ -142,7 +142,7 @@ async fn lose_all(
 
 async fn migrate(options: &Options) -> Result<()> {
     let machines = Machines::new(options, "http", options.subject())?;
-    let [save, stop_etcd, start, check, go_back] = page("migrate-from-etcd")?;
+    let [check_flags, save, stop_etcd, start, check, go_back] = page("migrate-from-etcd")?;
     let wait = "until etcdctl endpoint health --cluster; do sleep 1; done >&2\n";
     machines
         .run_on_all("systemctl start --no-block etcd")
@@ -150,6 +150,13 @@ async fn migrate(options: &Options) -> Result<()> {
     machines
         .run(0, &format!("{wait}etcdctl put greeting hello"))
         .await?;
+    let verdict = machines
+        .run(
+            0,
+            &format!("ETCD_PID=$(cat \"$MACHINE/pid\")\n{check_flags}"),
+        )
+        .await?;
+    ensure!(verdict.contains("would start"), "{verdict}");
     let before = machines.run(0, &save).await?;
     machines.run_on_all(&stop_etcd).await?;
     // The page runs the member in the foreground.

@@ -64,7 +64,9 @@ async fn send(target: &Target, op: &Op, ids: &mut Ids) -> Outcome {
             }
             finish(response, ids)
         }
-        Request::RangeStream(range) => range_stream(kv.range_stream(range).await, ids).await,
+        Request::RangeStream(range) => {
+            range_stream(&range, kv.range_stream(range.clone()).await, ids).await
+        }
         Request::Put(put) => finish(kv.put(put).await, ids),
         Request::DeleteRange(delete) => finish(kv.delete_range(delete).await, ids),
         Request::Txn(txn) => {
@@ -179,7 +181,11 @@ async fn collect<T: Normalise>(response: Stream<T>, ids: &mut Ids) -> Outcome {
 
 /// Joins the messages of a `RangeStream` call, as a client does. The server may choose how many keys are in one
 /// message, but only the last message may set the fields `header`, `count` and `more`.
-async fn range_stream(response: Stream<pb::RangeStreamResponse>, ids: &mut Ids) -> Outcome {
+async fn range_stream(
+    request: &pb::RangeRequest,
+    response: Stream<pb::RangeStreamResponse>,
+    ids: &mut Ids,
+) -> Outcome {
     let mut stream = match response {
         Ok(stream) => stream.into_inner(),
         Err(status) => return Outcome::status(&status, ids),
@@ -202,6 +208,7 @@ async fn range_stream(response: Stream<pb::RangeStreamResponse>, ids: &mut Ids) 
         whole.more = part.more;
         whole.count = part.count;
     }
+    sort_ties::remove_leases(request, &mut whole);
     let mut outcome = Outcome::response(whole, ids);
     outcome.text.push_str(&violations);
     outcome

@@ -1,4 +1,5 @@
-//! Normalises sorted range responses, so that the order of records with the same sort value does not matter.
+//! Normalises sorted range responses, so that the order of records with the same sort value does not matter. Also
+//! removes the leases from keys-only ranges, because etcd 3.7 has lost them.
 
 use mainstay_proto::etcdserverpb::{
     self as pb, request_op::Request as OpRequest, response_op::Response as OpResponse,
@@ -12,6 +13,7 @@ use pb::range_request::SortTarget;
 /// The limit of the request can cut a group, and it is not defined which records of the group remain. So if the
 /// limit has cut the result, the records of the last group keep only their sort value.
 pub fn sort_range(request: &pb::RangeRequest, response: &mut pb::RangeResponse) {
+    remove_leases(request, response);
     if request.sort_target == SortTarget::Key as i32 {
         return;
     }
@@ -29,6 +31,12 @@ pub fn sort_range(request: &pb::RangeRequest, response: &mut pb::RangeResponse) 
             return;
         }
         start += length;
+    }
+}
+
+pub fn remove_leases(request: &pb::RangeRequest, response: &mut pb::RangeResponse) {
+    if request.keys_only {
+        response.kvs.iter_mut().for_each(|kv| kv.lease = 0);
     }
 }
 

@@ -84,7 +84,7 @@ impl Passwords {
         }
     }
 
-    pub async fn hash(&self, password: Zeroizing<String>) -> Result<Bytes, Error> {
+    pub async fn hash(&self, password: Zeroizing<Vec<u8>>) -> Result<Bytes, Error> {
         let algorithm = self.algorithm;
         check_length(algorithm, &password)?;
         let mut salt = [0; SALT_BYTES];
@@ -100,7 +100,7 @@ impl Passwords {
     /// Like [`Passwords::hash`], but returns `stored` if that is a hash of this password with the same algorithm and cost.
     pub async fn hash_or_keep(
         &self,
-        password: Zeroizing<String>,
+        password: Zeroizing<Vec<u8>>,
         stored: Bytes,
     ) -> Result<Bytes, Error> {
         let new = self.hash(password.clone()).await?;
@@ -113,7 +113,7 @@ impl Passwords {
     /// takes the same time. Waits until the request is first in its queue.
     pub async fn verify(
         &self,
-        password: Zeroizing<String>,
+        password: Zeroizing<Vec<u8>>,
         hash: Option<Bytes>,
         queue: &HashingQueue,
     ) -> Result<bool, Error> {
@@ -152,7 +152,7 @@ impl Passwords {
     }
 }
 
-fn check_length(algorithm: PasswordAlgorithm, password: &str) -> Result<(), Error> {
+fn check_length(algorithm: PasswordAlgorithm, password: &[u8]) -> Result<(), Error> {
     match algorithm {
         PasswordAlgorithm::Bcrypt { .. } if password.len() > BCRYPT_BYTES => {
             Err(Error::PasswordTooLongForBcrypt)
@@ -166,7 +166,7 @@ fn check_length(algorithm: PasswordAlgorithm, password: &str) -> Result<(), Erro
 
 fn hash_with_salt(
     algorithm: PasswordAlgorithm,
-    password: &str,
+    password: &[u8],
     salt: [u8; SALT_BYTES],
 ) -> Result<Bytes, Error> {
     let log_failure = |error: String| {
@@ -181,11 +181,8 @@ fn hash_with_salt(
             Ok(hash.format_for_version(bcrypt::Version::TwoA).into())
         }
         PasswordAlgorithm::Argon2id => {
-            let hash = argon2().and_then(|argon2| {
-                argon2
-                    .hash_password_with_salt(password.as_bytes(), &salt)
-                    .ok()
-            });
+            let hash =
+                argon2().and_then(|argon2| argon2.hash_password_with_salt(password, &salt).ok());
             let hash =
                 hash.ok_or_else(|| log_failure("argon2 refused its parameters".to_owned()))?;
             Ok(hash.to_string().into())
@@ -205,13 +202,13 @@ fn argon2() -> Option<Argon2<'static>> {
 }
 
 /// Verifies with the algorithm of the hash. An invalid hash matches no password.
-fn matches(password: &str, hash: &[u8]) -> bool {
+fn matches(password: &[u8], hash: &[u8]) -> bool {
     let Ok(hash) = std::str::from_utf8(hash) else {
         return false;
     };
     if hash.starts_with("$argon2") {
         let verifier = Argon2::default();
-        return verifier.verify_password(password.as_bytes(), hash).is_ok();
+        return verifier.verify_password(password, hash).is_ok();
     }
     bcrypt::verify(password, hash).unwrap_or(false)
 }
@@ -222,8 +219,8 @@ mod tests {
 
     const FAST: PasswordAlgorithm = PasswordAlgorithm::Bcrypt { cost: 4 };
 
-    fn secret(text: &str) -> Zeroizing<String> {
-        Zeroizing::new(text.to_owned())
+    fn secret(text: &str) -> Zeroizing<Vec<u8>> {
+        Zeroizing::new(text.into())
     }
 
     #[tokio::test]

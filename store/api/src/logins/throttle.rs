@@ -99,7 +99,7 @@ impl Throttle {
         user: &str,
         address: Option<IpAddr>,
         hash: Option<&[u8]>,
-        password: &str,
+        password: &[u8],
     ) -> Guess {
         let login = (network(address), user, hash, password);
         self.state.lock().wrong_passwords.guess(login)

@@ -4,6 +4,7 @@
 //! Every change is a log entry, and apply decides whether it is allowed. Passwords are hashed before
 //! the entry is proposed.
 
+mod requests;
 mod roles;
 mod users;
 
@@ -15,13 +16,13 @@ use mainstay_auth::{Caller, Error as AuthError, Registry};
 use mainstay_proto::entry::{self, command::Body};
 use mainstay_proto::etcdserverpb::{
     AuthDisableRequest, AuthDisableResponse, AuthEnableRequest, AuthEnableResponse,
-    AuthStatusRequest, AuthStatusResponse, AuthenticateRequest, AuthenticateResponse,
-    ResponseHeader,
+    AuthStatusRequest, AuthStatusResponse, AuthenticateResponse, ResponseHeader,
 };
 use mainstay_raft::ProposeError;
 use tonic::Status;
 use zeroize::Zeroizing;
 
+use requests::AuthenticateRequest;
 pub use roles::{
     role_add, role_delete, role_get, role_grant_permission, role_list, role_revoke_permission,
 };
@@ -61,6 +62,16 @@ async fn propose_change(
     }
 }
 
+/// etcd proposes reads of users and roles, so without a leader they fail like a write.
+async fn read_barrier(context: &Context) -> Result<(), Status> {
+    context.read_barrier().await.map_err(|status| {
+        match status.message() == Error::Timeout.text() && context.node.leader().is_none() {
+            true => Error::DeadlineExceeded.into(),
+            false => status,
+        }
+    })
+}
+
 /// Reads users and roles linearizably. Apply can publish a new registry at any time, so this function
 /// identifies the caller and checks its permissions with the same registry that it returns.
 async fn read_registry(
@@ -68,13 +79,7 @@ async fn read_registry(
     metadata: &RequestMetadata,
     check_permission: impl FnOnce(&PermissionCheck<'_>) -> Result<(), AuthError>,
 ) -> Result<Arc<Registry>, Status> {
-    context.read_barrier().await.map_err(|status| {
-        // etcd proposes these reads, so without a leader they fail like a write.
-        match status.message() == Error::Timeout.text() && context.node.leader().is_none() {
-            true => Error::DeadlineExceeded.into(),
-            false => status,
-        }
-    })?;
+    read_barrier(context).await?;
     let (caller, registry) = context
         .logins
         .identify_with_registry(&metadata.credentials, context.deadline())
@@ -116,7 +121,7 @@ pub async fn status(
     metadata: RequestMetadata,
     _: AuthStatusRequest,
 ) -> Result<AuthStatusResponse, Status> {
-    context.read_barrier().await?;
+    read_barrier(&context).await?;
     context.identify(&metadata).await?;
     let registry = context.tenant.auth.registry();
     Ok(AuthStatusResponse {
@@ -186,6 +191,6 @@ async fn propose_token(
 }
 
 /// Hashes a password for an entry.
-async fn hash_password(context: &Context, password: Zeroizing<String>) -> Result<Bytes, Error> {
+async fn hash_password(context: &Context, password: Zeroizing<Vec<u8>>) -> Result<Bytes, Error> {
     context.logins.hash(password).await
 }

@@ -380,6 +380,37 @@ fn a_login_is_valid_only_at_the_revision_at_which_the_password_was_verified() {
 }
 
 #[test]
+fn a_snapshot_ends_only_the_tokens_of_users_with_another_password() {
+    let (mut behind, mut leader) = (harness_with_auth(), harness_with_auth());
+    let auth_revision = behind.auth.registry().revision();
+    for (name, token) in [(ROOT, 1), ("alice", 2)] {
+        let log_in = Authenticate {
+            name: name.into(),
+            token_hash: vec![token; 32].into(),
+            auth_revision,
+        };
+        behind
+            .reply_to(&Caller::Unauthenticated, Body::Authenticate(log_in))
+            .unwrap();
+    }
+    let root = user(&leader, ROOT);
+    let change = UserChangePassword {
+        name: "alice".into(),
+        password_hash: "$2a$other".into(),
+    };
+    leader
+        .reply_to(&root, Body::UserChangePassword(change))
+        .unwrap();
+
+    behind.auth.load(&leader.store).unwrap();
+    assert_eq!(behind.auth.tokens().user(&[1; 32]).as_deref(), Some(ROOT));
+    assert_eq!(behind.auth.tokens().user(&[2; 32]), None);
+
+    behind.auth.load(&Harness::new(-1).store).unwrap();
+    assert!(behind.auth.tokens().is_empty());
+}
+
+#[test]
 fn users_and_roles_survive_a_restart() {
     let harness = harness_with_auth();
     let before = harness.auth.registry();

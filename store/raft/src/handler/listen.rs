@@ -7,9 +7,10 @@ use mainstay_transport::{
     BoxedReader, BoxedWriter, ConnectionLimiter, HandshakeError, ListenSocket, RemoteAddress, Slot,
     Socket, Tls,
 };
-use tokio::io::BufReader;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 
 use super::serve::{Origin, PeerServer, serve};
+use crate::member_lists::list_members;
 use crate::peer::connection::Connection;
 use crate::peer::simulated::SimulatedNetwork;
 
@@ -19,6 +20,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// So many bytes show the protocol of a connection.
 const FIRST_BYTES: usize = 4;
 const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(5);
+const GET_MEMBERS: &[u8] = b"GET /members ";
 const NOT_FOR_CLIENTS: &str =
     "this is a peer URL, only for Mainstay members: clients must use a URL of --listen-client-urls";
 
@@ -110,12 +112,62 @@ async fn serve_member(
 ) {
     // Later reads are larger than this buffer, so they bypass it.
     let mut reader = BufReader::with_capacity(FIRST_BYTES, reader);
-    let refusal = Socket::refuse_client(&mut reader, &mut writer, NOT_FOR_CLIENTS);
+    let refusal = answer_client(&server, &mut reader, &mut writer);
     let refusal = tokio::time::timeout(FIRST_BYTES_TIMEOUT, refusal).await;
     let from = &origin.from;
     match refusal {
-        Ok(None) => serve(server, Connection::new(Box::new(reader), writer), origin).await,
-        Ok(Some(reason)) => tracing::warn!(from, reason, "refused a connection at a peer URL"),
+        Ok(Ok(Caller::Member)) => {
+            serve(server, Connection::new(Box::new(reader), writer), origin).await
+        }
+        Ok(Ok(Caller::Answered)) => {}
+        Ok(Ok(Caller::Refused(reason))) => {
+            tracing::warn!(from, reason, "refused a connection at a peer URL")
+        }
+        Ok(Err(error)) => tracing::debug!(from, %error, "a connection at a peer URL has failed"),
         Err(_) => tracing::debug!(from, "a peer connection sent nothing in time"),
     }
+}
+
+enum Caller {
+    Member,
+    Answered,
+    Refused(String),
+}
+
+async fn answer_client(
+    server: &PeerServer,
+    reader: &mut BufReader<BoxedReader>,
+    writer: &mut BoxedWriter,
+) -> std::io::Result<Caller> {
+    let mut start = Vec::new();
+    if reader.fill_buf().await?.starts_with(b"GET ") {
+        reader
+            .take(GET_MEMBERS.len() as u64)
+            .read_to_end(&mut start)
+            .await?;
+    }
+    if start == GET_MEMBERS {
+        Socket::send_json(reader, writer, &members_page(server)).await?;
+        return Ok(Caller::Answered);
+    }
+    let reason =
+        Socket::refuse_client(&mut start.as_slice().chain(reader), writer, NOT_FOR_CLIENTS).await;
+    Ok(reason.map_or(Caller::Member, Caller::Refused))
+}
+
+/// Patroni finds the client URLs here. The response lacks etcd's header with the cluster id, so a member of etcd
+/// that is told to join stops with an error.
+fn members_page(server: &PeerServer) -> String {
+    let members = list_members(&server.handler.applied_state)
+        .into_iter()
+        .map(|member| {
+            serde_json::json!({
+                "id": member.id,
+                "peerURLs": member.peer_urls,
+                "isLearner": member.learner,
+                "name": member.name,
+                "clientURLs": member.client_urls,
+            })
+        });
+    serde_json::Value::from_iter(members).to_string()
 }

@@ -59,13 +59,13 @@ pub fn settings(mut values: Values) -> Result<Settings, FlagError> {
     let peer_tls = tls::peer(&mut values, &protocol, &listen_peer)?;
     let memory = memory::read(&values, memory_limit::of_this_process())?;
     Ok(Settings {
+        advertise_client_urls: urls::advertised_to_clients(&values, &listen_client)?,
         listen_client,
         listen_client_http,
         listen_peer,
         listen_metrics,
         client_tls,
         peer_tls,
-        advertise_client_urls: urls::list(&values, "advertise-client-urls")?,
         initial_cluster: cluster::members(&values, has_data)?,
         advertised_peer_urls: urls::list(&values, "initial-advertise-peer-urls")?,
         initial_cluster_token: values.text("initial-cluster-token").to_owned(),

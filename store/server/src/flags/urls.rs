@@ -1,6 +1,6 @@
 //! Parses the URLs of listeners and members by etcd's rules.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 
 use mainstay_transport::{HostUrl, ListenAddress, unix_path};
 
@@ -15,6 +15,35 @@ pub fn list(values: &Values, flag: &str) -> Result<Vec<String>, FlagError> {
         "" => split(default(flag), flag),
         given => split(given, flag),
     }
+}
+
+/// `--advertise-client-urls`. As in etcd, a member that listens on `0.0.0.0` replaces the default with the address of its
+/// default route. Each start publishes the client URLs again. Peer URLs are not replaced, because the cluster keeps them.
+pub fn advertised_to_clients(
+    values: &Values,
+    listeners: &[ListenUrl],
+) -> Result<Vec<String>, FlagError> {
+    const FLAG: &str = "advertise-client-urls";
+    let urls = list(values, FLAG)?;
+    let replaced = match listeners.first().map(|url| &url.address) {
+        Some(ListenAddress::Tcp(address))
+            if address.ip() == Ipv4Addr::UNSPECIFIED && urls == [default(FLAG)] =>
+        {
+            // A machine without a default route keeps `localhost`.
+            address_of_default_route()
+                .ok()
+                .map(|ip| vec![format!("http://{ip}:{}", address.port())])
+        }
+        _ => None,
+    };
+    Ok(replaced.unwrap_or(urls))
+}
+
+/// To connect a UDP socket sends nothing. The target is reserved for examples, so no network has its own route to it.
+fn address_of_default_route() -> std::io::Result<IpAddr> {
+    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
+    socket.connect((Ipv4Addr::new(203, 0, 113, 1), 9))?;
+    Ok(socket.local_addr()?.ip())
 }
 
 fn default(flag: &str) -> &'static str {

@@ -44,6 +44,27 @@ impl Socket {
         protocol.refuse(join(reader, writer), &reason).await;
         Some(reason)
     }
+
+    /// Answers an HTTP/1 request, and closes the connection.
+    pub async fn send_json(
+        reader: &mut (impl AsyncRead + Unpin),
+        writer: &mut (impl AsyncWrite + Unpin),
+        json: &str,
+    ) -> std::io::Result<()> {
+        let response = http1_response("200 OK", "application/json", json);
+        writer.write_all(&response).await?;
+        close_after_alert(join(reader, writer)).await;
+        Ok(())
+    }
+}
+
+fn http1_response(status: &str, content_type: &str, line: &str) -> Vec<u8> {
+    let length = line.len() + 1;
+    format!(
+        "HTTP/1.1 {status}\r\nContent-Type: {content_type}\r\n\
+         Content-Length: {length}\r\nConnection: close\r\n\r\n{line}\n"
+    )
+    .into_bytes()
 }
 
 impl ClientProtocol {
@@ -74,12 +95,9 @@ impl ClientProtocol {
         match self {
             // TLS has no message for this. From such a response, TLS libraries conclude and report
             // that the server does not speak TLS.
-            ClientProtocol::Tls | ClientProtocol::Http1 => format!(
-                "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\n\
-                 Content-Length: {}\r\nConnection: close\r\n\r\n{reason}\n",
-                reason.len() + 1
-            )
-            .into_bytes(),
+            ClientProtocol::Tls | ClientProtocol::Http1 => {
+                http1_response("400 Bad Request", "text/plain; charset=utf-8", reason)
+            }
             ClientProtocol::Http2 => http2_response(reason),
         }
     }

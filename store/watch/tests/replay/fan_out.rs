@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::support::{Client, Harness, key, options};
+use crate::support::{Client, Harness, key, options, revision};
 
 const STREAMS: usize = 100;
 const WATCHES_PER_STREAM: usize = 100;
@@ -52,4 +52,25 @@ async fn publishing_costs_one_match_per_stream_not_per_watch() {
         publish_time * 2 < pull_time,
         "publishing took {publish_time:?}, pulling took {pull_time:?}"
     );
+}
+
+#[tokio::test]
+async fn live_watches_get_one_revision_in_each_response_in_the_order_of_revisions() {
+    let mut harness = Harness::new(options());
+    let mut client = Client::new(&harness);
+    for name in ["a", "b"] {
+        client.create(key(name)).await;
+        assert!(client.next().await.created);
+    }
+    let keys = ["a", "a", "b", "a", "b", "b"];
+    let last = harness.commit(&keys.map(|name| vec![(name, Some("value"))]));
+    for (name, expected) in keys.into_iter().zip(last - 5..) {
+        let response = client.next().await;
+        let found = (
+            response.watch_id,
+            revision(&response),
+            response.events.len(),
+        );
+        assert_eq!(found, (i64::from(name == "b"), expected, 1));
+    }
 }

@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use super::fixture::{self, Fixture, PASSWORD};
+use super::fixture::{self, Fixture};
 use super::rpc::{self, Call};
 use crate::client::{poll, wait_for};
 use crate::options::Options;
@@ -86,7 +86,7 @@ async fn end_reason(
     }
     let change = match change {
         "role" => fixture::revoke_role(name, role),
-        "password" => fixture::change_password(name, PASSWORD),
+        "password" => fixture::change_password(name, "another"),
         _ => fixture::user_delete(name),
     };
     fixture.call_as_root(&change).await?;

@@ -37,7 +37,8 @@ pub async fn run(options: &Options) -> Result<()> {
         async move {
             let (mut hashed, mut refused) = (0, 0);
             while Instant::now() < until || hashed + refused < GUESSES_MIN {
-                let call = rpc::authenticate("victim", &format!("guess-{number}"));
+                let call =
+                    rpc::authenticate("victim", &format!("guess-{number}-{}", hashed + refused));
                 match rpc::call(&channel, None, &call).await?.result {
                     CallResult::Refused(_, text) if text.contains("too many requests") => {
                         refused += 1

@@ -188,6 +188,12 @@ async fn given_twice(scenario: &mut Scenario) -> Result<()> {
         let outcome = scenario.start_outcome(flags, &url).await?;
         scenario.note(&format!("{flag}, {first} and {second}: {outcome}"));
     }
+    let port = free_port()?;
+    let own_url = format!("http://127.0.0.1:{port}");
+    let mut flags = single_member((&format!("{own_url},http://0.0.0.0:{port}"), &own_url))?;
+    flags.push("--socket-reuse-port".to_owned());
+    let outcome = scenario.start_outcome(flags, &own_url).await?;
+    scenario.note(&format!("--socket-reuse-port: {outcome}"));
     // Separate URLs for gRPC and HTTP must have different addresses.
     let own_url = format!("http://127.0.0.1:{}", free_port()?);
     let mut flags = single_member((&own_url, &own_url))?;

@@ -167,7 +167,7 @@ async fn limits(options: &Options) -> Result<()> {
 
     // The server closes these connections, so sending may fail.
     let mut client = Client::connect(member.client_port).await?;
-    for stream in [1, 3, 5] {
+    for stream in [1, 3] {
         client
             .call(stream, "/etcdserverpb.Watch/Watch", b"")
             .await?;

@@ -119,7 +119,12 @@ const VALUES: &[(&str, &str)] = &[
 ];
 
 /// Flags and values that only one of the servers accepts. The third column says what etcd does.
-const DIFFERENCES: &[(&str, &str, &str)] = &[("corrupt-check-time", "-1s", "etcd panics")];
+const DIFFERENCES: &[(&str, &str, &str)] = &[
+    ("corrupt-check-time", "-1s", "etcd panics"),
+    ("logger", "capnslog", "only etcd 3.4 starts"),
+    ("discovery-fallback", "proxy", "only etcd 3.4 and 3.5 start"),
+    ("v2-deprecation", "not-yet", "only etcd 3.5 starts"),
+];
 
 pub async fn values(options: &Options) -> Result<()> {
     let flag_values = VALUES

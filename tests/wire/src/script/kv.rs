@@ -144,7 +144,7 @@ async fn filters(runner: &mut ScriptRunner) -> StepResult {
     Ok(())
 }
 
-/// With `keys_only`, the response has no values. It has lease ids only if the range is sorted by value.
+/// With `keys_only`, the response has no values.
 async fn keys_only(runner: &mut ScriptRunner) -> StepResult {
     let data = [grant(7, 600), leased_put("a", 7), put("b", "0")];
     runner.send_all(data).await?;

@@ -88,6 +88,7 @@ pub const SUITES: &[Suite] = &[
         .long("mainstay-wire diff --seeds 100 && mainstay-wire diff --tls --seeds 20 --start-seed 101")
         .after("etcd"),
     suite("etcdctl", 5, 40, "mainstay-wire etcdctl").long("mainstay-wire etcdctl --long").after("etcd").tier(All),
+    suite("habits", 5, 40, "mainstay-wire habits").after("etcd"),
     suite("http", 5, 30, "mainstay-wire http").after("etcd"),
     demanding("bootstrap", 5, 30, "mainstay-chaos bootstrap").long("mainstay-chaos bootstrap --timed"),
     suite("disk-full", 8, 100, "mainstay-chaos disk-full").requires(Root),
