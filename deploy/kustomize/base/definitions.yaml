@@ -2851,7 +2851,7 @@ spec:
                     nullable: true
                     type: string
                   maxRequestBytes:
-                    description: 'Maximum size of a request, in bytes: 1024 to 104857600. Default: 1572864 (1.5 MiB).'
+                    description: 'Maximum size of a request, in bytes: 1024 to 104857600. Members lower values above 63 MiB. Default: 1572864 (1.5 MiB).'
                     format: int32
                     maximum: 104857600
                     minimum: 1024
@@ -3323,8 +3323,8 @@ spec:
                 type: string
               conditions:
                 description: |-
-                  `Available`, `Reconciling`, `Stalled`, `Degraded`, `TLSReady`, `QuorumLost` and `Ready`. A hibernated or paused
-                  cluster is `Ready`, because it matches the spec.
+                  `Available`, `Reconciling`, `Stalled`, `Degraded`, `TLSReady`, `QuorumLost`, `Ready` and `Colocated`. A hibernated or
+                  paused cluster is `Ready`, because it matches the spec.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:

@@ -24,10 +24,13 @@ pub enum ConditionType {
     /// The cluster matches the spec. This includes hibernated and paused clusters; `Available` shows whether the
     /// cluster serves clients.
     Ready,
+    /// The failure of one node or zone would stop the cluster. This does not change `Ready`. A cluster with one member
+    /// does not have this condition.
+    Colocated,
 }
 
 impl ConditionType {
-    pub const ALL: [ConditionType; 7] = [
+    pub const ALL: [ConditionType; 8] = [
         ConditionType::Available,
         ConditionType::Reconciling,
         ConditionType::Stalled,
@@ -35,6 +38,7 @@ impl ConditionType {
         ConditionType::TlsReady,
         ConditionType::QuorumLost,
         ConditionType::Ready,
+        ConditionType::Colocated,
     ];
 }
 
@@ -48,6 +52,7 @@ impl fmt::Display for ConditionType {
             ConditionType::TlsReady => "TLSReady",
             ConditionType::QuorumLost => "QuorumLost",
             ConditionType::Ready => "Ready",
+            ConditionType::Colocated => "Colocated",
         })
     }
 }
@@ -182,6 +187,12 @@ reasons! {
     CertificatesExpiring,
     /// A certificate has expired.
     CertificatesExpired,
+    /// So many members run on one node that the others are no quorum.
+    SameNode,
+    /// All members run in one zone.
+    SameZone,
+    /// The members run on several nodes, and not in a single known zone.
+    Spread,
 }
 
 impl fmt::Display for Reason {

@@ -42,7 +42,7 @@ pub struct ServerSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 50, max = 50000))]
     pub election_millis: Option<u32>,
-    /// Maximum size of a request, in bytes: 1024 to 104857600. Default: 1572864 (1.5 MiB).
+    /// Maximum size of a request, in bytes: 1024 to 104857600. Members lower values above 63 MiB. Default: 1572864 (1.5 MiB).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1024, max = 104857600))]
     pub max_request_bytes: Option<u32>,

@@ -66,8 +66,8 @@ pub struct MainstayClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub members: Vec<MemberStatus>,
-    /// `Available`, `Reconciling`, `Stalled`, `Degraded`, `TLSReady`, `QuorumLost` and `Ready`. A hibernated or paused
-    /// cluster is `Ready`, because it matches the spec.
+    /// `Available`, `Reconciling`, `Stalled`, `Degraded`, `TLSReady`, `QuorumLost`, `Ready` and `Colocated`. A hibernated or
+    /// paused cluster is `Ready`, because it matches the spec.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,

@@ -65,3 +65,24 @@ async fn an_empty_page_of_nodes_does_not_prove_that_a_node_is_gone() {
     });
     assert!(!nodes::are_volume_nodes_gone(&client, SILENT).await);
 }
+
+#[tokio::test]
+async fn the_zone_comes_from_the_pod_or_from_its_node() {
+    let client = api_server(|path, _| {
+        let node = json!({"metadata": {"name": "b", "labels": {nodes::ZONE: "of-node"}}});
+        (path == "/api/v1/nodes/b").then_some(node)
+    });
+    let pod = |node: &str, labels: Value| -> Pod {
+        let spec = json!({"nodeName": node, "containers": []});
+        serde_json::from_value(json!({"metadata": {"labels": labels}, "spec": spec})).unwrap()
+    };
+    let pods = BTreeMap::from([
+        (0, pod("a", json!({nodes::ZONE: "of-pod"}))),
+        (1, pod("b", json!({}))),
+        (2, pod(DELETED, json!({}))),
+    ]);
+    let pods = pods::read(&client, &pods).await;
+    let zones = Vec::from_iter(pods.values().map(|pod| pod.zone.as_deref()));
+    assert_eq!(zones, [Some("of-pod"), Some("of-node"), None]);
+    assert_eq!(pods[&1].node.as_deref(), Some("b"));
+}

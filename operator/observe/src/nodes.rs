@@ -9,6 +9,8 @@ use kube::{Api, Client};
 
 /// A taint that people or cloud providers set on a node that is certainly shut down.
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+/// The label with the zone of a node.
+pub const ZONE: &str = "topology.kubernetes.io/zone";
 
 /// The state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +28,17 @@ pub async fn state(client: &Client, name: &str) -> NodeState {
         Err(error) => {
             tracing::debug!(node = name, %error, "cannot read a node");
             NodeState::Present
+        }
+    }
+}
+
+/// `None` if the node has no zone or cannot be read.
+pub async fn zone(client: &Client, name: &str) -> Option<String> {
+    match Api::<Node>::all(client.clone()).get_metadata(name).await {
+        Ok(node) => node.metadata.labels?.remove(ZONE),
+        Err(error) => {
+            tracing::debug!(node = name, %error, "cannot read a node");
+            None
         }
     }
 }

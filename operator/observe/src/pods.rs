@@ -1,6 +1,6 @@
-//! Reads the state of pods, and of the nodes of pods that are not ready.
+//! Reads the state of pods, their zones, and the state of the nodes of pods that are not ready.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod as ApiPod};
@@ -28,7 +28,24 @@ pub async fn read(client: &Client, pods: &BTreeMap<u32, ApiPod>) -> BTreeMap<u32
         }
         observed_pods.insert(*ordinal, pod);
     }
+    add_zones(client, &mut observed_pods).await;
     observed_pods
+}
+
+/// Zones matter only for pods on several nodes, and only if all zones are known. So this reads no more nodes than needed.
+async fn add_zones(client: &Client, pods: &mut BTreeMap<u32, Pod>) {
+    let nodes: BTreeSet<_> = pods.values().map(|pod| &pod.node).collect();
+    if nodes.len() < 2 || nodes.contains(&None) {
+        return;
+    }
+    for pod in pods.values_mut() {
+        if let (None, Some(node)) = (&pod.zone, &pod.node) {
+            pod.zone = nodes::zone(client, node).await;
+        }
+        if pod.zone.is_none() {
+            return;
+        }
+    }
 }
 
 fn read_pod(pod: &ApiPod) -> Pod {
@@ -69,6 +86,9 @@ fn read_pod(pod: &ApiPod) -> Pod {
         out_of_disk: containers.iter().filter_map(disk_full_at).max(),
         node_gone: false,
         silent_node: None,
+        node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
+        // Newer versions of Kubernetes copy this label from the node.
+        zone: pod.labels().get(nodes::ZONE).cloned(),
         created,
         unready_since: changed_at
             .filter(|_| !ready)

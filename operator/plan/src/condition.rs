@@ -7,6 +7,7 @@ use mainstay_operator_api::tls::TlsSource;
 
 use crate::auth;
 use crate::certificate::DAY;
+use crate::colocation;
 use crate::decision::{Activity, Decision};
 use crate::external_certificates;
 use crate::finding::Finding;
@@ -61,7 +62,34 @@ pub(crate) fn all(
     rows.drain(..)
         .map(|(kind, state)| to_condition(view, kind, state, generation))
         .map(|condition| keep_old_condition_if_no_activity(view, decision, condition))
+        .chain(colocated(view, generation))
         .collect()
+}
+
+/// While a member has no node, for example in a rollout, the condition keeps its last state.
+fn colocated(view: &ClusterView<'_>, generation: Option<i64>) -> Option<Condition> {
+    let kind = ConditionType::Colocated;
+    let ordinals = view.member_records().into_keys();
+    let pods = Vec::from_iter(ordinals.map(|ordinal| view.pod(ordinal)));
+    // The first members of a new cluster say nothing about the whole.
+    let is_complete = u32::try_from(pods.len()) == Ok(view.observed.spec.replicas);
+    if let Some((reason, message)) = colocation::of(&pods).filter(|_| is_complete) {
+        let status = match reason {
+            Reason::Spread => "False",
+            _ => "True",
+        };
+        let state = state(status, reason, message);
+        return Some(to_condition(view, kind, state, generation));
+    }
+    if view.observed.spec.replicas < 2 || view.observed.spec.hibernated {
+        return None;
+    }
+    let mut former = view.observed.status.as_ref()?.conditions.iter();
+    let former = former.find(|condition| condition.type_ == kind.to_string())?;
+    Some(Condition {
+        observed_generation: generation,
+        ..former.clone()
+    })
 }
 
 /// Some steps have no `Activity` to show in the status (see `step_without_status`). During such a step, the new condition

@@ -41,7 +41,11 @@ pub(crate) fn transitions(
 }
 
 fn is_warning(kind: &str, status: &str) -> bool {
-    let bad_if_true = [ConditionType::Degraded, ConditionType::QuorumLost];
+    let bad_if_true = [
+        ConditionType::Degraded,
+        ConditionType::QuorumLost,
+        ConditionType::Colocated,
+    ];
     let is_bad = |kinds: &[ConditionType]| kinds.iter().any(|bad| bad.to_string() == kind);
     status == "True" && is_bad(&bad_if_true) || status == "Unknown"
 }

@@ -23,6 +23,7 @@ mod bootstrap;
 mod calendar;
 mod certificate;
 mod claim_owners;
+mod colocation;
 mod condition;
 mod decision;
 mod deletion;

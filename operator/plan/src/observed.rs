@@ -141,6 +141,10 @@ pub struct Pod {
     /// The name of its node, if that node does not report to Kubernetes. The pod may still run there, so Kubernetes does not
     /// complete a deletion of the pod.
     pub silent_node: Option<String>,
+    /// The name of its node. `None` until it is scheduled.
+    pub node: Option<String>,
+    /// The zone of its node. `None` if the node has none, or if the operator may not read nodes.
+    pub zone: Option<String>,
     /// When the pod was created.
     pub created: Option<Timestamp>,
     /// Since when it has not been ready. `None` if it is ready.

@@ -111,12 +111,13 @@ fn diagnose_from_status(cluster: &MainstayCluster, why: &str) -> Diagnosis {
 /// Reason and message of each bad condition, without duplicates. Skips a condition if the operator is already working
 /// on its reason, or if the reason needs no action by the user.
 fn problems_in(status: &MainstayClusterStatus) -> Vec<(String, String)> {
-    const MOST_SERIOUS_FIRST: [ConditionType; 5] = [
+    const MOST_SERIOUS_FIRST: [ConditionType; 6] = [
         ConditionType::QuorumLost,
         ConditionType::Degraded,
         ConditionType::TlsReady,
         ConditionType::Available,
         ConditionType::Ready,
+        ConditionType::Colocated,
     ];
     let reconciling = condition(status, ConditionType::Reconciling);
     let reconciling = reconciling.filter(|reconciling| reconciling.status == "True");
@@ -126,7 +127,9 @@ fn problems_in(status: &MainstayClusterStatus) -> Vec<(String, String)> {
             continue;
         };
         let is_good = match kind {
-            ConditionType::QuorumLost | ConditionType::Degraded => condition.status == "False",
+            ConditionType::QuorumLost | ConditionType::Degraded | ConditionType::Colocated => {
+                condition.status == "False"
+            }
             _ => condition.status == "True" && condition.reason != "CertificatesExpiring",
         };
         let problem = (condition.reason.clone(), condition.message.clone());

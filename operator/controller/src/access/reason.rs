@@ -18,8 +18,6 @@ pub const SECRET_INVALID: &str = "SecretInvalid";
 pub const PASSWORD_TOO_LONG: &str = "PasswordTooLong";
 /// The operator does not issue the certificates of this cluster.
 pub const NO_AUTHORITY: &str = "NoAuthority";
-/// Authentication is disabled.
-pub const AUTH_DISABLED: &str = "AuthDisabled";
 /// The cluster does not allow stores in this namespace.
 pub const NOT_ALLOWED: &str = "NamespaceNotAllowed";
 /// The namespace has as many stores as the cluster allows.
@@ -50,6 +48,7 @@ pub const DRIFTED: &str = "Drifted";
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::reconciler::sessions::AUTH_DISABLED;
 
     #[test]
     fn the_readme_explains_every_reason() {

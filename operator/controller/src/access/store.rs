@@ -161,10 +161,7 @@ async fn run(
         return Ok(ReadyState::new(reason::NOT_ALLOWED, message));
     }
     if !session.auth.enabled {
-        let message = format!(
-            "MainstayCluster {cluster} has authentication disabled: enable it in spec.auth"
-        );
-        return Ok(ReadyState::new(reason::AUTH_DISABLED, message));
+        return Ok(sessions::without_auth(&session.cluster).into());
     }
     reconciler.set_finalizer(true).await?;
     let rules = session.cluster.spec.stores.clone().unwrap_or_default();

@@ -16,7 +16,7 @@ use super::ready_state::ReadyState;
 use super::reconciler::{AuthResource, CHECK_INTERVAL, RETRY_INTERVAL, Reconciler};
 use super::steps::{self, ExistingUser, Login, LoginState, UserStep};
 use super::{certificate, reason};
-use crate::reconciler::sessions::Session;
+use crate::reconciler::sessions::{self, Session};
 
 /// `passwordVersion` in the status of a user without a password.
 const NO_PASSWORD: &str = "none";
@@ -237,12 +237,8 @@ impl UserReconcile<'_> {
             self.reconciler.report_drift(&mut self.status, &what).await;
         }
         if !auth.enabled {
-            let message = format!(
-                "MainstayCluster {} has authentication disabled: enable it in spec.auth",
-                user.spec.cluster
-            );
             self.problems
-                .push(ReadyState::new(reason::AUTH_DISABLED, message));
+                .push(sessions::without_auth(&session.cluster).into());
         }
         Ok(())
     }

@@ -30,6 +30,21 @@ const RESPONSE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The reason in the conditions of users, roles and key sets of a hibernated cluster. Like the cluster itself, these resources
 /// count as ready during the hibernation.
 pub const HIBERNATED: &str = "ClusterHibernated";
+pub const AUTH_DISABLED: &str = "AuthDisabled";
+const UNAVAILABLE: &str = "ClusterUnavailable";
+
+/// The reason for a resource that needs authentication, while its cluster has none. If the spec enables authentication, the
+/// resource only has to wait. Its reason must say so, because Argo CD stops a sync at a reason that needs a person.
+pub fn without_auth(cluster: &MainstayCluster) -> SessionError {
+    let name = cluster.name_any();
+    if cluster.spec.auth.as_ref().is_some_and(|auth| auth.enabled) {
+        let message = format!("MainstayCluster {name} has not enabled authentication yet");
+        return SessionError::new(UNAVAILABLE, message);
+    }
+    let message =
+        format!("MainstayCluster {name} has authentication disabled: enable it in spec.auth");
+    SessionError::new(AUTH_DISABLED, message)
+}
 
 /// The URL of the client Service of a cluster.
 pub fn endpoint(namespace: &str, cluster: &str) -> String {
@@ -160,10 +175,7 @@ impl Sessions {
             // Drop the client: it may have cached that no login is needed.
             let key = (namespace.to_owned(), name.clone(), identity.clone());
             self.clients.lock().remove(&key);
-            let message = format!(
-                "MainstayCluster {name} has authentication disabled: enable it in spec.auth"
-            );
-            return Err(SessionError::new("AuthDisabled", message));
+            return Err(without_auth(&cluster));
         }
         Ok(Session {
             client,
@@ -244,7 +256,7 @@ impl NamespaceReader<'_> {
             }
             _ => {
                 let message = format!("MainstayCluster {name} is not available");
-                Err(SessionError::new("ClusterUnavailable", message))
+                Err(SessionError::new(UNAVAILABLE, message))
             }
         }
     }
@@ -358,4 +370,28 @@ fn pem(secret: &Secret) -> Result<TlsPem, SessionError> {
 fn version(secret: &Secret) -> String {
     let uid = secret.uid().unwrap_or_default();
     format!("{uid}/{}", secret.resource_version().unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn authentication_that_is_about_to_be_enabled_is_not_called_disabled() {
+        let secret = json!({"name": "root"});
+        for (auth, reason) in [
+            (json!(null), AUTH_DISABLED),
+            (
+                json!({"enabled": false, "rootSecret": secret}),
+                AUTH_DISABLED,
+            ),
+            (json!({"rootSecret": secret}), UNAVAILABLE),
+        ] {
+            let spec = serde_json::from_value(json!({"auth": auth})).unwrap();
+            let cluster = MainstayCluster::new("db", spec);
+            assert_eq!(without_auth(&cluster).reason, reason, "{auth}");
+        }
+    }
 }

@@ -118,6 +118,8 @@ impl World {
             out_of_disk: pod.out_of_disk,
             node_gone: pod.node_gone,
             silent_node: pod.silent.then(|| "far".to_owned()),
+            node: None,
+            zone: None,
             created: Some(pod.created),
             unready_since: pod.unready_since,
             restores: pod.revision.ends_with(RESTORES),

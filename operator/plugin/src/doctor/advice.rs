@@ -14,6 +14,10 @@ const PODS: Row = (
     "the nodes and the age of the pods",
     "kubectl -n NAMESPACE get pods -l app.kubernetes.io/instance=CLUSTER -o wide",
 );
+const ZONES: Row = (
+    "the nodes and their zones",
+    "kubectl get nodes -L topology.kubernetes.io/zone",
+);
 const POD: Row = (
     "the state and the events of the pod",
     "kubectl -n NAMESPACE describe pod MEMBER",
@@ -253,6 +257,8 @@ const ADVICE: &[(Reason, &[Row])] = &[
     (Reason::CertificatesPending, &[SECRETS, OPERATOR]),
     (Reason::CertificatesExpiring, &[SECRETS]),
     (Reason::CertificatesExpired, &[SECRETS, OPERATOR]),
+    (Reason::SameNode, &[PODS, ZONES]),
+    (Reason::SameZone, &[PODS, ZONES]),
 ];
 
 /// A command and its purpose.
@@ -343,6 +349,7 @@ mod tests {
         Reason::Deleting,
         Reason::WaitingForMembers,
         Reason::CertificatesValid,
+        Reason::Spread,
     ];
 
     fn cluster() -> MainstayCluster {

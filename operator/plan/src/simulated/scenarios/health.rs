@@ -175,3 +175,30 @@ fn a_cluster_that_needs_a_person_has_failed() {
     assert_eq!(history(&mut world), [Health::InProgress, Health::Failed]);
     assert_eq!(world.condition("Stalled"), "True VolumesFound");
 }
+
+#[test]
+fn members_on_one_node_cause_one_warning_and_stay_ready() {
+    let world = running_cluster(3);
+    let mut observed = world.observe(&world);
+    let mut reconcile = |nodes: [Option<&str>; 3]| {
+        for (pod, node) in observed.pods.values_mut().zip(nodes) {
+            pod.node = node.map(str::to_owned);
+        }
+        let plan = crate::plan(&observed);
+        let status = |kind: &str| {
+            let mut conditions = plan.status.conditions.iter();
+            let found = conditions.find(|condition| condition.type_ == kind);
+            found.map_or_else(String::new, |condition| condition.status.clone())
+        };
+        assert_eq!(status("Ready"), "True");
+        let warnings = plan.events.iter().filter(|event| event.warning).count();
+        let result = (status("Colocated"), warnings);
+        observed.status = Some(plan.status);
+        result
+    };
+    let (a, b, c) = (Some("a"), Some("b"), Some("c"));
+    assert_eq!(reconcile([a, a, a]), ("True".into(), 1));
+    // A pod without a node changes nothing.
+    assert_eq!(reconcile([a, b, None]), ("True".into(), 0));
+    assert_eq!(reconcile([a, b, c]), ("False".into(), 0));
+}
