@@ -1,5 +1,5 @@
-# Publishes a release when a tag such as v0.2.0 is pushed: images for amd64 and arm64, the chart, archives of the
-# programs, their software bills of materials (SBOMs), and checksums.
+# Publishes a release when a tag such as v0.2.0 is pushed: images for amd64 and arm64 (server, operator, and the server
+# for kubeadm), the charts, archives of the programs, their software bills of materials (SBOMs), and checksums.
 #
 # The owner of the repository must set the following in Settings > Secrets and variables > Actions:
 #   the variable REGISTRY, such as registry.example.com/team
@@ -82,7 +82,7 @@ jobs:
       - uses: actions/download-artifact@d3f86a106a0bac45b974a628896c90dbdf5c8093 # v4.3.0
         with:
           path: dist
-      - name: Pack images, archives, chart and checksums
+      - name: Pack images, archives, charts and checksums
         run: cargo xtask dist pack "$GITHUB_REF_NAME"
       - name: Log in to the registry
         env:

@@ -31,7 +31,7 @@ fn folder() -> Result<PathBuf> {
     Ok(paths::checkout()?.join("deploy/monitoring"))
 }
 
-fn promtool(arguments: &[&str], file: &Path) -> Result<()> {
+pub fn promtool(arguments: &[&str], file: &Path) -> Result<()> {
     let mut command = Command::new(paths::peer("promtool")?);
     command::output(command.args(arguments).arg(file)).map(drop)
 }

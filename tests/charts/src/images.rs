@@ -2,7 +2,7 @@
 //! the chart sets.
 
 use anyhow::{Context, Result, bail};
-use xtask::paths;
+use xtask::{images, paths};
 
 use crate::helm::Helm;
 use crate::{chart, manifest};
@@ -43,6 +43,28 @@ pub fn check(helm: &Helm) -> Result<()> {
         }
         if last_stage.contains("RUN ") || !last_stage.starts_with("scratch\n") {
             bail!("the last stage of {name} must start FROM scratch and have no RUN");
+        }
+    }
+    check_kubeadm_stage()
+}
+
+/// The stage for kubeadm has what `cargo xtask dist` puts into its image, and the manual has the name of that image.
+fn check_kubeadm_stage() -> Result<()> {
+    let name = images::local_name(images::KUBEADM, env!("CARGO_PKG_VERSION"));
+    let text = paths::read("deploy/image/mainstay.Dockerfile")?;
+    let mut stages = text.split("\nFROM ");
+    let stage = stages.find(|stage| stage.starts_with("scratch AS kubeadm\n"));
+    let stage = stage.context("there is no stage kubeadm")?;
+    for (text, wanted) in [
+        (&*text, "ln --symbolic mainstay /out/etcd"),
+        (&text, &name),
+        (stage, " /out/ /usr/local/bin/\n"),
+        (stage, "USER 0:0\n"),
+        (stage, "ENV ETCD_IMPORT_ETCD_DATA=true\n"),
+        (&paths::read("docs/kubeadm.md")?, &name),
+    ] {
+        if !text.contains(wanted) {
+            bail!("the Dockerfile or the page for kubeadm lacks {wanted:?}");
         }
     }
     Ok(())

@@ -3,6 +3,7 @@
 use anyhow::Result;
 
 use crate::addresses::API_PORT;
+use crate::kubeadm::CERTIFICATES;
 use crate::node_config::{NodeConfig, Program};
 
 // The node has its own network namespace, so the default ports are free.
@@ -35,11 +36,18 @@ pub fn api_server(node: &NodeConfig) -> Program {
     let pki = node.folder.path_string("pki");
     let address = node.ip_families.node();
     let services = node.ip_families.list(|family| family.services);
+    let (etcd_ca, etcd_client) = match node.has_static_datastore {
+        true => (
+            format!("{CERTIFICATES}/etcd/ca"),
+            format!("{CERTIFICATES}/apiserver-etcd-client"),
+        ),
+        false => (format!("{pki}/ca"), format!("{pki}/datastore")),
+    };
     node.peer("kube-apiserver").arguments(&format!(
         "--etcd-servers={DATASTORE}
-        --etcd-cafile={pki}/ca.crt
-        --etcd-certfile={pki}/datastore.crt
-        --etcd-keyfile={pki}/datastore.key
+        --etcd-cafile={etcd_ca}.crt
+        --etcd-certfile={etcd_client}.crt
+        --etcd-keyfile={etcd_client}.key
         --bind-address={address}
         --advertise-address={address}
         --secure-port={API_PORT}

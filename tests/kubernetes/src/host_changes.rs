@@ -20,9 +20,15 @@ pub const SETTINGS: &[&str] = &[
     "vm/panic_on_oom",
 ];
 
-/// Folders that kubelet, CNI and containerd use and whose paths cannot be configured. The node
+/// Folders with fixed paths that kubeadm, the kubelet, CNI and containerd use. The node
 /// mounts an empty file system over each, so the folders must exist.
-pub const FIXED_FOLDERS: &[&str] = &["/var/lib/cni", "/var/lib/kubelet", "/var/log/containers"];
+pub const FIXED_FOLDERS: &[&str] = &[
+    "/etc/kubernetes",
+    "/var/lib/cni",
+    "/var/lib/etcd",
+    "/var/lib/kubelet",
+    "/var/log/containers",
+];
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct HostChanges {

@@ -5,33 +5,35 @@
 //! the same image. The layer is built in memory, so an image should be at most a few hundred MB.
 //! <https://github.com/opencontainers/image-spec/blob/main/image-layout.md>
 
-use std::fs::{self, File};
-use std::io::Write;
+mod archive;
+
+use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result};
 use mainstay_harness::command;
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
-use tar::{Builder, EntryType, Header};
+use tar::{Builder, EntryType};
 use tempfile::{NamedTempFile, TempPath};
+use xtask::images;
 
 use crate::worker;
+pub use archive::digest;
+use archive::{Archive, add_file, header};
 
 /// The unprivileged user and group that our images run as; distroless images use the same ids.
 const USER: &str = "65532:65532";
+const ROOT: &str = "0:0";
 const ACCOUNTS: &str = "root:x:0:0:root:/:/sbin/nologin\n\
                         nonroot:x:65532:65532:nonroot:/:/sbin/nologin\n";
 const GROUPS: &str = "root:x:0:\nnonroot:x:65532:\n";
 
 /// The architecture of this machine, as the OCI specification names it.
-const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") {
+pub const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") {
     "arm64"
 } else {
     "amd64"
 };
-const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
-const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 
 /// The file with the certificates of the public CAs. Programs need it to connect to public S3 endpoints.
 const CA_CERTIFICATES: &str = "/etc/ssl/certs/ca-certificates.crt";
@@ -55,18 +57,37 @@ pub struct Image {
     entries: Vec<(String, Entry)>,
     /// The program and its first arguments.
     entrypoint: Vec<String>,
+    user: &'static str,
+    /// Variables in addition to `PATH`, as `NAME=value`.
+    variables: &'static [&'static str],
 }
 
 /// An image with one of our programs in `/usr/local/bin`, like the images of `deploy/`.
 pub fn program(name: &str, version: &str, binary: &Path) -> Result<Image> {
-    let path = format!("usr/local/bin/{name}");
+    let path = format!("usr/local/bin/{}", images::program(name));
     let mut entries = base_entries();
     entries.push((path.clone(), read_program(binary)?));
-    Ok(Image {
-        // The kubelet adds this prefix to image names without a registry.
-        name: format!("docker.io/library/{name}:{version}"),
+    let mut image = Image::new(
+        images::local_name(name, version),
         entries,
-        entrypoint: vec![format!("/{path}")],
+        &format!("/{path}"),
+    );
+    if name == images::KUBEADM {
+        // kubeadm's manifest runs the command `etcd`, on files that only root can read.
+        let link = Entry::Link("mainstay".into());
+        image.entries.push(("usr/local/bin/etcd".into(), link));
+        image.user = ROOT;
+        image.variables = &["ETCD_IMPORT_ETCD_DATA=true"];
+    }
+    Ok(image)
+}
+
+/// An image like those of etcd, with this full name.
+pub fn etcd(name: &str, binary: &Path) -> Result<Image> {
+    Ok(Image {
+        name: name.into(),
+        user: ROOT,
+        ..program("etcd", "", binary)?
     })
 }
 
@@ -81,11 +102,8 @@ pub fn emulated_arm64_program(name: &str, version: &str, binary: &Path) -> Resul
 
 /// The image of the process that keeps a pod's namespaces open.
 pub fn pause(binary: &Path) -> Result<Image> {
-    Ok(Image {
-        name: worker::PAUSE.into(),
-        entries: vec![("pause".into(), read_program(binary)?)],
-        entrypoint: vec!["/pause".into()],
-    })
+    let entries = vec![("pause".into(), read_program(binary)?)];
+    Ok(Image::new(worker::PAUSE.into(), entries, "/pause"))
 }
 
 /// An image with Debian's static busybox and a link for each of its commands.
@@ -97,11 +115,8 @@ pub fn busybox() -> Result<Image> {
     entries.push(("bin/".into(), Entry::Folder(0o755)));
     entries.push(("bin/busybox".into(), read_program(binary)?));
     entries.extend(commands.map(|name| (format!("bin/{name}"), Entry::Link("busybox".into()))));
-    Ok(Image {
-        name: "mainstay.invalid/busybox:1".into(),
-        entries,
-        entrypoint: vec!["/bin/sh".into()],
-    })
+    let name = "mainstay.invalid/busybox:1".into();
+    Ok(Image::new(name, entries, "/bin/sh"))
 }
 
 /// The files and folders that most programs expect.
@@ -127,53 +142,47 @@ pub fn write_release(
     programs: &[(&str, &Path)],
     path: &Path,
 ) -> Result<()> {
-    let (mut blobs, mut manifests) = (Vec::new(), Vec::new());
+    let (mut archive, mut manifests) = (Archive::default(), Vec::new());
     for (architecture, binary) in programs {
         let mut image = program(name, version, binary)?;
         let certificates = fs::read(CA_CERTIFICATES).context("cannot read the public CAs")?;
         let path = CA_CERTIFICATES.trim_start_matches('/').to_owned();
         image.entries.push((path, Entry::File(0o644, certificates)));
-        let mut manifest = image.add_blobs(architecture, &mut blobs)?;
-        manifest["platform"] = json!({"architecture": architecture, "os": "linux"});
-        manifests.push(manifest);
+        // In Docker's format a name means one architecture. The first one gets the plain name.
+        if !manifests.is_empty() {
+            image.name = format!("{}-{architecture}", image.name);
+        }
+        manifests.push(image.add_to(&mut archive, architecture)?);
     }
-    let index = json!({"schemaVersion": 2, "mediaType": INDEX, "manifests": manifests});
-    let index = index.to_string().into_bytes();
-    let mut entry = descriptor(INDEX, &index);
-    entry["annotations"] = json!({"org.opencontainers.image.ref.name": version});
-    blobs.push(index);
-    write_archive(path, &entry, blobs)
+    let index = archive.add_index(&manifests);
+    archive.name(index, &images::local_name(name, version));
+    archive.write(path)
 }
 
-/// Writes the archive to a temporary file and renames it, so `path` never holds a partial archive.
-fn write_archive(path: &Path, entry: &Value, blobs: Vec<Vec<u8>>) -> Result<()> {
-    let index = json!({"schemaVersion": 2, "manifests": [entry]}).to_string();
-    let temporary_path = path.with_extension("new");
-    let file = File::create(&temporary_path)
-        .with_context(|| format!("cannot write {}", temporary_path.display()))?;
-    let mut archive = Builder::new(file);
-    let layout = br#"{"imageLayoutVersion":"1.0.0"}"#;
-    add_file(&mut archive, "oci-layout", layout, 0o644)?;
-    add_file(&mut archive, "index.json", index.as_bytes(), 0o644)?;
-    for blob in blobs {
-        let name = format!("blobs/sha256/{}", digest(&blob));
-        add_file(&mut archive, &name, &blob, 0o644)?;
+/// Writes one archive with all these images.
+pub fn write_all(images: &[&Image], path: &Path) -> Result<()> {
+    let mut archive = Archive::default();
+    for image in images {
+        let manifest = image.add_to(&mut archive, ARCHITECTURE)?;
+        archive.name(manifest, &image.name);
     }
-    archive.into_inner()?.sync_all()?;
-    fs::rename(&temporary_path, path).with_context(|| format!("cannot write {}", path.display()))
+    archive.write(path)
 }
 
 impl Image {
+    fn new(name: String, entries: Vec<(String, Entry)>, program: &str) -> Image {
+        Image {
+            name,
+            entries,
+            entrypoint: vec![program.to_owned()],
+            user: USER,
+            variables: &[],
+        }
+    }
+
     /// Writes an archive with this image to `path`.
     pub fn write(&self, path: &Path) -> Result<()> {
-        let mut blobs = Vec::new();
-        let mut entry = self.add_blobs(ARCHITECTURE, &mut blobs)?;
-        let tag = self.name.rsplit(':').next().unwrap_or_default();
-        entry["annotations"] = json!({
-            "io.containerd.image.name": self.name,
-            "org.opencontainers.image.ref.name": tag,
-        });
-        write_archive(path, &entry, blobs)
+        write_all(&[self], path)
     }
 
     /// Writes an archive that is deleted when the returned path is dropped.
@@ -183,32 +192,16 @@ impl Image {
         Ok(path)
     }
 
-    /// Adds the configuration, the manifest and the layer of the image to `blobs`. Returns the
-    /// descriptor of the manifest.
-    fn add_blobs(&self, architecture: &str, blobs: &mut Vec<Vec<u8>>) -> Result<Value> {
-        let layer = self.layer()?;
-        let config = json!({
-            "architecture": architecture,
-            "os": "linux",
-            "config": {
-                "User": USER,
-                "Env": ["PATH=/usr/local/bin:/bin"],
-                "Entrypoint": self.entrypoint,
-                "WorkingDir": "/",
-            },
-            "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{}", digest(&layer))]},
+    /// Returns the descriptor of the image's manifest.
+    fn add_to(&self, archive: &mut Archive, architecture: &str) -> Result<Value> {
+        let variables = [&["PATH=/usr/local/bin:/bin"], self.variables].concat();
+        let settings = json!({
+            "User": self.user,
+            "Env": variables,
+            "Entrypoint": self.entrypoint,
+            "WorkingDir": "/",
         });
-        let config = config.to_string().into_bytes();
-        let manifest = json!({
-            "schemaVersion": 2,
-            "mediaType": MANIFEST,
-            "config": descriptor("application/vnd.oci.image.config.v1+json", &config),
-            "layers": [descriptor("application/vnd.oci.image.layer.v1.tar", &layer)],
-        });
-        let manifest = manifest.to_string().into_bytes();
-        let manifest_descriptor = descriptor(MANIFEST, &manifest);
-        blobs.extend([config, manifest, layer]);
-        Ok(manifest_descriptor)
+        Ok(archive.add_image(&self.name, architecture, &settings, self.layer()?))
     }
 
     fn layer(&self) -> Result<Vec<u8>> {
@@ -227,31 +220,6 @@ impl Image {
         }
         Ok(layer.into_inner()?)
     }
-}
-
-fn descriptor(kind: &str, bytes: &[u8]) -> Value {
-    let digest = format!("sha256:{}", digest(bytes));
-    json!({"mediaType": kind, "digest": digest, "size": bytes.len()})
-}
-
-/// The SHA-256 digest in hexadecimal.
-pub fn digest(bytes: &[u8]) -> String {
-    let digest = Sha256::digest(bytes);
-    digest.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn header(kind: EntryType, size: u64, mode: u32) -> Header {
-    let mut header = Header::new_gnu();
-    header.set_entry_type(kind);
-    header.set_size(size);
-    header.set_mode(mode);
-    header
-}
-
-fn add_file(archive: &mut Builder<impl Write>, path: &str, bytes: &[u8], mode: u32) -> Result<()> {
-    let mut header = header(EntryType::Regular, bytes.len() as u64, mode);
-    let added = archive.append_data(&mut header, path, bytes);
-    added.with_context(|| format!("cannot add {path}"))
 }
 
 #[cfg(test)]
@@ -323,6 +291,17 @@ mod tests {
         write_release("mainstay", "1.2.3", &programs, &archive).unwrap();
         let files = unpack(&fs::read(&archive).unwrap());
         let top = parse(&files["index.json"]);
+        let name = &top["manifests"][0]["annotations"]["io.containerd.image.name"];
+        assert_eq!(name, "docker.io/library/mainstay:1.2.3");
+        let for_docker = parse(&files["manifest.json"]);
+        assert_eq!(for_docker[0]["RepoTags"], json!([name]));
+        assert_eq!(
+            for_docker[1]["RepoTags"][0],
+            "docker.io/library/mainstay:1.2.3-arm64"
+        );
+        for file in [&for_docker[1]["Config"], &for_docker[1]["Layers"][0]] {
+            assert!(files.contains_key(file.as_str().unwrap()), "{file}");
+        }
         let image_index = parse(blob(&files, &top["manifests"][0]));
         for (index, (architecture, text)) in [("amd64", "for x86"), ("arm64", "for arm")]
             .into_iter()

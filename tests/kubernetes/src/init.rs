@@ -17,7 +17,7 @@ use rustix::process::WaitOptions;
 use crate::folder::Folder;
 use crate::kubectl::Kubectl;
 use crate::node_config::{NodeConfig, Program};
-use crate::{NAME, control_plane, host_changes, network, provisioner, worker};
+use crate::{NAME, control_plane, host_changes, kubeadm, network, provisioner, worker};
 
 /// The line that is printed when the node is ready.
 pub const READY: &str = "the node is ready";
@@ -52,18 +52,29 @@ impl Init {
         let families = self.config.ip_families;
         network::configure_node(families)?;
         self.spawn(worker::containerd(&self.config)?)?;
-        self.spawn(control_plane::datastore(&self.config))?;
+        let has_static_datastore = self.config.has_static_datastore;
+        if has_static_datastore {
+            self.load_images()?;
+            kubeadm::write_static_pod(&self.config)?;
+            self.spawn(worker::kubelet(&self.config)?)?;
+        } else {
+            self.spawn(control_plane::datastore(&self.config))?;
+        }
         self.wait("the datastore", || {
             TcpStream::connect("127.0.0.1:2379").is_ok()
         })?;
         self.spawn(control_plane::api_server(&self.config))?;
-        self.load_images()?;
+        if !has_static_datastore {
+            self.load_images()?;
+        }
         let kubectl = Kubectl::new(&self.config.peers, &self.config.folder);
         let succeeds = |command: &str| kubectl.run(command).is_ok();
         self.wait("the API server", || succeeds("get --raw /readyz"))?;
         self.spawn(control_plane::controller_manager(&self.config))?;
         self.spawn(control_plane::scheduler(&self.config))?;
-        self.spawn(worker::kubelet(&self.config)?)?;
+        if !has_static_datastore {
+            self.spawn(worker::kubelet(&self.config)?)?;
+        }
         self.spawn(worker::proxy(&self.config)?)?;
         self.spawn(control_plane::name_server(&self.config)?)?;
         kubectl.apply(&provisioner::storage_classes())?;

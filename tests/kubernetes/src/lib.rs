@@ -11,6 +11,7 @@
 
 mod addresses;
 mod cgroup;
+pub mod chart;
 mod control_plane;
 mod expect;
 mod folder;
@@ -18,6 +19,7 @@ mod host_changes;
 mod identity;
 pub mod image;
 pub mod init;
+pub mod kubeadm;
 mod kubectl;
 mod network;
 mod node;
@@ -26,6 +28,7 @@ mod object_watch;
 mod objects;
 pub mod operator;
 pub mod provisioner;
+pub mod quick_start;
 pub mod suite;
 mod tools;
 mod worker;

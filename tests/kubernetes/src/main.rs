@@ -7,7 +7,9 @@ use anyhow::{Context, Result};
 use clap::{Args, Parser, Subcommand};
 use mainstay_harness::interrupt;
 use mainstay_kubernetes::operator::{self, Platform, Programs, TestScope};
-use mainstay_kubernetes::{Folder, Node, Options, image, init, provisioner, suite};
+use mainstay_kubernetes::{
+    Folder, Node, Options, chart, image, init, kubeadm, provisioner, quick_start, suite,
+};
 use xtask::paths;
 
 /// Starts and stops the Kubernetes node, and runs the test suites on it
@@ -34,8 +36,12 @@ enum Command {
     Down,
     /// Load an image archive into the node
     Load { image: PathBuf },
-    /// Build an image that runs a program, write it to an archive and print the archive's path
-    Image { name: String, program: PathBuf },
+    /// Write an archive with images for this machine
+    Image {
+        archive: PathBuf,
+        #[arg(value_name = "NAME=PROGRAM")]
+        images: Vec<String>,
+    },
     /// Write an image archive for several architectures (amd64, arm64)
     ReleaseImage {
         archive: PathBuf,
@@ -55,6 +61,21 @@ enum Command {
         #[command(flatten)]
         node: NodeArguments,
     },
+    /// Test the chart without the operator, with the image of the server
+    Chart {
+        /// Also a new installation on old volumes, and more and fewer members
+        #[arg(long)]
+        long: bool,
+        /// Only the tests whose name contains one of these texts
+        #[arg(long, value_delimiter = ',')]
+        only: Vec<String>,
+        #[command(flatten)]
+        node: NodeArguments,
+    },
+    /// Test docs/kubeadm.md on a node whose datastore is the static pod of kubeadm
+    Kubeadm,
+    /// Test docs/kubernetes/quick-start.md with an archive of the images of the server and the operator
+    QuickStart { archive: PathBuf },
     /// The first process of the node
     #[command(hide = true)]
     Init { config: PathBuf },
@@ -163,7 +184,7 @@ fn run(command: Command) -> Result<bool> {
         }
         Command::Down => mainstay_kubernetes::down(&Folder::of_cache()?)?,
         Command::Load { image } => mainstay_kubernetes::load(&Folder::of_cache()?, &image)?,
-        Command::Image { name, program } => make_image(&name, &program)?,
+        Command::Image { archive, images } => write_images(&archive, &images)?,
         Command::ReleaseImage {
             archive,
             name,
@@ -173,6 +194,15 @@ fn run(command: Command) -> Result<bool> {
         Command::Operator { scope, only, node } => {
             let options = node.options()?;
             return operator::run(&options, &programs(&options)?, scope.scope(), &only);
+        }
+        Command::Chart { long, only, node } => return chart::run(&node.options()?, long, &only),
+        Command::Kubeadm => {
+            interrupt::listen()?;
+            return Ok(kubeadm::run(&Options::of_cache()?, server()?));
+        }
+        Command::QuickStart { archive } => {
+            interrupt::listen()?;
+            return Ok(quick_start::run(&Options::of_cache()?, archive));
         }
         Command::Init { config } => init::run(&config)?,
         Command::Provisioner { folder } => provisioner::run(&Folder::new(folder)?)?,
@@ -198,24 +228,27 @@ fn server() -> Result<PathBuf> {
     }
 }
 
-fn make_image(name: &str, program: &Path) -> Result<()> {
-    let folder = paths::cache()?.join("images");
-    std::fs::create_dir_all(&folder)?;
-    let version = env!("CARGO_PKG_VERSION");
-    let path = folder.join(format!("{name}-{version}.tar"));
-    image::program(name, version, program)?.write(&path)?;
-    println!("{}", path.display());
-    Ok(())
+fn write_images(archive: &Path, words: &[String]) -> Result<()> {
+    let mut images = Vec::new();
+    for (name, program) in programs_by_name(words)? {
+        images.push(image::program(name, env!("CARGO_PKG_VERSION"), program)?);
+    }
+    image::write_all(&Vec::from_iter(&images), archive)
 }
 
-fn write_release_image(archive: &Path, name: &str, programs: &[String]) -> Result<()> {
-    let programs = programs.iter().map(|word| {
-        let split = word.split_once('=');
-        let (architecture, program) = split.context("expected ARCHITECTURE=PROGRAM")?;
-        Ok((architecture, Path::new(program)))
-    });
-    let programs = programs.collect::<Result<Vec<_>>>()?;
+fn write_release_image(archive: &Path, name: &str, words: &[String]) -> Result<()> {
+    let programs = programs_by_name(words)?;
     image::write_release(name, env!("CARGO_PKG_VERSION"), &programs, archive)
+}
+
+fn programs_by_name(words: &[String]) -> Result<Vec<(&str, &Path)>> {
+    let pairs = words.iter().map(|word| {
+        let (name, program) = word
+            .split_once('=')
+            .with_context(|| format!("{word} has no ="))?;
+        Ok((name, Path::new(program)))
+    });
+    pairs.collect()
 }
 
 fn print_hints(node: &Node, node_only: bool) {

@@ -29,6 +29,8 @@ pub struct Options {
     pub peers: PathBuf,
     /// The server program that stores the objects of the API server: etcd or Mainstay.
     pub datastore: PathBuf,
+    /// Instead of `datastore`, run the static pod that kubeadm generates. Its image must be in `images`.
+    pub has_static_datastore: bool,
     /// Image archives to load during the start, in addition to the pause image.
     pub images: Vec<PathBuf>,
     /// The folder with the programs `mainstay-kubernetes` and `mainstay-pause`.
@@ -46,6 +48,7 @@ impl Options {
         Ok(Self {
             folder: Folder::of_cache()?,
             datastore: peers.join("etcd"),
+            has_static_datastore: false,
             peers,
             images: Vec::new(),
             program_folder: program_folder.to_path_buf(),
@@ -170,6 +173,7 @@ fn prepare(options: &Options) -> Result<()> {
         folder: folder.clone(),
         peers: fs::canonicalize(&options.peers).context("cannot find the folder of the peers")?,
         datastore: options.datastore.clone(),
+        has_static_datastore: options.has_static_datastore,
         images: [vec![pause], options.images.clone()].concat(),
         ip_families: options.ip_families,
     };

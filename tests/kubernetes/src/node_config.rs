@@ -20,6 +20,8 @@ pub struct NodeConfig {
     pub peers: PathBuf,
     /// The server program of etcd or Mainstay.
     pub datastore: PathBuf,
+    /// See [`crate::Options::has_static_datastore`].
+    pub has_static_datastore: bool,
     /// Image archives that are loaded during the start.
     pub images: Vec<PathBuf>,
     pub ip_families: IpFamilies,

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::folder::Folder;
 use crate::network::BRIDGE;
 use crate::node_config::{NodeConfig, Program};
-use crate::{NAME, tools};
+use crate::{NAME, kubeadm, tools};
 
 /// The image of the process that keeps a pod's namespaces open; `image.rs` creates it.
 pub const PAUSE: &str = "mainstay.invalid/pause:1";
@@ -116,6 +116,7 @@ fn kubelet_config(node: &NodeConfig) -> Value {
         "tlsCertFile": pki("kubelet.crt"),
         "tlsPrivateKeyFile": pki("kubelet.key"),
         "containerRuntimeEndpoint": socket,
+        "staticPodPath": node.has_static_datastore.then_some(kubeadm::MANIFESTS),
         "cgroupDriver": "cgroupfs",
         "cgroupRoot": format!("/{NAME}"),
         "clusterDNS": [address],

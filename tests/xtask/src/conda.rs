@@ -18,7 +18,10 @@ pub const PACKAGES: &[(&str, &[&str])] = &[
             "kube-scheduler",
         ],
     ),
-    ("kubernetes-node=1.34.3", &["kubelet", "kube-proxy"]),
+    (
+        "kubernetes-node=1.34.3",
+        &["kubelet", "kube-proxy", "kubeadm"],
+    ),
     ("kubernetes-client=1.34.3", &["kubectl"]),
     ("kubernetes-helm=3.19.0", &["helm"]),
     ("actionlint=1.7.12", &["actionlint"]),

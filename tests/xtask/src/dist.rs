@@ -1,7 +1,7 @@
 //! `cargo xtask dist`: builds and publishes a release.
 //!
 //! `build` compiles the programs for one architecture. `pack` makes images, archives, Debian packages and checksums of everything that
-//! was built. `push` uploads the images and the chart to a registry. `.github/workflows/release.yml` runs all three.
+//! was built. `push` uploads the images and the charts to a registry. `.github/workflows/release.yml` runs all three.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -11,9 +11,9 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 use clap::Subcommand;
 use mainstay_harness::command;
-use xtask::{paths, peers, server, setup, tasks};
+use xtask::{images, paths, peers, server, setup, tasks};
 
-use crate::deb;
+use crate::{deb, image};
 
 pub const LOCAL_ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") {
     "arm64"
@@ -34,12 +34,11 @@ const PROGRAMS: [(&str, &str); 3] = [
     ("kubectl-mainstay", "kubectl-mainstay"),
 ];
 
-/// Programs that are released as images.
-const IMAGES: &[&str] = &["mainstay", "mainstay-operator"];
 /// Programs that are released as archives.
 const ARCHIVES: &[&str] = &["mainstay", "kubectl-mainstay"];
 
-const CHART: &str = "charts/mainstay-operator";
+/// Folders in `charts`.
+const CHARTS: &[&str] = &["mainstay", "mainstay-operator"];
 const SUMS: &str = "SHA256SUMS";
 /// The version of the workspace, which every crate has.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -60,7 +59,7 @@ pub enum Task {
     },
     /// Compile the server for this machine, and make its archive and its Debian package
     Server,
-    /// Upload the images and the chart
+    /// Upload the images and the charts
     Push { registry: String },
 }
 
@@ -134,7 +133,7 @@ fn compile(name: &str, package: &str, target: &str, compiler: &str) -> Result<()
     tasks::run_command(&mut command)
 }
 
-/// Fills `dist/release`. Packs the built programs as images and archives, and packs the chart. Then writes the lists of
+/// Fills `dist/release`. Packs the built programs as images and archives, and packs the charts. Then writes the lists of
 /// dependencies (SBOM) of the server and the operator, and the checksums of all files.
 fn pack() -> Result<()> {
     let folder = folder()?;
@@ -149,13 +148,14 @@ fn pack() -> Result<()> {
         fs::remove_dir_all(&release).context("cannot remove the old release folder")?;
     }
     fs::create_dir_all(&release).context("cannot create the release folder")?;
-    for name in IMAGES {
+    for name in image::ALL {
         let mut command = Command::new(server::test_program("mainstay-kubernetes")?);
         command.arg("release-image").arg(image_path(&release, name));
         command.arg(name);
-        let programs = builds_of(name);
+        let program = images::program(name);
+        let programs = builds_of(program);
         if programs.is_empty() {
-            bail!("{name} is not built; run `cargo xtask dist build` for each architecture");
+            bail!("{program} is not built; run `cargo xtask dist build` for each architecture");
         }
         for (architecture, path) in programs {
             command.arg(format!("{architecture}={}", path.display()));
@@ -176,7 +176,8 @@ fn pack() -> Result<()> {
         deb::pack(path, architecture, &local_server, &release)?;
     }
     let mut helm = helm()?;
-    helm.arg("package").arg(paths::checkout()?.join(CHART));
+    helm.current_dir(paths::checkout()?.join("charts"));
+    helm.arg("package").args(CHARTS);
     tasks::run_command(helm.arg("--destination").arg(&release))?;
     write_sboms(&release)?;
     write_checksums(&release)?;
@@ -252,18 +253,21 @@ fn write_checksums(release: &Path) -> Result<()> {
     fs::write(release.join(SUMS), sums).context("cannot write the checksums")
 }
 
-/// Pushes the images with skopeo and the chart with helm. Both use the credentials of the user, such as those of
+/// Pushes the images with skopeo and the charts with helm. Both use the credentials of the user, such as those of
 /// `docker login`.
 fn push(registry: &str) -> Result<()> {
     let release = folder()?.join("release");
-    for name in IMAGES {
+    for name in image::ALL {
         let archive = format!("oci-archive:{}", image_path(&release, name).display());
-        let target = format!("docker://{registry}/{name}:{VERSION}");
+        let target = format!("docker://{registry}/{}", images::reference(name, VERSION));
         let mut skopeo = Command::new("skopeo");
         // `--all`: every architecture, not only that of this machine.
         tasks::run_command(skopeo.args(["copy", "--all", &archive, &target]))?;
     }
-    let chart = release.join(format!("mainstay-operator-{VERSION}.tgz"));
-    let target = format!("oci://{registry}/charts");
-    tasks::run_command(helm()?.arg("push").arg(chart).arg(target))
+    for name in CHARTS {
+        let chart = release.join(format!("{name}-{VERSION}.tgz"));
+        let target = format!("oci://{registry}/charts");
+        tasks::run_command(helm()?.arg("push").arg(chart).arg(target))?;
+    }
+    Ok(())
 }

@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use clap::Subcommand;
 use mainstay_harness::interrupt;
 use xtask::setup::{self, Tool, runs};
@@ -23,6 +23,7 @@ const TOOLS: &[Tool] = &[
     Tool::new("CNI plugins", "containernetworking-plugins", || {
         Path::new("/usr/lib/cni/bridge").exists()
     }),
+    Tool::new("curl", "curl", || runs("curl --version")),
     Tool::new("busybox", "busybox-static", || runs("busybox --list")),
 ];
 
@@ -43,7 +44,7 @@ pub enum Task {
     Down,
     /// Load one of our images, or an archive, into the running node
     Load { image: String },
-    /// Test the node; `test operator` tests the operator on the node
+    /// Test the node; `test operator` tests the operator on the node; `test kubeadm` and `test quick-start` follow these pages of the manual
     Test {
         /// Another version of Kubernetes in `tests/peers`, such as 1.37; must come before the other arguments
         #[arg(long)]
@@ -84,8 +85,38 @@ fn test(kubernetes: Option<&str>, flags: &[String]) -> Result<()> {
             server::test_program("kubectl-mainstay")?;
             start_node("operator", kubernetes, flags, &[])
         }
+        [first, flags @ ..] if first == "chart" => {
+            start_node("chart", kubernetes, flags, &["mainstay"])
+        }
+        [first] if first == "kubeadm" => {
+            let names = [peers::NODE, peers::KUBEADM].concat();
+            test_page("kubeadm", kubernetes, &names, None)
+        }
+        [first] if first == "quick-start" => {
+            server::test_program("kubectl-mainstay")?;
+            let archive = image::write(&image::path_in_cache("quick-start")?, &[])?;
+            test_page("quick-start", kubernetes, peers::NODE, Some(&archive))
+        }
         flags => start_node("node", kubernetes, flags, &["mainstay"]),
     }
+}
+
+/// Follows a page of the manual, on a node that has none of our images at first.
+fn test_page(
+    page: &str,
+    kubernetes: Option<&str>,
+    peer_names: &[&str],
+    archive: Option<&Path>,
+) -> Result<()> {
+    if kubernetes.is_some() {
+        bail!("the test {page} runs only with the usual version of Kubernetes");
+    }
+    setup::install_missing(TOOLS.iter().collect())?;
+    let mut program = program(page)?;
+    program
+        .args(archive)
+        .env("MAINSTAY_PEERS", peers::ensure(peer_names)?);
+    tasks::run_command(program.env("MAINSTAY_BIN", server::dev_build()?))
 }
 
 /// Runs a command of `mainstay-kubernetes` that starts a node. Builds the peers, the server and the named images first.
@@ -113,7 +144,7 @@ fn start_node(
     {
         peer_names.extend(peers::S3);
     }
-    if has_word("--cert-manager") || has_word("--long") {
+    if command == "operator" && (has_word("--cert-manager") || has_word("--long")) {
         peer_names.extend(peers::CERT_MANAGER);
     }
     let mut program = program(command)?;

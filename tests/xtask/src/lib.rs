@@ -5,6 +5,7 @@
 pub mod cache;
 pub mod clients;
 pub mod conda;
+pub mod images;
 pub mod paths;
 pub mod peers;
 mod progress;

@@ -69,7 +69,7 @@ enum Task {
         command: String,
     },
     /// Build container images as archives
-    Image { names: Vec<String> },
+    Image(image::Options),
     /// Make a release
     #[command(subcommand)]
     Dist(dist::Task),
@@ -148,7 +148,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Peers(options) => options.build(peers::ensure),
         Task::Kube(task) => kube::run(&task),
         Task::Charts { .. } => charts::render(),
-        Task::Image { names } => image::run(&names),
+        Task::Image(options) => image::run(&options),
         Task::Dist(task) => dist::run(&task),
         Task::Clients(options) => {
             clients::check_tools()?;

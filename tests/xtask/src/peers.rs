@@ -46,6 +46,7 @@ const MODULES: &[Module] = &[
             ("kube-scheduler", "k8s.io/kubernetes/cmd/kube-scheduler"),
             ("kubelet", "k8s.io/kubernetes/cmd/kubelet"),
             ("kube-proxy", "k8s.io/kubernetes/cmd/kube-proxy"),
+            ("kubeadm", "k8s.io/kubernetes/cmd/kubeadm"),
         ],
     },
     Module {
@@ -92,6 +93,9 @@ pub const NODE: &[&str] = &[
     "coredns",
     "helm",
 ];
+
+/// The programs that the test of `docs/kubeadm.md` needs in addition to [`NODE`].
+pub const KUBEADM: &[&str] = &["kubeadm", "etcdutl"];
 
 /// The S3-compatible server for the backup tests of the operator.
 pub const S3: &[&str] = &["versitygw"];
