@@ -111,7 +111,7 @@ impl Node {
     }
 
     /// Replicates one of this member's own commands, without permission checks, and waits until this
-    /// member has applied it. After [`ProposeError::Timeout`] and [`ProposeError::TimeoutLeaderFail`]
+    /// member has applied it. After one of the three timeouts of [`ProposeError`]
     /// the command may still be applied. For requests of clients use [`Node::propose_for`].
     pub async fn propose(&self, body: Body, deadline: Instant) -> Result<Outcome, ProposeError> {
         self.propose_for(DEFAULT_STORE, Caller::Member, body, deadline)

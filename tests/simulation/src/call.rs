@@ -96,9 +96,11 @@ async fn propose(node: &Node, request: Request, deadline: Instant) -> Result<(i6
         Ok(Applied::LeaseRevoke { revision }) => Ok((revision, Body::LeaseRevoke)),
         Ok(other) => panic!("got the result of another request: {other:?}"),
         Err(ProposeError::Apply(ApplyError::LeaseNotFound)) => Err(failed("lease not found")),
-        Err(error @ (ProposeError::Timeout | ProposeError::TimeoutLeaderFail)) => {
-            Err(unknown(error))
-        }
+        Err(
+            error @ (ProposeError::Timeout
+            | ProposeError::TimeoutWithoutLeader
+            | ProposeError::TimeoutLeaderFail),
+        ) => Err(unknown(error)),
         Err(error) => Err(failed(error)),
     }
 }

@@ -94,7 +94,7 @@ impl From<ProposeError> for Error {
             ProposeError::Apply(error) => error.into(),
             // The request waited for a leader until its deadline. In this case etcd returns the
             // error of Go's package `context`.
-            ProposeError::NoLeader => Error::DeadlineExceeded,
+            ProposeError::NoLeader | ProposeError::TimeoutWithoutLeader => Error::DeadlineExceeded,
             ProposeError::Timeout => Error::Timeout,
             ProposeError::TimeoutLeaderFail => Error::TimeoutLeaderFail,
             ProposeError::TooManyRequests => Error::TooManyRequests,

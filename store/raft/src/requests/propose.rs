@@ -54,6 +54,11 @@ pub enum ProposeError {
     NoLeader,
     #[error("the proposal was not applied before the deadline")]
     Timeout,
+    /// The proposal was sent to a former leader, or the member was trying that.
+    #[error(
+        "the proposal was not applied before the deadline, and no leader was confirmed meanwhile"
+    )]
+    TimeoutWithoutLeader,
     #[error("the leader was lost before the proposal was committed")]
     TimeoutLeaderFail,
     #[error("too many requests are waiting")]
@@ -145,8 +150,8 @@ impl Proposer {
         self.failed.load(Ordering::Relaxed)
     }
 
-    /// Proposes a command and returns once this member has applied it. After `Timeout` and
-    /// `TimeoutLeaderFail` the command may still be applied later. After any other error it will
+    /// Proposes a command and returns once this member has applied it. After one of the
+    /// three timeouts the command may still be applied later. After any other error it will
     /// not be.
     pub async fn propose(
         &self,
@@ -182,6 +187,7 @@ impl Proposer {
             state: state.clone(),
             _permit: permit.clone(),
         });
+        let mut has_seen_leader = false;
         loop {
             let until = deadline.min(Instant::now() + STATE_CHECK_INTERVAL);
             let error = match timeout_at(until, &mut reply).await {
@@ -196,9 +202,16 @@ impl Proposer {
                     state.give_up(self.applied_state.applied_term(), is_late)
                 }
             };
+            has_seen_leader |= self.leadership.leader().is_some();
             if let Some(error) = error {
                 self.failed.fetch_add(1, Ordering::Relaxed);
-                return Err(error);
+                let is_late = Instant::now() >= deadline;
+                return Err(match error {
+                    ProposeError::Timeout if is_late && !has_seen_leader => {
+                        ProposeError::TimeoutWithoutLeader
+                    }
+                    other => other,
+                });
             }
         }
     }

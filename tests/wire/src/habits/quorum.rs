@@ -1,7 +1,8 @@
-//! Each kind of call at a member whose two peers are dead.
+//! Each kind of call at a former follower and a former leader, whose two peers are dead.
 
 use anyhow::Result;
 use futures::future::try_join_all;
+use mainstay_proto::etcdserverpb::StatusRequest;
 use serde_json::Value;
 
 use crate::client::poll;
@@ -45,8 +46,24 @@ lock/unlock {"key":"aw=="}
 election/campaign {"name":"aw==","lease":7}"#;
 
 pub async fn run(options: &Options) -> Result<()> {
+    tokio::try_join!(compare(options, true), compare(options, false)).map(drop)
+}
+
+async fn compare(options: &Options, at_leader: bool) -> Result<()> {
     compare_servers(options, async |program, label| {
         let mut cluster = Cluster::start(&Plan::new(program, label, 3)).await?;
+        for at in 0..3 {
+            let mut client = cluster.connect(at).await?.maintenance;
+            let status = client.status(StatusRequest {}).await?.into_inner();
+            if at_leader
+                == status
+                    .header
+                    .is_some_and(|header| header.member_id == status.leader)
+            {
+                cluster.members.swap(0, at);
+                break;
+            }
+        }
         let port = cluster.members[0].client_port;
         let call = async |path: &str, body: &str| {
             let response = send(port, "POST", &format!("/v3/{path}"), body).await?;

@@ -60,7 +60,7 @@ pub async fn restore<B: IncomingBody>(
                 let change = Change::Restore(RestoredRows { store, keys, values });
                 match context.node.propose(body(change), context.deadline()).await {
                     // These rows may still arrive after later ones, so only a new store is safe.
-                    Err(ProposeError::TimeoutLeaderFail | ProposeError::Timeout) if attempts < ATTEMPTS_MAX => {
+                    Err(ProposeError::TimeoutLeaderFail | ProposeError::Timeout | ProposeError::TimeoutWithoutLeader) if attempts < ATTEMPTS_MAX => {
                         attempts += 1;
                         continue 'attempt;
                     }
