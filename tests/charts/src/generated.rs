@@ -115,6 +115,8 @@ fn copies(root: &Path) -> Result<Files> {
         let text = paths::read(&format!("deploy/monitoring/{name}"))?;
         files.insert(Path::new(CHART_FILES).join(name), text);
     }
+    let alerts = paths::read("deploy/monitoring/alerts.yaml")?;
+    files.insert("charts/mainstay/files/alerts.yaml".into(), alerts);
     for entry in fs::read_dir(root.join("crds")).context("cannot read crds/")? {
         let entry = entry?;
         let copy = Path::new(CHART_CRDS).join(entry.file_name());

@@ -90,9 +90,13 @@ impl Helm {
 /// The flags that set the image names and the given values. A value has the form `path=text` or
 /// `path:=json`.
 pub fn value_flags(values: &[&str]) -> Vec<String> {
+    value_flags_without_images(&[IMAGES, values].concat())
+}
+
+pub fn value_flags_without_images(values: &[&str]) -> Vec<String> {
     let flag = |value: &&str| match value.split_once(":=") {
         Some((path, json)) => ["--set-json".to_owned(), format!("{path}={json}")],
         None => ["--set".to_owned(), (*value).to_owned()],
     };
-    IMAGES.iter().chain(values).flat_map(flag).collect()
+    values.iter().flat_map(flag).collect()
 }

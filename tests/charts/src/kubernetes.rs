@@ -136,12 +136,17 @@ impl Kubernetes {
         self.server.kubeconfig_of(token, namespace)
     }
 
-    /// Runs helm against this server. For `install` and `upgrade` it also sets the image names.
-    pub fn run_helm(&self, arguments: &[&str]) -> Result<String> {
+    pub fn helm_command(&self) -> Command {
         let mut command = self.helm.command();
         command.env("KUBECONFIG", &self.server.kubeconfig);
         // helm caches the APIs of the server in HOME. Give each server its own cache.
         command.env("HOME", self.folder.path());
+        command
+    }
+
+    /// Runs helm against this server. For `install` and `upgrade` it also sets the image names.
+    pub fn run_helm(&self, arguments: &[&str]) -> Result<String> {
+        let mut command = self.helm_command();
         command.args(arguments);
         if matches!(arguments.first(), Some(&("install" | "upgrade"))) {
             command.args(value_flags(&[]));

@@ -19,6 +19,7 @@ mod kubernetes;
 mod manifest;
 mod operator;
 mod permissions;
+mod plain_chart;
 mod platforms;
 mod plugin;
 mod programs;

@@ -13,8 +13,8 @@ use crate::helm::Helm;
 use crate::kubernetes::Kubernetes;
 use crate::{
     alerts, backups, chart, flags, generated, images, install, isolation, operator, permissions,
-    platforms, plugin, protection, releases, samples, service_account, tenant, validation,
-    value_sets, values, workflows,
+    plain_chart, platforms, plugin, protection, releases, samples, service_account, tenant,
+    validation, value_sets, values, workflows,
 };
 
 /// The command-line flags that this program has in addition to the usual flags of a Rust test.
@@ -121,6 +121,9 @@ fn without_server(flags: &Flags) -> Vec<Case> {
         Case::new("cluster-label", alerts::check_cluster_label),
         Case::new("dashboard", |_| alerts::check_dashboard()),
         Case::new("metrics-exist", |_| alerts::check_metrics_exist()),
+        Case::new("plain-chart-values", plain_chart::check_values),
+        Case::new("plain-chart-as-subchart", plain_chart::check_subchart),
+        Case::new("plain-chart-alerts", plain_chart::check_alerts),
         Case::new("workflows", |_| workflows::check()),
     ]
 }
@@ -141,6 +144,8 @@ const API_SERVER: &[(&str, Step)] = &[
     ("upgrade-changes-nothing", install::upgrade),
     ("pod-security", install::check_pod_security),
     ("third-party-crds", samples::install_third_party_crds),
+    ("plain-chart-objects", plain_chart::changes::check_objects),
+    ("plain-chart-upgrades", plain_chart::changes::check_upgrades),
     (
         "operator-permissions",
         service_account::check_all_namespaces,

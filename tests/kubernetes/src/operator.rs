@@ -7,17 +7,17 @@ mod access;
 mod archive;
 mod archived_host;
 mod backups;
-mod cluster;
+pub(crate) mod cluster;
 mod content;
 mod etcdctl;
 mod install;
-mod load;
+pub(crate) mod load;
 mod members;
 mod plugin;
 mod s3;
 mod same_name;
 mod scenarios;
-mod times;
+pub(crate) mod times;
 
 use std::path::{Path, PathBuf};
 

@@ -196,8 +196,11 @@ impl Cluster {
 
     /// The address of the Service for clients.
     pub fn client_address(&self) -> Result<SocketAddr> {
-        let service = format!("{}-client", self.name);
-        let address = self.field("service", &service, "{.spec.clusterIP}")?;
+        self.service_address(&format!("{}-client", self.name))
+    }
+
+    pub fn service_address(&self, service: &str) -> Result<SocketAddr> {
+        let address = self.field("service", service, "{.spec.clusterIP}")?;
         Ok(SocketAddr::new(address.parse()?, 2379))
     }
 

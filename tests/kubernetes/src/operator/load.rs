@@ -63,9 +63,14 @@ pub struct Load {
 impl Load {
     /// Starts the clients. The cluster must be empty, because the checkers must know all writes.
     pub fn start(cluster: &Cluster) -> Result<Load> {
+        Load::start_at(cluster, &format!("{}-client", cluster.name))
+    }
+
+    /// Like [`Load::start`], through the Service with this name.
+    pub fn start_at(cluster: &Cluster, service: &str) -> Result<Load> {
         let runtime = Runtime::new().context("cannot start the runtime of the clients")?;
         let _guard = runtime.enter();
-        let service = ClientService::of(cluster)?;
+        let service = ClientService::named(cluster, service)?;
         let recorder = Arc::new(Recorder::default());
         let (stop, _) = watch::channel(false);
         let (stop_collector, _) = watch::channel(false);
@@ -191,9 +196,13 @@ fn client_tls(cluster: &Cluster) -> Result<ClientTls> {
 
 impl ClientService {
     pub fn of(cluster: &Cluster) -> Result<Self> {
+        Self::named(cluster, &format!("{}-client", cluster.name))
+    }
+
+    fn named(cluster: &Cluster, service: &str) -> Result<Self> {
         Ok(Self {
-            host: format!("{}-client.{}.svc", cluster.name, cluster.namespace),
-            address: cluster.client_address()?,
+            host: format!("{service}.{}.svc", cluster.namespace),
+            address: cluster.service_address(service)?,
             tls: Arc::new(Mutex::new(client_tls(cluster)?)),
         })
     }

@@ -1,0 +1,63 @@
+//! The chart without the operator on a real API server: its objects, and the upgrades that it keeps or refuses.
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+
+use super::{ALL, chart, flags, template};
+use crate::install::create_restricted_namespace;
+use crate::kubernetes::Kubernetes;
+use crate::{manifest, programs};
+
+const NAMESPACE: &str = "plain";
+
+/// The API server accepts all objects without a warning from Pod Security, and none is cluster-wide.
+pub fn check_objects(server: &Kubernetes) -> Result<()> {
+    create_restricted_namespace(server, NAMESPACE)?;
+    let mut objects = template(&server.helm, "1.all", ALL)?;
+    let plain = ["auth.enabled=false", "tls.peer.enabled=false"];
+    objects.extend(template(&server.helm, "plain", &plain)?);
+    let is_local = |object| manifest::namespace(object) == Some(NAMESPACE);
+    ensure!(objects.iter().all(is_local), "an object has no namespace");
+    server.validate(NAMESPACE, &objects)
+}
+
+fn upgrade(server: &Kubernetes, release: &str, values: &[&str]) -> Result<String> {
+    let mut command = server.helm_command();
+    command.args(["upgrade", "--install", release, &chart()?, "-n", NAMESPACE]);
+    command.args(flags(&[&["tls.client.enabled=true"], values].concat()));
+    Ok(programs::run(&mut command, "")?.stdout)
+}
+
+pub fn check_upgrades(server: &Kubernetes) -> Result<()> {
+    let list = |kind| server.kubectl(&["get", kind, "-n", NAMESPACE, "-o=name"]);
+    let secrets = || {
+        let get = ["get", "secrets", "-n", NAMESPACE, "-lowner!=helm"];
+        server.kubectl(&[&get[..], &["-o=jsonpath={.items[*].data}"]].concat())
+    };
+    upgrade(server, "db", &[])?;
+    let first_secrets = secrets()?;
+    // The first Job has not succeeded, for example because of a wrong image. So there is another one.
+    upgrade(server, "db", &["image.tag=other"])?;
+    let job = list("jobs")?;
+    server.patch_status(NAMESPACE, job.trim(), &json!({"succeeded": 1}))?;
+    upgrade(server, "db", &["replicaCount=5"])?;
+    ensure!(list("jobs")?.is_empty(), "a Job could start a new cluster");
+    ensure!(secrets()? == first_secrets, "a Secret has changed");
+    for (value, error) in [
+        ("replicaCount=3", "has 5 members"),
+        ("auth.enabled=false", "needs auth.enabled=true"),
+        ("auth.rootPassword=new", "differs from the Secret"),
+        ("restore.file=a.db", "only for a new cluster"),
+    ] {
+        let result = upgrade(server, "db", &["replicaCount=5", value]);
+        programs::expect_error(result, &[error]).context(value)?;
+    }
+    server.apply(NAMESPACE, &[claim("data-old-mainstay-0")])?;
+    programs::expect_error(upgrade(server, "old", &[]), &["from another chart"])
+}
+
+fn claim(name: &str) -> Value {
+    let spec =
+        json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec})
+}

@@ -1,0 +1,55 @@
+//! End-to-end tests of the chart without the operator. They run the commands of its pages in the manual, while clients
+//! write and read.
+
+mod disasters;
+mod migration;
+mod terminal;
+mod under_load;
+
+use anyhow::Result;
+use mainstay_harness::stage;
+
+use self::terminal::Terminal;
+use crate::node::{Node, Options};
+use crate::operator::load::Load;
+use crate::operator::times;
+
+/// Runs the tests on a new node and stops the node afterwards. Returns true if all cases passed. `only` is for [`stage::run`].
+pub fn run(options: &Options, is_long: bool, only: &[String]) -> Result<bool> {
+    let options = options.clone();
+    let peers = options.peers.clone();
+    let conclusion = stage::run(only, |first| {
+        let node = first.step("start the node", move |()| Node::up(&options));
+        let terminal = node.step("open a restricted namespace", move |node| {
+            Terminal::open(&node.kubectl, peers)
+        });
+        let shop = terminal.step("install as a subchart", |terminal| {
+            under_load::install(terminal).map(|()| terminal.clone())
+        });
+        let loaded = shop.step("start the clients", |terminal| {
+            let load = Load::start_at(&terminal.cluster, terminal.cluster.name)?;
+            Ok((terminal.clone(), load))
+        });
+        for (name, scenario) in under_load::SCENARIOS {
+            loaded.case(name, move |(terminal, load)| {
+                load.during(name, || scenario(terminal))?;
+                load.wait_write()
+            });
+        }
+        loaded.finish("no acknowledged write is lost", |(_, load)| {
+            load.finish().map(drop)
+        });
+        shop.case("a backup is restored", |it| disasters::restore(it));
+        shop.case("two lost volumes", |it| disasters::lose_majority(it));
+        shop.case("all volumes lost", |it| disasters::lose_all(it));
+        if is_long {
+            shop.case("old volumes", |it| disasters::reinstall(it));
+            shop.case("more and fewer members", |it| disasters::resize(it));
+        }
+        terminal.case("the data of etcd moves in", |it| migration::move_data(it));
+        node.step("no program of the node has exited", |node| node.check());
+        node.finish("stop the node", Node::down);
+    });
+    times::print();
+    Ok(!conclusion.has_failed())
+}

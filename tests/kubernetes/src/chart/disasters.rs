@@ -1,0 +1,120 @@
+//! Restores, lost majorities and old volumes. The members must never start a cluster by themselves.
+
+use anyhow::{Result, ensure};
+use serde_json::Value;
+
+use super::terminal::{Terminal, section};
+
+const READ_ALL: &str = "etcdctl get '' --prefix --write-out json";
+const UPGRADE: &str = "helm upgrade shop ./shop --reuse-values";
+
+/// All keys with their values and revisions.
+fn keys(output: &str) -> Result<Value> {
+    Ok(serde_json::from_str::<Value>(output)?["kvs"].take())
+}
+
+/// Writes a key first, so that the result is never empty.
+fn write_and_read(terminal: &Terminal) -> Result<Value> {
+    keys(&terminal.connected(&format!("etcdctl put last write >&2; {READ_ALL}"))?)
+}
+
+fn expect_keys(terminal: &Terminal, expected: &Value) -> Result<()> {
+    let found = keys(&terminal.connected(READ_ALL)?)?;
+    ensure!(found == *expected, "expected {expected}, found {found}");
+    Ok(())
+}
+
+pub fn restore(terminal: &Terminal) -> Result<()> {
+    let saved = write_and_read(terminal)?;
+    let [save] = section("chart.md", "Back up")?;
+    let [try_out, replace] = section("chart.md", "Restore")?;
+    // With the backup of the installation there are three, and two stay.
+    let log = terminal.run(&format!("{save}{save}kubectl logs $JOB; echo $BACKUP"))?;
+    ensure!(log.matches("Deleted ").count() == 1, "{log}");
+    let set_backup = format!("BACKUP={}\n", log.lines().last().unwrap_or_default());
+    terminal.connected("etcdctl put after-the-backup lost")?;
+
+    let onto_data = format!("{set_backup}{UPGRADE} --set etcd.restore.file=$BACKUP");
+    terminal.expect_refusal(&onto_data, "restore.file is only for a new cluster")?;
+    terminal.run(&format!("{set_backup}{try_out}"))?;
+    let found = keys(&terminal.connected_to("trial", READ_ALL)?)?;
+    ensure!(found == saved, "expected {saved}, found {found}");
+    terminal.run(&format!("{set_backup}{replace}"))?;
+    expect_keys(terminal, &saved)
+}
+
+/// Deletes volumes at once, and waits until their new pods have failed to join.
+fn lose(terminal: &Terminal, ordinals: &[u32]) -> Result<()> {
+    let pods = Vec::from_iter(ordinals.iter().map(|it| terminal.cluster.pod(*it)));
+    let (kubectl, list) = (&terminal.cluster.kubectl, pods.join(" "));
+    let claims = list.replace("shop-", "member-shop-");
+    kubectl.run(&format!("delete pvc {claims} --wait=false"))?;
+    kubectl.run(&format!("delete pod {list}"))?;
+    for pod in &pods {
+        let log = format!("logs {pod} --container prepare");
+        kubectl.wait_until("the member waits", &log, |log| log.contains("cannot join"))?;
+    }
+    Ok(())
+}
+
+pub fn lose_majority(terminal: &Terminal) -> Result<()> {
+    let [continue_alone, _] = section("chart.md", "A lost majority")?;
+    terminal.expect_refusal(&continue_alone, "can still form a quorum")?;
+    // The read shows that the remaining member has the write.
+    let written = write_and_read(terminal)?;
+    terminal.connected(
+        "kubectl port-forward pod/shop-etcd-2 12380:2379 > /dev/null &
+        ETCDCTL_ENDPOINTS=https://127.0.0.1:12380 etcdctl get last --dial-timeout 20s",
+    )?;
+    lose(terminal, &[0, 1])?;
+    let restore =
+        "kubectl exec shop-etcd-0 -c prepare -- mainstay pod init --restore - < /dev/null";
+    terminal.expect_refusal(restore, "shop-etcd-2 has data")?;
+    terminal.run(&continue_alone)?;
+    expect_keys(terminal, &written)
+}
+
+/// `restore.file` may still be set. Neither it nor an upgrade starts a cluster.
+pub fn lose_all(terminal: &Terminal) -> Result<()> {
+    let [_, start_empty] = section("chart.md", "A lost majority")?;
+    lose(terminal, &[0, 1, 2])?;
+    let jobs = "kubectl get jobs -o name -l app.kubernetes.io/instance=shop,app.kubernetes.io/component=init";
+    let jobs = terminal.run(&format!("{UPGRADE} >&2; {jobs}"))?;
+    ensure!(jobs.is_empty(), "{jobs}");
+    let damaged = "head -c 4128 /dev/zero | kubectl exec -i shop-etcd-0 -c prepare -- mainstay pod init --restore -";
+    terminal.expect_refusal(damaged, "cannot restore the backup")?;
+    terminal.run(&start_empty)?;
+    expect_keys(terminal, &Value::Null)
+}
+
+/// The first member's volume is lost while the chart is not installed.
+pub fn reinstall(terminal: &Terminal) -> Result<()> {
+    let written = write_and_read(terminal)?;
+    terminal.run("helm uninstall shop --wait; kubectl delete pvc member-shop-etcd-0")?;
+    let smaller = "helm install shop ./shop --set etcd.replicaCount=1";
+    terminal.expect_refusal(smaller, "the volume member-shop-etcd-1 exists")?;
+    terminal.run("helm install shop ./shop --wait --wait-for-jobs")?;
+    expect_keys(terminal, &written)
+}
+
+/// Five members, and three again by the steps of the page.
+pub fn resize(terminal: &Terminal) -> Result<()> {
+    let written = write_and_read(terminal)?;
+    let count = || terminal.connected("etcdctl member list | grep -c ', started,'");
+    terminal.run(&format!("{UPGRADE} --set etcd.replicaCount=5 --wait"))?;
+    ensure!(count()?.trim() == "5", "the new members have not joined");
+    let smaller = format!("{UPGRADE} --set etcd.replicaCount=3 --wait");
+    terminal.expect_refusal(&smaller, "has 5 members")?;
+    for ordinal in [4, 3] {
+        // A member refuses a removal until it has been connected to the others for some seconds.
+        terminal.connected(&format!(
+            "id=$(etcdctl member list | grep ', shop-etcd-{ordinal},' | cut -d, -f1)
+            until etcdctl member remove $id; do sleep 1; done
+            kubectl scale statefulset shop-etcd --replicas {ordinal}
+            kubectl delete pvc member-shop-etcd-{ordinal}"
+        ))?;
+    }
+    terminal.run(&smaller)?;
+    ensure!(count()?.trim() == "3", "the members were not removed");
+    expect_keys(terminal, &written)
+}
