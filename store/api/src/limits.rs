@@ -184,8 +184,11 @@ pub const CLIENT_VERSION_BYTES: usize = 32;
 /// jetcd has a stream for each watcher.
 pub const CONCURRENT_STREAMS: u32 = u32::MAX;
 
-/// A connection that opens more streams before it is authenticated is closed.
-pub const UNAUTHENTICATED_STREAMS: usize = 10_000;
+/// A connection that opens more streams is closed, unless it is authenticated and the member has the memory for them.
+pub const STREAMS_MIN: usize = 10_000;
+
+/// The streams of one connection may use half of the memory for responses. Each needs about 20 KiB.
+const RESPONSE_BYTES_PER_STREAM: usize = 40 << 10;
 
 /// A message or JSON object up to this size, compressed or not, is decoded before its client is
 /// authenticated. Longer ones are read only with a valid token or certificate.
@@ -313,6 +316,16 @@ pub struct Limits {
 }
 
 impl Limits {
+    /// An authenticated connection with more streams is closed. A limit from the flag needs no second one.
+    pub(crate) fn streams_in_memory(&self) -> usize {
+        match self.concurrent_streams {
+            CONCURRENT_STREAMS => {
+                (self.response_bytes / RESPONSE_BYTES_PER_STREAM).max(STREAMS_MIN)
+            }
+            _ => usize::MAX,
+        }
+    }
+
     /// The time limit for consensus: 5 seconds for disks and queues, and two election timeouts
     /// (etcd: `ReqTimeout`).
     pub fn request_timeout(&self) -> Duration {

@@ -424,8 +424,8 @@ mod tests {
 
     #[test]
     fn a_password_is_removed_from_its_request() {
-        let mut password = "secret".to_owned();
-        assert_eq!(take_password(&mut password).as_str(), "secret");
+        let mut password = b"secret".to_vec();
+        assert_eq!(take_password(&mut password).as_slice(), b"secret");
         assert!(password.is_empty());
     }
 }

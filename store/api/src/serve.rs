@@ -179,7 +179,7 @@ impl Api {
             connection.clone(),
             self.context.limits.keepalive_min_time,
         );
-        let io = TokioIo::new(io.with_streams_max(self.context.limits.concurrent_streams));
+        let io = TokioIo::new(io.with_stream_limits(&self.context.limits));
         let builder = builder(&self.context, executor.clone());
         let mut http_connection = pin!(builder.serve_connection_with_upgrades(io, service));
         let mut stop = pin!(stop);

@@ -45,19 +45,16 @@ impl Auth {
         }))
     }
 
-    /// Loads the users and roles of a store that was just opened or installed. A token stays only if its user
-    /// has the same password as before. Some clients log in again only by a timer.
+    /// Loads the users and roles of a store that was just opened or installed. The tokens stay if nothing has changed,
+    /// because some clients log in again only by a timer.
     pub fn load(&self, store: &Store) -> Result<(), StoreError> {
         let (old, registry) = (self.registry(), Registry::load(store)?);
-        self.0
-            .tokens
-            .retain_users(|name| match (old.user(name), registry.user(name)) {
-                (Some(old), Some(new)) if registry.is_enabled() => {
-                    (old.password_revision, old.password_hash())
-                        == (new.password_revision, new.password_hash())
-                }
-                _ => false,
-            });
+        // A restored store can have other users at the same revision.
+        if old.revision() != registry.revision()
+            || !old.password_hashes().eq(registry.password_hashes())
+        {
+            self.0.tokens.clear();
+        }
         self.0.bytes.store(registry.bytes(), Relaxed);
         self.0.registry.send_replace(Arc::new(registry));
         Ok(())

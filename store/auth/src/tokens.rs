@@ -96,13 +96,9 @@ impl Tokens {
     }
 
     pub(crate) fn remove_of_user(&self, user: &str) {
-        self.retain_users(|name| name != user);
-    }
-
-    pub(crate) fn retain_users(&self, keep: impl Fn(&str) -> bool) {
         let mut table = self.table.lock();
-        table.tokens.retain(|_, token| keep(&token.user));
-        table.names.retain(|name| keep(name));
+        table.tokens.retain(|_, token| token.user.as_ref() != user);
+        table.names.remove(user);
     }
 
     pub(crate) fn clear(&self) {

@@ -104,7 +104,10 @@ fn read(
     } else {
         env::read(&mut values, environment.into_iter())?;
     }
-    Ok(action(Box::new(check::settings(values)?)))
+    Ok(action(Box::new(removed::translated(
+        values,
+        check::settings,
+    )?)))
 }
 
 fn print_error(error: &FlagError) -> Action {

@@ -131,6 +131,14 @@ pub fn ca_expiry(ca: &CertificateWithKey) -> Result<OffsetDateTime, Error> {
     Ok(certificate.validity().not_after.to_datetime())
 }
 
+/// The host names and IP addresses in a PEM certificate. `None` if the text is no certificate.
+pub fn hosts_of(certificate: &str) -> Option<Vec<String>> {
+    let (_, pem) = x509_parser::pem::parse_x509_pem(certificate.as_bytes()).ok()?;
+    let certificate = crate::Certificate::read(&pem.contents.into())?;
+    let addresses = certificate.addresses.iter().map(ToString::to_string);
+    Some(addresses.chain(certificate.dns_names).collect())
+}
+
 fn set_validity(params: &mut CertificateParams, now: SystemTime, lifetime: Duration) {
     let now = OffsetDateTime::from(now);
     params.not_before = now - SKEW;

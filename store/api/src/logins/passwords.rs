@@ -127,10 +127,10 @@ impl Passwords {
             Some(hash) => matches(&password, &hash),
             None => {
                 drop(hash_with_salt(algorithm, &password, UNKNOWN_USER_SALT));
-                false
+                Ok(false)
             }
         })
-        .await
+        .await?
     }
 
     /// Runs CPU-intensive work of a login on the threads for hashing.
@@ -202,15 +202,21 @@ fn argon2() -> Option<Argon2<'static>> {
 }
 
 /// Verifies with the algorithm of the hash. An invalid hash matches no password.
-fn matches(password: &[u8], hash: &[u8]) -> bool {
+fn matches(password: &[u8], hash: &[u8]) -> Result<bool, Error> {
     let Ok(hash) = std::str::from_utf8(hash) else {
-        return false;
+        return Ok(false);
     };
-    if hash.starts_with("$argon2") {
-        let verifier = Argon2::default();
-        return verifier.verify_password(password, hash).is_ok();
+    if !hash.starts_with("$argon2") {
+        return Ok(bcrypt::verify(password, hash).unwrap_or(false));
     }
-    bcrypt::verify(password, hash).unwrap_or(false)
+    match Argon2::default().verify_password(password, hash) {
+        // The password may be right, so it must not be remembered as wrong.
+        Err(error @ argon2::password_hash::Error::OutOfMemory) => {
+            tracing::error!(%error, "a password could not be verified");
+            Err(Error::Internal)
+        }
+        result => Ok(result.is_ok()),
+    }
 }
 
 #[cfg(test)]

@@ -47,7 +47,7 @@ pub mod names {
     pub const UNAUTHENTICATED_BYTES: &str = "unauthenticated_bytes";
     pub const UNAUTHENTICATED_CONNECTION_BYTES: &str = "unauthenticated_bytes_of_connection";
     pub const UNAUTHENTICATED_MESSAGE: &str = "unauthenticated_message";
-    pub const UNAUTHENTICATED_STREAMS: &str = "unauthenticated_streams";
+    pub const OPEN_STREAMS: &str = "open_streams";
     pub const STALLED_REQUEST: &str = "stalled_request";
     pub const STALLED_HEAD: &str = "stalled_request_head";
     pub const UNREAD_RESPONSES: &str = "unread_answers";
@@ -73,7 +73,7 @@ pub mod names {
         UNAUTHENTICATED_BYTES,
         UNAUTHENTICATED_CONNECTION_BYTES,
         UNAUTHENTICATED_MESSAGE,
-        UNAUTHENTICATED_STREAMS,
+        OPEN_STREAMS,
         STALLED_REQUEST,
         STALLED_HEAD,
         UNREAD_RESPONSES,

@@ -84,9 +84,10 @@ impl<I> Socket<I> {
         }
     }
 
-    /// Sets `--max-concurrent-streams`. hyper enforces this limit; the socket only logs refusals.
-    pub fn with_streams_max(mut self, streams_max: u32) -> Socket<I> {
-        self.frame_limits.streams_max = streams_max as usize;
+    /// hyper enforces `--max-concurrent-streams`; the socket only logs it.
+    pub fn with_stream_limits(mut self, limits: &crate::Limits) -> Socket<I> {
+        self.frame_limits.streams_max = limits.concurrent_streams as usize;
+        self.frame_limits.streams_in_memory = limits.streams_in_memory();
         self
     }
 

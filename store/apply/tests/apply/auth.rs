@@ -380,34 +380,44 @@ fn a_login_is_valid_only_at_the_revision_at_which_the_password_was_verified() {
 }
 
 #[test]
-fn a_snapshot_ends_only_the_tokens_of_users_with_another_password() {
-    let (mut behind, mut leader) = (harness_with_auth(), harness_with_auth());
-    let auth_revision = behind.auth.registry().revision();
-    for (name, token) in [(ROOT, 1), ("alice", 2)] {
+fn a_snapshot_keeps_tokens_only_if_users_and_roles_are_unchanged() {
+    let password = Body::UserChangePassword(UserChangePassword {
+        name: "alice".into(),
+        password_hash: "$2a$other".into(),
+    });
+    for changes in [
+        vec![],
+        vec![password],
+        vec![
+            Body::AuthDisable(AuthDisable {}),
+            Body::AuthEnable(AuthEnable {}),
+        ],
+    ] {
+        let (mut behind, mut leader) = (harness_with_auth(), harness_with_auth());
+        let auth_revision = behind.auth.registry().revision();
         let log_in = Authenticate {
-            name: name.into(),
-            token_hash: vec![token; 32].into(),
+            name: "alice".into(),
+            token_hash: vec![7; 32].into(),
             auth_revision,
         };
         behind
             .reply_to(&Caller::Unauthenticated, Body::Authenticate(log_in))
             .unwrap();
+        for change in &changes {
+            leader
+                .reply_to(&user(&leader, ROOT), change.clone())
+                .unwrap();
+        }
+        behind
+            .auth
+            .load(&leader.applied_state.default_tenant().store())
+            .unwrap();
+        assert_eq!(
+            behind.auth.tokens().user(&[7; 32]).is_some(),
+            changes.is_empty(),
+            "{changes:?}"
+        );
     }
-    let root = user(&leader, ROOT);
-    let change = UserChangePassword {
-        name: "alice".into(),
-        password_hash: "$2a$other".into(),
-    };
-    leader
-        .reply_to(&root, Body::UserChangePassword(change))
-        .unwrap();
-
-    behind.auth.load(&leader.store).unwrap();
-    assert_eq!(behind.auth.tokens().user(&[1; 32]).as_deref(), Some(ROOT));
-    assert_eq!(behind.auth.tokens().user(&[2; 32]), None);
-
-    behind.auth.load(&Harness::new(-1).store).unwrap();
-    assert!(behind.auth.tokens().is_empty());
 }
 
 #[test]

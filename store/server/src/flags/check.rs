@@ -11,8 +11,7 @@ use super::gates::{self, Gates};
 use super::table::find;
 use super::values::Values;
 use super::{
-    access, auth, cluster, discovery, go, memory, memory_limit, removed, rotation, telemetry, tls,
-    urls,
+    access, auth, cluster, discovery, go, memory, memory_limit, rotation, telemetry, tls, urls,
 };
 use crate::data_dir::foreign_data;
 use crate::settings::{
@@ -32,7 +31,6 @@ const CLIENT_THREADS_MAX: usize = 1024;
 const HOUR: Duration = Duration::from_secs(3600);
 
 pub fn settings(mut values: Values) -> Result<Settings, FlagError> {
-    removed::translate(&mut values)?;
     values.warn_about_ignored_flags();
     check_choices(&values)?;
     let gates = gates::read(&mut values)?;

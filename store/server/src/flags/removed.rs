@@ -40,7 +40,7 @@ pub enum Meaning {
     NoEffect(Kind),
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct OldValue {
     pub meaning: Meaning,
     pub text: String,
@@ -118,8 +118,28 @@ impl Meaning {
     }
 }
 
+/// Calls `check` with the settings of today. If it fails only because of old variables or keys, these are ignored.
+pub fn translated<T>(
+    values: Values,
+    check: impl Fn(Values) -> Result<T, FlagError>,
+) -> Result<T, FlagError> {
+    let attempt = |mut values: Values| translate(&mut values).and_then(|()| check(values));
+    attempt(values.clone()).or_else(|error| {
+        let mut without = values;
+        without.old.retain(|name, old| {
+            if !old.is_on_command_line {
+                without.warnings.push(format!(
+                    "--{name} was removed from etcd; it is ignored: {error}"
+                ));
+            }
+            old.is_on_command_line
+        });
+        attempt(without)
+    })
+}
+
 /// Replaces the old settings with those of today. If both are set, the one of today counts.
-pub fn translate(values: &mut Values) -> Result<(), FlagError> {
+fn translate(values: &mut Values) -> Result<(), FlagError> {
     for (name, old) in std::mem::take(&mut values.old) {
         let advice = match apply(values, &old) {
             Ok(advice) => advice,
@@ -152,6 +172,10 @@ fn apply(values: &mut Values, old: &OldValue) -> Result<String, String> {
     go::check(kind, text)?;
     let is_on = kind == Kind::Bool && go::boolean(text)?;
     match old.meaning {
+        // The file may not be writable, and that would stop the start.
+        Meaning::Renamed(flag) if flag.name == "log-outputs" && !old.is_on_command_line => {
+            Err("use log-outputs".to_owned())
+        }
         Meaning::Renamed(flag) => set_if_free(values, flag, text),
         Meaning::Gate(gate) => {
             values.gates.insert(0, format!("{gate}={is_on}"));
@@ -280,5 +304,18 @@ mod tests {
             .log
             .warnings;
         assert!(warnings[0].contains("no v2 API"), "{warnings:?}");
+    }
+
+    #[test]
+    fn an_old_variable_never_stops_the_start() {
+        for variable in [
+            ("ETCD_EXPERIMENTAL_ENABLE_LEASE_CHECKPOINT_PERSIST", "true"),
+            ("ETCD_EXPERIMENTAL_COMPACT_HASH_CHECK_TIME", "0s"),
+            ("ETCD_EXPERIMENTAL_MAX_LEARNERS", "x"),
+            ("ETCD_LOG_OUTPUT", "/no/such/file"),
+        ] {
+            let warnings = settings(&[], &[variable]).unwrap().log.warnings;
+            assert!(warnings[0].contains("it is ignored"), "{warnings:?}");
+        }
     }
 }

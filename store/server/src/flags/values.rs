@@ -20,7 +20,7 @@ const URL_LISTS: [&str; 7] = [
 
 /// The values that were set by flags, environment variables or a config file. If a method takes the name of a flag, this
 /// name must be in the table of flags.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Values {
     set: BTreeMap<&'static str, String>,
     /// Each value of `--feature-gates`. They add up.
@@ -53,7 +53,12 @@ impl Values {
         if flag.name == "feature-gates" {
             self.gates.push(value.to_owned());
         }
-        if !self.keeps_urls(flag, value) {
+        if self.keeps_urls(flag, value) {
+            let (name, kept) = (flag.name, self.text(flag.name));
+            self.warnings.push(format!(
+                "--{name}={value} is ignored, as in etcd: the earlier value {kept} stays"
+            ));
+        } else {
             self.set.insert(flag.name, value.to_owned());
         }
         Ok(())
@@ -75,7 +80,7 @@ impl Values {
             .set
             .get(flag.name)
             .filter(|_| URL_LISTS.contains(&flag.name));
-        earlier.is_some_and(|urls| {
+        earlier.filter(|urls| *urls != later).is_some_and(|urls| {
             (later.is_empty() && flag.name != "cors")
                 || urls.split(',').any(|url| url.trim() == later)
         })

@@ -1,6 +1,6 @@
 //! `--check-flags`: makes the checks of a start that change nothing, and that etcd does not disturb while it runs.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
@@ -10,7 +10,7 @@ use rustix::fs::{Access, access};
 
 use super::{listeners, tls};
 use crate::data_dir::foreign_data::{self, ForeignData};
-use crate::data_dir::{MEMBER, parent};
+use crate::data_dir::{MEMBER, etcd_guard, parent};
 use crate::settings::{LogOutput, Settings};
 
 /// Prints the warnings of a start, and each reason why it would fail. Returns the exit code.
@@ -18,7 +18,12 @@ pub fn report(settings: &Settings) -> i32 {
     for warning in &settings.log.warnings {
         eprintln!("warning: {warning}");
     }
-    let errors: Vec<anyhow::Error> = checks(settings).filter_map(Result::err).collect();
+    let data =
+        use_of_data(settings).map(|what| println!("{}: {what}", settings.data_dir.display()));
+    let errors: Vec<anyhow::Error> = checks(settings)
+        .chain([data])
+        .filter_map(Result::err)
+        .collect();
     for error in &errors {
         eprintln!("mainstay: {error:#}");
     }
@@ -51,7 +56,7 @@ fn checks(settings: &Settings) -> impl Iterator<Item = Result<()>> {
     [
         tls::check(settings),
         listeners::check_separate(settings),
-        has_usable_data(settings),
+        are_distinct(settings),
     ]
     .into_iter()
     .chain(addresses)
@@ -72,16 +77,55 @@ fn can_listen(address: &ListenAddress) -> Result<()> {
     }
 }
 
-fn has_usable_data(settings: &Settings) -> Result<()> {
-    let dir = &settings.data_dir;
-    // With an intent file, the member starts and reports what is wrong.
-    if settings.intent_file.is_some() || identity::load(&dir.join(MEMBER))?.is_some() {
-        return Ok(());
+/// Fails if two listeners would need the same port.
+fn are_distinct(settings: &Settings) -> Result<()> {
+    let mut bound: Vec<SocketAddr> = Vec::new();
+    for (urls, are_merged) in [
+        (&settings.listen_client, true),
+        (&settings.listen_client_http, true),
+        (&settings.listen_peer, false),
+        (&settings.listen_metrics, false),
+    ] {
+        let first = bound.len();
+        for url in urls.iter().filter(|url| !url.reuse_port) {
+            let ListenAddress::Tcp(address) = url.address else {
+                continue;
+            };
+            if address.port() == 0
+                || (are_merged && bound.iter().skip(first).any(|other| *other == address))
+            {
+                continue;
+            }
+            let overlaps = |other: &&SocketAddr| {
+                let ips = [other.ip(), address.ip()];
+                other.port() == address.port()
+                    && (other.ip() == address.ip() || ips.iter().any(IpAddr::is_unspecified))
+            };
+            if let Some(other) = bound.iter().find(overlaps) {
+                bail!("cannot listen on {url}: another listener has {other}");
+            }
+            bound.push(address);
+        }
     }
-    match foreign_data::find(dir, settings.wal_dir.as_deref(), settings.join) {
-        Some(ForeignData::Etcd { .. }) if settings.import_etcd_data => Ok(()),
+    Ok(())
+}
+
+/// What a start would do with the data directory.
+fn use_of_data(settings: &Settings) -> Result<&'static str> {
+    let (dir, wal_dir) = (&settings.data_dir, settings.wal_dir.as_deref());
+    if settings.intent_file.is_some() {
+        return Ok("the intent file decides what happens here");
+    }
+    if identity::load(&dir.join(MEMBER))?.is_some() {
+        etcd_guard::check(&dir.join(MEMBER), wal_dir)?;
+        return Ok("the member would continue with its data");
+    }
+    match foreign_data::find(dir, wal_dir, settings.join) {
+        Some(ForeignData::Etcd { .. }) if settings.import_etcd_data => {
+            Ok("the data of etcd would be imported")
+        }
         Some(foreign) => bail!(foreign.error_message(dir)),
-        None => Ok(()),
+        None => Ok("there is NO data here, so the member would be new"),
     }
 }
 

@@ -42,7 +42,22 @@ pub async fn start_log(options: &Options) -> Result<()> {
 pub async fn usage(options: &Options) -> Result<()> {
     let cluster = super::start(options).await?;
     let (member, closed) = (&cluster.members[0], format!("127.0.0.1:{}", free_port()?));
-    let variables = [format!("ETCDCTL_ENDPOINTS={}", member.client_url())];
+    let variables = [format!("ETCDCTL_ENDPOINTS={0},{0}", member.client_url())];
+    // A script that has the variables of another cluster.
+    let file = cluster.dir().join("backup").display().to_string();
+    let others = ["ETCDCTL_CACERT=/no/such/file", "ETCDCTL_USER=root"].map(str::to_owned);
+    for (variables, flags) in [
+        (&variables[..], &[][..]),
+        (&others, &["--endpoints", &member.endpoint()]),
+    ] {
+        let output = mainstay(
+            options,
+            variables,
+            &[&["snapshot", "save", &file], flags].concat(),
+        )
+        .await?;
+        ensure!(output.success(), "{output:?}");
+    }
     let (by_variable, by_flag) = tokio::try_join!(
         mainstay(options, &variables, &["usage", "--seconds=1"]),
         async {
@@ -78,6 +93,14 @@ pub async fn check_flags(options: &Options) -> Result<()> {
         (&old[..], "A=b", ""),
         (&[], "ETCD_IMPORT_ETCD_DATA=true", ""),
         (&[], "A=b", IMPORT),
+        (
+            &[
+                IMPORT,
+                "--listen-metrics-urls=http://0.0.0.0:1,http://127.0.0.1:1",
+            ],
+            "A=b",
+            "another listener",
+        ),
         (&[IMPORT, "--enable-v2"], "A=b", "no v2 API"),
         (&[IMPORT], "ETCD_NAME=other", "ETCD_NAME"),
         (
@@ -107,7 +130,9 @@ pub async fn check_flags(options: &Options) -> Result<()> {
             .chain(added.iter().copied());
         let arguments = Vec::from_iter(arguments.chain(["--check-flags"]));
         let output = mainstay(options, &[variable.to_owned()], &arguments).await?;
-        let is_expected = output.success() == error.is_empty() && output.stderr.contains(error);
+        let is_expected = output.success() == error.is_empty()
+            && output.stderr.contains(error)
+            && output.stdout.contains("would be imported") >= error.is_empty();
         ensure!(is_expected, "{added:?} {variable}: {output:?}");
     }
     let member = &mut cluster.members[0];

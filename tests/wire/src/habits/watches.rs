@@ -4,7 +4,8 @@ use mainstay_proto::etcdserverpb::{self as pb, watch_request::RequestUnion};
 use tonic::Streaming;
 
 use crate::client::wait_for;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Plan};
+use crate::installations::log_texts::wait_for_line;
 use crate::options::Options;
 use crate::target::Connection;
 
@@ -68,13 +69,24 @@ pub async fn one_revision(options: &Options) -> Result<()> {
 /// jetcd opens a stream for each watcher, and waits without an error if the server allows no more.
 pub async fn many_streams(options: &Options) -> Result<()> {
     const STREAMS: usize = 10_100;
-    let cluster = super::start(options).await?;
+    let open = async |client: &Connection| {
+        let opened = stream::iter(0..STREAMS)
+            .map(|_| watch(client))
+            .buffer_unordered(50)
+            .try_collect::<Vec<_>>();
+        wait_for("all streams", opened).await
+    };
+    // A member with little memory closes the connection, and says why.
+    let plan = Plan::new(options.subject(), "subject", 1);
+    let small = Cluster::start(&plan.clone().flag("--memory-bytes=268435456")).await?;
+    let client = small.connect(0).await?;
+    drop(open(&client).await?);
+    wait_for_line(&small.members[0], &["exceeded a limit", "open_streams"]).await?;
+    drop(small);
+
+    let cluster = Cluster::start(&plan.flag("--memory-bytes=2147483648")).await?;
     let client = cluster.connect(0).await?;
-    let opened = stream::iter(0..STREAMS)
-        .map(|_| watch(&client))
-        .buffer_unordered(50)
-        .try_collect();
-    let mut streams: Vec<_> = wait_for("all streams", opened).await??;
+    let mut streams = open(&client).await??;
     put(&client).await?;
     for responses in &mut streams {
         ensure!(

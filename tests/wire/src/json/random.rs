@@ -79,7 +79,7 @@ fn path(request: &Request) -> Option<&'static str> {
 }
 
 /// Makes all ranges sort by key. With another sort target, the order of records with equal sort
-/// values is not defined. The suite `diff` covers those sort targets.
+/// values is not defined. The suite `diff` covers those sort targets, and keys-only ranges, in which etcd 3.7 has lost the leases.
 fn sort_ranges_by_key(request: &mut Request) {
     match request {
         Request::Range(range) => sort_by_key(range),
@@ -89,6 +89,7 @@ fn sort_ranges_by_key(request: &mut Request) {
 }
 
 fn sort_by_key(range: &mut pb::RangeRequest) {
+    range.keys_only = false;
     if SortTarget::try_from(range.sort_target).is_ok() {
         range.sort_target = SortTarget::Key as i32;
     }

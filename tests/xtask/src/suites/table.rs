@@ -133,6 +133,10 @@ pub const SUITES: &[Suite] = &[
         .after("etcd api-server node-peers")
         .on_node()
         .tier(All),
+    demanding("kubernetes-pages", 10, 100, "xtask kube test kubeadm && xtask kube test quick-start")
+        .after("etcd api-server node-peers")
+        .on_node()
+        .tier(All),
     // The first run of the next two also builds their version of Kubernetes.
     demanding("oldest-kubernetes", 40, 100, "mainstay-charts api-server --kubernetes 1.31 && \
         mainstay-charts mistakes --kubernetes 1.31")

@@ -9,7 +9,7 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use super::frames::{FrameHeader, Kind};
-use crate::limits::{HEADER_LIST_BYTES, UNAUTHENTICATED_STREAMS};
+use crate::limits::{HEADER_LIST_BYTES, STREAMS_MIN};
 use crate::wire::budget::names;
 
 /// How many pings may come too early before the connection is closed (grpc-go: `maxPingStrikes`).
@@ -38,7 +38,7 @@ pub enum TooMany {
     Resets,
     ControlFrames,
     HeaderFields,
-    UnauthenticatedStreams,
+    OpenStreams,
 }
 
 impl TooMany {
@@ -49,7 +49,7 @@ impl TooMany {
             TooMany::Resets => "too_many_resets",
             TooMany::ControlFrames => "too_many_control_frames",
             TooMany::HeaderFields => "too_many_header_fields",
-            TooMany::UnauthenticatedStreams => "too_many_unauthenticated_streams",
+            TooMany::OpenStreams => "too_many_open_streams",
         }
     }
 
@@ -61,7 +61,7 @@ impl TooMany {
             TooMany::Resets => Some(names::STREAM_RESETS),
             TooMany::ControlFrames => Some(names::CONTROL_FRAMES),
             TooMany::HeaderFields => Some(names::HEADER_FIELDS),
-            TooMany::UnauthenticatedStreams => Some(names::UNAUTHENTICATED_STREAMS),
+            TooMany::OpenStreams => Some(names::OPEN_STREAMS),
         }
     }
 }
@@ -105,6 +105,8 @@ pub struct FrameLimits {
     pub is_authenticated: bool,
     /// `--max-concurrent-streams`.
     pub streams_max: usize,
+    /// See [`crate::Limits::streams_in_memory`].
+    pub streams_in_memory: usize,
     /// The encoded size of the newest request headers.
     header_bytes: usize,
     is_ping_unanswered: bool,
@@ -130,6 +132,7 @@ impl FrameLimits {
             credit: 0,
             is_authenticated: false,
             streams_max: usize::MAX,
+            streams_in_memory: usize::MAX,
             header_bytes: 0,
             is_ping_unanswered: false,
             exceeded: None,
@@ -143,9 +146,12 @@ impl FrameLimits {
         let (allowed, too_many) = match head.kind {
             Kind::Headers | Kind::Continuation => {
                 self.count_headers(head);
-                let allowed =
-                    self.is_authenticated || self.open_streams.len() <= UNAUTHENTICATED_STREAMS;
-                (allowed, TooMany::UnauthenticatedStreams)
+                let max = if self.is_authenticated {
+                    self.streams_in_memory
+                } else {
+                    STREAMS_MIN
+                };
+                (self.open_streams.len() <= max, TooMany::OpenStreams)
             }
             Kind::Data if head.length > 0 || head.ends_stream() => return Ok(()),
             Kind::Reset => {

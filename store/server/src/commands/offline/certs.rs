@@ -10,12 +10,12 @@ mod names;
 mod tests;
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
-use mainstay_transport::issue::{CertificateRequest, Purpose};
+use mainstay_transport::issue::{CertificateRequest, Purpose, hosts_of};
 use time::Duration;
 
 use authority::Authority;
@@ -53,6 +53,12 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         .chain(arguments.clients.iter().map(client_dir))
         .collect();
     let kept = kept_dirs(&dirs, arguments.renew)?;
+
+    for member in &arguments.members {
+        if kept.contains(&member_dir(member)) {
+            check_hosts(&member_dir(member).join("peer.crt"), member)?;
+        }
+    }
 
     // No running member would trust new CAs.
     let (has_cas, shown) = (arguments.dir.join("ca").exists(), arguments.dir.display());
@@ -135,4 +141,15 @@ fn kept_dirs(dirs: &[PathBuf], renew: bool) -> Result<BTreeSet<&PathBuf>> {
         );
     }
     Ok(seen)
+}
+
+/// A certificate that stays must have all hosts of its member.
+fn check_hosts(file: &Path, member: &Member) -> Result<()> {
+    let shown = file.display();
+    let pem = std::fs::read_to_string(file).with_context(|| format!("cannot read {shown}"))?;
+    let hosts = hosts_of(&pem).unwrap_or_default();
+    match member.hosts.iter().find(|host| !hosts.contains(host)) {
+        Some(host) => bail!("{shown} lacks {host}; add --renew to replace the certificates"),
+        None => Ok(()),
+    }
 }

@@ -19,7 +19,7 @@ const PASSWORD_FILE_BYTES_MAX: u64 = 1 << 16;
 #[derive(Debug, Args)]
 pub struct Server {
     /// The member to connect to. All commands but those that save a backup take several, separated by commas.
-    /// Without this flag and the following ones, the variables of etcdctl count, such as `ETCDCTL_ENDPOINTS` [default: 127.0.0.1:2379]
+    /// Unless this is given without `https://`, each missing flag comes from etcdctl's variable, such as `ETCDCTL_ENDPOINTS` [default: 127.0.0.1:2379]
     #[arg(long)]
     endpoints: Option<String>,
     /// PEM file with the CAs that verify the member's certificate; the CAs of the system by default.
@@ -38,15 +38,10 @@ pub struct Server {
     #[arg(long)]
     user: Option<Secret>,
     /// Password of the user. Others can see it in the list of processes, so prefer a file, or the variable `MAINSTAY_PASSWORD`.
-    #[arg(long, requires = "user")]
+    #[arg(long)]
     password: Option<Secret>,
     /// A file with the password in its first line.
-    #[arg(
-        long,
-        value_name = "FILE",
-        requires = "user",
-        conflicts_with = "password"
-    )]
+    #[arg(long, value_name = "FILE", conflicts_with = "password")]
     password_file: Option<PathBuf>,
 }
 
@@ -66,15 +61,23 @@ impl std::fmt::Debug for Secret {
     }
 }
 
-/// Reads `ETCDCTL_<name>`. An empty variable counts as not set.
-fn variable(name: &str) -> Option<String> {
-    let value = std::env::var(format!("ETCDCTL_{name}")).ok();
-    value.filter(|value| !value.is_empty())
-}
-
 impl Server {
+    /// Reads `ETCDCTL_<name>`. An empty variable counts as not set. So do all if `--endpoints` is given without `https://`:
+    /// the variables then belong to another address.
+    fn variable(&self, name: &str) -> Option<String> {
+        let is_elsewhere = self
+            .endpoints
+            .as_ref()
+            .is_some_and(|given| !given.starts_with("https://"));
+        let value = std::env::var(format!("ETCDCTL_{name}")).ok();
+        value.filter(|value| !value.is_empty() && !is_elsewhere)
+    }
+
     fn endpoints(&self) -> String {
-        let given = self.endpoints.clone().or_else(|| variable("ENDPOINTS"));
+        let given = self
+            .endpoints
+            .clone()
+            .or_else(|| self.variable("ENDPOINTS"));
         given.unwrap_or_else(|| DEFAULT_ENDPOINT.to_owned())
     }
 
@@ -84,13 +87,17 @@ impl Server {
     }
 
     fn only_endpoint(&self) -> Result<String> {
-        let endpoints = self.endpoints();
-        if endpoints.contains(',') {
-            bail!(
-                "snapshot must be requested to one selected node, not multiple {endpoints}; choose one with --endpoints"
-            );
+        if let Some(endpoints) = self.endpoints.as_ref().filter(|given| given.contains(',')) {
+            bail!("snapshot must be requested to one selected node, not multiple {endpoints}");
         }
-        Ok(endpoints)
+        // The variable usually has all members.
+        Ok(self
+            .endpoints()
+            .split(',')
+            .next()
+            .unwrap_or_default()
+            .trim()
+            .to_owned())
     }
 
     /// Like [`Server::connect`], for each endpoint.
@@ -149,9 +156,9 @@ impl Server {
     }
 
     fn files(&self) -> TlsFiles {
-        let path = |name| variable(name).map(PathBuf::from);
+        let path = |name| self.variable(name).map(PathBuf::from);
         let pair = self.cert.clone().zip(self.key.clone());
-        let skip_verify = variable("INSECURE_SKIP_TLS_VERIFY");
+        let skip_verify = self.variable("INSECURE_SKIP_TLS_VERIFY");
         TlsFiles {
             trusted_ca: self.cacert.clone().or_else(|| path("CACERT")),
             pair: pair.or_else(|| path("CERT").zip(path("KEY"))),
@@ -162,8 +169,11 @@ impl Server {
 
     /// The user's name and password. A flag comes before the variable.
     fn login(&self, password_in_variable: Option<String>) -> Result<Option<(String, Secret)>> {
-        let in_variable = || variable("USER").map(|user| Secret(user.into()));
+        let in_variable = || self.variable("USER").map(|user| Secret(user.into()));
         let Some(Secret(user)) = self.user.clone().or_else(in_variable) else {
+            if self.password.is_some() || self.password_file.is_some() {
+                bail!("a password needs --user or ETCDCTL_USER");
+            }
             return Ok(None);
         };
         let in_file = self
@@ -175,13 +185,13 @@ impl Server {
             match (
                 in_file.or(self.password.clone()),
                 user.split_once(':'),
-                password_in_variable.or_else(|| variable("PASSWORD")),
+                password_in_variable.or_else(|| self.variable("PASSWORD")),
             ) {
                 (Some(password), _, _) => (user.to_string(), password),
                 (None, Some((name, password)), _) => (name.to_owned(), password.into()),
                 (None, None, Some(password)) => (user.to_string(), Secret(password.into())),
                 (None, None, None) => bail!(
-                    "--user {} needs --password, --password-file, {PASSWORD_VARIABLE}, or user:password",
+                    "the user {} of --user or ETCDCTL_USER needs --password, --password-file, {PASSWORD_VARIABLE}, or user:password",
                     user.as_str()
                 ),
             },
@@ -260,6 +270,5 @@ mod tests {
         let two = url(&["--endpoints=h:1,i:1"]).unwrap_err();
         assert!(two.to_string().contains("one selected"));
         assert!(url(&["--cert=c"]).is_err());
-        assert!(url(&["--password=p"]).is_err());
     }
 }

@@ -65,7 +65,17 @@ fn a_second_run_keeps_the_cas_and_replaces_only_on_request() {
     let before = files(dir.path());
     let error = certs(dir.path(), &["--client=root"]).unwrap_err();
     assert!(error.contains("--renew"), "{error}");
-    certs(dir.path(), &["--client=app", "--client=root"]).unwrap();
+    let moved = certs(dir.path(), &["--client=app", "--member=m1=10.0.0.9"]).unwrap_err();
+    assert!(moved.contains("lacks 10.0.0.9"), "{moved}");
+    certs(
+        dir.path(),
+        &[
+            "--client=app",
+            "--client=root",
+            "--member=m1=[fd00::1],M1.example.com.",
+        ],
+    )
+    .unwrap();
     let with_app = files(dir.path());
     assert_eq!(with_app.len(), before.len() + 3);
     assert!(before.iter().all(|(path, old)| with_app[path] == *old));
