@@ -37,7 +37,7 @@ struct Page {
 impl Page {
     fn read() -> Result<Page> {
         let text = paths::read("docs/kubeadm.md")?;
-        let blocks = <[String; 11]>::try_from(manual::blocks(&text, "sh"));
+        let blocks = <[String; 12]>::try_from(manual::blocks(&text, "sh"));
         // The API server of the node is not a static pod, so the commands that stop and start it cannot run.
         let [
             _build,
@@ -47,6 +47,7 @@ impl Page {
             backup,
             switch,
             _stop_api,
+            is_current,
             stop,
             save,
             restore,
@@ -60,7 +61,7 @@ impl Page {
             backup,
             switch,
             configuration: configuration.context("the page has no configuration")?,
-            way_back: [stop, save, restore].concat(),
+            way_back: [is_current, stop, save, restore].concat(),
         })
     }
 }

@@ -133,7 +133,11 @@ pub const SUITES: &[Suite] = &[
         .after("etcd api-server node-peers")
         .on_node()
         .tier(All),
-    demanding("kubernetes-pages", 10, 100, "xtask kube test kubeadm && xtask kube test quick-start")
+    demanding("plain-chart", 15, 100, "xtask kube test chart --long")
+        .after("etcd api-server node-peers")
+        .on_node()
+        .tier(All),
+    demanding("kubernetes-pages", 20, 100, "xtask kube test kubeadm && xtask kube test quick-start")
         .after("etcd api-server node-peers")
         .on_node()
         .tier(All),
