@@ -67,6 +67,8 @@ tls:
 init:
   # With Argo CD or `helm template`, set this to false after the first installation.
   enabled: true
+  # Whether to start an empty cluster although the volume of the backups has some. Set it for one installation or upgrade only.
+  ignoreBackups: false
 
 # A backup with which a new cluster starts.
 restore:

@@ -14,12 +14,16 @@ auth.enabled={{ .Values.auth.enabled }}, tls.peer.enabled={{ .Values.tls.peer.en
 {{- end -}}
 {{- end -}}
 
-{{- /* Not empty if there is no StatefulSet, or if its first Job has not succeeded. Only then may a Job start a cluster. */ -}}
+{{- /*
+Not empty if there is no StatefulSet, or if its first Job has not succeeded and no member is ready. Only then may a Job
+start a cluster.
+*/ -}}
 {{- define "mainstay.isNew" -}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "mainstay.fullname" .) -}}
+{{- $ready := dig "status" "readyReplicas" 0 . -}}
 {{- with dig "metadata" "annotations" "mainstay.dev/init-job" "" . -}}
 {{- with lookup "batch/v1" "Job" $.Release.Namespace . -}}
-{{- if not (dig "status" "succeeded" 0 .) }}true{{ end -}}
+{{- if not (or $ready (dig "status" "succeeded" 0 .)) }}true{{ end -}}
 {{- end -}}
 {{- end -}}
 {{- else -}}
@@ -27,11 +31,22 @@ true
 {{- end -}}
 {{- end -}}
 
+{{- /* The claim that the Job reads: that of the backup to restore, or else that whose backups forbid an empty start. */ -}}
+{{- define "mainstay.initClaim" -}}
+{{- $backups := include "mainstay.backupClaim" . -}}
+{{- if .Values.restore.file -}}
+{{- default $backups .Values.restore.existingClaim -}}
+{{- else if not .Values.init.ignoreBackups -}}
+{{- if or .Values.backup.enabled (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $backups) }}{{ $backups }}{{ end -}}
+{{- end -}}
+{{- end -}}
+
 {{- define "mainstay.initJob" -}}
 {{- $job := dict "root" . "component" "init" "args" (list "pod" "init") "volumes" (list "pod" "root" "server-tls" "peer-tls") -}}
-{{- with .Values.restore.file -}}
-{{- $_ := set $job "args" (append $job.args (printf "--restore=/backups/%s" .)) -}}
-{{- $_ = set $job "claim" (default (include "mainstay.backupClaim" $) $.Values.restore.existingClaim) -}}
+{{- with include "mainstay.initClaim" . -}}
+{{- $file := $.Values.restore.file -}}
+{{- $_ := set $job "args" (append $job.args (empty $file | ternary "--unless-backups-in=/backups" (printf "--restore=/backups/%s" $file))) -}}
+{{- $_ = set $job "claim" . -}}
 {{- end -}}
 {{- include "mainstay.job" $job -}}
 {{- end -}}
@@ -72,6 +87,10 @@ true
 {{- $claims = append $claims . -}}
 {{- $hasVolume = true -}}
 {{- end -}}
+{{- end -}}
+{{- /* The Job would fail on their data, and be tried again at each upgrade until the volumes are lost. */ -}}
+{{- if and .Values.restore.file $hasVolume (not $set) -}}
+{{- fail (printf "restore.file is only for a new cluster, and volumes of %s exist. Clear restore.file to keep their data, or see docs/kubernetes/chart.md to replace it" $name) -}}
 {{- end -}}
 {{- range $claims -}}
 {{- $fixed := dig "metadata" "annotations" "mainstay.dev/fixed" "" . -}}

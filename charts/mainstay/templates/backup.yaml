@@ -29,8 +29,9 @@ metadata:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
   {{- include "mainstay.claim" (list . .Values.backup) | nindent 2 }}
-{{- $isRestored := hasPrefix (print $claim ":") (include "mainstay.restoreSource" .) }}
-{{- if not (or $isRestored (eq (dig "status" "phase" "" (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $claim)) "Bound")) }}
+{{- /* On another node, a backup that waits for the cluster would keep the volume from the Job that starts the cluster. */}}
+{{- $isUsed := and (include "mainstay.initSuffix" .) (eq $claim (include "mainstay.initClaim" .)) }}
+{{- if not (or $isUsed (eq (dig "status" "phase" "" (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $claim)) "Bound")) }}
 ---
 {{- /* Most volumes are created only for a pod. Without this first backup, `helm --wait` would wait for the schedule. */}}
 apiVersion: batch/v1

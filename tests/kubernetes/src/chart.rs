@@ -40,13 +40,16 @@ pub fn run(options: &Options, is_long: bool, only: &[String]) -> Result<bool> {
             load.finish().map(drop)
         });
         shop.case("a backup is restored", |it| disasters::restore(it));
-        shop.case("two lost volumes", |it| disasters::lose_majority(it));
-        shop.case("all volumes lost", |it| disasters::lose_all(it));
         if is_long {
+            shop.case("a rollback", |it| disasters::roll_back(it));
+            shop.case("two lost volumes", |it| disasters::lose_majority(it));
+            shop.case("all volumes lost", |it| disasters::lose_all(it));
             shop.case("old volumes", |it| disasters::reinstall(it));
-            shop.case("more and fewer members", |it| disasters::resize(it));
+            shop.case("more members", |it| disasters::grow(it));
+            shop.case("a silent survivor", |it| disasters::miss_survivor(it));
+            shop.case("fewer members", |it| disasters::shrink(it));
+            terminal.case("the data of etcd moves in", |it| migration::move_data(it));
         }
-        terminal.case("the data of etcd moves in", |it| migration::move_data(it));
         node.step("no program of the node has exited", |node| node.check());
         node.finish("stop the node", Node::down);
     });

@@ -39,7 +39,7 @@ enum Action {
     /// Saves a backup into a directory, and then deletes the oldest backups of the same cluster.
     Backup(backup::Arguments),
     /// Continues with the data of this member after a majority has lost its volumes. Writes that only they had are lost.
-    ContinueAlone,
+    ContinueAlone(continue_alone::Arguments),
 }
 
 pub fn run(arguments: &Arguments) -> Result<()> {
@@ -64,7 +64,7 @@ async fn act(action: &Action, config: Config) -> Result<()> {
         Action::Prepare => prepare::run(config).await,
         Action::Init(arguments) => init::run(&config, arguments).await,
         Action::Backup(arguments) => backup::run(&config, arguments).await,
-        Action::ContinueAlone => continue_alone::run(&config).await,
+        Action::ContinueAlone(arguments) => continue_alone::run(&config, arguments).await,
     }
 }
 

@@ -52,8 +52,25 @@ pub fn check_upgrades(server: &Kubernetes) -> Result<()> {
         let result = upgrade(server, "db", &["replicaCount=5", value]);
         programs::expect_error(result, &[error]).context(value)?;
     }
+    check_old_restore(server)?;
     server.apply(NAMESPACE, &[claim("data-old-mainstay-0")])?;
     programs::expect_error(upgrade(server, "old", &[]), &["from another chart"])
+}
+
+/// `restore.file` stays set after a restore. No later upgrade may run it again.
+fn check_old_restore(server: &Kubernetes) -> Result<()> {
+    let (set, values) = ("statefulset/again-mainstay", ["restore.file=a.db"]);
+    upgrade(server, "again", &values)?;
+    // The Job has not succeeded, but the cluster runs.
+    server.patch_status(NAMESPACE, set, &json!({"replicas": 3, "readyReplicas": 3}))?;
+    upgrade(server, "again", &values)?;
+    let jobs = server.kubectl(&["get", "jobs", "-n", NAMESPACE, "-o=name"])?;
+    ensure!(jobs.is_empty(), "{jobs} could restore the old file");
+    // The steps for larger volumes.
+    server.apply(NAMESPACE, &[claim("member-again-mainstay-0")])?;
+    server.kubectl(&["delete", set, "-n", NAMESPACE])?;
+    programs::expect_error(upgrade(server, "again", &values), &["Clear restore.file"])?;
+    upgrade(server, "again", &["persistence.size=9Gi"]).map(drop)
 }
 
 fn claim(name: &str) -> Value {

@@ -1,6 +1,6 @@
 //! Restores, lost majorities and old volumes. The members must never start a cluster by themselves.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use super::terminal::{Terminal, section};
@@ -28,8 +28,10 @@ pub fn restore(terminal: &Terminal) -> Result<()> {
     let saved = write_and_read(terminal)?;
     let [save] = section("chart.md", "Back up")?;
     let [try_out, replace] = section("chart.md", "Restore")?;
-    // With the backup of the installation there are three, and two stay.
-    let log = terminal.run(&format!("{save}{save}kubectl logs $JOB; echo $BACKUP"))?;
+    // Two of three backups stay.
+    let log = terminal.run(&format!(
+        "{save}{save}{save}kubectl logs $JOB; echo $BACKUP"
+    ))?;
     ensure!(log.matches("Deleted ").count() == 1, "{log}");
     let set_backup = format!("BACKUP={}\n", log.lines().last().unwrap_or_default());
     terminal.connected("etcdctl put after-the-backup lost")?;
@@ -40,6 +42,24 @@ pub fn restore(terminal: &Terminal) -> Result<()> {
     let found = keys(&terminal.connected_to("trial", READ_ALL)?)?;
     ensure!(found == saved, "expected {saved}, found {found}");
     terminal.run(&format!("{set_backup}{replace}"))?;
+    expect_keys(terminal, &saved)
+}
+
+/// The members are deleted for a restore, and then the Job of the installation runs again.
+pub fn roll_back(terminal: &Terminal) -> Result<()> {
+    let saved = write_and_read(terminal)?;
+    let [save] = section("chart.md", "Back up")?;
+    let [_, replace] = section("chart.md", "Restore")?;
+    let (delete, restore) = replace.split_once("\nhelm").context("no upgrade")?;
+    let log = terminal.run(&format!(
+        "{save}{delete}\nhelm rollback shop 1; echo $BACKUP"
+    ))?;
+    let job = "logs -l app.kubernetes.io/instance=shop,app.kubernetes.io/component=init";
+    let is_refused = |log: &str| log.contains("no empty cluster was started");
+    let kubectl = &terminal.cluster.kubectl;
+    kubectl.wait_until("the Job refuses", job, is_refused)?;
+    let backup = log.lines().last().unwrap_or_default();
+    terminal.run(&format!("BACKUP={backup}\nhelm{restore}"))?;
     expect_keys(terminal, &saved)
 }
 
@@ -97,12 +117,41 @@ pub fn reinstall(terminal: &Terminal) -> Result<()> {
     expect_keys(terminal, &written)
 }
 
-/// Five members, and three again by the steps of the page.
-pub fn resize(terminal: &Terminal) -> Result<()> {
-    let written = write_and_read(terminal)?;
-    let count = || terminal.connected("etcdctl member list | grep -c ', started,'");
+fn expect_members(terminal: &Terminal, count: usize) -> Result<()> {
+    let list = terminal.connected("etcdctl member list")?;
+    let started = list.matches(", started,").count();
+    ensure!(started == count && list.lines().count() == count, "{list}");
+    Ok(())
+}
+
+pub fn grow(terminal: &Terminal) -> Result<()> {
     terminal.run(&format!("{UPGRADE} --set etcd.replicaCount=5 --wait"))?;
-    ensure!(count()?.trim() == "5", "the new members have not joined");
+    expect_members(terminal, 5)
+}
+
+/// Three of five volumes are lost, and one of the other two members is only down.
+pub fn miss_survivor(terminal: &Terminal) -> Result<()> {
+    let written = write_and_read(terminal)?;
+    terminal.run(
+        "kubectl scale statefulset shop-etcd --replicas 4
+        kubectl wait pod/shop-etcd-4 --for delete --timeout 2m",
+    )?;
+    lose(terminal, &[0, 1, 2])?;
+    let continue_alone = "kubectl exec shop-etcd-3 -c mainstay -- mainstay pod continue-alone";
+    terminal.expect_refusal(continue_alone, "no answer from shop-etcd-4")?;
+    terminal.run(&format!(
+        "{continue_alone} --without shop-etcd-4
+        kubectl delete pvc member-shop-etcd-4
+        kubectl scale statefulset shop-etcd --replicas 5
+        kubectl rollout status statefulset shop-etcd"
+    ))?;
+    expect_members(terminal, 5)?;
+    expect_keys(terminal, &written)
+}
+
+/// From five members to three by the steps of the page. The pod of each removed member is created again in between.
+pub fn shrink(terminal: &Terminal) -> Result<()> {
+    let written = write_and_read(terminal)?;
     let smaller = format!("{UPGRADE} --set etcd.replicaCount=3 --wait");
     terminal.expect_refusal(&smaller, "has 5 members")?;
     for ordinal in [4, 3] {
@@ -110,11 +159,19 @@ pub fn resize(terminal: &Terminal) -> Result<()> {
         terminal.connected(&format!(
             "id=$(etcdctl member list | grep ', shop-etcd-{ordinal},' | cut -d, -f1)
             until etcdctl member remove $id; do sleep 1; done
-            kubectl scale statefulset shop-etcd --replicas {ordinal}
+            kubectl wait pod/shop-etcd-{ordinal} --for condition=Ready=false --timeout 2m
+            kubectl delete pod shop-etcd-{ordinal}"
+        ))?;
+        let log = format!("logs shop-etcd-{ordinal} --container prepare");
+        let is_refused = |log: &str| log.contains("was removed from the cluster");
+        let kubectl = &terminal.cluster.kubectl;
+        kubectl.wait_until("the member stays out", &log, is_refused)?;
+        terminal.run(&format!(
+            "kubectl scale statefulset shop-etcd --replicas {ordinal}
             kubectl delete pvc member-shop-etcd-{ordinal}"
         ))?;
     }
     terminal.run(&smaller)?;
-    ensure!(count()?.trim() == "3", "the members were not removed");
+    expect_members(terminal, 3)?;
     expect_keys(terminal, &written)
 }

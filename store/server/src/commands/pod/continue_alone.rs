@@ -1,31 +1,50 @@
 //! `mainstay pod continue-alone`: tells the member of this pod to drop the other members, which then join it again.
 //!
 //! Members that are only down could come back and continue the old cluster. So a member counts as lost only if it says
-//! that its volume is empty.
+//! that its volume is empty. One that says nothing may have newer data, so only the user can give it up.
 
 use anyhow::{Result, bail, ensure};
+use clap::Args;
 use mainstay_intent::{Intent, Mode};
 
 use super::config::Config;
 use super::setup_port::Connection;
 use super::volume::Volume;
 
-pub async fn run(config: &Config) -> Result<()> {
+#[derive(Debug, Args)]
+pub struct Arguments {
+    /// Continues although this member does not answer. Writes that only it has are lost. Can be repeated.
+    #[arg(long, value_name = "NAME")]
+    without: Vec<String>,
+}
+
+pub async fn run(config: &Config, Arguments { without }: &Arguments) -> Result<()> {
     let (own, dialler) = (config.own_member()?, config.dialler()?);
     let known = own.cluster(&dialler).await?;
     let voters = Vec::from_iter(known.members.iter().filter(|row| row.is_voter));
     let (mut lost, mut newer) = (0, None);
+    let (mut silent, mut running) = (Vec::new(), Vec::new());
+    // The list of this member can be old, so also ask those that it does not know as voters.
     for member in config.members.iter().filter(|it| it.name != own.name) {
         if let Ok(connection) = Connection::to_empty(member, &dialler).await {
             connection.close().await?;
             let url = &member.peer_url;
             lost += usize::from(voters.iter().any(|row| row.peer_urls.contains(url)));
-        } else if let Ok(other) = member.cluster(&dialler).await
-            && other.applied_index > known.applied_index
-        {
-            newer = Some(&member.name);
+        } else if let Ok(other) = member.cluster(&dialler).await {
+            running.push(member.name.as_str());
+            if other.applied_index > known.applied_index {
+                newer = Some(&member.name);
+            }
+        } else {
+            silent.push(member.name.as_str());
         }
     }
+    // After a lower replicaCount, the cluster has voters that the chart does not list.
+    let is_listed = |url: &String| config.members.iter().any(|it| it.peer_url == *url);
+    let unlisted = voters
+        .iter()
+        .filter(|row| !row.peer_urls.iter().any(is_listed));
+    silent.extend(unlisted.map(|row| row.name.as_str()));
     let count = voters.len();
     ensure!(
         is_quorum_lost(count, lost),
@@ -35,13 +54,36 @@ pub async fn run(config: &Config) -> Result<()> {
     if let Some(name) = newer {
         bail!("{name} has newer data; run this command there");
     }
+    check_given_up(&silent, without)?;
     let volume = Volume(&config.volume);
     volume.write_intent(&Intent {
         mode: Mode::ForceNew,
         incarnation: volume.read_intent()?.incarnation.saturating_add(1),
         ..Intent::default()
     })?;
-    println!("{} continues alone, and the others join it", own.name);
+    println!(
+        "{} continues alone, and the members with an empty volume join it",
+        own.name
+    );
+    for name in running.iter().chain(&silent) {
+        println!("{name} joins after you delete its claim and its pod");
+    }
+    Ok(())
+}
+
+/// The user must name exactly the members that do not answer.
+fn check_given_up(silent: &[&str], without: &[String]) -> Result<()> {
+    if let Some(name) = without.iter().find(|it| !silent.contains(&it.as_str())) {
+        bail!("--without is only for a member that does not answer, and {name:?} is not one");
+    }
+    let is_kept = |name: &&str| !without.iter().any(|it| it == name);
+    let kept = Vec::from_iter(silent.iter().copied().filter(is_kept));
+    ensure!(
+        kept.is_empty(),
+        "no answer from {}, which may have newer data; wait for it, or give up its writes with --without {}",
+        kept.join(", "),
+        kept.join(" --without ")
+    );
     Ok(())
 }
 
@@ -52,6 +94,20 @@ fn is_quorum_lost(voters: usize, lost: usize) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_silent_member_must_be_given_up_by_name() {
+        let check = |silent: &[&str], without: &[&str]| {
+            let without = Vec::from_iter(without.iter().map(|it| (*it).to_owned()));
+            check_given_up(silent, &without).map_err(|error| error.to_string())
+        };
+        assert_eq!(check(&[], &[]), Ok(()));
+        assert_eq!(check(&["a", "b"], &["b", "a"]), Ok(()));
+        let one_more = check(&["a", "b"], &["a"]).unwrap_err();
+        assert!(one_more.ends_with("with --without b"), "{one_more}");
+        let mistyped = check(&["a"], &["c"]).unwrap_err();
+        assert!(mistyped.ends_with("\"c\" is not one"), "{mistyped}");
+    }
 
     #[test]
     fn the_quorum_is_lost_only_without_a_majority() {

@@ -18,6 +18,9 @@ pub struct Arguments {
     /// Starts with the data of this backup of Mainstay or etcd, or `-` for standard input. Fails if a member has data.
     #[arg(long, value_name = "FILE")]
     restore: Option<PathBuf>,
+    /// Refuses to start an empty cluster if this directory has backups.
+    #[arg(long, value_name = "DIR", conflicts_with = "restore")]
+    unless_backups_in: Option<PathBuf>,
 }
 
 type Backup = Box<dyn AsyncRead + Unpin>;
@@ -26,7 +29,12 @@ pub async fn run(config: &Config, arguments: &Arguments) -> Result<()> {
     let backup = arguments.restore.as_deref().map(open).transpose()?;
     let dialler = config.dialler()?;
     match (wait_for_answers(config, &dialler).await, backup) {
-        (None, backup) => start(config.first_member()?, &dialler, backup).await,
+        (None, backup) => {
+            if let Some(dir) = &arguments.unless_backups_in {
+                check_no_backups(dir)?;
+            }
+            start(config.first_member()?, &dialler, backup).await
+        }
         (Some(Member { name, .. }), Some(_)) => bail!(
             "nothing was restored, because {name} has data; a restore needs empty volumes on all members"
         ),
@@ -35,6 +43,17 @@ pub async fn run(config: &Config, arguments: &Arguments) -> Result<()> {
             check_authentication(config).await
         }
     }
+}
+
+/// A rollback or a sync can run the Job of the installation again. Backups show that there was a cluster before.
+fn check_no_backups(dir: &Path) -> Result<()> {
+    if let Some(last) = backup::list(dir)?.last() {
+        bail!(
+            "no empty cluster was started, because there are backups, such as {last:?}; set the value restore.file, or \
+             init.ignoreBackups to start without data"
+        );
+    }
+    Ok(())
 }
 
 fn open(path: &Path) -> Result<Backup> {

@@ -36,7 +36,11 @@ pub async fn run(config: Config) -> Result<()> {
     match pod.volume().content()? {
         Content::Member(identity) => return pod.check_cluster(identity).await,
         Content::Unknown => return Ok(()),
-        Content::Empty | Content::Removed => pod.volume().clear()?,
+        // Its pod may be about to go away. As a new member it would stay behind as a dead voter.
+        Content::Removed => bail!(
+            "this member was removed from the cluster; scale the StatefulSet down, or delete the claim and the pod to join again"
+        ),
+        Content::Empty => pod.volume().clear()?,
     }
     eprintln!(
         "the volume is empty; this member waits for a cluster with a quorum, or for `mainstay pod init`"
