@@ -31,6 +31,9 @@
 {{- $service := printf "%s.%s.svc" $name $namespace }}
 {{- $hosts := list $name (printf "%s.%s" $name $namespace) $service $members "localhost" }}
 {{- $hosts = concat $hosts (list (print $service "." .Values.clusterDomain) (print $members "." .Values.clusterDomain)) .Values.tls.client.extraHosts }}
+{{- $headless := trimPrefix "*." $members | splitList "." | first }}
+{{- $hosts = concat $hosts (list (print "*." $headless) (printf "*.%s.%s" $headless $namespace) $headless (printf "%s.%s" $headless $namespace)) }}
+{{- $hosts = concat $hosts (list (trimPrefix "*." $members) (print (trimPrefix "*." $members) "." .Values.clusterDomain)) }}
 {{- $server := dict "name" $name "addresses" (list "127.0.0.1" "::1") "hosts" $hosts }}
 {{- range $suffix, $wanted := dict "server-tls" $server "client-tls" (dict "name" "client" "addresses" list "hosts" list) }}
 {{- $old := get $stored $suffix }}

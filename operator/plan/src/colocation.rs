@@ -2,7 +2,7 @@
 //!
 //! This is no finding. A cluster on one node can be what its owner wants, so it stays `Ready`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use mainstay_operator_api::condition::Reason;
 
@@ -14,37 +14,42 @@ pub(crate) fn of(pods: &[Option<&Pod>]) -> Option<(Reason, String)> {
     if pods.len() < 2 {
         return None;
     }
-    let (mut by_node, mut zones) = (BTreeMap::new(), BTreeSet::new());
+    let (mut by_node, mut by_zone) = (BTreeMap::new(), BTreeMap::new());
     for pod in pods {
         let pod = (*pod)?;
         *by_node.entry(pod.node.as_deref()?).or_insert(0) += 1;
-        zones.insert(pod.zone.as_deref());
+        if let Some(zone) = pod.zone.as_deref() {
+            *by_zone.entry(zone).or_insert(0) += 1;
+        }
     }
     let total = pods.len();
-    let (node, count) = by_node.into_iter().max_by_key(|(_, count)| *count)?;
-    if count > 1 && total - count < quorum_size(total) {
+    let are_zones_known = by_zone.values().sum::<usize>() == total;
+    let needed_by_quorum = |counts: BTreeMap<&str, usize>| {
+        let (place, count) = counts.into_iter().max_by_key(|(_, count)| *count)?;
+        (count > 1 && total - count < quorum_size(total)).then(|| (place.to_owned(), count))
+    };
+    Some(if let Some((node, count)) = needed_by_quorum(by_node) {
         let message = format!(
             "{count} of {total} members run on the node {node}, so its failure stops the cluster. Require different nodes in \
              spec.scheduling.affinity"
         );
-        return Some((Reason::SameNode, message));
-    }
-    Some(match Vec::from_iter(zones)[..] {
-        [Some(zone)] => (
-            Reason::SameZone,
-            format!(
-                "all {total} members run in the zone {zone}, so its failure stops the cluster. If there are other zones, \
-                 require them in spec.scheduling.topologySpreadConstraints"
-            ),
-        ),
-        ref zones if zones.contains(&None) => (
-            Reason::Spread,
-            "the members run on several nodes, whose zones are not known".to_owned(),
-        ),
-        _ => (
+        (Reason::SameNode, message)
+    } else if let Some((zone, count)) = needed_by_quorum(by_zone) {
+        let message = format!(
+            "{count} of {total} members run in the zone {zone}, so its failure stops the cluster. If there are three zones, \
+             require them in spec.scheduling.topologySpreadConstraints"
+        );
+        (Reason::SameZone, message)
+    } else if are_zones_known {
+        (
             Reason::Spread,
             "the members run on several nodes and in several zones".to_owned(),
-        ),
+        )
+    } else {
+        (
+            Reason::Spread,
+            "the members run on several nodes, whose zones are not known".to_owned(),
+        )
     })
 }
 
@@ -67,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_the_quorum_needs_and_a_single_zone_are_reported() {
+    fn a_node_or_zone_that_the_quorum_needs_is_reported() {
         for (places, expected) in [
             ("a", None),
             ("a a -", None),
@@ -77,8 +82,9 @@ mod tests {
             ("a/x b/x c/x", Some(Reason::SameZone)),
             ("a b", Some(Reason::Spread)),
             ("a a b b c", Some(Reason::Spread)),
-            ("a/x b/x c", Some(Reason::Spread)),
-            ("a/x b/x c/y", Some(Reason::Spread)),
+            ("a/x b/x c/y", Some(Reason::SameZone)),
+            ("a/x b c", Some(Reason::Spread)),
+            ("a/x b/x c/y d/y e/z", Some(Reason::Spread)),
         ] {
             assert_eq!(reason(places), expected, "{places}");
         }

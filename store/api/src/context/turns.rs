@@ -13,8 +13,8 @@ use super::Context;
 use crate::error::Error;
 use crate::fairness::{Bucket, Held, Share};
 use crate::limits::{
-    INLINE_RESPONSE_BYTES, STORE_BYTES_PER_SECOND, STORE_CALL_BYTES_MIN, STORE_LEASE_CALLS,
-    STORE_RENEWAL_WORK, STORE_WATCH_STREAMS_MIN, WAITING_CALL_BYTES,
+    INLINE_RESPONSE_BYTES, STORE_BYTES_PER_SECOND, STORE_CALL_BYTES_MIN, STORE_EVENT_BYTES_MIN,
+    STORE_LEASE_CALLS, STORE_RENEWAL_WORK, STORE_WATCH_STREAMS_MIN, WAITING_CALL_BYTES,
 };
 use crate::rights::Method;
 use crate::wire::grpc::MessageStream;
@@ -140,7 +140,7 @@ impl Context {
                 match method {
                     Method::LeaseKeepAlive => {}
                     Method::RangeStream | Method::Snapshot => self.pay(&share.all_bytes, message.len()).await,
-                    _ => self.pay(&share.event_bytes, message.len()).await,
+                    _ => self.pay(&share.event_bytes, message.len().max(STORE_EVENT_BYTES_MIN)).await,
                 }
                 yield message;
             }

@@ -124,18 +124,25 @@ pub fn translated<T>(
     check: impl Fn(Values) -> Result<T, FlagError>,
 ) -> Result<T, FlagError> {
     let attempt = |mut values: Values| translate(&mut values).and_then(|()| check(values));
-    attempt(values.clone()).or_else(|error| {
-        let mut without = values;
-        without.old.retain(|name, old| {
-            if !old.is_on_command_line {
-                without.warnings.push(format!(
-                    "--{name} was removed from etcd; it is ignored: {error}"
-                ));
-            }
-            old.is_on_command_line
-        });
-        attempt(without)
-    })
+    let error = match attempt(values.clone()) {
+        Ok(checked) => return Ok(checked),
+        Err(error) => error,
+    };
+    let lenient = values.old.iter().filter(|(_, old)| !old.is_on_command_line);
+    let names = Vec::from_iter(lenient.map(|(name, _)| name));
+    let without = |names: &[&String]| {
+        let mut values = values.clone();
+        for name in names {
+            values.old.remove(*name);
+            values.warnings.push(format!(
+                "--{name} was removed from etcd; it is ignored: {error}"
+            ));
+        }
+        attempt(values)
+    };
+    // Drop all only if no single one is the cause.
+    let found = names.chunks(1).map(without).find(Result::is_ok);
+    found.unwrap_or_else(|| without(&names))
 }
 
 /// Replaces the old settings with those of today. If both are set, the one of today counts.
@@ -314,8 +321,17 @@ mod tests {
             ("ETCD_EXPERIMENTAL_MAX_LEARNERS", "x"),
             ("ETCD_LOG_OUTPUT", "/no/such/file"),
         ] {
-            let warnings = settings(&[], &[variable]).unwrap().log.warnings;
-            assert!(warnings[0].contains("it is ignored"), "{warnings:?}");
+            let usable = ("ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK", "true");
+            let settings = settings(&[], &[variable, usable]).unwrap();
+            let ignored = settings
+                .log
+                .warnings
+                .iter()
+                .filter(|text| text.contains("it is ignored"));
+            assert!(
+                ignored.count() == 1 && settings.corruption.at_start,
+                "{variable:?}"
+            );
         }
     }
 }

@@ -121,8 +121,10 @@ async fn events_come_in_order_with_their_revision() {
     harness.write(&[("c", Some("2"))]);
     harness.write(&[("a", None), ("b", Some("2"))]);
     let response = client.next().await;
-    assert_eq!(keys(&response), [("a".into(), 4), ("b".into(), 5)]);
+    assert_eq!(keys(&response), [("a".into(), 4)]);
     assert_eq!(response.events[0].r#type, 1);
+    let response = client.next().await;
+    assert_eq!(keys(&response), [("b".into(), 5)]);
     assert_eq!(revision(&response), 5);
     assert_eq!(client.next_within(NO_RESPONSE_TIME).await, None);
 }
@@ -327,7 +329,9 @@ async fn a_previous_record_that_was_not_published_is_read_from_the_history() {
     client.create(key("a")).await;
     assert!(client.next().await.created);
     harness.write(&[("a", Some("1")), ("a", Some("2")), ("a", None)]);
-    assert_eq!(client.next().await.events.len(), 3);
+    for _ in 0..3 {
+        assert_eq!(client.next().await.events.len(), 1);
+    }
     client
         .create(WatchCreateRequest {
             prev_kv: true,

@@ -310,11 +310,14 @@ mod tests {
         );
         let mut call = head(CALL);
         for _ in 0..=RESETS_MAX {
+            let stream = call.stream;
             limits.count_received(call)?;
             call.stream += 2;
-            sent.iter().for_each(|frame| limits.count_sent(*frame));
+            for frame in &sent {
+                limits.count_sent(FrameHeader { stream, ..*frame });
+            }
             for frame in &received {
-                limits.count_received(*frame)?;
+                limits.count_received(FrameHeader { stream, ..*frame })?;
             }
         }
         Ok(())

@@ -19,7 +19,7 @@ const PASSWORD_FILE_BYTES_MAX: u64 = 1 << 16;
 #[derive(Debug, Args)]
 pub struct Server {
     /// The member to connect to. All commands but those that save a backup take several, separated by commas.
-    /// Unless this is given without `https://`, each missing flag comes from etcdctl's variable, such as `ETCDCTL_ENDPOINTS` [default: 127.0.0.1:2379]
+    /// Unless this is given, each missing flag comes from etcdctl's variable, such as `ETCDCTL_ENDPOINTS` [default: 127.0.0.1:2379]
     #[arg(long)]
     endpoints: Option<String>,
     /// PEM file with the CAs that verify the member's certificate; the CAs of the system by default.
@@ -62,15 +62,11 @@ impl std::fmt::Debug for Secret {
 }
 
 impl Server {
-    /// Reads `ETCDCTL_<name>`. An empty variable counts as not set. So do all if `--endpoints` is given without `https://`:
-    /// the variables then belong to another address.
+    /// Reads `ETCDCTL_<name>`. An empty variable counts as not set. So do all if `--endpoints` is given: the variables may
+    /// then belong to another cluster.
     fn variable(&self, name: &str) -> Option<String> {
-        let is_elsewhere = self
-            .endpoints
-            .as_ref()
-            .is_some_and(|given| !given.starts_with("https://"));
         let value = std::env::var(format!("ETCDCTL_{name}")).ok();
-        value.filter(|value| !value.is_empty() && !is_elsewhere)
+        value.filter(|value| !value.is_empty() && self.endpoints.is_none())
     }
 
     fn endpoints(&self) -> String {
