@@ -311,13 +311,17 @@ mod tests {
         let mut call = head(CALL);
         for _ in 0..=RESETS_MAX {
             let stream = call.stream;
+            let on_stream = |mut frame: FrameHeader| {
+                frame.stream = stream;
+                frame
+            };
             limits.count_received(call)?;
             call.stream += 2;
             for frame in &sent {
-                limits.count_sent(FrameHeader { stream, ..*frame });
+                limits.count_sent(on_stream(*frame));
             }
             for frame in &received {
-                limits.count_received(FrameHeader { stream, ..*frame })?;
+                limits.count_received(on_stream(*frame))?;
             }
         }
         Ok(())
