@@ -26,6 +26,9 @@ image:
 # The number of members: 1, 3, 5 or 7. An upgrade can raise it, but not lower it.
 replicaCount: 3
 
+# Whether an upgrade may restart a member that the quorum needs, because others are down. Set it for one upgrade only.
+allowOutage: false
+
 # The volumes of the members. Kubernetes does not let an upgrade change these values.
 persistence:
   # Twice the quota, which is 2 GiB by default, and 1 GiB for the log are a safe size.

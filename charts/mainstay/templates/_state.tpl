@@ -58,6 +58,26 @@ true
 {{- end -}}
 {{- end -}}
 
+{{- /*
+Kubernetes replaces the pod with the highest number even if others are down. If that pod is down itself, it waits for the
+new one, so a wrong image can be corrected.
+*/ -}}
+{{- define "mainstay.checkRestart" -}}
+{{- $root := index . 0 -}}
+{{- $set := index . 1 -}}
+{{- $count := int $set.spec.replicas -}}
+{{- $ready := int (dig "status" "readyReplicas" 0 $set) -}}
+{{- $isChanged := ne (include "mainstay.podHash" $root) (get $set.metadata.annotations "mainstay.dev/pod") -}}
+{{- if and $isChanged (lt $ready $count) (eq $ready (int (add1 (div $count 2)))) (not $root.Values.allowOutage) -}}
+{{- $last := printf "%s-%d" $set.metadata.name (sub $count 1) -}}
+{{- range dig "status" "conditions" list (lookup "v1" "Pod" $root.Release.Namespace $last) -}}
+{{- if and (eq .type "Ready") (eq .status "True") -}}
+{{- fail (printf "Only %d of %d members are ready, so the restart of %s would end the quorum. Repair the others first, or set allowOutage for one upgrade" $ready $count $last) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{- /* Refuses values that do not fit the existing cluster, before Helm changes anything. */ -}}
 {{- define "mainstay.checkChanges" -}}
 {{- $name := include "mainstay.fullname" . -}}
@@ -73,6 +93,7 @@ true
 {{- if gt (int $set.spec.replicas) $count -}}
 {{- fail (printf "replicaCount is %d, but %s has %d members. To remove members, see docs/kubernetes/chart.md" $count $name (int $set.spec.replicas)) -}}
 {{- end -}}
+{{- include "mainstay.checkRestart" (list . $set) -}}
 {{- $source := include "mainstay.restoreSource" . -}}
 {{- if and $source (ne $source (get $set.metadata.annotations "mainstay.dev/restore")) (not (include "mainstay.isNew" .)) -}}
 {{- fail (printf "restore.file is only for a new cluster, and %s exists. To replace its data, see docs/kubernetes/chart.md" $name) -}}
@@ -90,7 +111,7 @@ true
 {{- end -}}
 {{- /* The Job would fail on their data, and be tried again at each upgrade until the volumes are lost. */ -}}
 {{- if and .Values.restore.file $hasVolume (not $set) -}}
-{{- fail (printf "restore.file is only for a new cluster, and volumes of %s exist. Clear restore.file to keep their data, or see docs/kubernetes/chart.md to replace it" $name) -}}
+{{- fail (printf "restore.file is only for a new cluster, and volumes of %s exist. If they are left from a failed restore, delete them. If you need their data, clear restore.file" $name) -}}
 {{- end -}}
 {{- range $claims -}}
 {{- $fixed := dig "metadata" "annotations" "mainstay.dev/fixed" "" . -}}

@@ -16,7 +16,7 @@ use mainstay_apply::{Outcome, PermissionCheck, Tenant};
 use mainstay_auth::{Caller, Error as AuthError, Registry};
 use mainstay_mvcc::Store;
 use mainstay_proto::{entry::command::Body, etcdserverpb::ResponseHeader};
-use mainstay_raft::ProposeError;
+use mainstay_raft::{ProposeError, ReadError};
 use mainstay_threads::Owner;
 use tonic::Status;
 
@@ -203,10 +203,18 @@ impl Context {
 
     /// Waits until a read of the local store sees every write that was confirmed before this call.
     pub async fn read_barrier(&self) -> Result<(), Status> {
+        self.read_barrier_with(Error::from).await
+    }
+
+    /// Like [`Context::read_barrier`], for a service that has its own errors.
+    pub async fn read_barrier_with(
+        &self,
+        translate: impl FnOnce(ReadError) -> Error,
+    ) -> Result<(), Status> {
         let result = self.node.read_barrier(self.deadline()).await;
         result.map_err(|error| {
             self.metrics.read_indexes_failed.inc();
-            Error::from(error)
+            translate(error)
         })?;
         self.ensure_store_exists()
     }

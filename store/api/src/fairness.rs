@@ -25,6 +25,10 @@ pub struct Share {
     /// All requests and responses, and backups.
     pub all_bytes: Bucket,
     pub event_bytes: Bucket,
+    /// What the watch responses cost besides their bytes.
+    pub event_work: Bucket,
+    /// The streams that wait for `event_bytes`.
+    pub waiting_streams: Gauge,
     /// What apply and the scan threads have done for the store, in the unit of [`mainstay_mvcc::work`].
     pub work: Bucket,
     /// The part of [`mainstay_apply::Tenant::work`] that is in `work`.

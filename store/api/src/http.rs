@@ -35,7 +35,7 @@ pub enum Listener {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocols {
     All,
-    /// Only gRPC. Any other request gets no response. As in etcd, its HTTP/1 connection is closed.
+    /// Only gRPC. As in etcd, any other request gets status 415 over HTTP/2, and an HTTP/1 connection is closed.
     Grpc,
     /// Everything except gRPC.
     Http,

@@ -184,8 +184,8 @@ pub const CLIENT_VERSION_BYTES: usize = 32;
 /// jetcd has a stream for each watcher.
 pub const CONCURRENT_STREAMS: u32 = u32::MAX;
 
-/// A shorter watch response counts as this long for the rate of its store, because each one costs work.
-pub const STORE_EVENT_BYTES_MIN: usize = 512;
+/// The work of one watch response. At the default rate, a member sends a store 131,072 of them in a second.
+pub const STORE_EVENT_WORK: usize = 512;
 
 /// A connection that opens more streams is closed, unless it is authenticated and the member has the memory for them.
 pub const STREAMS_MIN: usize = 10_000;

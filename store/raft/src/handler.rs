@@ -198,10 +198,12 @@ impl Handler {
                 learner: member.learner,
                 is_voter: member.is_voter,
             });
+        let last_log = self.raft.data_metrics().borrow_watched().last_log;
         peer::MembersResponse {
             cluster,
             members: members.collect(),
             applied_index,
+            last_log: last_log.as_ref().map(codec::encode_log_id),
         }
     }
 

@@ -40,13 +40,41 @@ pub enum Content {
     OneStore,
 }
 
+/// Whether a backup names the version of its cluster. etcd refuses a version that is newer than its own, although the
+/// format has not changed. Without one, it treats the file like a backup of etcd 3.5.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Version {
+    Named,
+    Omitted,
+}
+
 /// Writes the current state of the store, with all others if it is the default store, into an empty file.
 /// All data is from one commit, even if
 /// writes continue during the export. Memory use does not grow with the store. This reads the whole
 /// store, so call it on a thread for blocking work. Returns the file, which is not synced.
 pub fn export(store: &Store, file: File, cancel: &Cancel) -> Result<File, Error> {
+    export_file(store, file, Version::Named, cancel)
+}
+
+/// Like [`export`], for a restore in an etcd that is older than the version of this cluster.
+pub fn export_without_version(store: &Store, file: File, cancel: &Cancel) -> Result<File, Error> {
+    export_file(store, file, Version::Omitted, cancel)
+}
+
+fn export_file(
+    store: &Store,
+    file: File,
+    version: Version,
+    cancel: &Cancel,
+) -> Result<File, Error> {
     let mut writer = Writer::new(file)?;
-    write_stores(&mut writer, &store.freeze()?, Content::AllStores, cancel)?;
+    write_stores(
+        &mut writer,
+        &store.freeze()?,
+        Content::AllStores,
+        version,
+        cancel,
+    )?;
     Ok(writer.finish()?)
 }
 
@@ -60,10 +88,10 @@ pub fn export_stream<W: Write>(
 ) -> Result<W, Error> {
     let store = store.freeze()?;
     let mut trial = Writer::stream(io::sink(), Layout::default())?;
-    write_stores(&mut trial, &store, content, cancel)?;
+    write_stores(&mut trial, &store, content, Version::Named, cancel)?;
     let (_, layout) = trial.finish_stream()?;
     let mut writer = Writer::stream(begin(layout.bytes()), layout)?;
-    write_stores(&mut writer, &store, content, cancel)?;
+    write_stores(&mut writer, &store, content, Version::Named, cancel)?;
     match writer.finish_stream()? {
         (out, written) if written == layout => Ok(out),
         _ => Err(Error::damaged("two reads of the store had different rows")),
@@ -74,16 +102,18 @@ fn write_stores(
     writer: &mut Writer<impl Write>,
     store: &FrozenStore<'_>,
     content: Content,
+    version: Version,
     cancel: &Cancel,
 ) -> Result<(), Error> {
     if content == Content::OneStore {
-        return write_buckets(writer, &[], store, None, cancel);
+        return write_buckets(writer, &[], store, None, version, cancel);
     }
     write_buckets(
         writer,
         &[],
         store,
         store.meta(rows::LAST_STORE)?.as_deref(),
+        version,
         cancel,
     )?;
     for (id, settings) in stores::list(store)? {
@@ -93,6 +123,7 @@ fn write_stores(
             &prefix,
             &store.other(id)?,
             Some(&id.to_be_bytes()),
+            version,
             cancel,
         )?;
         let row = (schema::SETTINGS.to_vec(), settings.encode_to_vec());
@@ -106,6 +137,7 @@ fn write_buckets(
     prefix: &[u8],
     store: &FrozenStore<'_>,
     id: Option<&[u8]>,
+    version: Version,
     cancel: &Cancel,
 ) -> Result<(), Error> {
     let raft = RaftState::read(store)?;
@@ -116,12 +148,16 @@ fn write_buckets(
     write_bucket(writer, &name(schema::AUTH), auth.rows())?;
     write_bucket(writer, &name(schema::AUTH_ROLES), auth.role_rows())?;
     write_bucket(writer, &name(schema::AUTH_USERS), auth.user_rows())?;
-    write_bucket(writer, &name(schema::CLUSTER), cluster(store)?)?;
+    let (mut cluster, mut meta) = (cluster(store)?, meta(store, &raft)?);
+    if version == Version::Omitted {
+        cluster.clear();
+        meta.retain(|(key, _)| key != schema::STORAGE_VERSION);
+    }
+    write_bucket(writer, &name(schema::CLUSTER), cluster)?;
     write_keys(writer, &name(schema::KEY), store, cancel)?;
     write_bucket(writer, &name(schema::LEASE), leases(store)?)?;
     write_bucket(writer, &name(schema::MEMBERS), members(&raft)?)?;
     write_bucket(writer, &name(schema::MEMBERS_REMOVED), Vec::new())?;
-    let mut meta = meta(store, &raft)?;
     meta.extend(id.map(|id| (schema::STORE_ID.to_vec(), id.to_vec())));
     write_bucket(writer, &name(schema::META), meta)
 }

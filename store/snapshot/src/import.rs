@@ -68,6 +68,11 @@ pub(crate) fn members(file: File) -> Result<Members, Error> {
     Members::read(&mut scan, &buckets)
 }
 
+/// Reads the ids of the voters in a file.
+pub fn voters(file: File) -> Result<Vec<u64>, Error> {
+    Ok(members(file)?.voters().collect())
+}
+
 /// Reads the users and roles in a file.
 pub fn auth(file: File) -> Result<Auth, Error> {
     let db = open(file)?;

@@ -42,6 +42,9 @@ pub fn run(options: &Options, is_long: bool, only: &[String]) -> Result<bool> {
         shop.case("a backup is restored", |it| disasters::restore(it));
         if is_long {
             shop.case("a rollback", |it| disasters::roll_back(it));
+            shop.case("an upgrade without a member", |it| {
+                disasters::upgrade_without_a_member(it)
+            });
             shop.case("two lost volumes", |it| disasters::lose_majority(it));
             shop.case("all volumes lost", |it| disasters::lose_all(it));
             shop.case("old volumes", |it| disasters::reinstall(it));

@@ -13,6 +13,7 @@ pub mod log_texts;
 mod requests;
 mod restart;
 mod values;
+mod way_back;
 
 use mainstay_network::name_server::PrivateNameServer;
 
@@ -77,6 +78,7 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         case("values of all flags", values::values).needs("--long", flags.long),
     ];
     cases.extend(etcd_by_mistake::cases(flags.long));
+    cases.extend(way_back::cases());
     cases.extend(listeners::cases());
     cases.extend(log_texts::cases());
     cases.extend(requests::busy_clients::cases());

@@ -44,6 +44,7 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         ),
         case("work that no response shows", hidden_work::reads),
         case("events that wait for their rate", waiting::frames),
+        case("short events beside long ones", waiting::short_events),
         case("watchers that do not read", waiting::paused_watchers),
         case("many calls for one leader", waiting::elections),
         case(

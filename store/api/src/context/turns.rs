@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use futures::StreamExt;
+use futures::{FutureExt as _, StreamExt};
 use mainstay_apply::limit;
 use mainstay_threads::Permit;
 use tokio::time::Instant;
@@ -13,7 +13,7 @@ use super::Context;
 use crate::error::Error;
 use crate::fairness::{Bucket, Held, Share};
 use crate::limits::{
-    INLINE_RESPONSE_BYTES, STORE_BYTES_PER_SECOND, STORE_CALL_BYTES_MIN, STORE_EVENT_BYTES_MIN,
+    INLINE_RESPONSE_BYTES, STORE_BYTES_PER_SECOND, STORE_CALL_BYTES_MIN, STORE_EVENT_WORK,
     STORE_LEASE_CALLS, STORE_RENEWAL_WORK, STORE_WATCH_STREAMS_MIN, WAITING_CALL_BYTES,
 };
 use crate::rights::Method;
@@ -105,8 +105,8 @@ impl Context {
             .await;
     }
 
-    /// These waits refuse nothing, so the host must see them in another way.
-    async fn wait_in(&self, bucket: &Bucket, amount: usize, rate: impl Fn() -> usize) {
+    /// These waits refuse nothing, so the host must see them in another way. Returns the expected time of the wait.
+    async fn wait_in(&self, bucket: &Bucket, amount: usize, rate: impl Fn() -> usize) -> Duration {
         let ticket = bucket.ticket(amount, rate());
         let delay = ticket.delay(rate());
         if let Some(share) = self.share.as_ref().filter(|_| !delay.is_zero()) {
@@ -116,6 +116,29 @@ impl Context {
             self.record_refusal(Error::TooManyRequests);
         }
         ticket.wait(rate).await;
+        delay
+    }
+
+    /// `credit` is what the stream may still send in its present turn. Returns the new credit.
+    ///
+    /// With one response in each turn, a stream of short events would nearly stop beside streams of long ones. So a stream
+    /// that has waited gets its share of half of the bytes that have passed meanwhile.
+    async fn pay_for_event(&self, share: &Share, bytes: usize, credit: usize) -> usize {
+        self.wait_in(&share.event_work, STORE_EVENT_WORK, || {
+            self.work_per_second()
+        })
+        .await;
+        if let Some(rest) = credit.checked_sub(bytes) {
+            share.event_bytes.charge(bytes);
+            return rest;
+        }
+        let _waiting = share.waiting_streams.hold(1, usize::MAX);
+        let streams = share.waiting_streams.get().max(1);
+        let delay = self
+            .wait_in(&share.event_bytes, bytes, || self.bytes_per_second())
+            .await;
+        let passed = (delay.as_secs_f64() * self.bytes_per_second() as f64) as usize;
+        (passed / 2 / streams).min(SHORT_BYTES)
     }
 
     /// Old versions and values can be megabytes that are not in the response. Only the scan threads charge for these.
@@ -135,12 +158,21 @@ impl Context {
         };
         Box::pin(async_stream::try_stream! {
             let _call = call;
-            while let Some(message) = messages.next().await {
+            let mut credit = 0;
+            loop {
+                let next = match messages.next().now_or_never() {
+                    Some(ready) => ready,
+                    None => {
+                        credit = 0;
+                        messages.next().await
+                    }
+                };
+                let Some(message) = next else { break };
                 let message = message?;
                 match method {
                     Method::LeaseKeepAlive => {}
                     Method::RangeStream | Method::Snapshot => self.pay(&share.all_bytes, message.len()).await,
-                    _ => self.pay(&share.event_bytes, message.len().max(STORE_EVENT_BYTES_MIN)).await,
+                    _ => credit = self.pay_for_event(&share, message.len(), credit).await,
                 }
                 yield message;
             }

@@ -18,7 +18,7 @@ use mainstay_proto::etcdserverpb::{
     AuthDisableRequest, AuthDisableResponse, AuthEnableRequest, AuthEnableResponse,
     AuthStatusRequest, AuthStatusResponse, AuthenticateResponse, ResponseHeader,
 };
-use mainstay_raft::ProposeError;
+use mainstay_raft::{ProposeError, ReadError};
 use tonic::Status;
 use zeroize::Zeroizing;
 
@@ -64,12 +64,11 @@ async fn propose_change(
 
 /// etcd proposes reads of users and roles, so without a leader they fail like a write.
 async fn read_barrier(context: &Context) -> Result<(), Status> {
-    context.read_barrier().await.map_err(|status| {
-        match status.message() == Error::Timeout.text() && context.node.leader().is_none() {
-            true => Error::DeadlineExceeded.into(),
-            false => status,
-        }
-    })
+    let translate = |error| match error {
+        ReadError::Timeout if context.node.leader().is_none() => Error::DeadlineExceeded,
+        other => Error::from(other),
+    };
+    context.read_barrier_with(translate).await
 }
 
 /// Reads users and roles linearizably. Apply can publish a new registry at any time, so this function

@@ -174,8 +174,8 @@ mod tests {
     fn members_response(members: Vec<peer::MemberRow>) -> peer::MembersResponse {
         peer::MembersResponse {
             cluster: 77,
-            applied_index: 0,
             members,
+            ..peer::MembersResponse::default()
         }
     }
 

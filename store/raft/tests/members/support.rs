@@ -69,6 +69,10 @@ impl Member {
         receiver.recv().expect("the member runs")
     }
 
+    pub fn peer_url(&self) -> &str {
+        &self.peer.peer_urls[0]
+    }
+
     pub fn put_command(key: &str) -> Body {
         Body::Put(PutRequest {
             key: Bytes::copy_from_slice(key.as_bytes()),

@@ -30,13 +30,10 @@ pub fn place(member: &Path) {
     }
 }
 
-/// Like [`check`], and removes the empty database that a failed start of etcd has left.
-pub fn check_and_clean(member: &Path, wal_dir: Option<&Path>) -> Result<()> {
-    check(member, wal_dir)?;
+/// Removes the empty database that a failed start of etcd has left, in the directory of a member or in a new one.
+pub fn clean(member: &Path, wal_dir: Option<&Path>) -> Result<()> {
     let snap = member.join(ETCD_SNAP);
-    if let Some(file) = etcd_segment(member, wal_dir) {
-        tracing::warn!(file = %file.display(), "ignoring a log of etcd without its database");
-    } else if is_unused(&snap) {
+    if is_leftover(member, wal_dir) {
         let removed = fs::remove_dir_all(&snap);
         removed.with_context(|| format!("cannot remove {}", snap.display()))?;
         tracing::warn!(path = %snap.display(), "removed the empty database that a failed start of etcd has left");
@@ -48,8 +45,7 @@ pub fn check_and_clean(member: &Path, wal_dir: Option<&Path>) -> Result<()> {
 /// because only the user knows which data to keep.
 pub fn check(member: &Path, wal_dir: Option<&Path>) -> Result<()> {
     let snap = member.join(ETCD_SNAP);
-    let is_leftover = || etcd_segment(member, wal_dir).is_none() && is_unused(&snap);
-    if snap.join(ETCD_DB).exists() && !is_leftover() {
+    if snap.join(ETCD_DB).exists() && !is_leftover(member, wal_dir) {
         bail!(
             "{0} contains both a Mainstay member and an etcd member. To continue with the data of Mainstay: `mv {1} {0}.snap`. \
              To import the data of etcd: move {2} and {3} away and start with --import-etcd-data",
@@ -59,7 +55,14 @@ pub fn check(member: &Path, wal_dir: Option<&Path>) -> Result<()> {
             member.join(STORE).display()
         );
     }
+    if let Some(file) = etcd_segment(member, wal_dir) {
+        tracing::warn!(file = %file.display(), "ignoring a log of etcd without its database");
+    }
     Ok(())
+}
+
+fn is_leftover(member: &Path, wal_dir: Option<&Path>) -> bool {
+    etcd_segment(member, wal_dir).is_none() && is_unused(&member.join(ETCD_SNAP))
 }
 
 fn etcd_segment(member: &Path, wal_dir: Option<&Path>) -> Option<PathBuf> {
@@ -68,7 +71,7 @@ fn etcd_segment(member: &Path, wal_dir: Option<&Path>) -> Option<PathBuf> {
 }
 
 /// Whether etcd's directory certainly has no data. What cannot be read counts as data.
-fn is_unused(snap: &Path) -> bool {
+pub(super) fn is_unused(snap: &Path) -> bool {
     let Ok(mut entries) = fs::read_dir(snap) else {
         return false;
     };
@@ -132,11 +135,21 @@ mod tests {
     fn the_file_replaces_a_database_that_etcd_has_only_created() {
         let member = member_with(&[("snap/db", "")]);
         for _ in 0..2 {
-            check_and_clean(member.path(), None).unwrap();
+            check(member.path(), None).unwrap();
+            clean(member.path(), None).unwrap();
             place(member.path());
             let text = fs::read_to_string(member.path().join(ETCD_SNAP));
             assert_eq!(text.unwrap(), TEXT);
         }
+    }
+
+    #[test]
+    fn a_directory_in_which_etcd_has_failed_to_join_is_new() {
+        use crate::data_dir::foreign_data::{find, has_member};
+        let dir = member_with(&[("member/snap/db", "")]);
+        assert!(!has_member(dir.path()));
+        clean(&dir.path().join("member"), None).unwrap();
+        assert_eq!(find(dir.path(), None, true), None);
     }
 
     #[test]
@@ -148,7 +161,8 @@ mod tests {
             &[("snap/db", ""), ("snap/0000000000000001.snap.db", "x")],
         ] {
             let member = member_with(files);
-            let error = check_and_clean(member.path(), None).unwrap_err();
+            clean(member.path(), None).unwrap();
+            let error = check(member.path(), None).unwrap_err();
             assert!(error.to_string().contains("contains both"), "{error}");
             let exists = |(name, _): &(&str, &str)| member.path().join(name).exists();
             assert!(files.iter().all(exists), "{files:?}");

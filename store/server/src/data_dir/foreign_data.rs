@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use mainstay_mvcc::POINTER_FILE;
 
-use super::{MEMBER, STORE, WAL, parent};
+use super::{MEMBER, STORE, WAL, etcd_guard, parent};
 
 /// How many levels of subdirectories are searched. This is enough to find a member that was copied
 /// into a subdirectory, such as `a/b/member/snap/db`.
@@ -53,8 +53,9 @@ impl ForeignData {
 /// Whether the data directory has a member, of Mainstay or of etcd. Then all `--initial-*` flags are ignored.
 pub fn has_member(data_dir: &Path) -> bool {
     let member = data_dir.join(MEMBER);
-    let etcd_database = member.join(ETCD_SNAP).join(ETCD_DB);
-    member.join("identity").exists() || etcd_database.exists()
+    let snap = member.join(ETCD_SNAP);
+    member.join("identity").exists()
+        || (snap.join(ETCD_DB).exists() && !etcd_guard::is_unused(&snap))
 }
 
 /// Searches the directories of a member that has no `identity` file yet. `joins` is true if the member joins a running cluster.

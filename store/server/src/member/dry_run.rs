@@ -4,13 +4,12 @@ use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
-use mainstay_raft::identity;
 use mainstay_transport::ListenAddress;
 use rustix::fs::{Access, access};
 
+use super::bootstrap::takeover::{self, Data};
 use super::{listeners, tls};
-use crate::data_dir::foreign_data::{self, ForeignData};
-use crate::data_dir::{MEMBER, etcd_guard, parent};
+use crate::data_dir::parent;
 use crate::settings::{LogOutput, Settings};
 
 /// Prints the warnings of a start, and each reason why it would fail. Returns the exit code.
@@ -55,8 +54,7 @@ fn checks(settings: &Settings) -> impl Iterator<Item = Result<()>> {
         });
     [
         tls::check(settings),
-        listeners::check_separate(settings),
-        are_distinct(settings),
+        listeners::check_separate(settings).and_then(|()| are_distinct(settings)),
     ]
     .into_iter()
     .chain(addresses)
@@ -112,21 +110,14 @@ fn are_distinct(settings: &Settings) -> Result<()> {
 
 /// What a start would do with the data directory.
 fn use_of_data(settings: &Settings) -> Result<&'static str> {
-    let (dir, wal_dir) = (&settings.data_dir, settings.wal_dir.as_deref());
     if settings.intent_file.is_some() {
         return Ok("the intent file decides what happens here");
     }
-    if identity::load(&dir.join(MEMBER))?.is_some() {
-        etcd_guard::check(&dir.join(MEMBER), wal_dir)?;
-        return Ok("the member would continue with its data");
-    }
-    match foreign_data::find(dir, wal_dir, settings.join) {
-        Some(ForeignData::Etcd { .. }) if settings.import_etcd_data => {
-            Ok("the data of etcd would be imported")
-        }
-        Some(foreign) => bail!(foreign.error_message(dir)),
-        None => Ok("there is NO data here, so the member would be new"),
-    }
+    Ok(match takeover::find_data(settings, settings.join)? {
+        Data::Own => "the member would continue with its data",
+        Data::OfEtcd => "the data of etcd would be imported",
+        Data::None => "there is NO data here, so the member would be new",
+    })
 }
 
 fn can_write(path: &Path) -> Result<()> {

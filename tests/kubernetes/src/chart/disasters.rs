@@ -77,6 +77,24 @@ fn lose(terminal: &Terminal, ordinals: &[u32]) -> Result<()> {
     Ok(())
 }
 
+/// The first pod is not ready, because its member was removed.
+pub fn upgrade_without_a_member(terminal: &Terminal) -> Result<()> {
+    let [replace] = section("chart.md", "A lost volume")?;
+    terminal.connected(
+        "id=$(etcdctl member list | grep ', shop-etcd-0,' | cut -d, -f1)
+        until etcdctl member remove $id || ! etcdctl member list | grep -q $id; do sleep 1; done
+        kubectl wait statefulset/shop-etcd --for 'jsonpath={.status.readyReplicas}=2' --timeout 2m",
+    )?;
+    let restart = format!("{UPGRADE} --set etcd.logLevel=error");
+    terminal.expect_refusal(&restart, "shop-etcd-2 would end the quorum")?;
+    terminal.run(&format!(
+        "{restart} --set etcd.allowOutage=true --dry-run=server
+        {UPGRADE} --set etcd.backup.timeoutSeconds=1000
+        {replace}"
+    ))?;
+    expect_members(terminal, 3)
+}
+
 pub fn lose_majority(terminal: &Terminal) -> Result<()> {
     let [continue_alone, _] = section("chart.md", "A lost majority")?;
     terminal.expect_refusal(&continue_alone, "can still form a quorum")?;
@@ -86,11 +104,17 @@ pub fn lose_majority(terminal: &Terminal) -> Result<()> {
         "kubectl port-forward pod/shop-etcd-2 12380:2379 > /dev/null &
         ETCDCTL_ENDPOINTS=https://127.0.0.1:12380 etcdctl get last --dial-timeout 20s",
     )?;
+    let [save] = section("chart.md", "Back up")?;
+    let before = terminal.run(&format!("{save}echo $BACKUP"))?;
     lose(terminal, &[0, 1])?;
     let restore =
         "kubectl exec shop-etcd-0 -c prepare -- mainstay pod init --restore - < /dev/null";
     terminal.expect_refusal(restore, "shop-etcd-2 has data")?;
     terminal.run(&continue_alone)?;
+    // The survivor could have lacked writes of that backup.
+    let kept = terminal.run(&format!("{save}{save}kubectl logs $JOB"))?;
+    let before = before.lines().last().context("no backup")?;
+    ensure!(kept.lines().any(|line| line == before), "{before}: {kept}");
     expect_keys(terminal, &written)
 }
 

@@ -32,12 +32,14 @@ struct Page {
     /// The fields for kubeadm's ClusterConfiguration.
     configuration: String,
     way_back: String,
+    /// The way back to the time of the switch.
+    undo: String,
 }
 
 impl Page {
     fn read() -> Result<Page> {
         let text = paths::read("docs/kubeadm.md")?;
-        let blocks = <[String; 12]>::try_from(manual::blocks(&text, "sh"));
+        let blocks = <[String; 13]>::try_from(manual::blocks(&text, "sh"));
         // The API server of the node is not a static pod, so the commands that stop and start it cannot run.
         let [
             _build,
@@ -52,6 +54,7 @@ impl Page {
             save,
             restore,
             _start_api,
+            undo,
         ] = blocks.map_err(|blocks| anyhow!("the page has {} blocks", blocks.len()))?;
         let configuration = manual::blocks(&text, "yaml").pop();
         Ok(Page {
@@ -62,6 +65,7 @@ impl Page {
             switch,
             configuration: configuration.context("the page has no configuration")?,
             way_back: [is_current, stop, save, restore].concat(),
+            undo,
         })
     }
 }
@@ -96,6 +100,7 @@ const CASES: &[(&str, Case<Story>)] = &[
         Story::configure,
     ),
     ("back to etcd with all writes", Story::go_back),
+    ("a second switch is undone", Story::undo_second_switch),
     ("no program of the node has exited", |story| {
         story.node.check()
     }),
@@ -196,6 +201,12 @@ impl Story {
         let url = format!("https://{}:2380", self.options.ip_families.node());
         let variables = format!("NAME={NAME} PEER_URL={url} MEMBERS={NAME}={url}\n");
         self.shell(&(variables + &self.page.way_back))?;
+        self.check_serves(&self.etcd_image, "--name")
+    }
+
+    /// `member.etcd` of the first switch is still there, and lacks the later objects.
+    fn undo_second_switch(&self) -> Result<()> {
+        self.shell(&[&*self.page.switch, &self.page.undo].concat())?;
         self.check_serves(&self.etcd_image, "--name")
     }
 

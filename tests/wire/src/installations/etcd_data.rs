@@ -251,7 +251,16 @@ pub async fn volume(options: &Options) -> Result<()> {
     let peer = &mut cluster.members[0];
     peer.program = options.subject.clone();
     peer.flags.push(IMPORT_FLAG.to_owned());
+    peer.wrapper = in_mount_namespace(&format!("mount --bind {member}/wal {member}/wal"));
+    peer.start()?;
+    let error = expect_refusal(peer).await?;
+    ensure!(error.contains("wal is a mount point"), "{error}");
     peer.wrapper = in_mount_namespace(&mount);
+    peer.flags.push("--check-flags".to_owned());
+    peer.start()?;
+    let verdict = expect_refusal(peer).await?;
+    ensure!(verdict.contains("cannot be replaced"), "{verdict}");
+    peer.flags.pop();
     peer.start()?;
     let error = expect_refusal(peer).await?;
     let suggestion = error.split('`').nth(1).context(error.clone())?;

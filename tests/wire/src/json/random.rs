@@ -79,7 +79,7 @@ fn path(request: &Request) -> Option<&'static str> {
 }
 
 /// Makes all ranges sort by key. With another sort target, the order of records with equal sort
-/// values is not defined. The suite `diff` covers those sort targets, and keys-only ranges, in which etcd 3.7 has lost the leases.
+/// values is not defined. The suite `diff` covers those sort targets.
 fn sort_ranges_by_key(request: &mut Request) {
     match request {
         Request::Range(range) => sort_by_key(range),
@@ -89,7 +89,6 @@ fn sort_ranges_by_key(request: &mut Request) {
 }
 
 fn sort_by_key(range: &mut pb::RangeRequest) {
-    range.keys_only = false;
     if SortTarget::try_from(range.sort_target).is_ok() {
         range.sort_target = SortTarget::Key as i32;
     }
@@ -102,6 +101,25 @@ fn sort_txn_by_key(txn: &mut pb::TxnRequest) {
             Some(OpRequest::RequestTxn(inner)) => sort_txn_by_key(inner),
             _ => {}
         }
+    }
+}
+
+/// etcd 3.7 omits the leases in a keys-only range. We send them, as 3.6 does.
+fn remove_leases_of_bare_keys(value: &mut Value) {
+    let records = value.get_mut("kvs").and_then(Value::as_array_mut);
+    for record in records
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_object_mut)
+    {
+        if !record.contains_key("value") {
+            record.remove("lease");
+        }
+    }
+    match value {
+        Value::Object(fields) => fields.values_mut().for_each(remove_leases_of_bare_keys),
+        Value::Array(items) => items.iter_mut().for_each(remove_leases_of_bare_keys),
+        _ => {}
     }
 }
 
@@ -129,7 +147,9 @@ async fn send_and_compare(
                 _ => grant.id,
             };
         }
-        responses.push(side.comparable(path, &response));
+        let mut compared = side.comparable(path, &response);
+        remove_leases_of_bare_keys(&mut compared.value);
+        responses.push(compared);
     }
     let (reference, subject) = (responses.remove(0), responses.remove(0));
     let response = equal("response", reference, subject)?;

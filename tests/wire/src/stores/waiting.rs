@@ -82,6 +82,41 @@ pub async fn frames(options: &Options) -> Result<()> {
     check_peak(&hosting)
 }
 
+/// While other streams use the whole rate, a stream of short events must get more than one in each turn.
+pub async fn short_events(options: &Options) -> Result<()> {
+    const SHORT_EVENTS: usize = 40;
+    let (mut hosting, mut a) = start(options).await?;
+    hosting.store("update a --bytes-per-second=1MiB").await?;
+    let mut streams = vec![watch(&a, &["s"]).await?];
+    for _ in 0..3 {
+        streams.push(watch(&a, &["l"; SHORT_EVENTS]).await?);
+    }
+    let mut responses = stream::select_all(streams);
+    let write = async {
+        put_many(&a, "l", 0..1, 300_000, 0).await?;
+        for _ in 0..SHORT_EVENTS {
+            a.kv.txn(txn(Vec::new(), vec![put("s", false)])).await?;
+        }
+        anyhow::Ok(())
+    };
+    let read = async {
+        let (mut short, mut long) = (0, 0);
+        while short < SHORT_EVENTS {
+            let response = responses.next().await.context("the streams have ended")??;
+            match response.encoded_len() < 100_000 {
+                true => short += response.events.len(),
+                false => long += 1,
+            }
+            ensure!(
+                long < 2 * SHORT_EVENTS,
+                "{short} short events beside {long} long ones"
+            );
+        }
+        Ok(())
+    };
+    tokio::try_join!(write, read).map(drop)
+}
+
 /// First the lists of many watches fill the memory, then the keys of a revision that each stream reads from the disk.
 pub async fn paused_watchers(options: &Options) -> Result<()> {
     for (streams, watches, keys, key_bytes) in [(10, 200, 1000, 1), (12, 1, 7000, 2000)] {

@@ -2,7 +2,7 @@
 //! not read.
 //!
 //! A response counts from the moment it is handed to the transport until its last byte is written
-//! to the socket. Short responses do not count. While a connection has much unread data, a task
+//! to the socket. Short responses count only in a store. While a connection has much unread data, a task
 //! checks once a second whether its client reads. Other connections have no timer. Streams have
 //! their own rules (`stalled_streams.rs`).
 
@@ -20,8 +20,8 @@ use super::stalled_streams::{StreamTotals, UnreadStream};
 use super::{Budget, ClientClass, ConnectionState, LimitExceeded, Reservation, names};
 use crate::limits::{
     LARGE_RESPONSE_BYTES, LARGE_RESPONSE_WAIT, PAUSE_BYTES, PAUSE_BYTES_UNDER_PRESSURE,
-    STORE_MONITORED_BYTES, UNREAD_BYTES, UNREAD_CONNECTION_BYTES, UNREAD_PROGRESS_BYTES,
-    UNREAD_TIME, UNREAD_TIME_SHORT, WAITING_CALL_BYTES,
+    STORE_MONITORED_BYTES, UNCOPIED_BYTES, UNREAD_BYTES, UNREAD_CONNECTION_BYTES,
+    UNREAD_PROGRESS_BYTES, UNREAD_TIME, UNREAD_TIME_SHORT, WAITING_CALL_BYTES,
 };
 
 /// How often the task checks whether a client reads.
@@ -297,6 +297,14 @@ impl Budget {
         match self.owner {
             Owner::Host => LARGE_RESPONSE_BYTES,
             Owner::Store(_) => STORE_MONITORED_BYTES,
+        }
+    }
+
+    /// A shorter response counts as this long. Its call has ended, so no other limit of the store counts its stream.
+    pub fn unread_bytes_min(&self) -> usize {
+        match self.owner {
+            Owner::Host => 0,
+            Owner::Store(_) => UNCOPIED_BYTES,
         }
     }
 

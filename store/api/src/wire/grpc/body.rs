@@ -144,23 +144,22 @@ impl Body {
         }
     }
 
-    /// Adds the body to the unread bytes of its connection until the client has read it. Short bodies do not count.
+    /// Adds the body to the unread bytes of its connection until the client has read it.
     pub fn count_unread(mut self, connection: &Arc<ConnectionState>) -> Body {
+        let bytes_min = connection.budget().unread_bytes_min();
         let whole_body = match &self.kind {
             Kind::Empty | Kind::Ok => return self,
-            Kind::Full(bytes) | Kind::Message(bytes) if bytes.len() < UNCOPIED_BYTES => {
-                return self;
-            }
-            Kind::Full(bytes) | Kind::Message(bytes) => {
-                Some(UnreadBytes::complete(connection, bytes.len()))
-            }
+            Kind::Full(bytes) | Kind::Message(bytes) => match bytes.len().max(bytes_min) {
+                ..UNCOPIED_BYTES => return self,
+                counted => Some(UnreadBytes::complete(connection, counted)),
+            },
             Kind::Stream(_) | Kind::Chunks(_) | Kind::Tonic(_) => None,
         };
         self.read_tracker = Some(ReadTracker {
             connection: connection.clone(),
             whole_body,
             stream: None,
-            uncounted_bytes: 0,
+            uncounted_bytes: bytes_min,
         });
         self
     }
@@ -377,6 +376,31 @@ mod tests {
         assert_eq!(data_frames.len(), 1);
         assert_eq!(end["grpc-status"], "14");
         assert_eq!(end["grpc-message"], "gone");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn short_responses_count_as_unread_only_in_a_store() {
+        use crate::wire::budget::Budget;
+        use mainstay_threads::Owner;
+        let host = Budget::new(Default::default());
+        let store = host.of_store(Owner::Store(1), tracing::Span::none());
+        let message: fn() -> Body = || Body::message("m".into());
+        let stream: fn() -> Body = || {
+            let source = Box::pin(futures::stream::iter([Ok("m".into())]));
+            Body::stream(
+                source,
+                Encoding::Identity,
+                CallMetrics::new(1, false).start(0),
+            )
+        };
+        for (budget, is_counted) in [(host, false), (store, true)] {
+            for body in [message, stream] {
+                let connection = ConnectionState::new(budget.clone());
+                let frame = body().count_unread(&connection).frame().await;
+                let chunk = frame.unwrap().unwrap().into_data().ok().unwrap();
+                assert_eq!(chunk.unread.is_some(), is_counted);
+            }
+        }
     }
 
     #[tokio::test]

@@ -86,7 +86,11 @@ pub fn run(arguments: &Arguments) -> Result<()> {
             .map(|pair| files.add_pair(file, &pair))
     };
     let mut outputs = Vec::new();
-    for member in &arguments.members {
+    for member in arguments
+        .members
+        .iter()
+        .filter(|member| !kept.contains(&member_dir(member)))
+    {
         let (mut files, name) = (Files::default(), &member.name);
         let mut hosts = BTreeSet::from_iter(member.hosts.iter().cloned());
         hosts.extend(LOCAL_NAMES.map(str::to_owned));
@@ -108,17 +112,20 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         )?;
         outputs.push((member_dir(member), files));
     }
-    for name in &arguments.clients {
+    for name in arguments
+        .clients
+        .iter()
+        .filter(|name| !kept.contains(&client_dir(name)))
+    {
         let mut files = Files::default();
         add(&mut files, "client", &ca, name, Vec::new(), Purpose::Client)?;
         outputs.push((client_dir(name), files));
     }
+    for dir in kept {
+        println!("kept {}; --renew replaces its certificates", dir.display());
+    }
     for (dir, files) in outputs {
-        if kept.contains(&dir) {
-            println!("kept {}; --renew replaces its certificates", dir.display());
-        } else {
-            files.write(&dir)?;
-        }
+        files.write(&dir)?;
     }
     Ok(())
 }

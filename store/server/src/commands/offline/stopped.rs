@@ -13,7 +13,7 @@ use clap::Args;
 use mainstay_apply::CommittedEntry;
 use mainstay_mvcc::{Options, POINTER_FILE};
 use mainstay_raft::{describe, identity};
-use mainstay_snapshot::{Cancel, export, origin, trailer};
+use mainstay_snapshot::{Cancel, export, export_without_version, origin, trailer};
 use mainstay_wal::{MarkOptions, Wal};
 
 use super::inspect::lock_member;
@@ -38,6 +38,9 @@ pub struct Stopped {
     /// can be writes that a client was told are done.
     #[arg(long, requires = "data_dir")]
     committed_only: bool,
+    /// Leaves out the version of the cluster, so that etcd 3.6 and older start on the restored data too.
+    #[arg(long, requires = "data_dir")]
+    for_older_etcd: bool,
 }
 
 impl Stopped {
@@ -81,7 +84,10 @@ impl Stopped {
             applier.apply(&read_entries(&wal, next, last)?)?;
         }
         step.set_message("writing the backup");
-        let file = export(&store, file, &Cancel::default())?;
+        let file = match self.for_older_etcd {
+            true => export_without_version(&store, file, &Cancel::default())?,
+            false => export(&store, file, &Cancel::default())?,
+        };
         trailer::append_in_place(&file)?;
         file.sync_all()?;
         drop(step);

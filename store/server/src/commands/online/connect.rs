@@ -69,12 +69,18 @@ impl Server {
         value.filter(|value| !value.is_empty() && self.endpoints.is_none())
     }
 
-    fn endpoints(&self) -> String {
+    fn endpoints(&self) -> Vec<String> {
         let given = self
             .endpoints
             .clone()
             .or_else(|| self.variable("ENDPOINTS"));
-        given.unwrap_or_else(|| DEFAULT_ENDPOINT.to_owned())
+        let list = given.as_deref().unwrap_or(DEFAULT_ENDPOINT);
+        Vec::from_iter(list.split(',').map(|endpoint| endpoint.trim().to_owned()))
+    }
+
+    /// The variable usually has all members.
+    fn first_endpoint(&self) -> String {
+        self.endpoints().into_iter().next().unwrap_or_default()
     }
 
     /// Connects to the only endpoint, and logs in if a user is set. Each call has one attempt, with this deadline.
@@ -86,22 +92,16 @@ impl Server {
         if let Some(endpoints) = self.endpoints.as_ref().filter(|given| given.contains(',')) {
             bail!("snapshot must be requested to one selected node, not multiple {endpoints}");
         }
-        // The variable usually has all members.
-        Ok(self
-            .endpoints()
-            .split(',')
-            .next()
-            .unwrap_or_default()
-            .trim()
-            .to_owned())
+        Ok(self.first_endpoint())
     }
 
     /// Like [`Server::connect`], for each endpoint.
     pub async fn connect_to_each(&self, deadline: Duration) -> Result<Vec<Client>> {
-        let list = self.endpoints();
-        let endpoints = list.split(',').map(str::trim);
-        futures::future::try_join_all(endpoints.map(|endpoint| self.connect_to(endpoint, deadline)))
-            .await
+        let endpoints = self.endpoints();
+        let clients = endpoints
+            .iter()
+            .map(|endpoint| self.connect_to(endpoint, deadline));
+        futures::future::try_join_all(clients).await
     }
 
     pub fn has_certificate(&self) -> bool {
@@ -109,7 +109,7 @@ impl Server {
     }
 
     pub fn uses_tls(&self) -> bool {
-        self.url(&self.endpoints())
+        self.url(&self.first_endpoint())
             .is_ok_and(|url| url.starts_with("https") || url.starts_with("unixs"))
     }
 
@@ -124,9 +124,7 @@ impl Server {
 
     /// A client of all endpoints.
     pub fn client(&self) -> Result<Client> {
-        let list = self.endpoints();
-        let endpoints = list.split(',').map(str::trim);
-        Ok(self.credentials()?.endpoints(endpoints).build()?)
+        Ok(self.credentials()?.endpoints(self.endpoints()).build()?)
     }
 
     fn credentials(&self) -> Result<Builder> {
@@ -134,7 +132,9 @@ impl Server {
         if self.files() != TlsFiles::default() {
             builder = builder.tls(self.files());
         }
-        if let Some((name, Secret(password))) = self.login(std::env::var(PASSWORD_VARIABLE).ok())? {
+        let own_variable = std::env::var(PASSWORD_VARIABLE).ok();
+        let in_variable = own_variable.or_else(|| self.variable("PASSWORD"));
+        if let Some((name, Secret(password))) = self.login(in_variable)? {
             builder = builder.user(name, password.as_str());
         }
         Ok(builder)
@@ -181,7 +181,7 @@ impl Server {
             match (
                 in_file.or(self.password.clone()),
                 user.split_once(':'),
-                password_in_variable.or_else(|| self.variable("PASSWORD")),
+                password_in_variable,
             ) {
                 (Some(password), _, _) => (user.to_string(), password),
                 (None, Some((name, password)), _) => (name.to_owned(), password.into()),
@@ -250,6 +250,15 @@ mod tests {
         assert_eq!(password(&["--user=a"], Some("v")).unwrap(), "a/v");
         assert_eq!(password(&["--user=a:b"], Some("v")).unwrap(), "a/b");
         assert_eq!(password(&["--user=a"], None), None);
+    }
+
+    #[test]
+    fn a_password_without_a_user_is_refused() {
+        for flag in ["--password=p", "--password-file=f"] {
+            let line = CommandLine::try_parse_from(["x", "--endpoints=h:1", flag]).unwrap();
+            let error = line.server.login(None).unwrap_err();
+            assert!(error.to_string().contains("needs --user"), "{error}");
+        }
     }
 
     #[test]

@@ -6,6 +6,7 @@
 use anyhow::{Result, bail, ensure};
 use clap::Args;
 use mainstay_intent::{Intent, Mode};
+use mainstay_proto::peer::{LogId, MembersResponse};
 
 use super::config::Config;
 use super::setup_port::Connection;
@@ -32,7 +33,7 @@ pub async fn run(config: &Config, Arguments { without }: &Arguments) -> Result<(
             lost += usize::from(voters.iter().any(|row| row.peer_urls.contains(url)));
         } else if let Ok(other) = member.cluster(&dialler).await {
             running.push(member.name.as_str());
-            if other.applied_index > known.applied_index {
+            if has_newer_log(&other, &known) {
                 newer = Some(&member.name);
             }
         } else {
@@ -71,6 +72,16 @@ pub async fn run(config: &Config, Arguments { without }: &Arguments) -> Result<(
     Ok(())
 }
 
+/// Compares as an election does. The newest log has each acknowledged write that any of the logs has, even if no member
+/// has learnt that it was committed.
+fn has_newer_log(one: &MembersResponse, other: &MembersResponse) -> bool {
+    let order = |id: LogId| (id.term, id.index);
+    match one.last_log.zip(other.last_log) {
+        Some((one, other)) => order(one) > order(other),
+        None => one.applied_index > other.applied_index,
+    }
+}
+
 /// The user must name exactly the members that do not answer.
 fn check_given_up(silent: &[&str], without: &[String]) -> Result<()> {
     if let Some(name) = without.iter().find(|it| !silent.contains(&it.as_str())) {
@@ -107,6 +118,25 @@ mod tests {
         assert!(one_more.ends_with("with --without b"), "{one_more}");
         let mistyped = check(&["a"], &["c"]).unwrap_err();
         assert!(mistyped.ends_with("\"c\" is not one"), "{mistyped}");
+    }
+
+    #[test]
+    fn the_log_decides_which_member_is_newer() {
+        let member = |applied_index, last: Option<(u64, u64)>| MembersResponse {
+            applied_index,
+            last_log: last.map(|(term, index)| LogId { term, index }),
+            ..MembersResponse::default()
+        };
+        for (newer, older) in [
+            (member(5, Some((2, 7))), member(5, Some((2, 6)))),
+            (member(4, Some((2, 7))), member(5, Some((2, 6)))),
+            (member(5, Some((3, 6))), member(5, Some((2, 9)))),
+            (member(6, None), member(5, Some((2, 9)))),
+        ] {
+            assert!(has_newer_log(&newer, &older), "{newer:?}");
+            assert!(!has_newer_log(&older, &newer), "{newer:?}");
+            assert!(!has_newer_log(&newer, &newer), "{newer:?}");
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, ensure};
-use mainstay_apply::TenantOptions;
+use mainstay_apply::{TenantOptions, rows};
 use mainstay_auth::{Auth, ROOT};
 use mainstay_intent::revision_after_restore;
 use mainstay_mvcc::{Options, Store};
@@ -38,7 +38,7 @@ pub fn create(config: &Config, member: &Member, backup: Option<File>) -> Result<
         Some(file) => import(&dir, file).context("cannot restore the backup")?,
         None => "without keys".to_owned(),
     };
-    set_up_root(&dir, password.as_deref().map(String::as_str))?;
+    prepare_store(&dir, password.as_deref().map(String::as_str))?;
     let cluster = dir.identity().cluster;
     dir.finish()?;
     Ok(format!("started cluster {cluster:x} {content}"))
@@ -55,12 +55,17 @@ fn import(dir: &NewDir, file: File) -> Result<String> {
     Ok(format!("with {keys} keys from revision {saved}"))
 }
 
-/// Gives root this password and enables authentication. Other users of a backup stay as they are.
-fn set_up_root(dir: &NewDir, password: Option<&str>) -> Result<()> {
+/// Gives root this password and enables authentication. Other users of a backup stay as they are. Its alarms end: with
+/// one of them no pod is ready, so nobody could reach the cluster.
+fn prepare_store(dir: &NewDir, password: Option<&str>) -> Result<()> {
     let (store, mut writer) = Store::open(Options::new(dir.store()))?;
     let auth = Auth::new(TenantOptions::default().auth);
     auth.load(&store)?;
     let (mut update, mut batch) = (auth.begin_update(), writer.begin());
+    for (key, _) in store.meta_scan(rows::ALARMS)? {
+        eprintln!("warning: an alarm that was active during the backup is not restored");
+        batch.put_meta(key, None);
+    }
     if let Some(password) = password {
         let hash = bcrypt::non_truncating_hash_with_result(password, BCRYPT_COST);
         let hash = hash.context("cannot use the password of root")?;

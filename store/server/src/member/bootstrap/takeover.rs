@@ -4,20 +4,22 @@
 //! ```text
 //! <data-dir>/member            etcd's data, until the new directory is complete
 //! <data-dir>/member.importing  the new directory while it is built
-//! <data-dir>/member.etcd       etcd's data after the import; never deleted
-//! <wal-dir>/etcd/              etcd's log after the import, if `--wal-dir` is set
+//! <data-dir>/member.etcd       etcd's data after the last import; never deleted
+//! <wal-dir>/etcd/              etcd's log after the import, if `--wal-dir` is outside of `member`
 //! ```
 //!
 //! `member` and `member.importing` swap names in one step, if the file system supports that. So after a crash,
 //! `member` is never incomplete: it is either the old directory or the new one. The next start finishes the import
 //! or starts it again.
 
+mod log_dir;
+
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use mainstay_mvcc::Options;
 use mainstay_raft::{Identity, ImportedLog, identity};
 use mainstay_snapshot::{EtcdMigration, origin, v2_warning};
@@ -26,10 +28,11 @@ use rustix::fs::{
     AtFlags, CWD, FlockOperation, RenameFlags, StatxFlags, flock, renameat_with, statx,
 };
 
+use self::log_dir::Log;
 use crate::data_dir::foreign_data::{
     self, ETCD_DB, ETCD_SNAP, ForeignData, is_etcd_segment, is_own_segment,
 };
-use crate::data_dir::{MEMBER, MODE, STORE, WAL, etcd_guard, parent, sync, sync_parent};
+use crate::data_dir::{MEMBER, MODE, STORE, etcd_guard, parent, sync, sync_parent};
 use crate::settings::Settings;
 
 const IMPORTING_SUFFIX: &str = "importing";
@@ -40,21 +43,42 @@ const ETCD_SUFFIX: &str = "etcd";
 pub fn prepare(settings: &Settings, joins: bool) -> Result<()> {
     let dirs = Dirs::of(settings)?;
     dirs.finish()?;
-    let wal_dir = settings.wal_dir.as_deref();
-    if identity::load(&dirs.member)?.is_some() {
-        return etcd_guard::check_and_clean(&dirs.member, wal_dir);
-    }
-    let found = foreign_data::find(&settings.data_dir, wal_dir, joins);
-    match found {
-        None if settings.import_etcd_data => {
-            tracing::info!("--import-etcd-data: there is no etcd data to import");
+    etcd_guard::clean(&dirs.member, settings.wal_dir.as_deref())?;
+    match find_data(settings, joins)? {
+        Data::Own => Ok(()),
+        Data::OfEtcd => dirs.import().context("--import-etcd-data"),
+        Data::None => {
+            if settings.import_etcd_data {
+                tracing::info!("--import-etcd-data: there is no etcd data to import");
+            }
             Ok(())
         }
-        None => Ok(()),
+    }
+}
+
+/// What a member can start with.
+pub enum Data {
+    None,
+    Own,
+    /// It must be imported first.
+    OfEtcd,
+}
+
+/// Changes nothing. Fails if the directories have data that the member cannot use.
+pub fn find_data(settings: &Settings, joins: bool) -> Result<Data> {
+    let (dir, wal_dir) = (&settings.data_dir, settings.wal_dir.as_deref());
+    let dirs = Dirs::of(settings)?;
+    if identity::load(&dirs.member)?.is_some() {
+        etcd_guard::check(&dirs.member, wal_dir)?;
+        return Ok(Data::Own);
+    }
+    match foreign_data::find(dir, wal_dir, joins) {
+        None => Ok(Data::None),
         Some(ForeignData::Etcd { .. }) if settings.import_etcd_data => {
-            dirs.import().context("--import-etcd-data")
+            dirs.check_not_mounted().context("--import-etcd-data")?;
+            Ok(Data::OfEtcd)
         }
-        Some(foreign) => bail!(foreign.error_message(&settings.data_dir)),
+        Some(foreign) => bail!(foreign.error_message(dir)),
     }
 }
 
@@ -62,8 +86,7 @@ struct Dirs {
     data: PathBuf,
     member: PathBuf,
     importing: PathBuf,
-    /// The value of `--wal-dir`, if it is set.
-    wal: Option<PathBuf>,
+    log: Log,
 }
 
 struct Database {
@@ -75,18 +98,18 @@ struct Database {
 
 impl Dirs {
     fn of(settings: &Settings) -> Result<Dirs> {
-        let member = settings.data_dir.join(MEMBER);
+        let given = settings.data_dir.join(MEMBER);
         // `member` may be a link. The new directory must be on the same volume as the target of the link.
-        let member = match fs::canonicalize(&member) {
+        let member = match fs::canonicalize(&given) {
             Ok(real) => real,
-            Err(error) if error.kind() == ErrorKind::NotFound => member,
-            Err(error) => return Err(error).with_context(|| member.display().to_string()),
+            Err(error) if error.kind() == ErrorKind::NotFound => given.clone(),
+            Err(error) => return Err(error).with_context(|| given.display().to_string()),
         };
         Ok(Dirs {
             data: settings.data_dir.clone(),
             importing: with_suffix(&member, IMPORTING_SUFFIX),
+            log: Log::of(settings.wal_dir.as_deref(), &given, &member),
             member,
-            wal: settings.wal_dir.clone(),
         })
     }
 
@@ -106,7 +129,7 @@ impl Dirs {
         if identity::load(&self.member)?.is_some() {
             // The names were swapped, so `member.importing` now holds the data of etcd.
             self.move_etcd_log()?;
-            let new_name = unused_name(&self.member);
+            let new_name = free_old_name(&self.member)?;
             fs::rename(&self.importing, &new_name).with_context(path_for_error)?;
             sync_parent(&new_name)?;
             tracing::info!(to = %new_name.display(), "moved the old data of etcd");
@@ -124,24 +147,29 @@ impl Dirs {
         )
     }
 
-    /// Fails if the member's directory is a mount point, which cannot be renamed. This check runs before the import,
-    /// because the import may take long.
+    /// Fails if the member's directory is a mount point, which cannot be renamed. Also fails if a log below it is one:
+    /// that volume would move away with the old directory, and hide the new log when it is mounted again.
     fn check_not_mounted(&self) -> Result<()> {
         let mount_id = |path: &Path| {
-            let found = statx(CWD, path, AtFlags::empty(), StatxFlags::MNT_ID);
-            found.map(|found| found.stx_mnt_id)
+            let found = statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::MNT_ID);
+            found.ok().map(|found| found.stx_mnt_id)
         };
-        let parent = parent(&self.member);
-        match (mount_id(&self.member), mount_id(parent)) {
-            (Ok(member_mount), Ok(parent_mount)) if member_mount != parent_mount => {
-                bail!(self.cannot_replace_message())
-            }
-            _ => Ok(()),
-        }
+        let is_mounted = |path: &Path| {
+            let ids = mount_id(path).zip(mount_id(parent(path)));
+            ids.is_some_and(|(own, of_parent)| own != of_parent)
+        };
+        ensure!(!is_mounted(&self.member), self.cannot_replace_message());
+        let log = self.log.dir(&self.member);
+        ensure!(
+            matches!(self.log, Log::Outside(_)) || !is_mounted(&log),
+            "{} is a mount point; mount it outside of {}, and give it as --wal-dir",
+            log.display(),
+            self.member.display()
+        );
+        Ok(())
     }
 
     fn import(&self) -> Result<()> {
-        self.check_not_mounted()?;
         let Database {
             path,
             file: database,
@@ -149,10 +177,7 @@ impl Dirs {
         } = self.open_database()?;
         let path_for_error = || path.display().to_string();
         self.remove_incomplete_import()?;
-        let etcd_log = match &self.wal {
-            Some(dir) => dir.clone(),
-            None => self.member.join(WAL),
-        };
+        let etcd_log = self.log.dir(&self.member);
         tracing::info!(database = path_for_error(), "importing the data of etcd");
         let migration = EtcdMigration::read(&database, &etcd_log).with_context(path_for_error)?;
         if let Some(warning) = v2_warning(&self.member.join(ETCD_SNAP), &etcd_log) {
@@ -227,7 +252,7 @@ impl Dirs {
     /// Removes the files of an interrupted import.
     fn remove_incomplete_import(&self) -> Result<()> {
         let interrupted = self.importing.exists();
-        if let Some(dir) = &self.wal {
+        if let Log::Outside(dir) = &self.log {
             for path in files(dir, is_own_segment)? {
                 if !interrupted {
                     bail!(
@@ -248,10 +273,7 @@ impl Dirs {
     }
 
     fn write_log(&self, migration: &EtcdMigration) -> Result<()> {
-        let dir = match &self.wal {
-            Some(dir) => dir.clone(),
-            None => self.importing.join(WAL),
-        };
+        let dir = self.log.dir(&self.importing);
         create_private(&dir)?;
         let wal = Wal::open(mainstay_wal::Options::new(&dir)).context("raft log")?;
         let log = ImportedLog {
@@ -284,7 +306,7 @@ impl Dirs {
                 rustix::io::Errno::INVAL | rustix::io::Errno::NOSYS | rustix::io::Errno::NOTSUP,
             ) => {
                 // The file system cannot swap names. Rename in two steps; `finish` does the second one.
-                fs::rename(old, unused_name(old)).with_context(|| old.display().to_string())?;
+                fs::rename(old, free_old_name(old)?).with_context(|| old.display().to_string())?;
                 sync_parent(old)?;
             }
             Err(error) => {
@@ -294,9 +316,11 @@ impl Dirs {
         Ok(sync_parent(old)?)
     }
 
-    /// Moves etcd's log to a subdirectory if `--wal-dir` is set, because the new log is in the same directory.
+    /// Moves etcd's log to a subdirectory if the new log is in the same directory.
     fn move_etcd_log(&self) -> Result<()> {
-        let Some(dir) = &self.wal else { return Ok(()) };
+        let Log::Outside(dir) = &self.log else {
+            return Ok(());
+        };
         let etcd_log = dir.join(ETCD_SUFFIX);
         for path in files(dir, is_etcd_segment)? {
             create_private(&etcd_log)?;
@@ -317,14 +341,18 @@ fn with_suffix(dir: &Path, word: &str) -> PathBuf {
     PathBuf::from(name)
 }
 
-/// The new name of the old directory: `member.etcd`. If that name is taken, `member.etcd-2` and so on.
-fn unused_name(member: &Path) -> PathBuf {
-    let first = with_suffix(member, ETCD_SUFFIX);
-    let mut names = (2_u32..).map(|number| with_suffix(member, &format!("{ETCD_SUFFIX}-{number}")));
-    match first.exists() {
-        true => names.find(|name| !name.exists()).unwrap_or(first),
-        false => first,
+/// Returns `member.etcd`, from which the way back to etcd starts. So the data of an earlier import must give up this name.
+/// It becomes `member.etcd-2`, or the next free number.
+fn free_old_name(member: &Path) -> Result<PathBuf> {
+    let name = with_suffix(member, ETCD_SUFFIX);
+    let mut others =
+        (2_u32..).map(|number| with_suffix(member, &format!("{ETCD_SUFFIX}-{number}")));
+    if name.exists()
+        && let Some(other) = others.find(|other| !other.exists())
+    {
+        fs::rename(&name, other).with_context(|| name.display().to_string())?;
     }
+    Ok(name)
 }
 
 fn files(dir: &Path, matches: impl Fn(&str) -> bool) -> Result<Vec<PathBuf>> {

@@ -1,0 +1,126 @@
+{{- /* The pod of a member. */ -}}
+{{- define "mainstay.memberPod" -}}
+{{- $name := include "mainstay.fullname" . }}
+{{- $domain := include "mainstay.memberDomain" . }}
+{{- $client := ternary "https" "http" .Values.tls.client.enabled }}
+{{- $peer := ternary "https" "http" .Values.tls.peer.enabled }}
+{{- $volumes := list . (list "pod" "root" "server-tls" "peer-tls") }}
+metadata:
+  {{- include "mainstay.podMetadata" (list . "member") | nindent 2 }}
+spec:
+  {{- include "mainstay.podSettings" . | nindent 2 }}
+  terminationGracePeriodSeconds: 60
+  {{- with .Values.affinity }}
+  affinity: {{ toJson . }}
+  {{- else }}
+  affinity:
+    podAntiAffinity:
+      preferredDuringSchedulingIgnoredDuringExecution:
+        - weight: 100
+          podAffinityTerm:
+            topologyKey: kubernetes.io/hostname
+            labelSelector:
+              matchLabels:
+                {{- include "mainstay.members" . | nindent 16 }}
+  {{- end }}
+  {{- with .Values.topologySpreadConstraints }}
+  topologySpreadConstraints: {{ toJson . }}
+  {{- else }}
+  topologySpreadConstraints:
+    - maxSkew: 1
+      topologyKey: topology.kubernetes.io/zone
+      whenUnsatisfiable: ScheduleAnyway
+      labelSelector:
+        matchLabels:
+          {{- include "mainstay.members" . | nindent 10 }}
+  {{- end }}
+  initContainers:
+    - name: prepare
+      {{- include "mainstay.containerSettings" . | nindent 6 }}
+      args: [pod, prepare]
+      env:
+        - name: POD_NAME
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.name
+      ports:
+        - name: setup
+          containerPort: 2382
+      # A restore builds the index of the member here.
+      resources: {{ toJson .Values.resources }}
+      volumeMounts:
+        - name: member
+          mountPath: /var/lib/mainstay
+        {{- include "mainstay.mounts" $volumes | trim | nindent 8 }}
+  containers:
+    - name: mainstay
+      {{- include "mainstay.containerSettings" . | nindent 6 }}
+      args:
+        - --name=$(POD_NAME)
+        - --data-dir=/var/lib/mainstay/data
+        - --membership-intent-file=/var/lib/mainstay/intent.json
+        - --listen-client-urls={{ $client }}://0.0.0.0:2379
+        - --advertise-client-urls={{ $client }}://$(POD_NAME).{{ $domain }}:2379
+        - --listen-peer-urls={{ $peer }}://0.0.0.0:2380
+        - --initial-advertise-peer-urls={{ $peer }}://$(POD_NAME).{{ $domain }}:2380
+        - --listen-metrics-urls=http://0.0.0.0:2381
+        {{- if .Values.tls.client.enabled }}
+        - --cert-file=/etc/mainstay/server-tls/tls.crt
+        - --key-file=/etc/mainstay/server-tls/tls.key
+        {{- end }}
+        {{- if .Values.tls.client.requireCertificate }}
+        - --trusted-ca-file=/etc/mainstay/server-tls/ca.crt
+        - --client-cert-auth=true
+        {{- end }}
+        {{- if .Values.tls.peer.enabled }}
+        - --peer-cert-file=/etc/mainstay/peer-tls/tls.crt
+        - --peer-key-file=/etc/mainstay/peer-tls/tls.key
+        - --peer-trusted-ca-file=/etc/mainstay/peer-tls/ca.crt
+        - --peer-client-cert-auth=true
+        # The CA may sign other certificates too. Only that of the members has this name.
+        - --peer-cert-allowed-hostname={{ $name }}-0.{{ $domain }}
+        # DNS learns the address of a new pod late.
+        - --peer-skip-client-san-verification=true
+        {{- end }}
+        {{- with .Values.autoCompactionMode }}
+        - --auto-compaction-mode={{ . }}
+        {{- end }}
+        {{- with .Values.autoCompactionRetention }}
+        - --auto-compaction-retention={{ kindIs "string" . | ternary . (int64 .) }}
+        {{- end }}
+        {{- with .Values.logLevel }}
+        - --log-level={{ . }}
+        {{- end }}
+        {{- range .Values.extraArgs }}
+        - {{ quote . }}
+        {{- end }}
+      env:
+        - name: POD_NAME
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.name
+        {{- range .Values.extraEnvVars }}
+        - {{ toJson . }}
+        {{- end }}
+      ports:
+        - name: client
+          containerPort: 2379
+        - name: peer
+          containerPort: 2380
+        - name: metrics
+          containerPort: 2381
+      # /livez also succeeds during a slow start, so there is no startup probe.
+      livenessProbe: {{ toJson (merge (dict "httpGet" (dict "path" "/livez" "port" "metrics")) .Values.livenessProbe) }}
+      readinessProbe: {{ toJson (merge (dict "httpGet" (dict "path" "/readyz" "port" "metrics")) .Values.readinessProbe) }}
+      resources: {{ toJson .Values.resources }}
+      volumeMounts:
+        - name: member
+          mountPath: /var/lib/mainstay
+        {{- include "mainstay.mounts" (list . (list "pod" "server-tls" "peer-tls")) | trim | nindent 8 }}
+  volumes:
+    {{- include "mainstay.volumes" $volumes | trim | nindent 4 }}
+{{- end -}}
+
+{{- define "mainstay.podHash" -}}
+{{- include "mainstay.memberPod" . | sha256sum | trunc 16 -}}
+{{- end -}}
