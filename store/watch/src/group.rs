@@ -20,6 +20,13 @@ const BATCH_EVENTS_MAX: usize = 16 << 10;
 /// If one revision could need more references than this, only some of the watches get it at a time.
 const REVISION_EVENTS_MAX: usize = 256 << 10;
 
+/// With this many watches of the same key on one stream, a burst of writes is too much for etcd's buffer of 128 responses.
+/// etcd then merges revisions, so no client can rely on single ones. With fewer than about 20 watches, it does not.
+const CROWD_WATCHES_MIN: usize = 64;
+
+/// If the live watches of such keys would need more responses at once, their stream does not keep up.
+const CROWD_RESPONSES_MAX: usize = 1024;
+
 /// Watches that get their events together, from one walk over the revisions.
 #[derive(Debug, Default)]
 pub(crate) struct Group {
@@ -116,6 +123,7 @@ impl Group {
     /// Collects the events of the revisions for each watch. `header_revision` is the revision in the
     /// header of the responses. It is `None` for live watches. As in etcd, they get one response for each
     /// revision, in the order of revisions: many clients read only the first event of a response.
+    /// Only [a burst for a crowd of watches](CROWD_WATCHES_MIN) is merged.
     ///
     /// An event at or below `compact_revision` is sent without its previous record, even if that record
     /// is still known. etcd does the same: it reads the previous record only when it sends the event,
@@ -136,6 +144,7 @@ impl Group {
             bytes: 0,
             responses: 0,
         };
+        let is_merged = header_revision.is_some() || self.is_burst_for_crowd(revisions);
         for revision in revisions {
             if collected.events >= BATCH_EVENTS_MAX || !self.can_collect(revision) {
                 collected.processed_all = false;
@@ -149,15 +158,29 @@ impl Group {
                 &mut collected,
             );
             collected.last = Some(revision.main);
-            if header_revision.is_none() {
+            if !is_merged {
                 collected.responses +=
                     respond(watchers, &mut watches_with_events, revision.main, out);
             }
         }
-        if let Some(revision) = header_revision {
+        if let Some(revision) = header_revision.or(collected.last) {
             collected.responses += respond(watchers, &mut watches_with_events, revision, out);
         }
         collected
+    }
+
+    fn is_burst_for_crowd(&self, revisions: &[Arc<Revision>]) -> bool {
+        let crowd = |revision: &Arc<Revision>| {
+            let mut watches_of_events = revision.events.iter().map(|event| {
+                let mut watches = 0;
+                self.by_scope.visit(&event.key, |ids| watches += ids.len());
+                watches
+            });
+            watches_of_events.find(|watches| *watches >= CROWD_WATCHES_MIN)
+        };
+        self.watches.len() >= CROWD_WATCHES_MIN
+            && revisions.len() > 1
+            && revisions.iter().filter_map(crowd).sum::<usize>() > CROWD_RESPONSES_MAX
     }
 
     fn match_revision(

@@ -74,3 +74,29 @@ async fn live_watches_get_one_revision_in_each_response_in_the_order_of_revision
         assert_eq!(found, (i64::from(name == "b"), expected, 1));
     }
 }
+
+#[tokio::test]
+async fn only_a_burst_for_many_watches_of_one_key_is_merged() {
+    // Watches of the key, other watches, revisions, and the events in each response.
+    for (watches, others, revisions, expected) in [
+        (1, 0, 500, 1),
+        (1, 500, 50, 1),
+        (63, 1, 50, 1),
+        (100, 0, 10, 1),
+        (100, 0, 11, 11),
+    ] {
+        let mut harness = Harness::new(options());
+        let mut client = Client::new(&harness);
+        for name in [vec!["k"; watches], vec!["other"; others]].concat() {
+            client.create(key(name)).await;
+            assert!(client.next().await.created);
+        }
+        harness.commit(&vec![vec![("k", Some("value"))]; revisions]);
+        for _ in 0..watches * revisions / expected {
+            let response = client.next().await;
+            assert_eq!(response.events.len(), expected, "{watches}, {revisions}");
+            let last = response.events.last().unwrap().kv.as_ref().unwrap();
+            assert_eq!(revision(&response), last.mod_revision);
+        }
+    }
+}
