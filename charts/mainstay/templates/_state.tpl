@@ -111,7 +111,7 @@ new one, so a wrong image can be corrected.
 {{- end -}}
 {{- /* The Job would fail on their data, and be tried again at each upgrade until the volumes are lost. */ -}}
 {{- if and .Values.restore.file $hasVolume (not $set) -}}
-{{- fail (printf "restore.file is only for a new cluster, and volumes of %s exist. If they are left from a failed restore, delete them. If you need their data, clear restore.file" $name) -}}
+{{- fail (printf "restore.file is only for a new cluster, and volumes of %s exist. Clear restore.file to keep their data. If they are left from a failed restore, delete them" $name) -}}
 {{- end -}}
 {{- range $claims -}}
 {{- $fixed := dig "metadata" "annotations" "mainstay.dev/fixed" "" . -}}
