@@ -2,11 +2,11 @@
 //! each product. With `--soak-seconds`, Mainstay then grows to three members and goes through faults (`soak.rs`).
 
 mod link;
-mod machine;
+pub mod machine;
 mod members;
-mod pods;
+pub mod pods;
 mod soak;
-mod traffic;
+pub mod traffic;
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -119,7 +119,7 @@ fn measure(product: &Product, pods: &Pods, options: &Options) -> Result<Figures>
         "load, objects/s",
         count / timed(|| block_on(traffic.load()))?,
     );
-    wait_until_idle(&members)?;
+    wait_until_idle(members.pid()?)?;
     figures.add(
         "disk after the load, MiB",
         members.store_bytes(0) as f64 / MIB,
@@ -153,7 +153,7 @@ fn measure(product: &Product, pods: &Pods, options: &Options) -> Result<Figures>
     }
     let time = Duration::from_secs(options.seconds);
     figures.add("updates/s", block_on(traffic.update_for(time))?);
-    wait_until_idle(&members)?;
+    wait_until_idle(members.pid()?)?;
     if runs("backup") {
         back_up(
             &members,
@@ -168,7 +168,7 @@ fn measure(product: &Product, pods: &Pods, options: &Options) -> Result<Figures>
     }
     if runs("delete") {
         block_on(traffic.delete_and_compact())?;
-        wait_until_idle(&members)?;
+        wait_until_idle(members.pid()?)?;
         figures.add(
             "disk after delete and compaction, MiB",
             members.store_bytes(0) as f64 / MIB,
@@ -227,9 +227,8 @@ fn timed(work: impl FnOnce() -> Result<()>) -> Result<f64> {
     Ok(began.elapsed().as_secs_f64())
 }
 
-/// Waits until the first member has had a second with nearly no work.
-fn wait_until_idle(members: &Members) -> Result<()> {
-    let pid = members.pid()?;
+/// Waits until a member has had a second with nearly no work.
+pub fn wait_until_idle(pid: u32) -> Result<()> {
     let mut last = (Instant::now(), process::cpu_time(pid)?);
     let waited = process::wait_until("the member is idle", IDLE_LIMIT, || {
         if last.0.elapsed() < Duration::from_secs(1) {

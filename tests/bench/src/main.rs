@@ -14,6 +14,7 @@ mod certificates;
 mod chart;
 mod client;
 mod goals;
+mod kubernetes;
 mod large;
 mod library;
 mod product;
@@ -64,6 +65,15 @@ struct Options {
 enum Command {
     /// Measure the cost of continuous backup, and the time of a restore from it
     Archive,
+    /// Measure the leases, reads and lists of a large Kubernetes cluster, and a real API server
+    Kubernetes {
+        /// Do not measure etcd, and print no ratios
+        #[arg(long)]
+        alone: bool,
+        /// Instead, check that members with this much memory survive leases and lists. This needs root
+        #[arg(long)]
+        memory_mib: Option<u64>,
+    },
     /// Measure a store of gigabytes, with objects and requests like those of Kubernetes
     Large(large::Options),
     /// Measure hundreds of stores in one cluster, and etcd with as many prefixes
@@ -97,6 +107,7 @@ fn run(options: Options) -> Result<()> {
         Some(Command::Archive | Command::Client | Command::Large(_) | Command::Stores(_)) => {
             Vec::new()
         }
+        Some(Command::Kubernetes { .. }) => kubernetes::LOADS.iter().collect(),
         Some(Command::Threads) => threads::LOADS.iter().collect(),
         Some(Command::Goals) => goals::workloads(),
         None => WORKLOADS.iter().collect(),
@@ -122,12 +133,21 @@ fn run(options: Options) -> Result<()> {
         rounds: options.rounds,
         scale: options.scale,
         reference: options.against.clone(),
+        is_alone: matches!(
+            options.command,
+            Some(Command::Kubernetes { alone: true, .. })
+        ),
     };
     let report = match &options.command {
         Some(Command::Archive) => return archive::run(options.rounds, options.scale),
         Some(Command::Large(large)) => return large::run(large),
         Some(Command::Stores(stores)) => return stores::run(stores, options.rounds),
         Some(Command::Client) => return library::run(options.rounds),
+        Some(Command::Kubernetes { memory_mib, alone }) => match memory_mib {
+            Some(mebibytes) => return kubernetes::memory::run(*mebibytes, plan.scale),
+            None if *alone => return plan.measure().map(drop),
+            None => kubernetes::table(&plan.measure()?, plan.scale),
+        },
         Some(Command::Threads) => threads::table(&plan.measure()?, plan.scale),
         Some(Command::Goals) => goals::run(&plan, options.is_selected(goals::heartbeats::ROW))?,
         None => {

@@ -13,11 +13,11 @@ use xtask::paths;
 
 use crate::certificates::Certificates;
 use crate::client::{Client, Summary, block_on};
-use crate::readings::{QUANTITIES, Readings};
+use crate::readings::Readings;
 use crate::workloads::{ClusterSetup, Workload, fill};
 
 /// The time limit for the start of members. It is long enough for a million keys on disk.
-const START_LIMIT: Duration = Duration::from_secs(180);
+pub const START_LIMIT: Duration = Duration::from_secs(180);
 /// How often the log output of a starting member is read to see whether it serves clients. The interval is
 /// short because the whole start may take less than a second.
 const START_POLL: Duration = Duration::from_millis(1);
@@ -50,12 +50,12 @@ pub fn clear_folder(name: &str) -> Result<PathBuf> {
     Ok(folder)
 }
 
-/// A running cluster of three members, and a client that sends requests to it.
+/// A running cluster, and a client that sends requests to it.
 pub struct RunningCluster {
     pub client: Client,
-    cluster: Cluster,
+    pub cluster: Cluster,
     config: ClusterConfig,
-    scale: f64,
+    pub scale: f64,
 }
 
 impl RunningCluster {
@@ -69,15 +69,20 @@ impl RunningCluster {
         let folder = clear_folder(product.name)?;
         let certificates = match setup {
             ClusterSetup::Tls => Some(Certificates::new(&folder)?),
-            ClusterSetup::Empty | ClusterSetup::Unshared | ClusterSetup::MillionKeys => None,
+            _ => None,
         };
         // A million keys need more than the default quota of 2 GiB.
         let mut flags = vec!["--quota-backend-bytes=8589934592".to_owned()];
         flags.extend(certificates.iter().flat_map(Certificates::member_flags));
+        let members = if setup == ClusterSetup::OneMember {
+            1
+        } else {
+            MEMBERS
+        };
         let config = ClusterConfig {
             program: product.program.clone(),
             folder: folder.clone(),
-            ports: (0..MEMBERS)
+            ports: (0..members)
                 .map(|_| Ok((free_port()?, free_port()?)))
                 .collect::<Result<_>>()?,
             token: "bench".to_owned(),
@@ -110,16 +115,13 @@ impl RunningCluster {
     /// Runs workloads, then stops the members.
     pub fn measure(mut self, workloads: &[&Workload], readings: &mut Readings) -> Result<()> {
         for workload in workloads {
-            (workload.run)(&mut self, readings)
+            let mut own = Readings::default();
+            (workload.run)(&mut self, &mut own)
                 .with_context(|| format!("workload {}", workload.name))?;
-            for quantity in QUANTITIES {
-                if quantity.key.split('.').next() == Some(workload.name)
-                    && let Some(value) = readings.0.get(quantity.key)
-                {
-                    let (decimals, unit) = (quantity.decimals, quantity.unit);
-                    println!("  {:<14} {value:>12.decimals$} {unit}", quantity.key);
-                }
+            for (key, value) in &own.0 {
+                println!("  {key:<40} {value:>12.3}");
             }
+            readings.0.extend(own.0);
         }
         self.stop()
     }
@@ -167,16 +169,18 @@ impl RunningCluster {
 
     /// The endpoint of the leader.
     pub fn find_leader(&self) -> Result<String> {
-        block_on(async {
-            for endpoint in self.cluster.endpoints() {
-                let mut client = etcd_client::Client::connect([&endpoint], None).await?;
-                let status = client.status().await?;
-                if status.header().map(|header| header.member_id()) == Some(status.leader()) {
-                    return Ok(endpoint);
-                }
+        block_on(self.leader())
+    }
+
+    pub async fn leader(&self) -> Result<String> {
+        for endpoint in self.cluster.endpoints() {
+            let mut client = etcd_client::Client::connect([&endpoint], None).await?;
+            let status = client.status().await?;
+            if status.header().map(|header| header.member_id()) == Some(status.leader()) {
+                return Ok(endpoint);
             }
-            bail!("the cluster has no leader")
-        })
+        }
+        bail!("the cluster has no leader")
     }
 
     /// Restarts one follower while the other members run, so that there is no election. Returns the time

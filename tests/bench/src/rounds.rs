@@ -18,6 +18,8 @@ pub struct Plan {
     pub scale: f64,
     /// A server that takes the place of etcd.
     pub reference: Option<PathBuf>,
+    /// Whether only Mainstay is measured.
+    pub is_alone: bool,
 }
 
 impl Plan {
@@ -35,14 +37,16 @@ impl Plan {
             for setup in ClusterSetup::ALL {
                 let mut workloads = self.workloads.clone();
                 workloads.retain(|workload| workload.setup == setup);
-                if workloads.is_empty() {
-                    continue;
-                }
-                // Alternate the order, so that a machine that gets slower does not favour one product.
-                for index in if round % 2 == 0 { [0, 1] } else { [1, 0] } {
-                    println!("round {}, {}", round + 1, products[index].name);
-                    RunningCluster::start(&products[index], setup, &peers, self.scale)?
-                        .measure(&workloads, &mut readings[index])?;
+                for workloads in workloads.chunk_by(|_, _| setup != ClusterSetup::Unshared) {
+                    // Alternate the order, so that a machine that gets slower does not favour one product.
+                    for index in if round % 2 == 0 { [0, 1] } else { [1, 0] } {
+                        if index == 0 && self.is_alone {
+                            continue;
+                        }
+                        println!("round {}, {}", round + 1, products[index].name);
+                        RunningCluster::start(&products[index], setup, &peers, self.scale)?
+                            .measure(workloads, &mut readings[index])?;
+                    }
                 }
             }
             rounds.push(readings);

@@ -4,10 +4,10 @@
 //! additional cores would help: if only one thread can do some work, that thread limits the throughput
 //! on any machine.
 
-mod cpu_times;
-mod http2;
-mod lean_client;
-mod table;
+pub mod cpu_times;
+pub mod http2;
+pub mod lean_client;
+pub mod table;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;

@@ -23,6 +23,8 @@ pub enum ClusterSetup {
     Empty,
     /// Like `Empty`, for one workload that must not see the data of other workloads.
     Unshared,
+    /// Like `Empty`, with one member instead of three.
+    OneMember,
     /// No data. Clients and peers use TLS with client certificates.
     Tls,
     /// A million keys, no TLS.
@@ -30,7 +32,7 @@ pub enum ClusterSetup {
 }
 
 impl ClusterSetup {
-    pub const ALL: [ClusterSetup; 4] = [Empty, Unshared, Tls, MillionKeys];
+    pub const ALL: [ClusterSetup; 5] = [Empty, Unshared, OneMember, Tls, MillionKeys];
 }
 
 pub struct Workload {
@@ -58,7 +60,7 @@ pub const fn workload(
     }
 }
 
-use ClusterSetup::{Empty, MillionKeys, Tls, Unshared};
+use ClusterSetup::{Empty, MillionKeys, OneMember, Tls, Unshared};
 
 /// All workloads, in the order in which they run. `restart` is the last one of its setup, because it
 /// restarts the cluster.

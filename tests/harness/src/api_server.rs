@@ -24,7 +24,7 @@ pub struct ApiServer {
     pub process: Background,
     /// The kubeconfig of an administrator.
     pub kubeconfig: PathBuf,
-    address: SocketAddr,
+    pub address: SocketAddr,
 }
 
 impl ApiServer {

@@ -52,13 +52,17 @@ pub struct Pods {
 
 impl Pods {
     pub fn new(gigabytes: f64) -> Pods {
+        Pods::with_count((gigabytes * 1e9) as u64 / OBJECT_BYTES as u64)
+    }
+
+    pub fn with_count(count: u64) -> Pods {
         let text = HEAD.bytes().chain(VARIABLE.bytes().cycle());
         let template: Vec<u8> = text.take(OBJECT_BYTES).collect();
         let places = |mark| Vec::from_iter((0..OBJECT_BYTES).filter(|at| template[*at] == mark));
         let shared_digits = places(b'@');
         let deployments = (0..DEPLOYMENTS).map(|number| fill(&template, &shared_digits, number));
         Pods {
-            count: (gigabytes * 1e9) as u64 / OBJECT_BYTES as u64,
+            count,
             deployments: Arc::new(deployments.collect()),
             own_digits: Arc::new(places(b'#')),
         }

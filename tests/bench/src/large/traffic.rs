@@ -38,12 +38,7 @@ impl Traffic {
     }
 
     async fn connect(&self) -> Result<Channel> {
-        let endpoint =
-            Endpoint::from_shared(self.url.clone())?.initial_stream_window_size(WINDOW_BYTES);
-        Ok(endpoint
-            .initial_connection_window_size(WINDOW_BYTES)
-            .connect()
-            .await?)
+        connect(self.url.clone()).await
     }
 
     async fn kv(&self) -> Result<KvClient<Channel>> {
@@ -189,20 +184,7 @@ impl Traffic {
 
     /// Returns only with an error.
     async fn watch(&self) -> Result<()> {
-        let create = pb::WatchCreateRequest {
-            key: PREFIX.into(),
-            range_end: PREFIX_END.into(),
-            prev_kv: true,
-            ..Default::default()
-        };
-        let request = pb::WatchRequest {
-            request_union: Some(watch_request::RequestUnion::CreateRequest(create)),
-        };
-        let requests =
-            futures::StreamExt::chain(futures::stream::iter([request]), futures::stream::pending());
-        let mut client =
-            WatchClient::new(self.connect().await?).max_decoding_message_size(usize::MAX);
-        let mut responses = client.watch(requests).await?.into_inner();
+        let mut responses = watch_with_previous(self.connect().await?, PREFIX, PREFIX_END).await?;
         while responses
             .message()
             .await?
@@ -253,6 +235,34 @@ impl Traffic {
     }
 }
 
+pub async fn connect(url: String) -> Result<Channel> {
+    let endpoint = Endpoint::from_shared(url)?.initial_stream_window_size(WINDOW_BYTES);
+    Ok(endpoint
+        .initial_connection_window_size(WINDOW_BYTES)
+        .connect()
+        .await?)
+}
+
+pub async fn watch_with_previous(
+    channel: Channel,
+    key: &'static str,
+    end: &'static str,
+) -> Result<tonic::Streaming<pb::WatchResponse>> {
+    let create = pb::WatchCreateRequest {
+        key: key.into(),
+        range_end: end.into(),
+        prev_kv: true,
+        ..Default::default()
+    };
+    let request = pb::WatchRequest {
+        request_union: Some(watch_request::RequestUnion::CreateRequest(create)),
+    };
+    let requests =
+        futures::StreamExt::chain(futures::stream::iter([request]), futures::stream::pending());
+    let mut client = WatchClient::new(channel).max_decoding_message_size(usize::MAX);
+    Ok(client.watch(requests).await?.into_inner())
+}
+
 fn all_pods() -> pb::RangeRequest {
     pb::RangeRequest {
         key: PREFIX.into(),
@@ -261,7 +271,7 @@ fn all_pods() -> pb::RangeRequest {
     }
 }
 
-async fn revision(kv: &mut KvClient<Channel>) -> Result<i64> {
+pub async fn revision(kv: &mut KvClient<Channel>) -> Result<i64> {
     let get = pb::RangeRequest {
         key: Bytes::from_static(b"missing"),
         ..Default::default()
@@ -276,7 +286,7 @@ async fn revision(kv: &mut KvClient<Channel>) -> Result<i64> {
 }
 
 /// Like the API server, compacts to the revision of the previous round. Returns only with an error.
-async fn compact_regularly(mut kv: KvClient<Channel>) -> Result<()> {
+pub async fn compact_regularly(mut kv: KvClient<Channel>) -> Result<()> {
     let mut compacted = 0;
     loop {
         let revision = revision(&mut kv).await?;

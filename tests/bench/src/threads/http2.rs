@@ -35,6 +35,27 @@ const POST_HTTP: [u8; 2] = [0x83, 0x86];
 /// [`POST_HTTP`], and the four fields that [`first_headers`] has added to the dynamic table.
 const INDEXED_HEADERS: [u8; 6] = [0x83, 0x86, 0x80 | 65, 0x80 | 64, 0x80 | 63, 0x80 | 62];
 
+/// The longest request.
+const FRAME_BYTES: usize = 16 << 10;
+/// The compression flag and the length of a gRPC message.
+const PREFIX_BYTES: usize = 5;
+
+/// The requests of a connection, and what happens with their responses.
+pub trait Calls {
+    /// With its gRPC prefix. The calls end when there is no request, and none waits for its response.
+    fn next_request(&mut self, stream: u32) -> Option<Bytes>;
+
+    fn take_response(&mut self, _stream: u32, _message: &[u8]) -> Result<()> {
+        Ok(())
+    }
+}
+
+impl Calls for std::slice::Iter<'_, Bytes> {
+    fn next_request(&mut self, _: u32) -> Option<Bytes> {
+        self.next().cloned()
+    }
+}
+
 pub struct Connection {
     socket: TcpStream,
     received: BytesMut,
@@ -66,53 +87,64 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Makes one call for each message. `calls_max` limits how many calls run at the same time. Each
+    /// `calls_max` limits how many calls run at the same time. Each
     /// message and each response must fit into one frame of 16 KiB.
-    pub async fn call(&mut self, path: &str, messages: &[Bytes], calls_max: usize) -> Result<()> {
+    pub async fn call(
+        &mut self,
+        path: &str,
+        calls: &mut impl Calls,
+        calls_max: usize,
+    ) -> Result<()> {
         let first_headers = first_headers(path);
         (self.responses, self.messages) = (0, 0);
         let mut sent = 0;
-        while self.responses < messages.len() {
-            while let Some(message) = messages.get(sent)
-                && sent < self.responses + calls_max
-                && message.len() <= self.send_window
+        loop {
+            while sent < self.responses + calls_max
+                && self.send_window >= FRAME_BYTES
+                && let Some(message) = calls.next_request(self.next_stream)
             {
                 let headers = match sent {
                     0 => &first_headers[..],
                     _ => &INDEXED_HEADERS,
                 };
                 self.put_frame(HEADERS, END_HEADERS, self.next_stream, headers);
-                self.put_frame(DATA, END_STREAM, self.next_stream, message);
+                self.put_frame(DATA, END_STREAM, self.next_stream, &message);
                 self.next_stream += 2;
                 self.send_window -= message.len();
                 sent += 1;
+            }
+            if sent == self.responses && self.send_window >= FRAME_BYTES {
+                break;
             }
             self.flush().await?;
             self.received.reserve(READ_BYTES);
             let count = self.socket.read_buf(&mut self.received).await?;
             ensure!(count > 0, "the server has closed the connection");
-            self.handle_frames()?;
+            self.handle_frames(calls)?;
         }
         let failed = self.responses.saturating_sub(self.messages);
         ensure!(failed == 0, "{failed} calls of {path} have failed");
         self.flush().await
     }
 
-    fn handle_frames(&mut self) -> Result<()> {
+    fn handle_frames(&mut self, calls: &mut impl Calls) -> Result<()> {
         while let Some(&[a, b, c, kind, flags, d, e, f, g]) = self.received.first_chunk() {
             let length = FRAME_HEADER_BYTES + u32::from_be_bytes([0, a, b, c]) as usize;
             if self.received.len() < length {
                 break;
             }
-            let is_for_connection = [d, e, f, g] == [0; 4];
+            let stream = u32::from_be_bytes([d, e, f, g]);
             let frame = self.received.split_to(length);
             let mut payload = &frame[FRAME_HEADER_BYTES..];
             match kind {
-                DATA if !payload.is_empty() => self.messages += 1,
+                DATA if !payload.is_empty() => {
+                    self.messages += 1;
+                    calls.take_response(stream, payload.get(PREFIX_BYTES..).unwrap_or_default())?;
+                }
                 HEADERS if flags & END_STREAM != 0 => self.responses += 1,
                 SETTINGS if flags & ACK == 0 => self.put_frame(SETTINGS, ACK, 0, &[]),
                 PING if flags & ACK == 0 => self.put_frame(PING, ACK, 0, payload),
-                WINDOW_UPDATE if is_for_connection => {
+                WINDOW_UPDATE if stream == 0 => {
                     self.send_window += payload.try_get_u32()? as usize;
                 }
                 // With the code 0, the server only says that it needs no more of the request.

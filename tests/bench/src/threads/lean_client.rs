@@ -33,7 +33,9 @@ impl LeanClient {
         let clients = CLIENTS.div_ceil(self.connections.len());
         let share = messages.len().div_ceil(self.connections.len()).max(1);
         let shares = self.connections.iter_mut().zip(messages.chunks(share));
-        let calls = shares.map(|(connection, messages)| connection.call(&path, messages, clients));
+        let calls = shares.map(async |(connection, messages)| {
+            connection.call(&path, &mut messages.iter(), clients).await
+        });
         try_join_all(calls).await?;
         Ok(())
     }

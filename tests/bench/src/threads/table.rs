@@ -12,6 +12,8 @@ use crate::report::{Spread, compare_values, describe_goal, describe_run};
 pub const SCALING_THREADS: [&str; 3] = ["client", "scan", "blocking"];
 /// A thread is not shown if its CPU time, divided by that of all threads of etcd, is less than this.
 const MIN_RATIO: f64 = 0.002;
+pub const HEAD: &str = "| request | thread | etcd 3.7.1, all threads | Mainstay | ratio (min to max) | goal | maximum rate |\n\
+                        |---|---|---|---|---|---|---|";
 
 /// The CPU time of one of our threads for one request, or that of all threads together.
 pub struct Share<'a> {
@@ -39,9 +41,7 @@ pub fn table(rounds: &[[Readings; 2]], scale: f64) -> String {
         "CPU time for one request. On a machine with many cores, the busiest thread limits the \
          throughput: the last column shows how many requests a thread can process.\n"
             .to_owned(),
-        "| request | thread | etcd 3.7.1, all threads | Mainstay | ratio (min to max) | goal | maximum rate |"
-            .to_owned(),
-        "|---|---|---|---|---|---|---|".to_owned(),
+        HEAD.to_owned(),
     ];
     for load in LOADS {
         lines.extend(rows(load.name, load.about, rounds));
@@ -63,7 +63,7 @@ pub fn busiest_share<'a>(load: &str, rounds: &'a [[Readings; 2]]) -> Option<Shar
 }
 
 /// The rows of one load: all threads together, then each thread, the busiest first.
-fn rows(load: &str, about: &str, rounds: &[[Readings; 2]]) -> Vec<String> {
+pub fn rows(load: &str, about: &str, rounds: &[[Readings; 2]]) -> Vec<String> {
     let row = |share: &Share<'_>| {
         let (cells, ratio) = compare_values(&share.pairs, 2, "us")?;
         let rates = share.pairs.iter().map(|[_, ours]| 1e6 / ours);

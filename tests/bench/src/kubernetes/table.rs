@@ -1,0 +1,60 @@
+//! Formats the results of `cargo xtask bench kubernetes`.
+
+use super::{API_SERVER, LOADS, costs};
+use crate::readings::Readings;
+use crate::report::{collect_pairs, compare_values, describe_run};
+use crate::threads;
+
+/// The key of each reading, its name, its decimals and its unit.
+const QUANTITIES: [(&str, &str, usize, &str); 11] = [
+    ("rate", "throughput", 0, "/s"),
+    ("p99", "p99 latency", 1, "ms"),
+    (
+        "failover",
+        "p99 in the 60 s around a killed leader",
+        0,
+        "ms",
+    ),
+    ("cores", "CPU of three members", 2, "cores"),
+    ("cpu", "server CPU per request", 0, "us"),
+    ("calls", "system calls per request", 2, ""),
+    ("writes", "write calls per request", 2, ""),
+    ("switches", "context switches per request", 2, ""),
+    ("first", "first `RangeStream`", 0, "/s"),
+    ("repeated", "repeated `RangeStream`", 0, "/s"),
+    ("pages", "then in pages of 10,000", 0, "/s"),
+];
+
+pub fn table(rounds: &[[Readings; 2]], scale: f64) -> String {
+    let mut lines = vec![
+        "| load | quantity | etcd 3.7.1 | Mainstay | ratio (min to max) |\n|---|---|---|---|---|"
+            .to_owned(),
+    ];
+    for load in LOADS {
+        for (key, name, decimals, unit) in QUANTITIES {
+            let pairs = collect_pairs(&format!("{}.{key}", load.name), rounds);
+            if let Some((cells, _)) = compare_values(&pairs, decimals, unit) {
+                lines.push(format!("| {} | {name} | {cells} |", load.about));
+            }
+        }
+    }
+    let restarts = collect_pairs(&format!("{API_SERVER}.restarts"), rounds);
+    if let Some([etcd, ours]) = restarts
+        .into_iter()
+        .reduce(|a, b| [a[0] + b[0], a[1] + b[1]])
+    {
+        lines.push(format!(
+            "| API server, all rounds | watches that start again | {etcd} | {ours} | |"
+        ));
+    }
+    lines.push(format!("\n{}", threads::table::HEAD));
+    for load in LOADS {
+        lines.extend(threads::table::rows(
+            &costs::threads_of(load.name),
+            load.about,
+            rounds,
+        ));
+    }
+    lines.push(describe_run(rounds.len(), scale));
+    lines.join("\n")
+}
