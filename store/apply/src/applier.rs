@@ -105,7 +105,7 @@ impl Applier {
         let store = self.applied_state.store();
         let mut sample = keys.iter().step_by(CACHE_CHECK_STEP);
         match keys.len() > 1 && sample.any(|key| !store.is_cached(key)) {
-            true => keys.into_iter().cloned().collect(),
+            true => store.worth_reading_ahead(keys),
             false => Vec::new(),
         }
     }

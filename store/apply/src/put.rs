@@ -48,16 +48,18 @@ pub(crate) fn execute(
     reads: &mut ResponseReads,
 ) -> Result<PutResponse, Failure> {
     let wants_prev = reads.needs_previous(mutation, (&request.key, &Bytes::new()), request.prev_kv);
-    let old_meta = mutation.key_meta(&request.key);
     let (mut value, mut lease) = (request.value.clone(), request.lease);
     if request.ignore_value {
         value = current_value(mutation, &request.key)?;
     }
     if request.ignore_lease {
-        lease = old_meta.ok_or(ApplyError::KeyNotFound)?.lease;
+        lease = mutation
+            .key_meta(&request.key)
+            .ok_or(ApplyError::KeyNotFound)?
+            .lease;
     }
     let prev = mutation.put(&request.key, value, lease, wants_prev)?;
-    let old_lease = old_meta.map_or(0, |meta| meta.lease);
+    let old_lease = prev.as_ref().map_or(0, |kv| kv.lease);
     if old_lease != lease {
         attachments.push(Attachment {
             key: request.key.clone(),

@@ -59,6 +59,8 @@ struct Settings {
     /// With these options RocksDB reads only from memory, and returns an error instead of reading a
     /// file.
     memory_only: ReadOptions,
+    /// With these options RocksDB adds no block to its cache.
+    uncached: ReadOptions,
 }
 
 impl Db {
@@ -99,11 +101,14 @@ impl Db {
     fn new(rocks: DB, options: RocksOptions, write_options: WriteOptions) -> Db {
         let mut memory_only = ReadOptions::default();
         memory_only.set_read_tier(ReadTier::BlockCache);
+        let mut uncached = ReadOptions::default();
+        uncached.fill_cache(false);
         let settings = Settings {
             options,
             write_options,
             read_options: ReadOptions::default(),
             memory_only,
+            uncached,
         };
         Db {
             rocks: Arc::new(rocks),

@@ -4,7 +4,7 @@ use std::{fmt, path::PathBuf, sync::Arc};
 
 use mainstay_rocksdb::Cache;
 
-/// Default size of the block cache in bytes.
+/// Default size of each of the two caches in bytes.
 pub const CACHE_BYTES: usize = 64 << 20;
 /// Default size of a memtable in bytes.
 pub const WRITE_BUFFER_BYTES: usize = 32 << 20;
@@ -18,6 +18,8 @@ pub struct Options {
     /// Whether checkpoints of the index are written to disk, so that the next start is fast.
     pub checkpoint: bool,
     pub cache: BlockCache,
+    /// Memory for the records that are in use.
+    pub record_cache_bytes: usize,
     /// Size of a memtable in bytes. RocksDB flushes a full one.
     pub write_buffer_bytes: usize,
     /// Threads that RocksDB uses for flushes and compactions; at least two.
@@ -41,6 +43,7 @@ impl Options {
             dir: dir.into(),
             checkpoint: true,
             cache: BlockCache::new(CACHE_BYTES),
+            record_cache_bytes: CACHE_BYTES,
             write_buffer_bytes: WRITE_BUFFER_BYTES,
             background_threads: 2,
             open_files_max: OPEN_FILES_MAX,

@@ -6,6 +6,7 @@ pub(crate) mod database;
 pub(crate) mod inner;
 pub(crate) mod parallel;
 pub(crate) mod pending;
+pub(crate) mod record_cache;
 pub(crate) mod removal_backlog;
 pub(crate) mod removal_delays;
 pub(crate) mod stats;

@@ -56,6 +56,28 @@ impl Db {
 impl RecordReader<'_> {
     /// Like [`Db::record`].
     pub fn read(&mut self, revision: Revision) -> Result<Option<Record>, Error> {
+        let row = self.read_row(revision, &self.db.settings.read_options)?;
+        row.map(|row| Record::decode(revision, row)).transpose()
+    }
+
+    /// The encoded record, for a caller that caches it. RocksDB does not also keep a block that has little else.
+    pub fn read_to_keep(
+        &mut self,
+        revision: Revision,
+        value_len: u32,
+    ) -> Result<Option<Bytes>, Error> {
+        let settings = &self.db.settings;
+        match value_len as usize > BLOCK_BYTES / 2 {
+            true => self.read_row(revision, &settings.uncached),
+            false => self.read_row(revision, &settings.read_options),
+        }
+    }
+
+    fn read_row(
+        &mut self,
+        revision: Revision,
+        lookup: &ReadOptions,
+    ) -> Result<Option<Bytes>, Error> {
         let is_near = revision > self.last && revision.main.abs_diff(self.last.main) <= NEAR;
         self.near_reads = match is_near {
             true => self.near_reads.saturating_add(1),
@@ -66,12 +88,17 @@ impl RecordReader<'_> {
             if self.move_to(revision)
                 && let Some(row) = self.rows.as_ref().and_then(|rows| rows.value())
             {
-                return Record::decode(revision, Bytes::copy_from_slice(row)).map(Some);
+                return Ok(Some(Bytes::copy_from_slice(row)));
             }
             self.near_reads = 0;
         }
         // Use a lookup. It also finds a record that the iterator did not reach.
-        self.db.record(revision)
+        let key = record_key(revision);
+        let row = self
+            .db
+            .rocks
+            .get_pinned_opt(self.db.prefix.add(&key), lookup)?;
+        Ok(row.map(|row| Bytes::copy_from_slice(&row)))
     }
 
     /// Moves the iterator to a record. Returns false if the record is not near, if a large row is

@@ -2,7 +2,8 @@
 
 use mainstay_rocksdb::{BlockBasedOptions, DBCompressionType, LogLevel, Options as RocksOptions};
 
-use crate::options::Options;
+use super::Db;
+use crate::{error::Error, options::Options};
 
 /// Maximum number of memtables. RocksDB stops all writes while this many wait for their flush.
 const WRITE_BUFFERS: i32 = 4;
@@ -22,6 +23,20 @@ const WINDOW_BITS: i32 = -14;
 const INDEX_RESTART_INTERVAL: i32 = 8;
 /// Number of info logs that RocksDB keeps.
 const INFO_LOGS: usize = 2;
+
+impl Db {
+    /// Sets whether new tables of the lowest level are compressed like the upper ones.
+    pub fn compress_fast(&self, is_fast: bool) -> Result<(), Error> {
+        let (method, dictionary) = match is_fast {
+            true => ("kLZ4Compression", "{enabled=false}"),
+            false => ("kZSTD", "{enabled=true}"),
+        };
+        Ok(self.rocks.set_options(&[
+            ("bottommost_compression", method),
+            ("bottommost_compression_opts", dictionary),
+        ])?)
+    }
+}
 
 pub(super) fn rocks_options(options: &Options) -> RocksOptions {
     let mut rocks = RocksOptions::default();

@@ -76,6 +76,11 @@ impl Accounting {
         )
     }
 
+    /// The bytes that later compactions will free.
+    pub fn history_bytes(&self) -> u64 {
+        self.compactable_bytes_after().saturating_sub(self.freed)
+    }
+
     pub fn logical_bytes(&self) -> i64 {
         i64::try_from(self.written.saturating_sub(self.freed)).unwrap_or(i64::MAX)
     }

@@ -1,12 +1,13 @@
 //! What the index knows about single keys, and whether their values are in the cache.
 
-use std::ops::ControlFlow;
+use std::{collections::HashSet, ops::ControlFlow};
 
 use bytes::Bytes;
 
 use crate::{
-    format::{revision::Revision, schema},
+    format::schema,
     index::{Latest, bounds::Bounds},
+    shared::record_cache::entry_bytes,
     store::Store,
 };
 
@@ -31,6 +32,10 @@ pub struct RangeSize {
 
 /// Keys that are measured each time the index lock is taken.
 const MEASURED_KEYS: u64 = 4096;
+/// Apply waits for the records that are read ahead, although it may need none of them. So they have at most this size, and
+/// this part of the cache.
+const READ_AHEAD_BYTES_MAX: usize = 16 << 20;
+const READ_AHEAD_DIVISOR: usize = 8;
 
 impl Latest {
     pub fn key_meta(&self) -> Option<KeyMeta> {
@@ -78,21 +83,48 @@ impl Store {
 
     /// Whether the latest value of a key can be read without the disk; true if the key does not exist.
     pub fn is_cached(&self, key: &[u8]) -> bool {
-        let row = self.row_of_value(key);
-        row.is_none_or(|row| self.inner().db.is_cached(&schema::record_key(row)))
+        let row = self.uncached_record(key);
+        row.is_none_or(|row| {
+            self.inner()
+                .db
+                .is_cached(&schema::record_key(row.revision()))
+        })
     }
 
     /// Reads the latest value of a key into the cache. Ignores errors, because the later read that needs
     /// the value will report them.
     pub fn read_ahead(&self, key: &[u8]) {
-        if let Some(row) = self.row_of_value(key) {
-            drop(self.inner().db.record(row));
+        if let Some(latest) = self.uncached_record(key) {
+            drop(self.inner().record(latest.revision()));
         }
     }
 
-    fn row_of_value(&self, key: &[u8]) -> Option<Revision> {
+    /// The first keys whose values are not cached, each once. They are so few that all stay in the cache until they are used.
+    pub fn worth_reading_ahead<'k>(&self, keys: impl IntoIterator<Item = &'k Bytes>) -> Vec<Bytes> {
+        let cache_bytes = self.inner().database().options.record_cache_bytes;
+        let bytes_max = READ_AHEAD_BYTES_MAX.min(cache_bytes / READ_AHEAD_DIVISOR);
+        let (mut seen, mut chosen, mut bytes) = (HashSet::new(), Vec::new(), 0);
+        for key in keys.into_iter().filter(|key| seen.insert(*key)) {
+            if let Some(latest) = self.uncached_record(key) {
+                bytes += entry_bytes(key.len() + latest.value_len as usize);
+                if bytes > bytes_max {
+                    break;
+                }
+                chosen.push(key.clone());
+            }
+        }
+        chosen
+    }
+
+    /// The memory of the cached records of all stores in this database.
+    pub fn record_cache_bytes(&self) -> u64 {
+        self.inner().database().records.bytes()
+    }
+
+    fn uncached_record(&self, key: &[u8]) -> Option<Latest> {
         let latest = self.reader().latest(key)?;
-        (!latest.is_tombstone()).then(|| latest.revision())
+        let is_cached = self.inner().cached_records().contains(latest.revision());
+        (!latest.is_tombstone() && !is_cached).then_some(latest)
     }
 
     /// Every existing key that has a lease; the lessor loads these keys when the member starts.

@@ -399,13 +399,8 @@ impl<'a> Reader<'a> {
 
     /// Reads a record that must exist.
     fn must_read(&self, key: &[u8], revision: Revision, upto: Revision) -> Result<Record, Error> {
-        let record = must_exist(
-            self.inner,
-            self.inner.db.record(revision)?,
-            key,
-            revision,
-            upto,
-        )?;
+        let found = self.inner.record(revision)?;
+        let record = must_exist(self.inner, found, key, revision, upto)?;
         self.count_work(record.value.len() as u64);
         self.memory.visit(work::of_record(record.value.len()))?;
         Ok(record)

@@ -17,7 +17,7 @@ use crate::{
     error::Error,
     options::Options,
     shared::{
-        inner::Inner, parallel::Helpers, removal_backlog::SharedBacklog,
+        inner::Inner, parallel::Helpers, record_cache::RecordCache, removal_backlog::SharedBacklog,
         removal_delays::RemovalDelays,
     },
 };
@@ -27,8 +27,11 @@ pub(crate) struct Database {
     pub path: PathBuf,
     pub options: Options,
     pub helpers: Helpers,
+    pub records: RecordCache,
     pub removal_backlog: SharedBacklog,
     pub removal_delays: RemovalDelays,
+    /// See `upkeep/compression.rs`.
+    pub compresses_fast: AtomicBool,
     /// Set while a backup keeps rows of a deleted store in the files.
     pub has_pinned_garbage: AtomicBool,
     /// Set when another database has replaced this one. Its files are removed when the last reader is gone.
@@ -75,7 +78,7 @@ pub(crate) struct Registration {
 /// Tells the thread that a store has work.
 pub(crate) struct Doorbell {
     pub database: Arc<Database>,
-    number: u64,
+    pub number: u64,
 }
 
 impl Background {
@@ -88,10 +91,12 @@ impl Background {
     ) -> Result<Arc<Background>, Error> {
         let database = Arc::new(Database {
             path,
+            records: RecordCache::new(options.record_cache_bytes)?,
             options,
             helpers: Helpers::default(),
             removal_backlog: SharedBacklog::default(),
             removal_delays: RemovalDelays::default(),
+            compresses_fast: AtomicBool::new(false),
             has_pinned_garbage: AtomicBool::new(false),
             retired: AtomicBool::new(false),
             next_number: AtomicU64::new(0),
@@ -171,6 +176,7 @@ impl Database {
 
     pub fn retire(&self) {
         self.retired.store(true, Ordering::Release);
+        self.records.close();
         for store in self.stores() {
             store.compactor.stop();
         }

@@ -16,7 +16,7 @@ use crate::{
         inner::Inner,
     },
     upkeep::{
-        checkpoint, reclaim,
+        checkpoint, compression, reclaim,
         removal::{progress, remove},
     },
 };
@@ -59,6 +59,7 @@ fn write_checkpoint(inner: &Inner) -> Result<bool, Error> {
     let (Some(database), false) = (&inner.compactor.database, is_loading) else {
         return Ok(true);
     };
+    compression::adapt(inner)?;
     inner.compactor.checkpoint_schedule.begin();
     let checkpoint_revision = checkpoint::write(inner, database)?;
     inner
@@ -75,6 +76,7 @@ fn write_checkpoint(inner: &Inner) -> Result<bool, Error> {
 
 /// Returns whether the compaction finished; false if the store is closing.
 fn compact(inner: &Inner, job: Job, hash_large: bool) -> Result<bool, Error> {
+    compression::adapt(inner)?;
     let (keys, live_keys) = {
         let tree = &inner.shared.read().index.tree;
         (tree.len(), tree.live_count())

@@ -50,6 +50,7 @@ pub(crate) fn remove_if_deleted(inner: &Inner) {
     if !inner.deleted.load(Ordering::Acquire) {
         return;
     }
+    inner.cached_records().remove_all();
     let removed = remove(&inner.db, &inner.database().path);
     if let Err(error) = removed.and_then(|()| rewrite(&inner.db, inner.database())) {
         tracing::warn!(%error, "cannot remove a deleted store; the next start tries again");

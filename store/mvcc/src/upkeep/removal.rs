@@ -88,6 +88,8 @@ fn step(
             && let Some(prev) = record.prev
         {
             batch.delete(record_key(prev));
+            // A long delete leaves its entries, and a reader can add one just after the next write of the key.
+            inner.cached_records().remove(prev);
             // A copy of the key, because a slice of the record would keep its value in memory.
             removals.push(Removal::Version(record.key.to_vec(), prev));
         }

@@ -315,7 +315,9 @@ impl Batch<'_> {
         let writes = pending.into_writes();
         writer.inner().publish(&state, &writes);
         let (mut deletes, mut put_bytes) = (0, 0);
+        let cached = writer.handle.inner.cached_records();
         for write in &writes {
+            cached.replace_previous(write, &mut writer.buffer);
             match write.latest.is_tombstone() {
                 true => deletes += 1,
                 false => put_bytes += write.record.key.len() + write.record.value.len(),

@@ -4,6 +4,7 @@ mod concurrent;
 mod damage;
 mod etcd_hash;
 mod model;
+mod record_cache;
 mod restart;
 mod size;
 mod snapshot;

@@ -21,11 +21,15 @@ fn noise(seed: u64, bytes: usize) -> Vec<u8> {
     out
 }
 
-fn key(number: u64) -> String {
+pub fn key(number: u64) -> String {
     format!("key{number:06}")
 }
 
-fn put(writer: &mut Writer, numbers: impl Iterator<Item = u64>, value: impl Fn(u64) -> Vec<u8>) {
+pub fn put(
+    writer: &mut Writer,
+    numbers: impl Iterator<Item = u64>,
+    value: impl Fn(u64) -> Vec<u8>,
+) {
     let mut batch = writer.begin();
     for number in numbers {
         let mut mutation = batch.mutate();
@@ -36,7 +40,7 @@ fn put(writer: &mut Writer, numbers: impl Iterator<Item = u64>, value: impl Fn(u
     batch.commit(Bytes::new()).unwrap();
 }
 
-fn delete(writer: &mut Writer, from: u64, end: u64) {
+pub fn delete(writer: &mut Writer, from: u64, end: u64) {
     let mut batch = writer.begin();
     let mut mutation = batch.mutate();
     let (from, end) = (key(from), key(end));
@@ -47,10 +51,14 @@ fn delete(writer: &mut Writer, from: u64, end: u64) {
 }
 
 /// Compacts everything, and waits for all background work that follows.
-fn compact(store: &Store, writer: &mut Writer) {
+pub fn compact(store: &Store, writer: &mut Writer) {
     put(writer, [999_999].into_iter(), |_| Vec::new());
+    compact_to(store, writer, store.revision());
+}
+
+fn compact_to(store: &Store, writer: &mut Writer, revision: i64) {
     let mut batch = writer.begin();
-    batch.compact(store.revision()).unwrap();
+    batch.compact(revision).unwrap();
     batch.commit(Bytes::new()).unwrap();
     let (done, wait) = mpsc::channel();
     store.when_reclaimed(move |result| done.send(result).unwrap());
@@ -102,6 +110,26 @@ fn a_compaction_frees_the_disk_without_further_writes() {
         let bytes = table_bytes(dir.path());
         assert!(bytes <= mebibytes_max * MIB, "{name}: {bytes} bytes");
     }
+}
+
+#[test]
+fn records_get_the_slow_compression_only_when_they_stay() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, mut writer) = Store::open(Options::new(dir.path())).unwrap();
+    let shared = noise(0, 3800);
+    for _ in 0..4 {
+        put(&mut writer, 0..5000, |number| {
+            [&shared[..], &noise(number + 1, 200)].concat()
+        });
+    }
+    compact_to(&store, &mut writer, store.revision() - 5000);
+    let busy = table_bytes(dir.path());
+    compact(&store, &mut writer);
+    let quiet = table_bytes(dir.path());
+    assert!(
+        busy > 10 * MIB && quiet < 5000 * 4000 / 8,
+        "{busy} and {quiet} bytes"
+    );
 }
 
 #[test]

@@ -175,15 +175,14 @@ impl Worker {
         self.observer.applying();
         let decoded = DecodedEntries::of(entries)?;
         let reads = self.read_ahead(self.applier.keys_to_read_ahead(&decoded));
-        let requests = self.applier.apply_decoded(decoded);
-        // Wait for the reads. Otherwise the reads of many batches could pile up in the pool.
+        // Otherwise this thread would overtake the readers, and read the same records.
         join_all(reads).await;
-        self.observer.applied(entries, &requests?, began.elapsed());
+        let requests = self.applier.apply_decoded(decoded)?;
+        self.observer.applied(entries, &requests, began.elapsed());
         Ok(())
     }
 
-    /// Starts to read the values of these keys. The keys are assigned to the reader threads round-robin,
-    /// so that the first keys are read first.
+    /// Starts to read the values of these keys into the cache.
     fn read_ahead(&self, keys: Vec<Bytes>) -> Vec<tokio::task::JoinHandle<()>> {
         let start_reader = |first: usize| {
             let own_keys = keys.iter().skip(first).step_by(READ_AHEAD_THREADS);

@@ -19,6 +19,14 @@ const BYTES_PER_CLIENT_THREAD: u64 = 128 * MIB;
 
 /// `detected` is the limit of the process.
 pub fn read(values: &Values, detected: Option<u64>) -> Result<Memory, FlagError> {
+    divide(values, detected, memory_limit::of_machine())
+}
+
+fn divide(
+    values: &Values,
+    detected: Option<u64>,
+    machine: Option<u64>,
+) -> Result<Memory, FlagError> {
     let limit = bytes(values, "memory-bytes", 64 * MIB)?.or(detected);
     // A share between `least` and `most`. Without a limit, the default.
     let share = |divisor: u64, least: u64, most: u64, default: usize| {
@@ -36,14 +44,11 @@ pub fn read(values: &Values, detected: Option<u64>) -> Result<Memory, FlagError>
         }
     }
     let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
+    // Without a limit, the member may share its machine with other programs.
+    let unlimited_cache = size(machine.unwrap_or(0) / 16).max(mainstay_mvcc::CACHE_BYTES);
     Ok(Memory {
         limit,
-        cache_bytes: size(cache.unwrap_or(share(
-            8,
-            8 * MIB,
-            BYTES_MAX,
-            mainstay_mvcc::CACHE_BYTES,
-        ))),
+        cache_bytes: size(cache.unwrap_or(share(8, 8 * MIB, BYTES_MAX, unlimited_cache))),
         write_buffer_bytes: size(write_buffer.unwrap_or(up_to(
             32,
             2 * MIB,
@@ -51,11 +56,7 @@ pub fn read(values: &Values, detected: Option<u64>) -> Result<Memory, FlagError>
         ))),
         recent_event_bytes: size(up_to(32, 2 * MIB, mainstay_watch::RING_BYTES_MAX)),
         unsent_event_bytes: size(up_to(8, 8 * MIB, mainstay_watch::PENDING_BYTES_MAX)),
-        response_bytes: size(
-            limit
-                .or_else(memory_limit::of_machine)
-                .map_or(BYTES_MAX, |bytes| bytes / 3),
-        ),
+        response_bytes: size(limit.or(machine).map_or(BYTES_MAX, |bytes| bytes / 3)),
         index_bytes_max: match values.integer("max-index-bytes") {
             0 => limit.map(|limit| limit / 2),
             given => u64::try_from(given).ok(),
@@ -91,7 +92,11 @@ mod tests {
         for (name, mib) in flags {
             values.set(find(name).unwrap(), &(mib * MIB).to_string())?;
         }
-        read(&values, detected_mib.map(|mib| mib * MIB))
+        divide(
+            &values,
+            detected_mib.map(|mib| mib * MIB),
+            Some(16_384 * MIB),
+        )
     }
 
     #[test]
@@ -108,7 +113,7 @@ mod tests {
                 memory.index_bytes_max.map(|bytes| bytes >> 20),
             )
         };
-        assert_eq!(mebibytes(&[], None), ([64, 32, 64], None));
+        assert_eq!(mebibytes(&[], None), ([1024, 32, 64], None));
         assert_eq!(mebibytes(&[], Some(256)), ([32, 8, 8], Some(128)));
         assert_eq!(mebibytes(&[], Some(8192)), ([1024, 32, 64], Some(4096)));
         assert_eq!(

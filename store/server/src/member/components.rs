@@ -126,8 +126,11 @@ pub fn open(settings: &Settings, dir: &DataDir, wiring: PeerWiring) -> Result<Co
 fn store_options(settings: &Settings, dir: &DataDir) -> mainstay_mvcc::Options {
     let memory = settings.memory;
     tracing::info!(?memory, "divided the memory");
+    // Blocks serve the history, and the neighbours of a record that was read.
+    let block_bytes = (memory.cache_bytes / 4).min(mainstay_mvcc::CACHE_BYTES);
     mainstay_mvcc::Options {
-        cache: mainstay_mvcc::BlockCache::new(memory.cache_bytes),
+        cache: mainstay_mvcc::BlockCache::new(block_bytes),
+        record_cache_bytes: memory.cache_bytes - block_bytes,
         write_buffer_bytes: memory.write_buffer_bytes,
         background_threads: (mainstay_threads::cores() / 2).clamp(STORE_THREADS.0, STORE_THREADS.1),
         open_files_max: crate::process::open_files::OpenFiles::of_this_process().store,

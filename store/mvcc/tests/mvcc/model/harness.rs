@@ -16,6 +16,9 @@ use super::{
     steps::{Op, Step, at_revision, key},
 };
 
+/// Enough for some of the keys, so that reads mix cached records with others.
+const RECORD_CACHE_BYTES: usize = 8 << 10;
+
 pub struct Harness {
     dir: tempfile::TempDir,
     store_and_writer: Option<(Store, Writer)>,
@@ -48,6 +51,8 @@ impl Harness {
         let applied = Bytes::from(self.commits.len().to_string());
         let (_, writer) = self.store_and_writer.as_mut().unwrap();
         let revision_before = self.reference.revision;
+        let is_watched = self.commits.len().is_multiple_of(2);
+        writer.set_want_prev(Some(std::sync::Arc::new(move |_| is_watched)));
         let mut batch = writer.begin();
         work(&mut batch, &mut self.reference);
         assert_eq!(batch.revision(), self.reference.revision);
@@ -57,17 +62,26 @@ impl Harness {
         let mut expected = self.reference.history(revision_before + 1, i64::MAX);
         let got: Vec<_> = changes
             .into_iter()
-            .map(|c| (c.revision, c.sub, c.delete, c.kv))
+            .map(|c| (c.revision, c.sub, c.delete, c.kv, c.prev))
             .collect();
         // A compaction in the same commit may have removed some of the changes from the reference store.
         expected.retain(|c| c.revision > self.reference.compact);
         let expected: Vec<_> = expected
             .into_iter()
-            .map(|c| (c.revision, c.sub, c.delete, c.kv))
+            .map(|c| {
+                (
+                    c.revision,
+                    c.sub,
+                    c.delete,
+                    c.kv,
+                    c.prev.filter(|_| is_watched),
+                )
+            })
             .collect();
         let compact = self.reference.compact;
         let got: Vec<_> = got.into_iter().filter(|c| c.0 > compact).collect();
         assert_eq!(got, expected);
+        assert!(self.store().record_cache_bytes() <= RECORD_CACHE_BYTES as u64);
         assert_eq!(self.store().applied().unwrap(), Some(applied.clone()));
         self.commits.insert(applied, self.reference.clone());
     }
@@ -156,7 +170,10 @@ impl Harness {
 }
 
 fn options(dir: &Path) -> Options {
-    Options::new(dir)
+    Options {
+        record_cache_bytes: RECORD_CACHE_BYTES,
+        ..Options::new(dir)
+    }
 }
 
 /// Copies a directory to simulate a crash. A crash never leaves files from two points in time. So this

@@ -27,8 +27,8 @@ pub const MEMBER: &[Flag] = &[
         "The memory that the member may use. Caches, buffers and the limit of the index get shares \
          of it. 0 means the limit of the control group, if there is one. Not in etcd."),
     flag("cache-bytes", "0", Uint, "BYTES",
-        "The cache for blocks of the store, at least 8 MiB. 0 means an eighth of the memory, or \
-         64 MiB without a limit. Not in etcd."),
+        "The cache for records and blocks of the store, at least 8 MiB. 0 means an eighth of the memory, or \
+         a sixteenth of the machine without a limit. Not in etcd."),
     flag("write-buffer-bytes", "0", Uint, "BYTES",
         "The size of each of the up to four write buffers of the store. 0 means a 32nd of the \
          memory, at most 32 MiB. Not in etcd."),
