@@ -136,6 +136,11 @@ pub const COALESCE_BYTES: usize = 16 * 1024;
 /// Stream messages of at least this size are sent without copying them.
 pub const UNCOPIED_BYTES: usize = 4 * 1024;
 
+/// A connection collects up to this many bytes for one write to its socket.
+pub const WRITE_BUFFER_BYTES: usize = 63 * 1024;
+/// While this many of these buffers wait for their clients, other connections get none.
+pub const WAITING_WRITE_BUFFERS: usize = 128;
+
 /// The HTTP/2 receive window of one stream.
 pub const STREAM_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
 

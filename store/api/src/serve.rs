@@ -27,6 +27,7 @@ use crate::spans::LocalAddress;
 use crate::wire::budget::{ActiveRequest, ConnectionExecutor, ConnectionState, CpuLimiter, names};
 use crate::wire::grpc::{self, Body, RequestBody};
 use crate::wire::socket::Socket;
+use crate::wire::write_buffer::{Switch, WaitingBuffers, WriteBuffer};
 
 /// The API of one member. Cloning is cheap.
 #[derive(Clone)]
@@ -36,6 +37,7 @@ pub struct Api {
     client_limiter: Arc<CpuLimiter>,
     /// The same at the metrics URLs.
     metrics_limiter: Arc<CpuLimiter>,
+    waiting_buffers: WaitingBuffers,
 }
 
 /// What the listener knows about a connection.
@@ -82,6 +84,7 @@ impl Api {
             context,
             client_limiter: CpuLimiter::new(),
             metrics_limiter: CpuLimiter::new(),
+            waiting_buffers: WaitingBuffers::default(),
         }
     }
 
@@ -157,13 +160,20 @@ impl Api {
         let info = ConnectionInfo { local, ..info };
         let upgrade_task = UpgradeTask::default();
         let (state, task) = (connection.clone(), upgrade_task.clone());
+        let buffering = Switch::default();
+        let (write_buffer, io) = WriteBuffer::new(io, buffering.clone(), &self.waiting_buffers);
         let service = service_fn(move |mut request: Request<Incoming>| {
             let (context, connection, task) = (context.clone(), state.clone(), task.clone());
             info.add_to(request.extensions_mut());
             let slot = info.slot.as_ref().filter(|slot| !slot.is_active()).cloned();
+            let buffering = (request.version() == Version::HTTP_2).then(|| buffering.clone());
             // Boxed because the future is large, and hyper and the executor move it several times.
             Box::pin(async move {
                 let response = respond(context, connection.clone(), request, listener, &task).await;
+                // The limits for unauthenticated clients need to see each write that has to wait.
+                if let Some(buffering) = buffering.filter(|_| connection.is_authenticated()) {
+                    buffering.turn_on();
+                }
                 // The slot becomes active when the client has authenticated. At the metrics URLs no client
                 // has to authenticate, so there the first response activates the slot.
                 if let Some(slot) = slot
@@ -186,13 +196,16 @@ impl Api {
         let mut is_stopping = false;
         let result = loop {
             tokio::select! {
-                result = executor.limit(http_connection.as_mut()) => break result,
+                result = write_buffer.drive(executor.limit(http_connection.as_mut())) => {
+                    break result.unwrap_or_else(|error| Err(error.into()));
+                }
                 () = stop.as_mut(), if !is_stopping => {
                     is_stopping = true;
                     http_connection.as_mut().graceful_shutdown();
                 }
             }
         };
+        drop(write_buffer);
         // A connection that was upgraded to a websocket continues until `stop` is ready.
         let upgraded = upgrade_task.lock().take();
         if let (Some(upgraded), Ok(()), false) = (upgraded, &result, is_stopping) {

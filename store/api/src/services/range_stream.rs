@@ -1,6 +1,6 @@
 //! The RangeStream RPC: sends a long list in chunks. All chunks are read at the same revision.
 //!
-//! A chunk is read when the transport needs it, so a slow client keeps only one chunk in memory.
+//! hyper asks for the next chunk while it sends one. So reading and sending overlap, and a slow client keeps two chunks in memory.
 
 mod sorted;
 
