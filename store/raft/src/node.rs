@@ -329,6 +329,7 @@ impl Node {
             pending: self.0.proposer.waiting_requests() as u64,
             failed: self.0.proposer.failed(),
             late_heartbeats: self.0.pauses.late_heartbeats(),
+            read_indexes: self.0.read_index.rounds(),
             slow_read_indexes: self.0.read_index.slow_rounds(),
             peers: self.0.peers.metrics(),
         }

@@ -24,6 +24,8 @@ pub struct NodeMetrics {
     /// How often raft's task was blocked for longer than a heartbeat interval while this member
     /// led.
     pub late_heartbeats: u64,
+    /// Read index rounds that this member has begun.
+    pub read_indexes: u64,
     /// Read index rounds that took longer than half a second.
     pub slow_read_indexes: u64,
     pub peers: Vec<PeerMetrics>,

@@ -5,6 +5,8 @@
 //! next group. The result of a failed round is never reused (in etcd, such a reuse caused a stale
 //! read: issue 20418).
 
+mod pause;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -18,6 +20,7 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
+use self::pause::Pause;
 use crate::leadership::Leadership;
 use crate::member_lists::Members;
 use crate::peer::frame::MessageKind;
@@ -55,6 +58,7 @@ pub struct ReadIndex {
     members: Arc<Members>,
     peers: Arc<Peers>,
     waiting: Queue<oneshot::Sender<u64>>,
+    rounds: AtomicU64,
     slow_rounds: AtomicU64,
 }
 
@@ -71,6 +75,7 @@ impl ReadIndex {
             members,
             peers,
             waiting: Queue::default(),
+            rounds: AtomicU64::new(0),
             slow_rounds: AtomicU64::new(0),
         }
     }
@@ -92,6 +97,10 @@ impl ReadIndex {
         }
     }
 
+    pub fn rounds(&self) -> u64 {
+        self.rounds.load(Ordering::Relaxed)
+    }
+
     /// How often a round took longer than [`ROUND_RETRY_DELAY`].
     pub fn slow_rounds(&self) -> u64 {
         self.slow_rounds.load(Ordering::Relaxed)
@@ -99,6 +108,7 @@ impl ReadIndex {
 
     /// Serves the waiting reads, group by group, until the member stops.
     pub async fn run(self: Arc<Self>) {
+        let mut pause = Pause::default();
         loop {
             let mut readers = self.waiting.receive_all().await;
             readers.retain(|reader| !reader.is_closed());
@@ -106,11 +116,15 @@ impl ReadIndex {
                 continue;
             }
             match self.first_result().await {
-                Some(index) => wake_together(|| {
-                    for reader in readers {
-                        let _ = reader.send(index);
-                    }
-                }),
+                Some(index) => {
+                    let reads = readers.len();
+                    wake_together(|| {
+                        for reader in readers {
+                            let _ = reader.send(index);
+                        }
+                    });
+                    pause.after_group(reads).await;
+                }
                 None => {
                     // These reads arrived before the next round starts, so they may join it.
                     self.waiting.change(|waiting| waiting.append(&mut readers));
@@ -142,6 +156,7 @@ impl ReadIndex {
     }
 
     async fn round(&self) -> Option<u64> {
+        self.rounds.fetch_add(1, Ordering::Relaxed);
         timeout(self.peers.pace().stretch(ROUND_TIMEOUT), self.ask())
             .await
             .ok()?

@@ -66,6 +66,11 @@ fn proposals(context: &Context, text: &mut MetricsText) {
     )
     .value(metrics.slow_read_indexes);
     text.counter(
+        "mainstay_read_index_rounds_total",
+        "The total number of rounds of linearizable reads. One round serves all reads that wait for it.",
+    )
+    .value(metrics.read_indexes);
+    text.counter(
         "etcd_server_heartbeat_send_failures_total",
         "The total number of times that a leader could not send its heartbeats in time.",
     )

@@ -40,6 +40,11 @@ fn disk(context: &Context, text: &mut MetricsText) {
     )
     .value(size.files_bytes);
     text.gauge(
+        "mainstay_record_cache_bytes",
+        "Memory of the cached records of all stores, as it counts for --cache-bytes.",
+    )
+    .value(context.store().record_cache_bytes());
+    text.gauge(
         "mainstay_db_pending_merge_bytes",
         "Bytes of files that RocksDB has yet to merge. It keeps growing if the disk is too slow for the writes.",
     )
