@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"bytes"
 	"crypto/tls"
 	"encoding/json"
@@ -41,10 +42,13 @@ func runNodes() {
 	}
 	nodes := createNodes()
 	watch := must(open("GET", leasesPath+"?watch=true&resourceVersion="+must(versionOf(call("GET", leasesPath+"?limit=1", ""))), ""))
-	var endedWatches atomic.Int64
+	var endedWatches, events atomic.Int64
 	go func() {
-		_, err := io.Copy(io.Discard, watch.Body)
-		log.Printf("the watch of the leases has ended: %v", err)
+		lines := bufio.NewScanner(watch.Body)
+		for lines.Scan() {
+			events.Add(1)
+		}
+		log.Printf("the watch of the leases has ended: %s, %v", watch.Status, lines.Err())
 		endedWatches.Add(1)
 	}()
 	fillsBefore := cacheFills()
@@ -66,8 +70,15 @@ func runNodes() {
 	}
 	kubelets.Wait()
 	quiet, disturbed := slices.Concat(early...), slices.Concat(late...)
-	fmt.Println("requests", len(quiet)+len(disturbed), "p99", p99Milliseconds(quiet), "failover", p99Milliseconds(disturbed),
-		"restarts", endedWatches.Load()+cacheFills()-fillsBefore)
+	renewals := int64(len(quiet) + len(disturbed))
+	retry(func() error {
+		if events.Load() < renewals && endedWatches.Load() == 0 {
+			return fmt.Errorf("the watch has %d events for %d renewals", events.Load(), renewals)
+		}
+		return nil
+	})
+	fmt.Println("requests", renewals, "p99", p99Milliseconds(quiet), "failover", p99Milliseconds(disturbed),
+		"longest", slices.Max(disturbed).Milliseconds(), "restarts", endedWatches.Load()+cacheFills()-fillsBefore)
 }
 
 func createNodes() []node {
@@ -103,7 +114,7 @@ func (n *node) renew() (err error) {
 	return err
 }
 
-// How often the API server has filled a cache, which it does whenever its watch at the store starts again.
+// How often the API server has filled a cache, which it does whenever it cannot resume its watch at the store.
 func cacheFills() int64 {
 	fills := int64(0)
 	for line := range strings.Lines(string(must(call("GET", "/metrics", "")))) {

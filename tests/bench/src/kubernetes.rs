@@ -34,10 +34,10 @@ const API_SERVER: &str = "api-server";
 pub const LOADS: &[Workload] = &[
     workload(LEASES, "leases of 130,000 nodes", Unshared, leases::with_go_client),
     workload(LIGHT_LEASES, "leases, light client", Unshared, light_client::measure),
-    workload(LINEARIZABLE, "linearizable read, 100/1000", Empty, |cluster, readings| {
+    workload(LINEARIZABLE, "linearizable read of one key, 100/1000", Empty, |cluster, readings| {
         read(cluster, readings, LINEARIZABLE, 'l')
     }),
-    workload(SERIALIZABLE, "serializable read, 100/1000", Empty, |cluster, readings| {
+    workload(SERIALIZABLE, "serializable read of one key, 100/1000", Empty, |cluster, readings| {
         read(cluster, readings, SERIALIZABLE, 's')
     }),
     workload(LISTS, "100,000 objects of 4 KiB, one member", OneMember, list),
@@ -55,7 +55,6 @@ fn read(
         .client
         .put_numbered("one/", 1, &"v".repeat(VALUE_SIZE))?;
     let line = format!("range one/00000000 --consistency {consistency} --total {total}");
-    wait_until_idle(cluster)?;
     let meter = Meter::start(cluster)?;
     let summary = cluster.client.run_load(100, 1000, &line)?;
     readings.set(&format!("{load}.rate"), summary.per_second);

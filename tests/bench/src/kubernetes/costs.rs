@@ -36,6 +36,7 @@ pub fn threads_of(load: &str) -> String {
 
 impl Meter {
     pub fn start(cluster: &RunningCluster) -> Result<Meter> {
+        super::wait_until_idle(cluster)?;
         let pids = cluster.pids();
         let perf = Perf::start(&pids, cluster.client.folder.join("perf.csv"));
         let report = |error: &anyhow::Error| println!("  system calls are not counted: {error:#}");

@@ -51,7 +51,7 @@ pub fn run(mebibytes: u64, scale: f64) -> Result<()> {
 fn run_loads(cluster: &RunningCluster) -> Result<()> {
     let objects = load_pods(cluster)?;
     let (mut leases, is_done) = (block_on(leases::create(cluster))?, Cell::new(false));
-    // A list that takes longer than the history is kept would fail, so the members take turns.
+    let is_compacted = |status: &tonic::Status| status.code() == tonic::Code::OutOfRange;
     let list = async {
         let mut lists = 0;
         for endpoint in cluster
@@ -61,8 +61,13 @@ fn run_loads(cluster: &RunningCluster) -> Result<()> {
             .cycle()
             .take_while(|_| !is_done.get())
         {
-            pod_traffic(cluster, endpoint).list_as_stream().await?;
-            lists += 1;
+            match pod_traffic(cluster, endpoint).list_as_stream().await {
+                Ok(_) => lists += 1,
+                Err(error) if error.downcast_ref().is_some_and(is_compacted) => {
+                    println!("a list took longer than the history is kept")
+                }
+                Err(error) => return Err(error),
+            }
         }
         anyhow::Ok(lists)
     };

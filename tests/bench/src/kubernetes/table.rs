@@ -6,7 +6,7 @@ use crate::report::{collect_pairs, compare_values, describe_run};
 use crate::threads;
 
 /// The key of each reading, its name, its decimals and its unit.
-const QUANTITIES: [(&str, &str, usize, &str); 11] = [
+const QUANTITIES: [(&str, &str, usize, &str); 12] = [
     ("rate", "throughput", 0, "/s"),
     ("p99", "p99 latency", 1, "ms"),
     (
@@ -15,6 +15,7 @@ const QUANTITIES: [(&str, &str, usize, &str); 11] = [
         0,
         "ms",
     ),
+    ("longest", "longest renewal", 0, "ms"),
     ("cores", "CPU of three members", 2, "cores"),
     ("cpu", "server CPU per request", 0, "us"),
     ("calls", "system calls per request", 2, ""),
@@ -44,7 +45,7 @@ pub fn table(rounds: &[[Readings; 2]], scale: f64) -> String {
         .reduce(|a, b| [a[0] + b[0], a[1] + b[1]])
     {
         lines.push(format!(
-            "| API server, all rounds | watches that start again | {etcd} | {ours} | |"
+            "| API server, all rounds | ended watches and refilled caches | {etcd} | {ours} | |"
         ));
     }
     lines.push(format!("\n{}", threads::table::HEAD));
