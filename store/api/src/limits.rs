@@ -138,7 +138,7 @@ pub const UNCOPIED_BYTES: usize = 4 * 1024;
 
 /// A connection collects up to this many bytes for one write to its socket.
 pub const WRITE_BUFFER_BYTES: usize = 63 * 1024;
-/// While this many of these buffers wait for their clients, other connections get none.
+/// While this many buffers of a store wait for their clients, its other connections get none.
 pub const WAITING_WRITE_BUFFERS: usize = 128;
 
 /// The HTTP/2 receive window of one stream.

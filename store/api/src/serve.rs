@@ -27,7 +27,7 @@ use crate::spans::LocalAddress;
 use crate::wire::budget::{ActiveRequest, ConnectionExecutor, ConnectionState, CpuLimiter, names};
 use crate::wire::grpc::{self, Body, RequestBody};
 use crate::wire::socket::Socket;
-use crate::wire::write_buffer::{Switch, WaitingBuffers, WriteBuffer};
+use crate::wire::write_buffer::{Switch, WriteBuffer};
 
 /// The API of one member. Cloning is cheap.
 #[derive(Clone)]
@@ -37,7 +37,6 @@ pub struct Api {
     client_limiter: Arc<CpuLimiter>,
     /// The same at the metrics URLs.
     metrics_limiter: Arc<CpuLimiter>,
-    waiting_buffers: WaitingBuffers,
 }
 
 /// What the listener knows about a connection.
@@ -84,7 +83,6 @@ impl Api {
             context,
             client_limiter: CpuLimiter::new(),
             metrics_limiter: CpuLimiter::new(),
-            waiting_buffers: WaitingBuffers::default(),
         }
     }
 
@@ -161,7 +159,8 @@ impl Api {
         let upgrade_task = UpgradeTask::default();
         let (state, task) = (connection.clone(), upgrade_task.clone());
         let buffering = Switch::default();
-        let (write_buffer, io) = WriteBuffer::new(io, buffering.clone(), &self.waiting_buffers);
+        let (write_buffer, io) =
+            WriteBuffer::new(io, buffering.clone(), &context.budget.waiting_buffers);
         let service = service_fn(move |mut request: Request<Incoming>| {
             let (context, connection, task) = (context.clone(), state.clone(), task.clone());
             info.add_to(request.extensions_mut());

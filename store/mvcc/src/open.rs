@@ -48,7 +48,12 @@ impl Store {
     /// A store that `is_loading` gets its rows from [`Writer::load`], until [`Writer::finish_loading`].
     pub fn open_other(&self, id: u64, is_loading: bool) -> Result<(Store, Writer), Error> {
         let background = &self.0.registration.background;
-        open_store(background, self.inner().db.of_store(id), is_loading)
+        let (store, writer) = open_store(background, self.inner().db.of_store(id), is_loading)?;
+        if is_loading {
+            // It writes no checkpoint yet, but chooses the compression for the rows that will come.
+            store.inner().compactor.request_checkpoint();
+        }
+        Ok((store, writer))
     }
 }
 

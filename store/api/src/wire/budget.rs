@@ -35,6 +35,7 @@ use crate::limits::{
     CONCURRENT_DECOMPRESSIONS, REQUEST_BYTES, REQUEST_CONNECTION_BYTES, UNAUTHENTICATED_BYTES,
 };
 use crate::metrics::RefusalCounters;
+use crate::wire::write_buffer::WaitingBuffers;
 use pool::Pool;
 use stalled_streams::Streams;
 use unauthenticated::{ConnectionHandle, UnauthenticatedConnections};
@@ -114,6 +115,7 @@ pub struct Budget {
     unread: UnreadCounts,
     /// The part of `unread` that belongs to stalled streams, which have their own limit.
     stalled: UnreadCounts,
+    pub waiting_buffers: WaitingBuffers,
     refusals: RefusalCounters,
     /// Limits how many messages are decompressed at the same time, outside the client thread.
     pub decompressions: FairPool,
@@ -135,6 +137,7 @@ impl Budget {
             unauthenticated_connections: Arc::default(),
             unread: UnreadCounts::default(),
             stalled: UnreadCounts::default(),
+            waiting_buffers: WaitingBuffers::default(),
             refusals,
             decompressions: FairPool::new(CONCURRENT_DECOMPRESSIONS),
         })
@@ -149,6 +152,7 @@ impl Budget {
             unauthenticated_connections: self.unauthenticated_connections.clone(),
             unread: UnreadCounts::default(),
             stalled: UnreadCounts::default(),
+            waiting_buffers: WaitingBuffers::default(),
             refusals: self.refusals.clone(),
             decompressions: self.decompressions.clone(),
         })

@@ -33,9 +33,9 @@ impl Switch {
     }
 }
 
-/// Counts the buffers of a member that wait for their clients, by the references to the inner `Arc`. At the limit, other
+/// Counts the buffers of a store that wait for their clients, by the references to the inner `Arc`. At the limit, its other
 /// connections write straight to their sockets. So clients that do not read cost little memory.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub struct WaitingBuffers(Arc<Count>);
 
 #[derive(Default)]

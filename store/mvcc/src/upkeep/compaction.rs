@@ -55,11 +55,11 @@ pub(crate) fn run_next(inner: &Inner, options: &Options) -> bool {
 /// Writes an index checkpoint, then removes the compacted tombstones that only the previous checkpoint
 /// needed. Returns false if the store is closing.
 fn write_checkpoint(inner: &Inner) -> Result<bool, Error> {
+    compression::adapt(inner)?;
     let is_loading = inner.compactor.is_loading.load(Ordering::Acquire);
     let (Some(database), false) = (&inner.compactor.database, is_loading) else {
         return Ok(true);
     };
-    compression::adapt(inner)?;
     inner.compactor.checkpoint_schedule.begin();
     let checkpoint_revision = checkpoint::write(inner, database)?;
     inner

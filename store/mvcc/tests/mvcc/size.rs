@@ -133,6 +133,25 @@ fn records_get_the_slow_compression_only_when_they_stay() {
 }
 
 #[test]
+fn a_database_that_is_large_or_restores_a_store_keeps_the_slow_compression() {
+    for is_loading in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, mut writer) = Store::open(Options::new(dir.path())).unwrap();
+        let (_other, mut other_writer) = store.open_other(1, is_loading).unwrap();
+        for number in (0..256).filter(|_| !is_loading) {
+            put(&mut other_writer, number..=number, |_| vec![0; 1 << 20]);
+        }
+        let shared = noise(0, 4000);
+        for _ in 0..4 {
+            put(&mut writer, 0..5000, |_| shared.clone());
+        }
+        compact_to(&store, &mut writer, store.revision() - 5000);
+        let bytes = table_bytes(dir.path());
+        assert!(bytes < 10 * MIB, "{bytes} bytes, {is_loading}");
+    }
+}
+
+#[test]
 fn deleted_keys_leave_the_index_with_their_compaction() {
     let dir = tempfile::tempdir().unwrap();
     let (store, mut writer) = Store::open(Options::new(dir.path())).unwrap();

@@ -127,7 +127,8 @@ fn store_options(settings: &Settings, dir: &DataDir) -> mainstay_mvcc::Options {
     let memory = settings.memory;
     tracing::info!(?memory, "divided the memory");
     // Blocks serve the history, and the neighbours of a record that was read.
-    let block_bytes = (memory.cache_bytes / 4).min(mainstay_mvcc::CACHE_BYTES);
+    let block_bytes =
+        mainstay_mvcc::CACHE_BYTES.clamp(memory.cache_bytes / 8, memory.cache_bytes / 2);
     mainstay_mvcc::Options {
         cache: mainstay_mvcc::BlockCache::new(block_bytes),
         record_cache_bytes: memory.cache_bytes - block_bytes,
