@@ -65,7 +65,7 @@ struct Settings {
 
 impl Db {
     pub fn open(dir: &Path, options: &Options) -> Result<Db, Error> {
-        let options = tuning::rocks_options(options);
+        let options = tuning::rocks_options(options)?;
         let rocks = DB::open(&options, dir)?;
         let mut write_options = WriteOptions::default();
         write_options.disable_wal(true);
@@ -153,10 +153,12 @@ impl Db {
 
     /// Reads a row that all stores share.
     pub fn get_shared(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        Ok(self
-            .rocks
-            .get_pinned_opt(key, &self.settings.read_options)?
-            .map(|bytes| Bytes::copy_from_slice(&bytes)))
+        self.look_up(key, &self.settings.read_options)
+    }
+
+    fn look_up(&self, key: &[u8], options: &ReadOptions) -> Result<Option<Bytes>, Error> {
+        let bytes = self.rocks.get_pinned_opt(key, options)?;
+        Ok(bytes.map(|bytes| Bytes::copy_from_slice(&bytes)))
     }
 
     /// Whether a row can be read without waiting for the disk.
@@ -171,8 +173,7 @@ impl Db {
     pub fn get_flushed(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         let mut options = ReadOptions::default();
         options.set_read_tier(ReadTier::Persisted);
-        let bytes = self.rocks.get_pinned_opt(key, &options)?;
-        Ok(bytes.map(|bytes| Bytes::copy_from_slice(&bytes)))
+        self.look_up(key, &options)
     }
 
     pub fn record(&self, revision: Revision) -> Result<Option<Record>, Error> {

@@ -22,7 +22,7 @@ use crate::{
     options::Options,
     shared::{
         compactor::Compactor,
-        database::Background,
+        database::{Background, Turn},
         inner::{Inner, Shared},
     },
     store::{Handle, Store},
@@ -50,8 +50,7 @@ impl Store {
         let background = &self.0.registration.background;
         let (store, writer) = open_store(background, self.inner().db.of_store(id), is_loading)?;
         if is_loading {
-            // It writes no checkpoint yet, but chooses the compression for the rows that will come.
-            store.inner().compactor.request_checkpoint();
+            background.database.add(Turn::CompressSlowly);
         }
         Ok((store, writer))
     }

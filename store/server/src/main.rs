@@ -13,11 +13,6 @@ mod process;
 mod progress;
 mod settings;
 
-/// The allocator for Rust and RocksDB. It causes less fragmentation than the C library's allocator.
-#[cfg(feature = "jemalloc")]
-#[global_allocator]
-static HEAP: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
-
 fn main() {
     if let Some(code) = commands::run_if_requested() {
         std::process::exit(code);
@@ -27,6 +22,10 @@ fn main() {
         flags::Action::Check(settings) => std::process::exit(member::dry_run::report(&settings)),
         flags::Action::Exit(code) => std::process::exit(code),
     };
+    #[cfg(feature = "jemalloc")]
+    if let Some(Err(error)) = settings.memory.limit.map(process::heap::fit_to) {
+        eprintln!("mainstay: cannot adapt the allocator to the memory limit: {error}");
+    }
     let log = logging::start(&settings.log);
     process::panics::abort_on_panic();
     // The main thread starts and stops the member, accepts client connections and runs periodic tasks.

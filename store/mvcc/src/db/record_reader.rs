@@ -94,11 +94,7 @@ impl RecordReader<'_> {
         }
         // Use a lookup. It also finds a record that the iterator did not reach.
         let key = record_key(revision);
-        let row = self
-            .db
-            .rocks
-            .get_pinned_opt(self.db.prefix.add(&key), lookup)?;
-        Ok(row.map(|row| Bytes::copy_from_slice(&row)))
+        self.db.look_up(&self.db.prefix.add(&key), lookup)
     }
 
     /// Moves the iterator to a record. Returns false if the record is not near, if a large row is

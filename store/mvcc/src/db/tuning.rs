@@ -10,12 +10,14 @@ const WRITE_BUFFERS: i32 = 4;
 /// A block is the unit of a disk read and of compression. A list reads its records one by one, so
 /// small blocks are faster. The dictionary lets them compress well.
 pub(super) const BLOCK_BYTES: usize = 4 << 10;
-/// The size of a table file. RocksDB keeps this much in memory while it chooses a dictionary, and a
-/// snapshot that was interrupted sends at most one file again.
+/// The size of a table file. A snapshot that was interrupted sends at most one file again.
 const TABLE_BYTES: u64 = 32 << 20;
 /// Each table of the lowest level has samples of its own blocks as a dictionary. So similar values
 /// compress as well as if they were in one block.
 const DICTIONARY_BYTES: i32 = 64 << 10;
+/// RocksDB takes the samples from the first blocks of a table, which wait in memory meanwhile and need several times their
+/// size there. So these blocks have at most this part of a write buffer.
+const SAMPLED_DIVISOR: usize = 2;
 const ZSTD_LEVEL: i32 = 1;
 /// RocksDB's default for the size of zlib's window. zstd ignores it.
 const WINDOW_BITS: i32 = -14;
@@ -38,8 +40,12 @@ impl Db {
     }
 }
 
-pub(super) fn rocks_options(options: &Options) -> RocksOptions {
-    let mut rocks = RocksOptions::default();
+pub(super) fn rocks_options(options: &Options) -> Result<RocksOptions, Error> {
+    // The crate has no setter for this option.
+    let mut rocks = RocksOptions::default().get_options_from_string(format!(
+        "bottommost_compression_opts={{max_dict_buffer_bytes={}}}",
+        options.write_buffer_bytes / SAMPLED_DIVISOR
+    ))?;
     rocks.create_if_missing(true);
     rocks.set_write_buffer_size(options.write_buffer_bytes);
     rocks.set_max_write_buffer_number(WRITE_BUFFERS);
@@ -63,5 +69,29 @@ pub(super) fn rocks_options(options: &Options) -> RocksOptions {
     table.set_index_block_restart_interval(INDEX_RESTART_INTERVAL);
     table.set_format_version(5);
     rocks.set_block_based_table_factory(&table);
-    rocks
+    Ok(rocks)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_memory_for_a_dictionary_follows_the_write_buffer_with_either_compression() {
+        let dir = tempfile::tempdir().unwrap();
+        let options = Options {
+            write_buffer_bytes: 8 << 20,
+            ..Options::new(dir.path())
+        };
+        let db = Db::open(dir.path(), &options).unwrap();
+        for is_fast in [true, false] {
+            db.compress_fast(is_fast).unwrap();
+            let paths = dir.path().read_dir().unwrap().map(|it| it.unwrap().path());
+            let newest = paths
+                .filter(|path| path.to_string_lossy().contains("OPTIONS-"))
+                .max();
+            let saved = std::fs::read_to_string(newest.unwrap()).unwrap();
+            assert!(saved.contains("max_dict_buffer_bytes=4194304"), "{saved}");
+        }
+    }
 }

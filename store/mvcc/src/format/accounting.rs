@@ -58,7 +58,7 @@ impl Accounting {
     }
 
     /// Like [`Accounting::compactable_bytes`], but for a compact revision after the last counted
-    /// record. This happens only in `copy/load.rs`: a backup may have no record at its compact revision.
+    /// record. For example, a backup may have no record at its compact revision.
     pub fn compactable_bytes_after(&self) -> u64 {
         self.superseded + self.tombstones
     }

@@ -476,7 +476,7 @@ fn merge(hits: Vec<Hit>, writes: Vec<&PendingWrite>) -> Vec<Hit> {
 
 impl Latest {
     /// What a client gets for a request with `keys_only`. It has the lease, as in etcd 3.6; etcd 3.7 has lost it
-    /// (<https://github.com/etcd-io/etcd/issues/22209>).
+    /// (<https://github.com/etcd-io/etcd/issues/22209>). A put also learns from it which lease the key leaves.
     pub fn keys_only_kv(&self, key: Bytes) -> KeyValue {
         KeyValue {
             key,

@@ -55,6 +55,8 @@ pub(crate) enum Turn {
     Close(u64),
     /// Rewrites the files that have rows of deleted stores.
     FreeDeleted,
+    /// Ends the fast compression, before the rows of a restored store arrive.
+    CompressSlowly,
 }
 
 /// Dropping this value ends the thread. It waits until the database is closed, unless the database is retired.

@@ -35,13 +35,18 @@ pub(crate) fn adapt(inner: &Inner) -> Result<(), Error> {
         HISTORY_BYTES_MIN.max(accounting.logical_bytes().unsigned_abs() / HISTORY_DIVISOR);
     let is_fast =
         compact > 0 && accounting.history_bytes() >= history_min && is_small(inner.database());
+    choose(inner, is_fast);
+    Ok(())
+}
+
+/// Applies to all stores of the database.
+pub(crate) fn choose(inner: &Inner, is_fast: bool) {
     if inner.database().compresses_fast.swap(is_fast, Relaxed) != is_fast
         && let Err(error) = inner.db.compress_fast(is_fast)
     {
         // RocksDB uses the options even if it cannot write them to its file, which no start reads.
         tracing::warn!(%error, "cannot save the options of the store; check the free space of the disk");
     }
-    Ok(())
 }
 
 /// The size of the files says nothing here, because they can grow many times with the fast method. A store that is being
