@@ -7,13 +7,14 @@ mod bucket;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
 
 use mainstay_proto::admin::StoreSettings;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 pub use self::bucket::Bucket;
+use crate::gauge::Gauge;
 use crate::limits::STORE_REQUEST_BURST;
 use crate::store_limits::StoreLimit;
 
@@ -52,30 +53,5 @@ pub struct RequestRate(pub Bucket);
 impl Default for RequestRate {
     fn default() -> RequestRate {
         RequestRate(Bucket::with_burst(STORE_REQUEST_BURST))
-    }
-}
-
-/// How much a store holds of something that it does not share.
-#[derive(Default)]
-pub struct Gauge(Arc<AtomicUsize>);
-
-/// Counts in its gauge until it is dropped.
-pub struct Held(Arc<AtomicUsize>, usize);
-
-impl Gauge {
-    /// `None` if the gauge has reached the limit. So the first item is never refused, however large it is.
-    pub fn hold(&self, amount: usize, limit: usize) -> Option<Held> {
-        let held = Held(self.0.clone(), amount);
-        (self.0.fetch_add(amount, Relaxed) < limit).then_some(held)
-    }
-
-    pub fn get(&self) -> usize {
-        self.0.load(Relaxed)
-    }
-}
-
-impl Drop for Held {
-    fn drop(&mut self) {
-        self.0.fetch_sub(self.1, Relaxed);
     }
 }

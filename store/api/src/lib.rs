@@ -16,6 +16,7 @@ mod fairness;
 #[doc(hidden)]
 pub mod fuzzing;
 mod gateway;
+mod gauge;
 mod header;
 mod http;
 mod http_access;

@@ -11,7 +11,8 @@ use tokio::time::Instant;
 
 use super::Context;
 use crate::error::Error;
-use crate::fairness::{Bucket, Held, Share};
+use crate::fairness::{Bucket, Share};
+use crate::gauge::Held;
 use crate::limits::{
     INLINE_RESPONSE_BYTES, STORE_BYTES_PER_SECOND, STORE_CALL_BYTES_MIN, STORE_EVENT_WORK,
     STORE_LEASE_CALLS, STORE_RENEWAL_WORK, STORE_WATCH_STREAMS_MIN, WAITING_CALL_BYTES,

@@ -31,11 +31,11 @@ pub use request_memory::{RequestMemory, decoded_bytes};
 pub use stalled_streams::UnreadStream;
 pub use unread::{UnreadBytes, UnreadResponses};
 
+use crate::gauge::Gauge;
 use crate::limits::{
     CONCURRENT_DECOMPRESSIONS, REQUEST_BYTES, REQUEST_CONNECTION_BYTES, UNAUTHENTICATED_BYTES,
 };
 use crate::metrics::RefusalCounters;
-use crate::wire::write_buffer::WaitingBuffers;
 use pool::Pool;
 use stalled_streams::Streams;
 use unauthenticated::{ConnectionHandle, UnauthenticatedConnections};
@@ -115,7 +115,7 @@ pub struct Budget {
     unread: UnreadCounts,
     /// The part of `unread` that belongs to stalled streams, which have their own limit.
     stalled: UnreadCounts,
-    pub waiting_buffers: WaitingBuffers,
+    pub waiting_buffers: Gauge,
     refusals: RefusalCounters,
     /// Limits how many messages are decompressed at the same time, outside the client thread.
     pub decompressions: FairPool,
@@ -137,7 +137,7 @@ impl Budget {
             unauthenticated_connections: Arc::default(),
             unread: UnreadCounts::default(),
             stalled: UnreadCounts::default(),
-            waiting_buffers: WaitingBuffers::default(),
+            waiting_buffers: Gauge::default(),
             refusals,
             decompressions: FairPool::new(CONCURRENT_DECOMPRESSIONS),
         })
@@ -152,7 +152,7 @@ impl Budget {
             unauthenticated_connections: self.unauthenticated_connections.clone(),
             unread: UnreadCounts::default(),
             stalled: UnreadCounts::default(),
-            waiting_buffers: WaitingBuffers::default(),
+            waiting_buffers: Gauge::default(),
             refusals: self.refusals.clone(),
             decompressions: self.decompressions.clone(),
         })

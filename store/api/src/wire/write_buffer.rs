@@ -14,6 +14,7 @@ use std::task::{Context, Poll, ready};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use crate::gauge::{Gauge, Held};
 use crate::limits::{WAITING_WRITE_BUFFERS, WRITE_BUFFER_BYTES};
 
 /// The first allocation. It is enough for a few short responses.
@@ -33,24 +34,12 @@ impl Switch {
     }
 }
 
-/// Counts the buffers of a store that wait for their clients, by the references to the inner `Arc`. At the limit, its other
-/// connections write straight to their sockets. So clients that do not read cost little memory.
-#[derive(Default)]
-pub struct WaitingBuffers(Arc<Count>);
-
-#[derive(Default)]
-struct Count(Arc<()>);
-
-impl Count {
-    fn has_room(&self) -> bool {
-        Arc::strong_count(&self.0) <= WAITING_WRITE_BUFFERS
-    }
-}
-
 struct State<I> {
-    all_waiting: Arc<Count>,
+    /// The buffers of the store that wait for their clients. At the limit, its other connections write straight to their
+    /// sockets. So clients that do not read cost little memory.
+    all_waiting: Gauge,
     /// Set while the bytes outlast a turn of the connection.
-    waiting: Option<Arc<()>>,
+    waiting: Option<Held>,
     io: I,
     switch: Switch,
     /// Has no memory while the connection is idle.
@@ -69,9 +58,9 @@ pub struct BufferedIo<I>(Arc<Mutex<State<I>>>);
 pub struct WriteBuffer<I>(Arc<Mutex<State<I>>>);
 
 impl<I: AsyncWrite + Unpin> WriteBuffer<I> {
-    pub fn new(io: I, switch: Switch, all: &WaitingBuffers) -> (WriteBuffer<I>, BufferedIo<I>) {
+    pub fn new(io: I, switch: Switch, all: &Gauge) -> (WriteBuffer<I>, BufferedIo<I>) {
         let state = Arc::new(Mutex::new(State {
-            all_waiting: all.0.clone(),
+            all_waiting: all.clone(),
             waiting: None,
             io,
             switch,
@@ -118,12 +107,13 @@ impl<I: AsyncWrite + Unpin> WriteBuffer<I> {
 
 impl<I: AsyncWrite + Unpin> State<I> {
     fn count_as_waiting(&mut self) {
-        self.waiting
-            .get_or_insert_with(|| self.all_waiting.0.clone());
+        if self.waiting.is_none() {
+            self.waiting = self.all_waiting.hold(1, usize::MAX);
+        }
     }
 
     fn is_buffering(&self) -> bool {
-        self.needs_flush || (self.switch.is_on() && self.all_waiting.has_room())
+        self.needs_flush || (self.switch.is_on() && self.all_waiting.get() < WAITING_WRITE_BUFFERS)
     }
 
     fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

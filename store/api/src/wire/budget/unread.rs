@@ -91,7 +91,7 @@ pub struct UnreadResponses {
     monitored: AtomicBool,
 }
 
-/// Bytes of a response that are not written to the socket yet.
+/// Bytes of a response that are not in the socket or its write buffer yet.
 pub struct UnreadBytes {
     connection: Arc<ConnectionState>,
     stream: Option<Arc<UnreadStream>>,
@@ -133,7 +133,7 @@ impl UnreadBytes {
         }
     }
 
-    /// Call this when `bytes` of the response were written to the socket.
+    /// Call this when `bytes` of the response have reached the socket or its write buffer.
     pub fn record_written(&mut self, bytes: usize) {
         let bytes = bytes.min(self.bytes);
         self.bytes -= bytes;

@@ -11,7 +11,7 @@ pub struct Chunk {
     /// Bytes of the prefix that are sent already.
     prefix_sent: usize,
     data: Bytes,
-    /// Counts the chunk as unread by the client until it is written to the socket.
+    /// Counts the chunk as unread by the client until it is in the socket or its write buffer.
     pub unread: Option<UnreadBytes>,
 }
 

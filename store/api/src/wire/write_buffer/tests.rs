@@ -9,7 +9,7 @@ use super::*;
 fn buffered<I: AsyncWrite + Unpin>(io: I) -> (WriteBuffer<I>, BufferedIo<I>) {
     let switch = Switch::default();
     switch.turn_on();
-    WriteBuffer::new(io, switch, &WaitingBuffers::default())
+    WriteBuffer::new(io, switch, &Gauge::default())
 }
 
 #[tokio::test]
@@ -66,7 +66,7 @@ async fn a_client_that_keeps_sending_delays_a_write_by_one_turn() {
 
 #[tokio::test]
 async fn only_some_stalled_connections_keep_a_buffer() {
-    let (switch, all) = (Switch::default(), WaitingBuffers::default());
+    let (switch, all) = (Switch::default(), Gauge::default());
     switch.turn_on();
     for _ in 0..2 {
         let mut stalled = Vec::new();
@@ -104,11 +104,8 @@ async fn the_client_gets_each_byte_once_and_in_order() {
         let sent = Vec::from_iter((0..random(4 * WRITE_BUFFER_BYTES)).map(|at| (at % 251) as u8));
         let (mut client, io) = duplex(16 << random(14));
         let switch = Switch::default();
-        let (buffer, mut io) = WriteBuffer::new(
-            BufWriter::new(io),
-            switch.clone(),
-            &WaitingBuffers::default(),
-        );
+        let (buffer, mut io) =
+            WriteBuffer::new(BufWriter::new(io), switch.clone(), &Gauge::default());
         let connection = pin!(async {
             let mut rest = &sent[..];
             while !rest.is_empty() {
