@@ -32,6 +32,8 @@ var apiServer = &http.Client{Transport: &http.Transport{
 	ForceAttemptHTTP2: true,
 }}
 
+var endedWatches, events atomic.Int64
+
 type node struct{ name, leaseVersion string }
 
 // Creates nodes, and renews the lease of each every ten seconds. A renewal's time runs from the moment at which it is due
@@ -41,16 +43,6 @@ func runNodes() {
 		retry(func() error { _, err := call("GET", path, ""); return err })
 	}
 	nodes := createNodes()
-	watch := must(open("GET", leasesPath+"?watch=true&resourceVersion="+must(versionOf(call("GET", leasesPath+"?limit=1", ""))), ""))
-	var endedWatches, events atomic.Int64
-	go func() {
-		lines := bufio.NewScanner(watch.Body)
-		for lines.Scan() {
-			events.Add(1)
-		}
-		log.Printf("the watch of the leases has ended: %s, %v", watch.Status, lines.Err())
-		endedWatches.Add(1)
-	}()
 	fillsBefore := cacheFills()
 	began := waitForStart()
 	early, late := make([][]time.Duration, len(nodes)), make([][]time.Duration, len(nodes))
@@ -73,7 +65,7 @@ func runNodes() {
 	renewals := int64(len(quiet) + len(disturbed))
 	retry(func() error {
 		if events.Load() < renewals && endedWatches.Load() == 0 {
-			return fmt.Errorf("the watch has %d events for %d renewals", events.Load(), renewals)
+			return fmt.Errorf("the watches have %d events for %d renewals", events.Load(), renewals)
 		}
 		return nil
 	})
@@ -90,12 +82,27 @@ func createNodes() []node {
 				created := node{name: fmt.Sprintf("node-%05d", number)}
 				must(call("POST", "/api/v1/nodes", fmt.Sprintf(`{"metadata":{"name":%q}}`, created.name)))
 				created.leaseVersion = must(versionOf(call("POST", leasesPath, created.lease())))
+				created.watchLease()
 				nodes[number] = created
 			}
 		})
 	}
 	group.Wait()
 	return nodes
+}
+
+// Each lease has its own watch. On busy cores, the API server would end one watch of all leases as too slow, with any store.
+func (n node) watchLease() {
+	watch := must(open("GET", leasesPath+"?watch=true&fieldSelector=metadata.name="+n.name+"&resourceVersion="+n.leaseVersion, ""))
+	go func() {
+		lines := bufio.NewScanner(watch.Body)
+		for lines.Scan() {
+			events.Add(1)
+		}
+		if endedWatches.Add(1) == 1 {
+			log.Printf("the watch of %s has ended: %s, %v", n.name, watch.Status, lines.Err())
+		}
+	}()
 }
 
 func (n *node) lease() string {

@@ -40,15 +40,6 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client that uses only one member. `--conns=1` is not enough for that: `benchmark` would still send
-    /// requests to all its endpoints in turn.
-    pub fn with_endpoint(&self, endpoint: &str) -> Client {
-        Client {
-            endpoints: vec![endpoint.to_owned()],
-            ..self.clone()
-        }
-    }
-
     /// Runs `benchmark` with the given numbers of connections and clients. The clients share the
     /// connections. `line` is the subcommand of `benchmark` with its flags, separated by spaces.
     pub fn run_load(&self, connections: u32, clients: u32, line: &str) -> Result<Summary> {

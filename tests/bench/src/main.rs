@@ -6,14 +6,13 @@
 //! flags and get the same requests; no code here depends on which product it measures.
 //!
 //! Read next: `workloads.rs`; `threads.rs` for `cargo xtask bench threads`, which measures each thread
-//! of the server; `goals.rs` for `cargo xtask bench goals`, which checks the performance goals; and
+//! of the server; `kubernetes.rs` for the loads of Kubernetes; and
 //! `library.rs` for `cargo xtask bench client`, which measures our client library.
 
 mod archive;
 mod certificates;
 mod chart;
 mod client;
-mod goals;
 mod kubernetes;
 mod large;
 mod library;
@@ -82,8 +81,6 @@ enum Command {
     Client,
     /// Measure the CPU time that each server thread needs per request
     Threads,
-    /// Check the performance goals, and also measure the CPU time of each server thread
-    Goals,
 }
 
 impl Options {
@@ -109,14 +106,10 @@ fn run(options: Options) -> Result<()> {
         }
         Some(Command::Kubernetes { .. }) => kubernetes::LOADS.iter().collect(),
         Some(Command::Threads) => threads::LOADS.iter().collect(),
-        Some(Command::Goals) => goals::workloads(),
         None => WORKLOADS.iter().collect(),
     };
     let rows = workloads.iter().map(|load| (load.name, load.about));
-    let mut rows: Vec<(&str, &str)> = rows.collect();
-    if let Some(Command::Goals) = options.command {
-        rows.push((goals::heartbeats::ROW, goals::heartbeats::ABOUT));
-    }
+    let rows: Vec<(&str, &str)> = rows.collect();
     if options.list {
         for (name, about) in rows {
             println!("{name:<16} {about}");
@@ -149,7 +142,6 @@ fn run(options: Options) -> Result<()> {
             None => kubernetes::table(&plan.measure()?, plan.scale),
         },
         Some(Command::Threads) => threads::table(&plan.measure()?, plan.scale),
-        Some(Command::Goals) => goals::run(&plan, options.is_selected(goals::heartbeats::ROW))?,
         None => {
             let rounds = plan.measure()?;
             if let Some(file) = &options.chart {

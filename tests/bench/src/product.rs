@@ -2,13 +2,12 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use mainstay_harness::cluster::{Cluster, ClusterConfig};
 use mainstay_harness::ports::free_port;
 use mainstay_harness::process;
-use tokio::time::sleep;
 use xtask::paths;
 
 use crate::certificates::Certificates;
@@ -18,9 +17,6 @@ use crate::workloads::{ClusterSetup, Workload, fill};
 
 /// The time limit for the start of members. It is long enough for a million keys on disk.
 pub const START_LIMIT: Duration = Duration::from_secs(180);
-/// How often the log output of a starting member is read to see whether it serves clients. The interval is
-/// short because the whole start may take less than a second.
-const START_POLL: Duration = Duration::from_millis(1);
 const MEMBERS: usize = 3;
 
 /// A product that is measured.
@@ -181,31 +177,5 @@ impl RunningCluster {
             }
         }
         bail!("the cluster has no leader")
-    }
-
-    /// Restarts one follower while the other members run, so that there is no election. Returns the time
-    /// from its start until it serves clients.
-    pub fn restart_follower(&mut self) -> Result<Duration> {
-        let leader = self.find_leader()?;
-        let mut members = self.cluster.members.iter_mut();
-        let follower = members.find(|member| member.endpoint() != leader);
-        let follower = follower.context("the cluster has no follower")?;
-        // A linearizable read waits until the follower has applied all writes. Otherwise the follower
-        // would apply some of them during its start.
-        block_on(async {
-            let mut client = etcd_client::Client::connect([follower.endpoint()], None).await?;
-            Ok(client.get("missing", None).await?)
-        })?;
-        follower.stop()?;
-        let begin = Instant::now();
-        follower.start()?;
-        let is_serving = async || match follower.exit_report() {
-            Some(report) => bail!(report),
-            None => follower.is_serving(),
-        };
-        let pause = |_| sleep(START_POLL);
-        let serving = process::wait_async("the follower serves", START_LIMIT, pause, is_serving);
-        block_on(serving)?;
-        Ok(begin.elapsed())
     }
 }

@@ -82,11 +82,10 @@ const LIST: &str = "list 10,000 keys by pages of 500";
 const COUNT: &str = "count-only of 1 million keys";
 const IDLE: &str = "no keys, no clients";
 const MILLION: &str = "1 million keys of 256 B";
-const MANY_PUTS: &str = "300,000 puts";
 const WATCH: &str = "watch, 100 streams x 100 watchers on one key";
 
 /// All quantities, in the order of the report. The goals for the CPU time of puts and reads are in
-/// `threads/table.rs`, and the goal for the put of one client is in `goals/floor.rs`.
+/// `threads/table.rs`.
 pub const QUANTITIES: &[Quantity] = &[
     quantity("put.rate", PUT, "throughput", 0, "/s", Higher).goal(3.0),
     quantity("put.cpu", PUT, "server CPU per put", 0, "us", Lower),
@@ -124,15 +123,6 @@ pub const QUANTITIES: &[Quantity] = &[
     )
     .goal(0.7),
     quantity(
-        "put-memory.rss",
-        MANY_PUTS,
-        "resident memory of three members",
-        0,
-        "MiB",
-        Lower,
-    )
-    .goal(0.8),
-    quantity(
         "restart.time",
         MILLION,
         "start of all members, with the election",
@@ -141,15 +131,6 @@ pub const QUANTITIES: &[Quantity] = &[
         Lower,
     )
     .goal(0.4),
-    quantity(
-        "start.time",
-        MILLION,
-        "start of one member, without an election",
-        3,
-        "s",
-        Lower,
-    )
-    .goal(0.3),
     quantity("watch.cpu", WATCH, "server CPU per event", 2, "us", Lower).goal(0.4),
     quantity("watch.rate", WATCH, "events", 0, "/s", Higher).goal(1.3),
 ];

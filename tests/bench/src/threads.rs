@@ -16,7 +16,7 @@ use mainstay_proto::etcdserverpb::{PutRequest, RangeRequest};
 
 use self::cpu_times::CpuTimes;
 use self::lean_client::{CLIENTS, LeanClient, encode};
-pub use self::table::{SCALING_THREADS, Share, busiest_share, table, total_share};
+pub use self::table::table;
 use crate::client::block_on;
 use crate::library;
 use crate::product::RunningCluster;

@@ -52,8 +52,7 @@ enum Task {
     /// A step of a suite
     #[command(subcommand, hide = true)]
     Step(step::Task),
-    /// Compare the performance of etcd and Mainstay; `bench goals` checks the performance goals, `bench --help`
-    /// lists more commands
+    /// Compare the performance of etcd and Mainstay; `bench --help` lists the benchmarks
     #[command(disable_help_flag = true)]
     Bench(Arguments),
     /// Fuzz the parsers of the server

@@ -2,6 +2,7 @@
 
 mod artifacts;
 mod crate_tests;
+mod go_lint;
 pub mod programs;
 
 use std::process::Command;
@@ -20,6 +21,8 @@ pub enum Task {
     RunTests { kind: crate_tests::Kind },
     /// Build the servers of the releases that the tests upgrade from
     OldServers,
+    /// Check the Go client of the benchmarks
+    GoLint,
     /// Run these checks of cargo-deny
     Deny { checks: Vec<String> },
 }
@@ -37,6 +40,7 @@ pub fn run(task: &Task) -> Result<()> {
             }
             Ok(())
         }
+        Task::GoLint => go_lint::run(),
         Task::Deny { checks } => {
             let mut deny = Command::new(setup::ensure_cargo_deny()?);
             tasks::run_command(deny.args(["--workspace", "check"]).args(checks))

@@ -50,18 +50,6 @@ pub fn table(rounds: &[[Readings; 2]], scale: f64) -> String {
     lines.join("\n")
 }
 
-/// The share of all threads together. `None` if the load was not measured.
-pub fn total_share<'a>(load: &str, rounds: &'a [[Readings; 2]]) -> Option<Share<'a>> {
-    let mut shares = shares(load, rounds).into_iter();
-    shares.find(|share| share.thread == ALL_THREADS)
-}
-
-/// The share of the busiest thread that can limit the throughput. `None` if the load was not measured.
-pub fn busiest_share<'a>(load: &str, rounds: &'a [[Readings; 2]]) -> Option<Share<'a>> {
-    let mut shares = shares(load, rounds).into_iter();
-    shares.find(Share::limits_throughput)
-}
-
 /// The rows of one load: all threads together, then each thread, the busiest first.
 pub fn rows(load: &str, about: &str, rounds: &[[Readings; 2]]) -> Vec<String> {
     let row = |share: &Share<'_>| {

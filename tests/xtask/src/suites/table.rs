@@ -36,6 +36,7 @@ pub const SUITES: &[Suite] = &[
     peers("s3", "xtask peers versitygw kube-controller-manager"),
     peers("linters", "xtask peers promtool actionlint"),
     peers("other-clients", "xtask clients"),
+    compiler("go-lint", 0, "xtask step go-lint").after("etcd"),
 
     demanding("operator", 45, 100, "xtask kube test operator --core --access")
         .long("xtask kube test operator --long && xtask kube test operator --upgrade")
@@ -129,6 +130,11 @@ pub const SUITES: &[Suite] = &[
             --soak-rate 200 --link-megabytes 10 --flag --snapshot-catchup-entries=3000 --flag --snapshot-count=100 \
             --flag --memory-bytes=134217728 --flag --election-timeout=3000 --timed")
         .after("etcd"),
+    demanding("kubernetes-load", 20, 200, "mainstay-bench kubernetes --alone --rounds 1 --scale 0.05 && \
+        mainstay-bench kubernetes --memory-mib 256")
+        .after("etcd api-server")
+        .requires(Root)
+        .tier(All),
     demanding("node", 10, 100, "xtask kube test && xtask kube test --datastore mainstay")
         .after("etcd api-server node-peers")
         .on_node()

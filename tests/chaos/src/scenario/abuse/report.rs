@@ -6,8 +6,6 @@ use super::{cases::Case, observer::Observed};
 
 /// Returns the report line for the case, and a list of all problems. `result` is what the clients of the case returned: a
 /// count in the unit `case.unit`, or an error.
-///
-/// `cargo xtask bench goals` reads the heartbeat gap and the leader changes from this line.
 pub fn evaluate(
     case: &Case,
     result: &anyhow::Result<usize>,
