@@ -22,7 +22,7 @@ use crate::{
     options::Options,
     shared::{
         compactor::Compactor,
-        database::{Background, Turn},
+        database::Background,
         inner::{Inner, Shared},
     },
     store::{Handle, Store},
@@ -48,11 +48,7 @@ impl Store {
     /// A store that `is_loading` gets its rows from [`Writer::load`], until [`Writer::finish_loading`].
     pub fn open_other(&self, id: u64, is_loading: bool) -> Result<(Store, Writer), Error> {
         let background = &self.0.registration.background;
-        let (store, writer) = open_store(background, self.inner().db.of_store(id), is_loading)?;
-        if is_loading {
-            background.database.add(Turn::CompressSlowly);
-        }
-        Ok((store, writer))
+        open_store(background, self.inner().db.of_store(id), is_loading)
     }
 }
 

@@ -5,7 +5,6 @@ pub(crate) mod checkpoint;
 mod compaction;
 #[cfg(test)]
 mod compaction_tests;
-mod compression;
 mod deleted_stores;
 mod reclaim;
 pub(crate) mod removal;

@@ -1,8 +1,11 @@
 //! The options of RocksDB.
+//!
+//! They never change while the database is open. After a failed sync of the `MANIFEST`, RocksDB keeps the new tables, because
+//! that file may name them. In RocksDB 11.8, `SetOptions` ends this protection (`ClearFilesToQuarantine` in
+//! `db/version_set.cc`). The tables are then deleted, and the database does not open again.
 
 use mainstay_rocksdb::{BlockBasedOptions, DBCompressionType, LogLevel, Options as RocksOptions};
 
-use super::Db;
 use crate::{error::Error, options::Options};
 
 /// Maximum number of memtables. RocksDB stops all writes while this many wait for their flush.
@@ -25,20 +28,6 @@ const WINDOW_BITS: i32 = -14;
 const INDEX_RESTART_INTERVAL: i32 = 8;
 /// Number of info logs that RocksDB keeps.
 const INFO_LOGS: usize = 2;
-
-impl Db {
-    /// Sets whether new tables of the lowest level are compressed like the upper ones.
-    pub fn compress_fast(&self, is_fast: bool) -> Result<(), Error> {
-        let (method, dictionary) = match is_fast {
-            true => ("kLZ4Compression", "{enabled=false}"),
-            false => ("kZSTD", "{enabled=true}"),
-        };
-        Ok(self.rocks.set_options(&[
-            ("bottommost_compression", method),
-            ("bottommost_compression_opts", dictionary),
-        ])?)
-    }
-}
 
 pub(super) fn rocks_options(options: &Options) -> Result<RocksOptions, Error> {
     // The crate has no setter for this option.
@@ -75,23 +64,21 @@ pub(super) fn rocks_options(options: &Options) -> Result<RocksOptions, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::db::Db;
 
     #[test]
-    fn the_memory_for_a_dictionary_follows_the_write_buffer_with_either_compression() {
+    fn the_memory_for_a_dictionary_follows_the_write_buffer() {
         let dir = tempfile::tempdir().unwrap();
         let options = Options {
             write_buffer_bytes: 8 << 20,
             ..Options::new(dir.path())
         };
-        let db = Db::open(dir.path(), &options).unwrap();
-        for is_fast in [true, false] {
-            db.compress_fast(is_fast).unwrap();
-            let paths = dir.path().read_dir().unwrap().map(|it| it.unwrap().path());
-            let newest = paths
-                .filter(|path| path.to_string_lossy().contains("OPTIONS-"))
-                .max();
-            let saved = std::fs::read_to_string(newest.unwrap()).unwrap();
-            assert!(saved.contains("max_dict_buffer_bytes=4194304"), "{saved}");
-        }
+        let _db = Db::open(dir.path(), &options).unwrap();
+        let paths = dir.path().read_dir().unwrap().map(|it| it.unwrap().path());
+        let newest = paths
+            .filter(|path| path.to_string_lossy().contains("OPTIONS-"))
+            .max();
+        let saved = std::fs::read_to_string(newest.unwrap()).unwrap();
+        assert!(saved.contains("max_dict_buffer_bytes=4194304"), "{saved}");
     }
 }

@@ -58,7 +58,7 @@ impl Accounting {
     }
 
     /// Like [`Accounting::compactable_bytes`], but for a compact revision after the last counted
-    /// record. For example, a backup may have no record at its compact revision.
+    /// record. This happens only in `copy/load.rs`: a backup may have no record at its compact revision.
     pub fn compactable_bytes_after(&self) -> u64 {
         self.superseded + self.tombstones
     }
@@ -74,11 +74,6 @@ impl Accounting {
             self.written.saturating_sub(earlier.written),
             self.freed.saturating_sub(earlier.freed),
         )
-    }
-
-    /// The bytes that later compactions will free.
-    pub fn history_bytes(&self) -> u64 {
-        self.compactable_bytes_after().saturating_sub(self.freed)
     }
 
     pub fn logical_bytes(&self) -> i64 {

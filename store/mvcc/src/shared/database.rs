@@ -30,8 +30,6 @@ pub(crate) struct Database {
     pub records: RecordCache,
     pub removal_backlog: SharedBacklog,
     pub removal_delays: RemovalDelays,
-    /// See `upkeep/compression.rs`.
-    pub compresses_fast: AtomicBool,
     /// Set while a backup keeps rows of a deleted store in the files.
     pub has_pinned_garbage: AtomicBool,
     /// Set when another database has replaced this one. Its files are removed when the last reader is gone.
@@ -55,8 +53,6 @@ pub(crate) enum Turn {
     Close(u64),
     /// Rewrites the files that have rows of deleted stores.
     FreeDeleted,
-    /// Ends the fast compression, before the rows of a restored store arrive.
-    CompressSlowly,
 }
 
 /// Dropping this value ends the thread. It waits until the database is closed, unless the database is retired.
@@ -98,7 +94,6 @@ impl Background {
             helpers: Helpers::default(),
             removal_backlog: SharedBacklog::default(),
             removal_delays: RemovalDelays::default(),
-            compresses_fast: AtomicBool::new(false),
             has_pinned_garbage: AtomicBool::new(false),
             retired: AtomicBool::new(false),
             next_number: AtomicU64::new(0),

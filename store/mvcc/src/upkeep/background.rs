@@ -5,7 +5,7 @@ use crate::{
     db::{Db, directory},
     shared::database::{Database, Turn},
     store::Store,
-    upkeep::{compaction, compression, deleted_stores},
+    upkeep::{compaction, deleted_stores},
 };
 
 impl Store {
@@ -44,10 +44,5 @@ fn take_turn(database: &Database, turn: Turn) {
             }
         }
         Turn::FreeDeleted => deleted_stores::free_space(database),
-        Turn::CompressSlowly => {
-            if let Some(store) = database.stores().first() {
-                compression::choose(store, false);
-            }
-        }
     }
 }

@@ -16,7 +16,7 @@ use crate::{
         inner::Inner,
     },
     upkeep::{
-        checkpoint, compression, reclaim,
+        checkpoint, reclaim,
         removal::{progress, remove},
     },
 };
@@ -55,7 +55,6 @@ pub(crate) fn run_next(inner: &Inner, options: &Options) -> bool {
 /// Writes an index checkpoint, then removes the compacted tombstones that only the previous checkpoint
 /// needed. Returns false if the store is closing.
 fn write_checkpoint(inner: &Inner) -> Result<bool, Error> {
-    compression::adapt(inner)?;
     let is_loading = inner.compactor.is_loading.load(Ordering::Acquire);
     let (Some(database), false) = (&inner.compactor.database, is_loading) else {
         return Ok(true);
@@ -76,7 +75,6 @@ fn write_checkpoint(inner: &Inner) -> Result<bool, Error> {
 
 /// Returns whether the compaction finished; false if the store is closing.
 fn compact(inner: &Inner, job: Job, hash_large: bool) -> Result<bool, Error> {
-    compression::adapt(inner)?;
     let (keys, live_keys) = {
         let tree = &inner.shared.read().index.tree;
         (tree.len(), tree.live_count())

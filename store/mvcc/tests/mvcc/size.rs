@@ -53,12 +53,8 @@ pub fn delete(writer: &mut Writer, from: u64, end: u64) {
 /// Compacts everything, and waits for all background work that follows.
 pub fn compact(store: &Store, writer: &mut Writer) {
     put(writer, [999_999].into_iter(), |_| Vec::new());
-    compact_to(store, writer, store.revision());
-}
-
-fn compact_to(store: &Store, writer: &mut Writer, revision: i64) {
     let mut batch = writer.begin();
-    batch.compact(revision).unwrap();
+    batch.compact(store.revision()).unwrap();
     batch.commit(Bytes::new()).unwrap();
     let (done, wait) = mpsc::channel();
     store.when_reclaimed(move |result| done.send(result).unwrap());
@@ -109,45 +105,6 @@ fn a_compaction_frees_the_disk_without_further_writes() {
         compact(&store, &mut writer);
         let bytes = table_bytes(dir.path());
         assert!(bytes <= mebibytes_max * MIB, "{name}: {bytes} bytes");
-    }
-}
-
-#[test]
-fn records_get_the_slow_compression_only_when_they_stay() {
-    let dir = tempfile::tempdir().unwrap();
-    let (store, mut writer) = Store::open(Options::new(dir.path())).unwrap();
-    let shared = noise(0, 3800);
-    for _ in 0..4 {
-        put(&mut writer, 0..5000, |number| {
-            [&shared[..], &noise(number + 1, 200)].concat()
-        });
-    }
-    compact_to(&store, &mut writer, store.revision() - 5000);
-    let busy = table_bytes(dir.path());
-    compact(&store, &mut writer);
-    let quiet = table_bytes(dir.path());
-    assert!(
-        busy > 10 * MIB && quiet < 5000 * 4000 / 8,
-        "{busy} and {quiet} bytes"
-    );
-}
-
-#[test]
-fn a_database_that_is_large_or_restores_a_store_keeps_the_slow_compression() {
-    for is_loading in [false, true] {
-        let dir = tempfile::tempdir().unwrap();
-        let (store, mut writer) = Store::open(Options::new(dir.path())).unwrap();
-        let (_other, mut other_writer) = store.open_other(1, is_loading).unwrap();
-        for number in (0..256).filter(|_| !is_loading) {
-            put(&mut other_writer, number..=number, |_| vec![0; 1 << 20]);
-        }
-        let shared = noise(0, 4000);
-        for _ in 0..4 {
-            put(&mut writer, 0..5000, |_| shared.clone());
-        }
-        compact_to(&store, &mut writer, store.revision() - 5000);
-        let bytes = table_bytes(dir.path());
-        assert!(bytes < 10 * MIB, "{bytes} bytes, {is_loading}");
     }
 }
 

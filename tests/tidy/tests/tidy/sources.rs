@@ -213,6 +213,14 @@ fn no_test_is_in_a_target_whose_tests_are_turned_off() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn the_options_of_an_open_rocksdb_never_change() -> Result<()> {
+    let reason = "it can lose a table; see store/mvcc/src/db/tuning.rs";
+    forbid(&[".set_options(", ".set_options_cf("], reason, |path| {
+        path.starts_with("store/")
+    })
+}
+
 /// One store could take all permits of a plain semaphore.
 #[test]
 fn what_stores_share_is_a_fair_pool() -> Result<()> {
