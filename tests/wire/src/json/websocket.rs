@@ -169,6 +169,10 @@ async fn closing(gateways: &Gateways) -> Result<()> {
     for (at, mut socket) in sockets.into_iter().enumerate() {
         if at % 2 == 0 {
             socket.close(None::<CloseFrame>).await?;
+            let answer = tokio::time::timeout(FRAME_WAIT, socket.next()).await?;
+            if !matches!(answer, Some(Ok(Message::Close(_)))) {
+                bail!("the answer to a close frame is {answer:?}");
+            }
         }
     }
     let what = "the watches of closed sockets end";
