@@ -20,7 +20,7 @@ const MIB: u64 = 1 << 20;
 /// (docs/reference/limits.md).
 const UNAUTHENTICATED_BUDGET: u64 = 256 * MIB;
 
-/// RocksDB's block cache (64 MiB) and memtables (4 of 32 MiB). They are empty when a member starts, and the data of
+/// The cache (64 MiB) and RocksDB's memtables (4 of 32 MiB). They are empty when a member starts, and the data of
 /// authenticated clients fills them.
 const ROCKSDB_MEMORY: u64 = 192 * MIB;
 

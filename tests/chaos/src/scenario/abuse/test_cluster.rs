@@ -30,6 +30,8 @@ use crate::{
 };
 
 const QUOTA_BYTES: u64 = 32 << 30;
+/// The default follows the memory of the machine, but the budgets of the cases are fixed.
+const CACHE_BYTES: u64 = 64 << 20;
 
 /// Each member also listens on these loopback addresses, with the same port as on 127.0.0.1.
 pub const TLS_ADDRESS: [u8; 4] = [127, 0, 0, 2];
@@ -246,6 +248,7 @@ fn configure(member: &mut Member, heartbeats: Heartbeats) {
         format!("--listen-metrics-urls={}", url("http", METRICS_ADDRESS)),
         // With `--long`, the clients write more than the default quota of 2 GiB.
         format!("--quota-backend-bytes={QUOTA_BYTES}"),
+        format!("--cache-bytes={CACHE_BYTES}"),
     ]);
 }
 
