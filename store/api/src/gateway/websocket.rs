@@ -171,30 +171,30 @@ where
     let mut pending: Option<Bytes> = None;
     loop {
         tokio::select! {
-                    frame = frames.next() => match frame {
-                        Some(frame) => socket.send(frame).await?,
-                        None => return socket.close(None).await,
-                    },
-                    permit = sender.reserve(), if pending.is_some() => {
-                        let text = pending.take();
-                        // If the call has stopped reading, the text is dropped.
-                        if let (Ok(permit), Some(text)) = (permit, text) {
-                            permit.send(text);
-                        }
-                    }
-                    message = socket.next(), if pending.is_none() => {
-                        let Some(message) = message.transpose()? else { return Ok(()) };
-                        meter.release(&message);
-                        match message {
-                            // The socket has queued its answer.
-        Message::Close(_) => return socket.flush().await,
-                            Message::Text(text) => pending = Some(text.into()),
-                            Message::Binary(bytes) => pending = Some(bytes),
-                            // The socket itself answers pings.
-                            _ => {}
-                        }
-                    }
+            frame = frames.next() => match frame {
+                Some(frame) => socket.send(frame).await?,
+                None => return socket.close(None).await,
+            },
+            permit = sender.reserve(), if pending.is_some() => {
+                let text = pending.take();
+                // If the call has stopped reading, the text is dropped.
+                if let (Ok(permit), Some(text)) = (permit, text) {
+                    permit.send(text);
                 }
+            }
+            message = socket.next(), if pending.is_none() => {
+                let Some(message) = message.transpose()? else { return Ok(()) };
+                meter.release(&message);
+                match message {
+                    // The socket has queued its answer.
+                    Message::Close(_) => return socket.flush().await,
+                    Message::Text(text) => pending = Some(text.into()),
+                    Message::Binary(bytes) => pending = Some(bytes),
+                    // The socket itself answers pings.
+                    _ => {}
+                }
+            }
+        }
     }
 }
 
