@@ -16,6 +16,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "etcdserverpb/rpc.proto",
         "mainstay/admin.proto",
         "mainstay/entry.proto",
+        "mainstay/migration.proto",
         "mainstay/peer.proto",
         "v3electionpb/election.proto",
         "v3lockpb/lock.proto",

@@ -356,6 +356,7 @@ impl Record {
             incarnation: member.incarnation,
             initial_cluster: (mode != Mode::Hold).then(|| initial_cluster.to_owned()),
             snapshot: restores.then(|| snapshot.into()),
+            standby: false,
             bump_revision: restores
                 .then_some(self.bootstrap.bump_revision.unwrap_or(BUMP_REVISION)),
         }

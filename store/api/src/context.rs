@@ -203,11 +203,18 @@ impl Context {
 
     /// Waits until a read of the local store sees every write that was confirmed before this call.
     pub async fn read_barrier(&self) -> Result<(), Status> {
-        self.read_barrier_with(Error::from).await
+        self.admin_barrier().await?;
+        // The store may have moved, and taken writes elsewhere.
+        self.ensure_not_standby()
     }
 
-    /// Like [`Context::read_barrier`], for a service that has its own errors.
-    pub async fn read_barrier_with(
+    /// Like [`Context::read_barrier`], for a call that a standby serves too.
+    pub async fn admin_barrier(&self) -> Result<(), Status> {
+        self.admin_barrier_with(Error::from).await
+    }
+
+    /// Like [`Context::admin_barrier`], for a service that has its own errors.
+    pub async fn admin_barrier_with(
         &self,
         translate: impl FnOnce(ReadError) -> Error,
     ) -> Result<(), Status> {
@@ -217,6 +224,14 @@ impl Context {
             translate(error)
         })?;
         self.ensure_store_exists()
+    }
+
+    /// Only a visit of root can read a standby.
+    pub fn ensure_not_standby(&self) -> Result<(), Status> {
+        match self.tenant.is_standby() && !self.is_visit {
+            true => Err(Error::Standby.into()),
+            false => Ok(()),
+        }
     }
 
     /// After a restore, the store that was replaced no longer has the newest data.

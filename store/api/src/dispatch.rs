@@ -23,10 +23,10 @@ use crate::context::{Context, STORE_HEADER};
 use crate::error::Error;
 use crate::logins::credentials::Credentials;
 use crate::metadata::RequestMetadata;
-use crate::rights::{self, Learner, Method, Rpc, RpcKind, Scope};
+use crate::rights::{self, InStandby, Learner, Method, Rpc, RpcKind, Scope};
 use crate::services::{
-    archive, auth, cluster, downgrade, election, health, kv, lease, lock, maintenance, reflection,
-    snapshot, stores, usage, watch,
+    archive, auth, cluster, downgrade, election, health, kv, lease, lock, maintenance, migration,
+    reflection, snapshot, stores, usage, watch,
 };
 use crate::shorten::shorten;
 use crate::wire::budget::ConnectionState;
@@ -97,6 +97,12 @@ pub async fn grpc<B: IncomingBody>(
                 return grpc::error_response(&status);
             }
         }
+    } else if rpc.standby == InStandby::Closed
+        && let Err(status) = context.ensure_not_standby()
+    {
+        // Before all other checks: the client may have a token of the source, and must try its next endpoint.
+        call.end_with(&status);
+        return grpc::error_response(&status);
     }
     // Pinned because the future is large, and would otherwise be stored twice: once for each branch
     // of the `match` below.
@@ -238,6 +244,11 @@ async fn route_infrequent<B: IncomingBody>(request: GrpcRequest<B>) -> Response<
         Method::ArchiveChanges => request.unary_encoded(archive::changes).await,
         Method::ArchiveExport => request.stream(archive::export).await,
         Method::ArchiveProve => request.unary(archive::prove).await,
+        Method::MigrationDescribe => request.unary(migration::describe).await,
+        Method::MigrationCheck => request.unary(migration::check).await,
+        Method::MigrationSetStandby => request.unary_with_metadata(migration::set_standby).await,
+        Method::MigrationReplay => request.unary_with_metadata(migration::replay).await,
+        Method::MigrationExportClosed => request.stream(migration::export_closed).await,
         Method::HealthCheck => request.unary(health::check).await,
         Method::HealthWatch => request.stream(health::watch).await,
         Method::Reflection | Method::ReflectionAlpha => {

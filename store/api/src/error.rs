@@ -163,6 +163,10 @@ errors! {
     AlarmOfCluster => PermissionDenied, "mainstay: this alarm is of the cluster, and only its administrator can disarm it";
     NotInOtherStore => InvalidArgument, "mainstay: this call does not accept the header mainstay-store";
     RevisionMustRise => InvalidArgument, "mainstay: a backup that replaces a store cannot keep its revision";
+    // After this text, etcd's Go client repeats even a write, at its next endpoint.
+    Standby => Unavailable, "there is no connection available";
+    StandbyDiverged => FailedPrecondition, "mainstay: the events do not continue the history of the standby";
+    InvalidStandbyState => InvalidArgument, "mainstay: the state of a standby needs a known phase and a new version";
     DamagedBackup => InvalidArgument, "mainstay: the leases, users or alarms of the backup are damaged";
     NoSpaceForBackup => ResourceExhausted, "mainstay: the disk of this member has no space for the backup";
     // Not in etcd: a failure or a bug of this member. The log has the cause.

@@ -70,6 +70,9 @@ pub const RESTORE_FREE_BYTES: u64 = 1 << 30;
 /// How long a member tries to delete the store of a failed restore. The next restore under that name deletes it too.
 pub const RESTORE_CANCEL_TIME: Duration = Duration::from_secs(60);
 
+/// When a store moves away, its connections have this time for their last responses. Then their streams are cut.
+pub const DEPARTURE_TIME: Duration = Duration::from_millis(200);
+
 /// Bytes of a backup in one message, as in etcd.
 pub const BACKUP_MESSAGE_BYTES: usize = 32 * 1024;
 

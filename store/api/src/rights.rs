@@ -1,7 +1,7 @@
 //! The table of RPCs. An RPC that is not in this table cannot be called.
 //!
 //! A row has what the rest of the crate needs before it decodes a request: the kind of call, the
-//! required permission, whether a learner serves it, and in which stores it works.
+//! required permission, whether a learner and a standby serve it, and in which stores it works.
 //! The permissions `Token` and `Root` are checked
 //! before the handler is called, and again at apply if the request becomes a log entry. The other
 //! permissions depend on the request, so the handler checks them.
@@ -67,6 +67,14 @@ pub enum Scope {
     Cluster,
 }
 
+/// Whether a standby serves the RPC.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InStandby {
+    Open,
+    /// Only with the header `mainstay-store`.
+    Closed,
+}
+
 /// One RPC.
 #[derive(Clone, Copy, Debug)]
 pub struct Rpc {
@@ -78,10 +86,11 @@ pub struct Rpc {
     pub right: Right,
     pub learner: Learner,
     pub scope: Scope,
+    pub standby: InStandby,
 }
 
 macro_rules! rpcs {
-    ($($service:literal { $($method:ident $name:literal $kind:ident $right:ident $learner:ident $scope:ident;)*
+    ($($service:literal { $($method:ident $name:literal $kind:ident $right:ident $learner:ident $scope:ident $standby:ident;)*
     })*) => {
         /// All RPCs of the server.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,6 +105,7 @@ macro_rules! rpcs {
             right: Right::$right,
             learner: Learner::$learner,
             scope: Scope::$scope,
+            standby: InStandby::$standby,
         },)*)*];
 
         /// Finds an RPC by the path of its HTTP/2 request.
@@ -109,97 +119,104 @@ macro_rules! rpcs {
     };
 }
 
-// The columns: method, name in the path, kind, right, learner, scope.
+// The columns: method, name in the path, kind, right, learner, scope, standby.
 rpcs! {
     "etcdserverpb.KV" {
-        Range "Range" Unary Keys Serializable StoreOrRoot;
-        RangeStream "RangeStream" ServerStream Keys Refuses StoreOrRoot;
-        Put "Put" Unary Keys Refuses Store;
-        DeleteRange "DeleteRange" Unary Keys Refuses Store;
-        Txn "Txn" Unary Keys Refuses Store;
-        Compact "Compact" Unary Root Refuses StoreOrRoot;
+        Range "Range" Unary Keys Serializable StoreOrRoot Closed;
+        RangeStream "RangeStream" ServerStream Keys Refuses StoreOrRoot Closed;
+        Put "Put" Unary Keys Refuses Store Closed;
+        DeleteRange "DeleteRange" Unary Keys Refuses Store Closed;
+        Txn "Txn" Unary Keys Refuses Store Closed;
+        Compact "Compact" Unary Root Refuses StoreOrRoot Closed;
     }
     "etcdserverpb.Watch" {
-        Watch "Watch" Bidi Keys Refuses StoreOrRoot;
+        Watch "Watch" Bidi Keys Refuses StoreOrRoot Closed;
     }
     "etcdserverpb.Lease" {
-        LeaseGrant "LeaseGrant" Unary Token Refuses Store;
-        LeaseRevoke "LeaseRevoke" Unary LeaseKeys Refuses Store;
-        LeaseKeepAlive "LeaseKeepAlive" Bidi LeaseKeys Refuses Store;
-        LeaseTimeToLive "LeaseTimeToLive" Unary LeaseKeys Refuses StoreOrRoot;
-        LeaseLeases "LeaseLeases" Unary LeaseKeys Refuses Store;
+        LeaseGrant "LeaseGrant" Unary Token Refuses Store Closed;
+        LeaseRevoke "LeaseRevoke" Unary LeaseKeys Refuses Store Closed;
+        LeaseKeepAlive "LeaseKeepAlive" Bidi LeaseKeys Refuses Store Closed;
+        LeaseTimeToLive "LeaseTimeToLive" Unary LeaseKeys Refuses StoreOrRoot Closed;
+        LeaseLeases "LeaseLeases" Unary LeaseKeys Refuses Store Closed;
     }
     "etcdserverpb.Cluster" {
-        MemberAdd "MemberAdd" Unary Root Refuses Cluster;
-        MemberRemove "MemberRemove" Unary Root Refuses Cluster;
-        MemberUpdate "MemberUpdate" Unary Root Refuses Cluster;
-        MemberList "MemberList" Unary Token Refuses Anywhere;
-        MemberPromote "MemberPromote" Unary Root Refuses Cluster;
+        MemberAdd "MemberAdd" Unary Root Refuses Cluster Open;
+        MemberRemove "MemberRemove" Unary Root Refuses Cluster Open;
+        MemberUpdate "MemberUpdate" Unary Root Refuses Cluster Open;
+        MemberList "MemberList" Unary Token Refuses Anywhere Open;
+        MemberPromote "MemberPromote" Unary Root Refuses Cluster Open;
     }
     "etcdserverpb.Maintenance" {
-        Alarm "Alarm" Unary Token Refuses StoreOrRoot;
-        Status "Status" Unary Token Serves StoreOrRoot;
-        Defragment "Defragment" Unary Root Refuses Store;
-        Hash "Hash" Unary Root Refuses Store;
-        HashKv "HashKV" Unary Root Refuses StoreOrRoot;
-        Snapshot "Snapshot" ServerStream Root Serves StoreOrRoot;
-        MoveLeader "MoveLeader" Unary Root Refuses Cluster;
-        Downgrade "Downgrade" Unary Root Refuses Cluster;
+        Alarm "Alarm" Unary Token Refuses StoreOrRoot Open;
+        Status "Status" Unary Token Serves StoreOrRoot Open;
+        Defragment "Defragment" Unary Root Refuses Store Open;
+        Hash "Hash" Unary Root Refuses Store Open;
+        HashKv "HashKV" Unary Root Refuses StoreOrRoot Open;
+        Snapshot "Snapshot" ServerStream Root Serves StoreOrRoot Open;
+        MoveLeader "MoveLeader" Unary Root Refuses Cluster Open;
+        Downgrade "Downgrade" Unary Root Refuses Cluster Open;
     }
     "etcdserverpb.Auth" {
-        AuthEnable "AuthEnable" Unary Root Refuses Store;
-        AuthDisable "AuthDisable" Unary Root Refuses Store;
-        AuthStatus "AuthStatus" Unary Public Refuses StoreOrRoot;
-        Authenticate "Authenticate" Unary Public Refuses Anywhere;
-        UserAdd "UserAdd" Unary Root Refuses Store;
-        UserGet "UserGet" Unary RootOrOwn Refuses Store;
-        UserList "UserList" Unary Root Refuses Store;
-        UserDelete "UserDelete" Unary Root Refuses Store;
-        UserChangePassword "UserChangePassword" Unary Root Refuses Store;
-        UserGrantRole "UserGrantRole" Unary Root Refuses Store;
-        UserRevokeRole "UserRevokeRole" Unary Root Refuses Store;
-        RoleAdd "RoleAdd" Unary Root Refuses Store;
-        RoleGet "RoleGet" Unary RootOrOwn Refuses Store;
-        RoleList "RoleList" Unary Root Refuses Store;
-        RoleDelete "RoleDelete" Unary Root Refuses Store;
-        RoleGrantPermission "RoleGrantPermission" Unary Root Refuses Store;
-        RoleRevokePermission "RoleRevokePermission" Unary Root Refuses Store;
+        AuthEnable "AuthEnable" Unary Root Refuses Store Closed;
+        AuthDisable "AuthDisable" Unary Root Refuses Store Closed;
+        AuthStatus "AuthStatus" Unary Public Refuses StoreOrRoot Open;
+        Authenticate "Authenticate" Unary Public Refuses Anywhere Closed;
+        UserAdd "UserAdd" Unary Root Refuses Store Closed;
+        UserGet "UserGet" Unary RootOrOwn Refuses Store Closed;
+        UserList "UserList" Unary Root Refuses Store Closed;
+        UserDelete "UserDelete" Unary Root Refuses Store Closed;
+        UserChangePassword "UserChangePassword" Unary Root Refuses Store Closed;
+        UserGrantRole "UserGrantRole" Unary Root Refuses Store Closed;
+        UserRevokeRole "UserRevokeRole" Unary Root Refuses Store Closed;
+        RoleAdd "RoleAdd" Unary Root Refuses Store Closed;
+        RoleGet "RoleGet" Unary RootOrOwn Refuses Store Closed;
+        RoleList "RoleList" Unary Root Refuses Store Closed;
+        RoleDelete "RoleDelete" Unary Root Refuses Store Closed;
+        RoleGrantPermission "RoleGrantPermission" Unary Root Refuses Store Closed;
+        RoleRevokePermission "RoleRevokePermission" Unary Root Refuses Store Closed;
     }
     "v3lockpb.Lock" {
-        Lock "Lock" Unary Keys Refuses Store;
-        Unlock "Unlock" Unary Keys Refuses Store;
+        Lock "Lock" Unary Keys Refuses Store Closed;
+        Unlock "Unlock" Unary Keys Refuses Store Closed;
     }
     "v3electionpb.Election" {
-        Campaign "Campaign" Unary Keys Refuses Store;
-        Proclaim "Proclaim" Unary Keys Refuses Store;
-        Leader "Leader" Unary Keys Refuses Store;
-        Observe "Observe" ServerStream Keys Refuses Store;
-        Resign "Resign" Unary Keys Refuses Store;
+        Campaign "Campaign" Unary Keys Refuses Store Closed;
+        Proclaim "Proclaim" Unary Keys Refuses Store Closed;
+        Leader "Leader" Unary Keys Refuses Store Closed;
+        Observe "Observe" ServerStream Keys Refuses Store Closed;
+        Resign "Resign" Unary Keys Refuses Store Closed;
     }
     "mainstay.admin.Admin" {
-        Usage "Usage" Unary Root Serves StoreOrRoot;
+        Usage "Usage" Unary Root Serves StoreOrRoot Open;
     }
     "mainstay.admin.Stores" {
-        StoreCreate "Create" Unary Root Refuses Cluster;
-        StoreUpdate "Update" Unary Root Refuses Cluster;
-        StoreDelete "Delete" Unary Root Refuses Cluster;
-        StoreList "List" Unary Root Refuses Cluster;
-        StoreRestore "Restore" Bidi Root Refuses Cluster;
+        StoreCreate "Create" Unary Root Refuses Cluster Open;
+        StoreUpdate "Update" Unary Root Refuses Cluster Open;
+        StoreDelete "Delete" Unary Root Refuses Cluster Open;
+        StoreList "List" Unary Root Refuses Cluster Open;
+        StoreRestore "Restore" Bidi Root Refuses Cluster Open;
     }
     "mainstay.admin.Archive" {
-        ArchiveChanges "Changes" Unary Root Refuses Cluster;
-        ArchiveExport "Export" ServerStream Root Refuses Cluster;
-        ArchiveProve "Prove" Unary Root Refuses Cluster;
+        ArchiveChanges "Changes" Unary Root Refuses Cluster Open;
+        ArchiveExport "Export" ServerStream Root Refuses Cluster Open;
+        ArchiveProve "Prove" Unary Root Refuses Cluster Open;
+    }
+    "mainstay.admin.Migration" {
+        MigrationDescribe "Describe" Unary Root Refuses Cluster Open;
+        MigrationCheck "Check" Unary Root Refuses Cluster Open;
+        MigrationSetStandby "SetStandby" Unary Root Refuses Cluster Open;
+        MigrationReplay "Replay" Unary Root Refuses Cluster Open;
+        MigrationExportClosed "ExportClosed" ServerStream Root Refuses Cluster Open;
     }
     "grpc.health.v1.Health" {
-        HealthCheck "Check" Unary Public Serves Anywhere;
-        HealthWatch "Watch" ServerStream Public Serves Anywhere;
+        HealthCheck "Check" Unary Public Serves Anywhere Open;
+        HealthWatch "Watch" ServerStream Public Serves Anywhere Open;
     }
     "grpc.reflection.v1.ServerReflection" {
-        Reflection "ServerReflectionInfo" Bidi Public Serves Anywhere;
+        Reflection "ServerReflectionInfo" Bidi Public Serves Anywhere Open;
     }
     "grpc.reflection.v1alpha.ServerReflection" {
-        ReflectionAlpha "ServerReflectionInfo" Bidi Public Serves Anywhere;
+        ReflectionAlpha "ServerReflectionInfo" Bidi Public Serves Anywhere Open;
     }
 }
 

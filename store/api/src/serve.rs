@@ -6,12 +6,14 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use ::http::{Extensions, Request, Response, StatusCode, Version};
+use futures::FutureExt;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use mainstay_transport::{RemoteAddress, Slot, host_network};
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::sleep;
 use tracing::Instrument;
 
 use crate::context::Context;
@@ -19,8 +21,8 @@ use crate::dispatch::{self, header_bytes};
 use crate::gateway::UpgradeTask;
 use crate::http::{self, Listener, Protocols};
 use crate::limits::{
-    CONNECTION_WINDOW_BYTES, ERROR_RESETS, HEADER_LIST_BYTES, HTTP1_BUFFER_BYTES, PENDING_RESETS,
-    SEND_BUFFER_BYTES, STREAM_WINDOW_BYTES,
+    CONNECTION_WINDOW_BYTES, DEPARTURE_TIME, ERROR_RESETS, HEADER_LIST_BYTES, HTTP1_BUFFER_BYTES,
+    PENDING_RESETS, SEND_BUFFER_BYTES, STREAM_WINDOW_BYTES,
 };
 use crate::logins::credentials::{CertificateName, ClientAddress};
 use crate::spans::LocalAddress;
@@ -97,7 +99,8 @@ impl Api {
     /// no new request and closes after the last one. There is no time limit for that: the caller
     /// can drop the future.
     ///
-    /// The certificate selects the store of the connection. The connection is cut when it selects another one.
+    /// The certificate selects the store of the connection. The connection is cut when it selects another one, and when
+    /// the store moves away.
     pub async fn serve<I>(
         &self,
         io: I,
@@ -118,9 +121,19 @@ impl Api {
                 None => std::future::pending().await,
             }
         };
+        let mut departures = context.tenant.departures();
+        let mut to_stop = departures.clone();
+        let stop = async {
+            tokio::select! {
+                () = stop => {}
+                _ = to_stop.changed() => {}
+            }
+        };
+        let departed = departures.changed().then(|_| sleep(DEPARTURE_TIME));
         tokio::select! {
             biased;
             () = moved => ConnectionEnd::Closed,
+            () = departed => ConnectionEnd::Closed,
             end = self.serve_store(context.clone(), io, listener, info, stop).instrument(context.budget.span.clone()) => end,
         }
     }

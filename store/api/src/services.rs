@@ -13,6 +13,7 @@ pub mod large_response;
 pub mod lease;
 pub mod lock;
 pub mod maintenance;
+pub mod migration;
 pub mod reflection;
 pub mod snapshot;
 pub mod stores;

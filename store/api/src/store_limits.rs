@@ -112,7 +112,7 @@ impl ReachedLimits<'_> {
             ),
             (
                 StoreLimit::CostlyPassword,
-                registry.password_hashes().any(is_costly),
+                !tenant.is_default() && registry.password_hashes().any(is_costly),
             ),
         ];
         let mut limits = self.of_cluster.clone();

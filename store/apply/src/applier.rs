@@ -59,6 +59,9 @@ pub struct Applier {
     /// Planted fault: the commands of all other stores go to the first of them.
     #[cfg(feature = "planted-faults")]
     pub ignores_store_ids: bool,
+    /// Planted fault: a standby opens without giving its leases their full time.
+    #[cfg(feature = "planted-faults")]
+    pub leases_age_in_standby: bool,
 }
 
 impl Applier {
@@ -84,6 +87,8 @@ impl Applier {
             members: Members::default(),
             #[cfg(feature = "planted-faults")]
             ignores_store_ids: false,
+            #[cfg(feature = "planted-faults")]
+            leases_age_in_standby: false,
         };
         applier.load_cluster(&store)?;
         Ok(applier)

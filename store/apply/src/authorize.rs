@@ -64,11 +64,13 @@ impl PermissionCheck<'_> {
             Body::Alarm(request) => self.alarm(request),
             // The API has already verified the password. The other checks of a login run when the command is applied.
             Body::Authenticate(_) => Ok(()),
-            // Only members propose these commands, and never on behalf of a client.
-            Body::Publish(_) | Body::ClusterVersion(_) | Body::Stamp(_) => match self.caller {
-                Caller::Member => Ok(()),
-                _ => Err(Error::Denied),
-            },
+            // Only members propose these commands, and never for a client of this store.
+            Body::Publish(_) | Body::ClusterVersion(_) | Body::Stamp(_) | Body::Replay(_) => {
+                match self.caller {
+                    Caller::Member => Ok(()),
+                    _ => Err(Error::Denied),
+                }
+            }
             Body::Compact(_)
             | Body::Downgrade(_)
             | Body::StoreChange(_)

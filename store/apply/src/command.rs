@@ -21,6 +21,7 @@ use crate::{
     publish::{self, Members},
     put,
     quota::{Quota, Space},
+    replay,
     request_counts::RequestCounts,
     response_reads::ResponseReads,
     rows, txn,
@@ -71,12 +72,15 @@ impl BatchContext<'_> {
         let is_stranger = |name| context.auth.registry().user(name).is_none();
         let is_stranger =
             matches!(body, Body::LeaseGrant(_)) && caller.name().is_some_and(is_stranger);
-        // Check permissions first: a denied write must not raise an alarm.
-        let reply = context
-            .authorize(&caller, &body)
+        // Check permissions before the quota: a denied write must not raise an alarm.
+        let reply = self
+            .tenant
+            .admit(&body)
+            .map_err(Failure::from)
+            .and_then(|()| context.authorize(&caller, &body))
             .and_then(|()| check_scope(self.tenants, store, is_stranger, &body))
             .and_then(|()| self.space.admit(quota, &mut context, &body))
-            .and_then(|()| dispatch(&mut context, self.members, &body))
+            .and_then(|()| dispatch(&mut context, self.members, self.tenant, &body))
             .split_refusal()?;
         if context.auth_state() != auth_before {
             changes::log_auth(index, &caller, &body);
@@ -151,6 +155,7 @@ impl LeaseKeys for Context<'_, '_, '_> {
 fn dispatch(
     context: &mut Context<'_, '_, '_>,
     members: &mut Members,
+    tenant: &Tenant,
     body: &Body,
 ) -> Result<Outcome, Failure> {
     match body {
@@ -161,6 +166,7 @@ fn dispatch(
         Body::LeaseGrant(request) => lease::grant(context, request),
         Body::LeaseRevoke(request) => lease::revoke(context, request),
         Body::Alarm(request) => alarm::apply(context, request),
+        Body::Replay(request) => replay::apply(context, tenant, request),
         Body::Stamp(stamp) => {
             let (key, value) = rows::stamp(stamp);
             // A member repeats the stamp of an idle reader, which must not undo a later one.

@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 use mainstay_auth::Caller;
-use mainstay_mvcc::DEFAULT_STORE;
+use mainstay_mvcc::{DEFAULT_STORE, Format};
 use mainstay_proto::{
     entry::{
         self, Command,
         command::{Body, Origin},
+        store_change::Change,
     },
     etcdserverpb::{AlarmRequest, TxnRequest, request_op::Request as Op},
 };
@@ -16,9 +17,9 @@ use crate::quota::{self, Quota};
 use crate::value_reads::ValueReads;
 use crate::{ApplyError, Error};
 
-/// The newest format of a [`Command`]. Only commands for other stores than the default store need it.
-pub const FORMAT: u32 = 2;
-pub(crate) const FIRST_FORMAT: u32 = 1;
+/// The newest format of a [`Command`]. Each command has the oldest one that is enough for it.
+pub const FORMAT: u32 = Format::Standbys as u32;
+const FIRST_FORMAT: u32 = Format::First as u32;
 
 /// One committed entry of the log.
 #[derive(Debug, Clone)]
@@ -79,7 +80,7 @@ pub fn encode_for(
         body => (body, None),
     };
     let command = Command {
-        format: format_of(store, &body),
+        format: format_of(store, &body) as u32,
         store,
         proposer,
         request: request_number,
@@ -94,11 +95,17 @@ pub fn encode_for(
     Ok(Bytes::from(bytes))
 }
 
-/// A release that knows only the first format would ignore the id of the store.
-fn format_of(store: u64, body: &Body) -> u32 {
-    match store != DEFAULT_STORE || matches!(body, Body::StoreChange(_)) {
-        true => FORMAT,
-        false => FIRST_FORMAT,
+/// An older release would ignore the fields that it does not know, such as the id of the store.
+fn format_of(store: u64, body: &Body) -> Format {
+    match body {
+        Body::Replay(_) => Format::Standbys,
+        Body::StoreChange(request) => match request.change {
+            Some(Change::SetStandby(_)) => Format::Standbys,
+            Some(Change::FinishRestore(finish)) if finish.standby => Format::Standbys,
+            _ => Format::Stores,
+        },
+        _ if store != DEFAULT_STORE => Format::Stores,
+        _ => Format::First,
     }
 }
 
@@ -237,6 +244,7 @@ impl DecodedEntry {
             | Body::LeaseRevoke(_)
             | Body::Alarm(_)
             | Body::Stamp(_)
+            | Body::Replay(_)
             | Body::Publish(_)
             | Body::ClusterVersion(_)
             | Body::Downgrade(_)

@@ -136,7 +136,7 @@ impl Applier {
 }
 
 impl TenantWriter {
-    /// Whether the sender of the command has permission and no alarm forbids the delete.
+    /// Whether the sender of the command has permission in a store that serves, and no alarm forbids the delete.
     fn permits(&self, command: &DecodedCommand) -> bool {
         let registry = self.tenant.auth.registry();
         let check = PermissionCheck {
@@ -144,6 +144,8 @@ impl TenantWriter {
             caller: &command.caller,
             leases: &self.tenant.leases,
         };
-        !self.alarms.is_active(AlarmType::Corrupt) && check.command(&command.body).is_ok()
+        !self.tenant.is_standby()
+            && !self.alarms.is_active(AlarmType::Corrupt)
+            && check.command(&command.body).is_ok()
     }
 }

@@ -91,9 +91,12 @@ impl Space {
         {
             return fits_cluster.then_some(()).ok_or(ApplyError::NoSpace.into());
         }
-        context
-            .alarms
-            .raise(context.batch, AlarmType::Nospace as i32, context.proposer)?;
+        // A standby continues by itself when it has space again.
+        if !matches!(body, Body::Replay(_)) {
+            context
+                .alarms
+                .raise(context.batch, AlarmType::Nospace as i32, context.proposer)?;
+        }
         Err(ApplyError::NoSpace.into())
     }
 }
@@ -114,6 +117,10 @@ pub fn cost(body: &Body) -> i64 {
         Body::Put(request) => put_cost(request),
         Body::Txn(request) => txn_cost(request),
         Body::LeaseGrant(_) => LEASE_COST,
+        Body::Replay(replay) => replay
+            .request
+            .as_ref()
+            .map_or(0, |request| request.events.len() as i64),
         _ => 0,
     }
 }
@@ -145,6 +152,7 @@ fn is_forbidden_by_corrupt(body: &Body) -> bool {
         | Body::Txn(_)
         | Body::Compact(_)
         | Body::LeaseGrant(_)
+        | Body::Replay(_)
         | Body::LeaseRevoke(_) => true,
         Body::Alarm(_)
         | Body::Stamp(_)

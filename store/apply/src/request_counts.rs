@@ -30,11 +30,12 @@ pub enum Operation {
     RoleGrantPermission,
     RoleRevokePermission,
     StoreChange,
+    Replay,
 }
 
 impl Operation {
     /// All operations, in the order of their discriminants.
-    pub const ALL: [Operation; 23] = [
+    pub const ALL: [Operation; 24] = [
         Operation::Put,
         Operation::DeleteRange,
         Operation::Txn,
@@ -58,6 +59,7 @@ impl Operation {
         Operation::RoleGrantPermission,
         Operation::RoleRevokePermission,
         Operation::StoreChange,
+        Operation::Replay,
     ];
 
     pub(crate) fn of(body: &Body) -> Operation {
@@ -69,6 +71,7 @@ impl Operation {
             Body::LeaseGrant(_) => Operation::LeaseGrant,
             Body::LeaseRevoke(_) => Operation::LeaseRevoke,
             Body::StoreChange(_) => Operation::StoreChange,
+            Body::Replay(_) => Operation::Replay,
             Body::Alarm(_) | Body::Stamp(_) => Operation::Alarm,
             Body::Publish(_) => Operation::ClusterMemberAttrSet,
             Body::ClusterVersion(_) => Operation::ClusterVersionSet,

@@ -2,7 +2,7 @@
 //! these rows too.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use mainstay_proto::admin::Stamp;
+use mainstay_proto::admin::{Stamp, StandbyState};
 use mainstay_proto::entry::{Publish, StoreRow};
 use prost::Message;
 
@@ -22,6 +22,9 @@ pub const DOWNGRADE: &[u8] = b"downgrade";
 pub const STORES: &[u8] = b"store/";
 /// Row of the highest id that a store has ever had, in big-endian.
 pub const LAST_STORE: &[u8] = b"last_store";
+/// Rows of the stores that are or were standbys: this prefix, then the id in big-endian. The value is the encoded
+/// [`StandbyState`]. The default store has all these rows.
+const STANDBYS: &[u8] = b"standby/";
 
 /// Key of an alarm's row.
 pub fn alarm_key(kind: i32, member: u64) -> Bytes {
@@ -81,6 +84,20 @@ pub fn store(row: &StoreRow, last_id: u64) -> [(Bytes, Bytes); 2] {
 /// Decodes the row of a store. The key is only used in the error.
 pub fn store_of(key: &[u8], value: Bytes) -> Result<StoreRow, Error> {
     StoreRow::decode(value).map_err(|error| corrupt(format!("store record {key:02x?}: {error}")))
+}
+
+pub fn standby_key(store: u64) -> Bytes {
+    key_with_id(STANDBYS, store)
+}
+
+pub fn standby(store: u64, state: &StandbyState) -> (Bytes, Bytes) {
+    (standby_key(store), state.encode_to_vec().into())
+}
+
+/// A store without the row serves.
+pub fn standby_of(value: Option<Bytes>) -> Result<StandbyState, Error> {
+    StandbyState::decode(value.unwrap_or_default())
+        .map_err(|error| corrupt(format!("the state of a standby: {error}")))
 }
 
 /// Decodes the row [`LAST_STORE`].

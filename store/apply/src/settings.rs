@@ -34,6 +34,10 @@ pub enum StoreRefusal {
     Deleted,
     #[error("the leases, users or alarms of the backup are damaged")]
     Damaged,
+    #[error("the store is a standby")]
+    Standby,
+    #[error("the events do not continue the history of the standby")]
+    Diverged,
 }
 
 /// A limit of the settings as a number.

@@ -1,15 +1,15 @@
 //! Creates, changes, deletes and restores stores. Each such entry is a commit of its own.
 
-use mainstay_mvcc::DEFAULT_STORE;
+use mainstay_mvcc::{DEFAULT_STORE, Format};
 use mainstay_proto::{
-    admin::{StoreSettings, UpdateStoreRequest},
+    admin::{StandbyState, StoreSettings, UpdateStoreRequest},
     entry::{FinishRestore, RestoredRows, StoreRow, store_change::Change},
     etcdserverpb::AlarmType,
 };
 
 use crate::{
-    AppliedPosition, Applier, ApplyError, Outcome, STORES_MAX, StoreRefusal, Tenant,
-    check_settings, entry::DecodedCommand, error::Failure, rows, tenant::TenantWriter,
+    AppliedPosition, Applier, ApplyError, Outcome, StoreRefusal, Tenant, entry::DecodedCommand,
+    error::Failure, rows, tenant::TenantWriter,
 };
 
 impl From<StoreRefusal> for Failure {
@@ -48,6 +48,7 @@ impl Applier {
                 (Some(row), self.loading_as(&settings.name))
             }
             Change::Restore(rows) => return self.restore(command, rows, applied),
+            Change::SetStandby(request) => return self.set_standby(request, applied),
             Change::FinishRestore(request) => {
                 let replaced = Some(request.replaces).filter(|id| *id != DEFAULT_STORE);
                 (
@@ -57,7 +58,9 @@ impl Applier {
             }
             Change::CancelRestore(id) => (None, vec![self.loading(*id)?.tenant.id]),
         };
-        self.commit_list(row, &deleted, applied)
+        let is_new_standby =
+            matches!(change, Some(Change::FinishRestore(request)) if request.standby);
+        self.commit_list(row, is_new_standby, &deleted, applied)
     }
 
     fn check_name_is_free(&self, name: &str) -> Result<(), StoreRefusal> {
@@ -66,34 +69,12 @@ impl Applier {
             .map_or(Ok(()), |_| Err(StoreRefusal::NameExists))
     }
 
-    /// A client must not get the rights of a user of the default store when its own store is deleted.
-    fn check(&self, settings: &StoreSettings) -> Result<(), StoreRefusal> {
-        check_settings(settings)?;
-        let registry = self.tenants.default.auth.registry();
-        if !registry.is_enabled() {
-            return Err(StoreRefusal::NeedsAuth);
-        }
-        let is_taken = |client: &String| {
-            let owner = self.tenants.of_client(client);
-            registry.user(client).is_some()
-                || !(owner.is_default() || owner.settings().name == settings.name)
-        };
-        match settings.clients.iter().any(is_taken) {
-            true => Err(StoreRefusal::ClientExists),
-            false => Ok(()),
-        }
-    }
-
     fn new_row(
         &self,
         settings: &StoreSettings,
         restored_by: u64,
     ) -> Result<StoreRow, StoreRefusal> {
-        self.check(settings)?;
-        let replaces = self.tenants.named(&settings.name).is_some();
-        if self.tenants.count_of_others() >= STORES_MAX && !replaces {
-            return Err(StoreRefusal::TooMany);
-        }
+        self.tenants.check_new(settings)?;
         Ok(StoreRow {
             id: self.writers.last_id + 1,
             settings: Some(settings.clone()),
@@ -112,7 +93,7 @@ impl Applier {
         if ![0, row.version].contains(&request.version) {
             return Err(StoreRefusal::Changed);
         }
-        self.check(settings)?;
+        self.tenants.check(settings)?;
         Ok(StoreRow {
             settings: Some(settings.clone()),
             ..row
@@ -165,11 +146,12 @@ impl Applier {
         if request.replaces == DEFAULT_STORE {
             let settings = row.settings.clone().unwrap_or_default();
             self.check_name_is_free(&settings.name)?;
-            self.check(&settings)?;
+            self.tenants.check(&settings)?;
         } else {
             let replaced = self
                 .tenants
                 .get(request.replaces)
+                .filter(|replaced| replaced.is_standby() == request.standby)
                 .ok_or(StoreRefusal::Changed)?;
             row.settings = replaced.row().settings;
         }
@@ -190,6 +172,7 @@ impl Applier {
     fn commit_list(
         &mut self,
         row: Option<StoreRow>,
+        is_new_standby: bool,
         deleted: &[u64],
         applied: &AppliedPosition,
     ) -> Result<Outcome, Failure> {
@@ -202,10 +185,17 @@ impl Applier {
         let mut batch = writers.default.writer.begin();
         for id in deleted {
             batch.put_meta(rows::store_key(*id), None);
+            batch.put_meta(rows::standby_key(*id), None);
         }
         if let Some(row) = &row {
             writers.last_id = writers.last_id.max(row.id);
-            batch.raise_format();
+            batch.raise_format(Format::Stores);
+            if is_new_standby {
+                let (key, value) = rows::standby(row.id, &StandbyState::RESTORED);
+                batch.raise_format(Format::Standbys);
+                batch.put_meta(key, Some(value));
+                writers.has_had_standby = true;
+            }
             for (key, value) in rows::store(row, writers.last_id) {
                 batch.put_meta(key, Some(value));
             }
@@ -221,6 +211,9 @@ impl Applier {
                     .insert(row.id, TenantWriter::new(tenant, store, writer));
             }
             if let Some(other) = writers.others.get(&row.id) {
+                if is_new_standby {
+                    other.tenant.set_standby(StandbyState::RESTORED);
+                }
                 other.tenant.set_row(row.clone());
                 let (store, is_loading) =
                     (&other.tenant.settings().name, other.tenant.is_loading());

@@ -12,9 +12,14 @@ use std::{
 use mainstay_auth::Auth;
 use mainstay_lease::Leases;
 use mainstay_mvcc::{DEFAULT_STORE, Store, Writer};
-use mainstay_proto::{admin::StoreSettings, entry::StoreRow, etcdserverpb::AlarmMember};
+use mainstay_proto::{
+    admin::{StandbyState, StoreSettings, standby_state::Phase},
+    entry::StoreRow,
+    etcdserverpb::AlarmMember,
+};
 use mainstay_watch::{CancelReasons, HeaderIds, Hub};
 use parking_lot::RwLock;
+use tokio::sync::watch;
 use tracing::Span;
 
 use crate::{Error, alarm::Alarms, settings::limit};
@@ -69,6 +74,9 @@ pub struct Tenant {
     state: RwLock<State>,
     is_deleted: AtomicBool,
     work: AtomicU64,
+    /// Its receivers are woken only when the clients must connect again.
+    standby: watch::Sender<StandbyState>,
+    current_at: AtomicU64,
 }
 
 struct State {
@@ -104,6 +112,8 @@ impl Tenant {
             }),
             is_deleted: AtomicBool::new(false),
             work: AtomicU64::new(0),
+            standby: watch::Sender::default(),
+            current_at: AtomicU64::new(0),
         })
     }
 
@@ -146,6 +156,41 @@ impl Tenant {
         self.is_deleted.load(Ordering::Acquire)
     }
 
+    pub fn standby(&self) -> StandbyState {
+        *self.standby.borrow()
+    }
+
+    pub fn is_standby(&self) -> bool {
+        self.standby().is_standby()
+    }
+
+    /// Changes when the store stops serving, and again when its successor serves: a load balancer has moved by then.
+    pub fn departures(&self) -> watch::Receiver<StandbyState> {
+        self.standby.subscribe()
+    }
+
+    pub(crate) fn set_standby(&self, new: StandbyState) {
+        if !new.follows() {
+            self.current_at.store(0, Ordering::Relaxed);
+        }
+        self.standby.send_if_modified(|state| {
+            let old = std::mem::replace(state, new);
+            (!old.is_standby() && new.is_standby())
+                || (old.phase() == Phase::Closed && new.follows())
+        });
+    }
+
+    /// When the source of this standby last had no later revision, in milliseconds since 1970. It is not stored.
+    pub fn current_at(&self) -> Option<u64> {
+        Some(self.current_at.load(Ordering::Relaxed)).filter(|time| *time > 0)
+    }
+
+    pub(crate) fn note_current_at(&self, time: u64) {
+        if time > 0 {
+            self.current_at.store(time, Ordering::Relaxed);
+        }
+    }
+
     /// The estimated memory of the index, the leases and the users.
     pub fn memory_bytes(&self) -> u64 {
         let leases = self.leases.count() as u64 * LEASE_BYTES;
@@ -162,8 +207,11 @@ impl Tenant {
         self.work.load(Ordering::Relaxed)
     }
 
+    /// The host fills a standby, so the store must not open with a debt.
     pub(crate) fn count_work(&self, work: u64) {
-        self.work.fetch_add(work, Ordering::Relaxed);
+        if !self.is_standby() {
+            self.work.fetch_add(work, Ordering::Relaxed);
+        }
     }
 
     /// Within this span, each line of the log names the store. The default store has none.

@@ -5,14 +5,16 @@ use std::{
     sync::Arc,
 };
 
-use crate::Tenant;
-use crate::entry::{FIRST_FORMAT, FORMAT};
+use mainstay_mvcc::Format;
+use mainstay_proto::admin::StoreSettings;
+
+use crate::{STORES_MAX, StoreRefusal, Tenant, check_settings};
 
 #[derive(Debug)]
 pub struct Tenants {
     pub default: Arc<Tenant>,
-    /// Whether the cluster has ever had another store. Then all its members know the format of stores.
-    pub has_had_others: bool,
+    /// The format that the data has. All members know it, and a cluster can go back only to a release that does.
+    pub format: Format,
     /// Also has the stores that are loading. The next two maps do not.
     by_id: BTreeMap<u64, Arc<Tenant>>,
     by_name: BTreeMap<String, Arc<Tenant>>,
@@ -23,7 +25,7 @@ impl Tenants {
     pub(crate) fn new(
         default: Arc<Tenant>,
         others: impl IntoIterator<Item = Arc<Tenant>>,
-        has_had_others: bool,
+        format: Format,
     ) -> Tenants {
         let by_id = BTreeMap::from_iter(others.into_iter().map(|tenant| (tenant.id, tenant)));
         let (mut by_name, mut by_client) = (BTreeMap::new(), HashMap::new());
@@ -35,18 +37,10 @@ impl Tenants {
         }
         Tenants {
             default,
-            has_had_others,
+            format,
             by_id,
             by_name,
             by_client,
-        }
-    }
-
-    /// The format that the data has. The operator lets a cluster go back only to a release that knows it.
-    pub fn format(&self) -> u32 {
-        match self.has_had_others {
-            true => FORMAT,
-            false => FIRST_FORMAT,
         }
     }
 
@@ -79,6 +73,33 @@ impl Tenants {
     /// The default store, and then the others by id, including those that are loading.
     pub fn all(&self) -> impl Iterator<Item = &Arc<Tenant>> {
         std::iter::once(&self.default).chain(self.by_id.values())
+    }
+
+    /// A client must not get the rights of a user of the default store when its own store is deleted.
+    pub(crate) fn check(&self, settings: &StoreSettings) -> Result<(), StoreRefusal> {
+        check_settings(settings)?;
+        let registry = self.default.auth.registry();
+        if !registry.is_enabled() {
+            return Err(StoreRefusal::NeedsAuth);
+        }
+        let is_taken = |client: &String| {
+            let owner = self.of_client(client);
+            registry.user(client).is_some()
+                || !(owner.is_default() || owner.settings().name == settings.name)
+        };
+        match settings.clients.iter().any(is_taken) {
+            true => Err(StoreRefusal::ClientExists),
+            false => Ok(()),
+        }
+    }
+
+    /// Whether a store with these settings can be created or restored.
+    pub fn check_new(&self, settings: &StoreSettings) -> Result<(), StoreRefusal> {
+        self.check(settings)?;
+        match self.count_of_others() < STORES_MAX || self.named(&settings.name).is_some() {
+            true => Ok(()),
+            false => Err(StoreRefusal::TooMany),
+        }
     }
 
     pub(crate) fn count_of_others(&self) -> usize {

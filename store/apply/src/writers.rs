@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use mainstay_mvcc::{DEFAULT_STORE, Store, Writer};
+use mainstay_mvcc::{DEFAULT_STORE, Format, Store, Writer};
 use mainstay_proto::entry::StoreRow;
 
 use crate::{Error, Tenant, TenantOptions, Tenants, rows, tenant::TenantWriter};
@@ -12,6 +12,7 @@ pub(crate) struct Writers {
     pub others: BTreeMap<u64, TenantWriter>,
     /// The highest id that a store has ever had.
     pub last_id: u64,
+    pub has_had_standby: bool,
     /// The logical bytes of all stores.
     pub bytes: i64,
 }
@@ -26,24 +27,26 @@ impl Writers {
     ) -> Result<Writers, Error> {
         let earlier = earlier.into_iter().flat_map(Tenants::all);
         let mut earlier = BTreeMap::from_iter(earlier.map(|tenant| (tenant.id, tenant.clone())));
-        let mut connect = |store: Store, writer: Writer| {
+        let standby_of = |id: u64| rows::standby_of(store.meta(&rows::standby_key(id))?);
+        let mut connect = |store: Store, writer: Writer| -> Result<TenantWriter, Error> {
             let tenant = earlier.remove(&store.id());
             let tenant = tenant.unwrap_or_else(|| Tenant::new(store.clone(), options));
-            TenantWriter::new(tenant, store, writer)
+            tenant.set_standby(standby_of(store.id())?);
+            Ok(TenantWriter::new(tenant, store, writer))
         };
         let listed = store.meta_scan(rows::STORES)?.into_iter();
         let listed =
             listed.map(|(key, value)| rows::store_of(&key, value).map(|row| (row.id, row)));
         let listed = listed.collect::<Result<BTreeMap<u64, StoreRow>, Error>>()?;
         store.remove_unknown(|id| listed.contains_key(&id))?;
-        let mut default = connect(store.clone(), writer);
+        let mut default = connect(store.clone(), writer)?;
         default.load()?;
         let (mut others, mut bytes) = (BTreeMap::new(), store.logical_bytes());
         for (id, row) in listed {
             let is_loading = row.restored_by != 0;
             let (other, writer) = store.open_other(id, is_loading)?;
             bytes += other.logical_bytes();
-            let mut other = connect(other, writer);
+            let mut other = connect(other, writer)?;
             if !is_loading {
                 other.load()?;
             }
@@ -57,18 +60,19 @@ impl Writers {
             default,
             others,
             last_id,
+            has_had_standby: store.has_format(Format::Standbys)?,
             bytes,
         })
     }
 
     pub fn list(&self) -> Arc<Tenants> {
         let others = self.others.values().map(|other| other.tenant.clone());
-        let has_had_others = self.last_id != DEFAULT_STORE;
-        Arc::new(Tenants::new(
-            self.default.tenant.clone(),
-            others,
-            has_had_others,
-        ))
+        let format = match self.last_id {
+            _ if self.has_had_standby => Format::Standbys,
+            DEFAULT_STORE => Format::First,
+            _ => Format::Stores,
+        };
+        Arc::new(Tenants::new(self.default.tenant.clone(), others, format))
     }
 
     /// The writer of a store that serves.

@@ -121,6 +121,7 @@ pub struct Replay {
     pub revision: i64,
     /// They replace those of the base.
     pub users: Option<Users>,
+    pub is_standby: bool,
 }
 
 /// How a store appears in a new backup.
@@ -209,7 +210,11 @@ impl Replay {
             self.leases(live.values().map(|(_, lease)| *lease).collect(), &extras)?;
         let other = placement.other.as_ref();
         let prefix = other.map_or(Vec::new(), |(name, _)| schema::store_prefix(name));
-        for name in BUCKETS.into_iter().chain(other.map(|_| schema::SETTINGS)) {
+        let own_buckets = [
+            other.map(|_| schema::SETTINGS),
+            self.is_standby.then_some(schema::STANDBY),
+        ];
+        for name in BUCKETS.into_iter().chain(own_buckets.into_iter().flatten()) {
             let full_name = [&prefix, name].concat();
             let mut bucket = writer.bucket(&full_name);
             let rows = match name {
@@ -222,6 +227,7 @@ impl Replay {
                 schema::SETTINGS => {
                     Table::from_iter(other.map(|(_, row)| (name.to_vec(), row.to_vec())))
                 }
+                schema::STANDBY => Table::from([(name.to_vec(), Position::encode_main(last))]),
                 _ => self.table(name)?,
             };
             for (key, value) in rows {

@@ -164,6 +164,7 @@ impl<'a> Reader<'a> {
                 },
                 changes: Box::new(changes),
                 users: newer_users,
+                is_standby: store.cursor.standby,
             },
         }))
     }
@@ -194,6 +195,7 @@ impl<'a> Reader<'a> {
                 changes,
                 revision,
                 users: None,
+                is_standby: store.cursor.standby,
             },
             is_whole,
         ))

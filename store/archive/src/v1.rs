@@ -113,6 +113,7 @@ async fn read<'a>(
                 "{name} has another revision than its name says"
             );
             Ok(Replay {
+                is_standby: false,
                 base: Some(backup),
                 changes,
                 revision,

@@ -13,6 +13,9 @@ pub const META: &[u8] = b"meta";
 /// Not in etcd. The bucket with the settings of a store, and the key of its only row.
 pub const SETTINGS: &[u8] = b"settings";
 
+/// Not in etcd. Only a standby has this bucket, so older releases refuse its backup. Its only row has the same name, and
+/// the revision of the backup. It counts only at that revision, because an etcd would keep the bucket for ever.
+pub const STANDBY: &[u8] = b"standby";
 const STORES: &str = "store/";
 
 /// What stands before the names of the buckets of another store than the default store.

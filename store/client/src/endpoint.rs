@@ -149,7 +149,10 @@ impl Dialler {
         channel.map_err(|error| root_cause(&error))
     }
 
-    async fn dial_in_time(self, address: Address) -> io::Result<TokioIo<Box<dyn Connection>>> {
+    pub(crate) async fn dial_in_time(
+        self,
+        address: Address,
+    ) -> io::Result<TokioIo<Box<dyn Connection>>> {
         match tokio::time::timeout(self.timeout, self.dial(&address)).await {
             Ok(connection) => connection.map(TokioIo::new),
             Err(_) => Err(io::Error::new(
@@ -159,11 +162,16 @@ impl Dialler {
         }
     }
 
-    async fn dial(&self, address: &Address) -> io::Result<Box<dyn Connection>> {
-        let (stream, server_name) = match &address.target {
+    /// A connection without TLS, and the name of its server.
+    pub(crate) async fn dial_socket(&self, address: &Address) -> io::Result<(Socket, String)> {
+        Ok(match &address.target {
             Target::Host(host, port) => (self.dial_tcp(host, *port).await?, host.clone()),
             Target::UnixSocket(path) => (Socket::connect_unix(path).await?, unix_host(path)),
-        };
+        })
+    }
+
+    async fn dial(&self, address: &Address) -> io::Result<Box<dyn Connection>> {
+        let (stream, server_name) = self.dial_socket(address).await?;
         let Some(tls) = self.tls.as_ref().filter(|_| address.is_tls()) else {
             return Ok(Box::new(stream));
         };
@@ -190,7 +198,7 @@ fn transport(address: &Address) -> Result<Transport, tonic::transport::Error> {
     })
 }
 
-trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(crate) trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 
 #[cfg(test)]

@@ -23,8 +23,12 @@ const REFUSED_TEXTS: [&str; 4] = [
     "password was given for no password user",
     "bcrypt: password length exceeds",
 ];
+/// The store is a standby. Another endpoint may have the copy that serves.
+pub(crate) const STANDBY_TEXT: &str = "there is no connection available";
+
 /// The member rejected the request before it proposed anything.
-const NOT_PROCESSED_TEXTS: [&str; 3] = [
+const NOT_PROCESSED_TEXTS: [&str; 4] = [
+    STANDBY_TEXT,
     "etcdserver: too many requests",
     "etcdserver: not capable",
     "etcdserver: not leader",

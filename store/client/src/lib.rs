@@ -50,6 +50,8 @@ mod keys;
 pub mod kv;
 mod lease;
 pub mod maintenance;
+#[doc(hidden)]
+pub mod migration;
 pub mod reflector;
 pub mod resource;
 pub mod stores;

@@ -46,6 +46,8 @@ pub struct Store {
     pub version: u64,
     /// A restore is filling this store. If it replaces a store, the list has both.
     pub loading: bool,
+    /// It refuses its clients, because it moves or has moved.
+    pub standby: bool,
     pub revision: i64,
     /// The bytes that count for the quota.
     pub bytes: i64,
@@ -67,6 +69,8 @@ pub struct RestoreOptions {
     pub keep_revision: bool,
     /// The store to take from the backup of a cluster. By default it has the name of the new store.
     pub from_store: Option<String>,
+    /// The new store keeps its revision, and refuses its clients until a migration opens it.
+    pub standby: bool,
 }
 
 impl StoreSettings {
@@ -116,6 +120,7 @@ impl Store {
             settings: store.settings.unwrap_or_default().into(),
             version: store.version,
             loading: store.loading,
+            standby: store.standby,
             revision: store.revision,
             bytes: store.bytes,
             keys: store.keys,
@@ -233,11 +238,16 @@ impl Stores {
     ) -> Result<Store, Error> {
         // This call finds a member that works, and logs in.
         self.list().await?;
+        if options.standby {
+            // An older release would ignore the option, and let the store serve.
+            crate::migration::check(&self.client, &admin::CheckRequest::default()).await?;
+        }
         let member = self.client.calls().select(false).await;
         let member = member.map_err(|(_, status)| unprocessed(RESTORE, &status))?;
         let first = admin::RestoreStoreRequest {
             settings: Some(settings.clone().into()),
             replace: options.replace,
+            standby: options.standby,
             keep_revision: options.keep_revision,
             from_store: options.from_store.clone().unwrap_or_default(),
             data: Bytes::new(),

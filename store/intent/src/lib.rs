@@ -37,6 +37,9 @@ pub struct Intent {
     /// Added to the revision of the restored store. Only with `Restore`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bump_revision: Option<u64>,
+    /// The restored store is a standby. Only with `Restore`, and without `bump_revision`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub standby: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,6 +61,12 @@ impl Intent {
         let intent: Intent = serde_json::from_str(text).map_err(|error| error.to_string())?;
         let is_absolute = intent.snapshot.as_deref().map(Path::is_absolute);
         let reason = match (intent.mode, is_absolute, intent.bump_revision) {
+            (mode, _, bump)
+                if intent.standby
+                    && (mode != Mode::Restore || bump.is_some_and(|bump| bump > 0)) =>
+            {
+                "standby needs the mode restore, without bumpRevision"
+            }
             // A revision is an i64.
             (Mode::Restore, Some(true), Some(bump)) if bump > i64::MAX as u64 => {
                 "bumpRevision is too large"

@@ -90,6 +90,11 @@ impl Leases {
         ids
     }
 
+    /// All ids with their granted seconds. Waits while a batch is being applied.
+    pub fn granted(&self) -> Vec<(i64, i64)> {
+        self.0.lessor.read().granted().collect()
+    }
+
     /// Granted seconds; `None` if the lease does not exist.
     pub fn granted_ttl(&self, id: i64) -> Option<i64> {
         self.0.lessor.read().granted_seconds(id)
@@ -141,6 +146,14 @@ impl LeaseUpdate<'_> {
         let granted = self.lessor.grant(batch, id, ttl)?;
         self.timers.add(id, granted);
         Ok(granted)
+    }
+
+    /// Grants the lease, or changes its TTL.
+    pub fn set(&mut self, batch: &mut Batch<'_>, id: i64, ttl: i64) -> Result<(), Error> {
+        if self.lessor.granted_seconds(id) != Some(ttl) {
+            self.timers.add(id, self.lessor.set(batch, id, ttl)?);
+        }
+        Ok(())
     }
 
     /// See [`Lessor::revoke`].

@@ -72,6 +72,17 @@ impl Lessor {
         Ok(granted_seconds)
     }
 
+    /// Like [`Lessor::grant`], but an existing lease gets this TTL and keeps its keys.
+    pub(crate) fn set(&mut self, batch: &mut Batch<'_>, id: i64, ttl: i64) -> Result<i64, Error> {
+        let Some(lease) = self.leases.get_mut(&id).filter(|_| ttl <= TTL_MAX_SECONDS) else {
+            return self.grant(batch, id, ttl);
+        };
+        lease.granted_seconds = ttl.max(1);
+        let (key, value) = row::encode(id, lease.granted_seconds);
+        batch.put_meta(key, Some(value));
+        Ok(lease.granted_seconds)
+    }
+
     /// Revokes the lease and deletes its keys in one revision, in key order. Returns the revision
     /// of the store, which is unchanged if the lease had no keys.
     pub fn revoke(&mut self, batch: &mut Batch<'_>, id: i64) -> Result<i64, Error> {

@@ -49,9 +49,9 @@ pub enum Renewal {
 #[derive(Default)]
 struct State {
     leading: bool,
-    /// Number of times that this member became leader.
+    /// Number of times that this member became leader, or restarted the leases.
     promotion: u64,
-    /// When this member last became leader.
+    /// When it last did.
     leader_since: Duration,
     /// The time of the leases does not go beyond this one. See [`Timers::run_for`].
     time_max: Option<Duration>,
@@ -96,6 +96,13 @@ impl Timers {
         state.leading = true;
         state.promotion += 1;
         state.leader_since = now;
+    }
+
+    /// Gives every lease its full TTL plus the grace time.
+    pub fn restart(&self) {
+        let mut state = self.state.lock();
+        state.leader_since = self.time(&state);
+        state.promotion += 1;
     }
 
     /// Call this when the member is no longer leader. The member then stops expiring leases.

@@ -156,6 +156,23 @@ impl Db {
         self.look_up(key, &self.settings.read_options)
     }
 
+    /// Whether the database has this format, or a later one.
+    pub fn has_format(&self, format: schema::Format) -> Result<bool, Error> {
+        let row = self.get_shared(schema::FORMAT)?;
+        Ok(row.is_some_and(|row| row.first() >= Some(&(format as u8))))
+    }
+
+    pub fn raise_format(
+        &self,
+        changes: &mut RowChanges,
+        format: schema::Format,
+    ) -> Result<(), Error> {
+        if !self.has_format(format)? {
+            changes.put_shared(schema::FORMAT, &[format as u8]);
+        }
+        Ok(())
+    }
+
     fn look_up(&self, key: &[u8], options: &ReadOptions) -> Result<Option<Bytes>, Error> {
         let bytes = self.rocks.get_pinned_opt(key, options)?;
         Ok(bytes.map(|bytes| Bytes::copy_from_slice(&bytes)))

@@ -29,7 +29,7 @@ pub use copy::load::{LoadSummary, LoadedRows, Loader, Write};
 pub use copy::snapshot::{ReceivedSnapshot, SnapshotFile, SnapshotInfo, verify_snapshot};
 pub use db::directory::POINTER as POINTER_FILE;
 pub use error::Error;
-pub use format::schema::{DEFAULT_STORE, UNHASHED_META};
+pub use format::schema::{DEFAULT_STORE, Format, UNHASHED_META};
 pub use open::check::{CheckedStore, check};
 pub use open::inspect::{Inspector, RecordInfo};
 pub use options::{BlockCache, CACHE_BYTES, CompactionObserver, Options, WRITE_BUFFER_BYTES};

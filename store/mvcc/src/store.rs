@@ -128,6 +128,11 @@ impl Store {
         self.inner().db.is_stalled()
     }
 
+    /// Whether the database has this format, or a later one.
+    pub fn has_format(&self, format: schema::Format) -> Result<bool, Error> {
+        self.inner().db.has_format(format)
+    }
+
     /// The applied position of the last commit, flushed or not.
     pub fn applied(&self) -> Result<Option<Bytes>, Error> {
         self.inner().db.get_shared(schema::APPLIED)

@@ -11,6 +11,7 @@
 #![allow(clippy::all)]
 
 mod archive;
+mod migration;
 mod secret;
 
 pub mod mvccpb {

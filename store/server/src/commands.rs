@@ -15,7 +15,7 @@ use std::ffi::OsStr;
 use clap::{CommandFactory, Parser, Subcommand};
 
 use self::offline::{certs, documents, import, inspect, restore, status};
-use self::online::{archive, store, usage};
+use self::online::{archive, migrate, store, usage};
 use crate::flags::help;
 
 /// If the first argument is one of these, etcd starts a proxy. Mainstay has no proxy.
@@ -46,6 +46,11 @@ enum Command {
     Store {
         #[command(subcommand)]
         action: store::Action,
+    },
+    /// Moves a running etcd, or a store of another cluster, into Mainstay with the same revisions.
+    Migrate {
+        #[command(subcommand)]
+        action: Box<migrate::Action>,
     },
     /// Creates a Mainstay data directory from the data directory of a stopped etcd member.
     Import(import::Arguments),
@@ -104,6 +109,7 @@ pub fn run_if_requested() -> Option<i32> {
         },
         Command::Archive { action } => archive::run(action),
         Command::Store { action } => store::run(action),
+        Command::Migrate { action } => migrate::run(*action),
         Command::Import(arguments) => import::run(&arguments),
         Command::Inspect(arguments) => inspect::run(&arguments),
         Command::Usage(arguments) => usage::run(arguments),

@@ -7,7 +7,7 @@ use anyhow::Result;
 use indicatif::{ProgressBar, ProgressStyle};
 use mainstay_apply::AppliedPosition;
 use mainstay_mvcc::Options;
-use mainstay_snapshot::{ImportSummary, trailer};
+use mainstay_snapshot::{ImportSummary, Restoration, trailer};
 
 const TICK: Duration = Duration::from_millis(200);
 
@@ -43,11 +43,15 @@ pub fn import(
     file: File,
     options: &Options,
     applied: &AppliedPosition,
-    raise_by: (Option<u64>, i64),
+    restoration: Restoration,
 ) -> Result<ImportSummary> {
     let bar = bytes("importing", file.metadata()?.len());
     let progress = |imported| bar.inc(imported);
     Ok(mainstay_snapshot::import_with_stores(
-        file, options, applied, raise_by, &progress,
+        file,
+        options,
+        applied,
+        restoration,
+        &progress,
     )?)
 }

@@ -105,6 +105,7 @@ impl<'a> Changed<'a> {
             events: 0,
             users_version: Users::version(auth.revision, auth.enabled),
             settings_version: row.version,
+            standby: stores::is_standby(&store)?,
         };
         Ok(Changed {
             known: known.unwrap_or(StoreCursor::of_new_store(row.id)),

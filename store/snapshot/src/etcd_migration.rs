@@ -94,7 +94,7 @@ impl EtcdMigration {
             database,
             options,
             &self.applied,
-            (None, 0),
+            crate::Restoration::default(),
             members,
             &|_| {},
         )

@@ -38,6 +38,8 @@ impl Cancel {
 pub enum Content {
     AllStores,
     OneStore,
+    /// One store, without the version of its cluster, and without the mark of a standby.
+    ForEtcd,
 }
 
 /// Whether a backup names the version of its cluster. etcd refuses a version that is newer than its own, although the
@@ -105,8 +107,12 @@ fn write_stores(
     version: Version,
     cancel: &Cancel,
 ) -> Result<(), Error> {
+    if content == Content::ForEtcd {
+        return write_buckets(writer, &[], store, None, Version::Omitted, cancel);
+    }
     if content == Content::OneStore {
-        return write_buckets(writer, &[], store, None, version, cancel);
+        write_buckets(writer, &[], store, None, version, cancel)?;
+        return mark_standby(writer, &[], store);
     }
     write_buckets(
         writer,
@@ -116,6 +122,7 @@ fn write_stores(
         version,
         cancel,
     )?;
+    mark_standby(writer, &[], store)?;
     for (id, settings) in stores::list(store)? {
         let prefix = schema::store_prefix(&settings.name);
         write_buckets(
@@ -128,8 +135,24 @@ fn write_stores(
         )?;
         let row = (schema::SETTINGS.to_vec(), settings.encode_to_vec());
         write_bucket(writer, &[&prefix[..], schema::SETTINGS].concat(), vec![row])?;
+        mark_standby(writer, &prefix, &store.other(id)?)?;
     }
     Ok(())
+}
+
+fn mark_standby(
+    writer: &mut Writer<impl Write>,
+    prefix: &[u8],
+    store: &FrozenStore<'_>,
+) -> Result<(), Error> {
+    if !stores::is_standby(store)? {
+        return Ok(());
+    }
+    let row = (
+        schema::STANDBY.to_vec(),
+        Revision::encode_main(store.revision()),
+    );
+    write_bucket(writer, &[prefix, schema::STANDBY].concat(), vec![row])
 }
 
 fn write_buckets(

@@ -1,26 +1,22 @@
 //! Creates a new store from a file in etcd's format.
 
+mod fill;
 mod ids;
 mod meta;
 
-use std::collections::HashSet;
 use std::fs::File;
 
 use mainstay_apply::{AppliedPosition, rows};
-use mainstay_lease::{TTL_MAX_SECONDS, row as lease_row};
-use mainstay_mvcc::{LoadedRows, Loader, Options, Write};
-use mainstay_proto::admin::StoreSettings;
+use mainstay_mvcc::{DEFAULT_STORE, Format, LoadedRows, Loader, Options};
+use mainstay_proto::admin::{StandbyState, StoreSettings};
 use mainstay_proto::entry::StoreRow;
-use mainstay_proto::etcdserverpb::AlarmMember;
-use mainstay_proto::mvccpb::KeyValue;
-use prost::Message;
 
+use self::fill::Filled;
 use self::meta::Meta;
 use crate::bbolt::{Bucket, Db, Scan};
 use crate::etcd_members::Members;
-use crate::schema::LeaseRow;
 use crate::stores::{self, Buckets};
-use crate::{Auth, Error, revision::Revision, schema, trailer};
+use crate::{Auth, Error, schema, trailer};
 
 /// Summary of an import.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -31,10 +27,24 @@ pub struct ImportSummary {
     /// Number of existing keys.
     pub keys: u64,
     pub leases: usize,
+    pub is_standby: bool,
     /// Number of other stores. The fields above describe the default store.
     pub stores: usize,
     /// A hash of the ids and revisions of the other stores. It must be the same on all members.
     pub stores_hash: u32,
+    /// The names of the other stores that are standbys.
+    pub standbys: Vec<String>,
+}
+
+/// How a restored cluster differs from its backup.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Restoration {
+    /// See [`import`].
+    pub raise_by: Option<u64>,
+    /// With `raise_by`, the other stores also rise to at least this revision.
+    pub stores_min: i64,
+    /// The default store becomes a standby, without the alarms of its source. A standby in the file always stays one.
+    pub as_standby: bool,
 }
 
 /// The raft state of the member that wrote a file.
@@ -97,25 +107,22 @@ pub fn import(
     raise_by: Option<u64>,
     progress: &dyn Fn(u64),
 ) -> Result<ImportSummary, Error> {
-    load(file, options, applied, (raise_by, 0), None, progress)
+    let restoration = Restoration {
+        raise_by,
+        ..Restoration::default()
+    };
+    load(file, options, applied, restoration, None, progress)
 }
 
-/// Like [`import`]. With `raise_by`, the other stores also rise to at least `stores_min`.
+/// Like [`import`], with more choices.
 pub fn import_with_stores(
     file: File,
     options: &Options,
     applied: &AppliedPosition,
-    (raise_by, stores_min): (Option<u64>, i64),
+    restoration: Restoration,
     progress: &dyn Fn(u64),
 ) -> Result<ImportSummary, Error> {
-    load(
-        file,
-        options,
-        applied,
-        (raise_by, stores_min),
-        None,
-        progress,
-    )
+    load(file, options, applied, restoration, None, progress)
 }
 
 /// The settings of the other stores in a file, by name.
@@ -136,6 +143,8 @@ pub struct RowsOf {
     /// or one with the name `target`.
     pub source: String,
     pub target: String,
+    /// As in [`Restoration`].
+    pub as_standby: bool,
 }
 
 /// Like [`import`], for one store of a running cluster: passes the rows of the new store to `take`. `raise_by` gets the
@@ -153,7 +162,15 @@ pub fn import_rows(
     let has_had_stores = ids::read(&mut scan, &buckets.default)?.is_some();
     let buckets = buckets.select(store, has_had_stores)?;
     let create = |compact| Ok(Loader::for_rows(compact, take));
-    Filled::new(&mut scan, &buckets, create, raise_by, progress)?.finish(&[])
+    Filled::new(
+        &mut scan,
+        &buckets,
+        store.as_standby,
+        create,
+        raise_by,
+        progress,
+    )?
+    .finish(&[])
 }
 
 /// Like [`import`], but also writes `members` into the store, if they are given. This is for a migrated
@@ -162,15 +179,29 @@ pub(crate) fn load(
     file: File,
     options: &Options,
     applied: &AppliedPosition,
-    (raise_by, stores_min): (Option<u64>, i64),
+    Restoration {
+        raise_by,
+        stores_min,
+        as_standby,
+    }: Restoration,
     members: Option<Members>,
     progress: &dyn Fn(u64),
 ) -> Result<ImportSummary, Error> {
     let db = open(file)?;
     let mut scan = db.scan();
     let buckets = Buckets::read(&mut scan)?;
+    if as_standby && !buckets.others.is_empty() {
+        return Err(Error::Unsupported("it has several stores, but a standby follows one; save that with `mainstay store backup`".to_owned()));
+    }
     let create = |compact| Loader::create(options, compact);
-    let mut default = Filled::new(&mut scan, &buckets.default, create, |_| raise_by, progress)?;
+    let mut default = Filled::new(
+        &mut scan,
+        &buckets.default,
+        as_standby,
+        create,
+        |_| raise_by,
+        progress,
+    )?;
     if let Some(members) = members {
         members.into_store(&mut default.loader)?;
     }
@@ -179,6 +210,10 @@ pub(crate) fn load(
             "it has stores, but no authentication in the default store",
         ));
     }
+    if default.is_standby {
+        mark_standby(&mut default.loader, DEFAULT_STORE)?;
+    }
+    let mut standbys = Vec::new();
     let (ids, last_id) = ids::choose(&mut scan, &buckets)?;
     if let Some(last_id) = last_id {
         default
@@ -199,9 +234,14 @@ pub(crate) fn load(
             })
         };
         let create = |compact| default.loader.other(id, compact);
-        let imported = Filled::new(&mut scan, buckets, create, raise, progress)?.finish(&[])?;
+        let imported =
+            Filled::new(&mut scan, buckets, false, create, raise, progress)?.finish(&[])?;
         for number in [id.to_be_bytes(), imported.revision.to_be_bytes()] {
             stores_hash = crc32c::crc32c_append(stores_hash, &number);
+        }
+        if imported.is_standby {
+            mark_standby(&mut default.loader, id)?;
+            standbys.push(name.clone());
         }
         let row = StoreRow {
             id,
@@ -217,77 +257,15 @@ pub(crate) fn load(
     Ok(ImportSummary {
         stores,
         stores_hash,
+        standbys,
         ..default.finish(&applied.encode())?
     })
 }
 
-/// A store that has all rows of its buckets.
-struct Filled {
-    loader: Loader,
-    finished_compaction: i64,
-    leases: usize,
-    has_auth: bool,
-    /// The row that raises the revision has the empty key, which the file did not have.
-    has_new_marker: bool,
-}
-
-impl Filled {
-    /// `create` gets the compact revision, and `raise_by` the latest revision.
-    fn new(
-        scan: &mut Scan<'_>,
-        buckets: &[Bucket],
-        create: impl FnOnce(i64) -> Result<Loader, mainstay_mvcc::Error>,
-        raise_by: impl FnOnce(i64) -> Option<u64>,
-        progress: &dyn Fn(u64),
-    ) -> Result<Filled, Error> {
-        for bucket in buckets {
-            if !KNOWN_BUCKETS.contains(&bucket.name.as_slice()) {
-                let name = bucket.name.escape_ascii();
-                return Err(Error::Unsupported(format!("its bucket {name} is unknown")));
-            }
-        }
-        let meta = Meta::read(scan, find_bucket(buckets, schema::META)?)?;
-        meta.check_version()?;
-        let mut loader = create(meta.compact_revision())?;
-        import_alarms(scan, buckets, &mut loader)?;
-        let auth = read_auth(scan, buckets)?;
-        let has_auth = auth.enabled;
-        auth.into_store(&mut loader)?;
-        let leases = import_leases(scan, buckets, &mut loader)?;
-        let keys = find_bucket(buckets, schema::KEY)?;
-        let had_marker = import_keys(scan, keys, &mut loader, progress)?;
-        for (id, key) in loader.leased_keys() {
-            if !leases.contains(&id) {
-                let key = key.escape_ascii();
-                return Err(Error::Unsupported(format!(
-                    "key {key} has lease {id:x}, which the file does not contain"
-                )));
-            }
-        }
-        let raise_by = raise_by(loader.revision());
-        if let Some(by) = raise_by {
-            raise_revision(&mut loader, by)?;
-        }
-        Ok(Filled {
-            loader,
-            finished_compaction: meta.finished_compaction,
-            leases: leases.len(),
-            has_auth,
-            has_new_marker: raise_by.is_some() && !had_marker,
-        })
-    }
-
-    fn finish(self, applied: &[u8]) -> Result<ImportSummary, Error> {
-        let loaded = self.loader.finish(applied, self.finished_compaction)?;
-        Ok(ImportSummary {
-            revision: loaded.revision,
-            compact_revision: loaded.compact_revision,
-            keys: loaded.keys - u64::from(self.has_new_marker),
-            leases: self.leases,
-            stores: 0,
-            stores_hash: 0,
-        })
-    }
+fn mark_standby(default: &mut Loader, store: u64) -> Result<(), Error> {
+    let (key, value) = rows::standby(store, &StandbyState::RESTORED);
+    default.raise_format(Format::Standbys)?;
+    Ok(default.put_meta(&key, &value)?)
 }
 
 fn open(file: File) -> Result<Db, Error> {
@@ -298,20 +276,6 @@ fn open(file: File) -> Result<Db, Error> {
 const RAISE_OF_STORES_MAX: u64 = 1_000_000_000;
 /// Only a restore gives a store such a revision.
 const CLOCK_REVISION_MIN: i64 = 1_000_000_000_000;
-
-const KNOWN_BUCKETS: &[&[u8]] = &[
-    schema::ALARM,
-    schema::AUTH,
-    schema::AUTH_ROLES,
-    schema::AUTH_USERS,
-    schema::CLUSTER,
-    schema::KEY,
-    schema::LEASE,
-    schema::MEMBERS,
-    schema::MEMBERS_REMOVED,
-    schema::META,
-    schema::SETTINGS,
-];
 
 fn find_bucket<'a>(buckets: &'a [Bucket], name: &[u8]) -> Result<&'a Bucket, Error> {
     let found = buckets.iter().find(|bucket| bucket.name == name);
@@ -336,19 +300,6 @@ pub(crate) fn for_each_row(
     }
 }
 
-fn import_alarms(
-    scan: &mut Scan<'_>,
-    buckets: &[Bucket],
-    loader: &mut Loader,
-) -> Result<(), Error> {
-    for_each_row(scan, buckets, schema::ALARM, |key, _| {
-        let alarm = AlarmMember::decode(key)
-            .map_err(|error| Error::damaged(format!("an alarm: {error}")))?;
-        let key = rows::alarm_key(alarm.alarm, alarm.member_id);
-        Ok(loader.put_meta(&key, &[])?)
-    })
-}
-
 fn read_auth(scan: &mut Scan<'_>, buckets: &[Bucket]) -> Result<Auth, Error> {
     let mut auth = Auth::default();
     for name in [schema::AUTH, schema::AUTH_USERS, schema::AUTH_ROLES] {
@@ -357,85 +308,4 @@ fn read_auth(scan: &mut Scan<'_>, buckets: &[Bucket]) -> Result<Auth, Error> {
         })?;
     }
     Ok(auth)
-}
-
-fn import_leases(
-    scan: &mut Scan<'_>,
-    buckets: &[Bucket],
-    loader: &mut Loader,
-) -> Result<HashSet<i64>, Error> {
-    let mut ids = HashSet::new();
-    for_each_row(scan, buckets, schema::LEASE, |key, value| {
-        let lease =
-            LeaseRow::decode(value).map_err(|error| Error::damaged(format!("a lease: {error}")))?;
-        let is_valid_ttl = (1..=TTL_MAX_SECONDS).contains(&lease.ttl);
-        if lease.id == 0 || key != lease.id.to_be_bytes() || !is_valid_ttl {
-            return Err(Error::damaged(format!("lease {:x} is invalid", lease.id)));
-        }
-        let (key, value) = lease_row::encode(lease.id, lease.ttl);
-        ids.insert(lease.id);
-        Ok(loader.put_meta(&key, &value)?)
-    })?;
-    Ok(ids)
-}
-
-/// Returns whether an earlier restore has raised the revision.
-fn import_keys(
-    scan: &mut Scan<'_>,
-    bucket: &Bucket,
-    loader: &mut Loader,
-    progress: &dyn Fn(u64),
-) -> Result<bool, Error> {
-    let mut has_marker = false;
-    scan.rows(bucket, |key, value| {
-        progress((key.len() + value.len()) as u64);
-        let write = decode_write(Revision::read(key)?, value)?;
-        has_marker |= write.kv.key.is_empty();
-        loader.write(write).map_err(|error| match error {
-            // The file is corrupt, not the new store.
-            mainstay_mvcc::Error::Corrupt { what } => Error::Damaged(what),
-            error => error.into(),
-        })
-    })?;
-    Ok(has_marker)
-}
-
-fn decode_write(revision: Revision, value: &[u8]) -> Result<Write, Error> {
-    let main = revision.main;
-    let damaged = |what: String| Error::damaged(format!("revision {main}: {what}"));
-    let mut kv = KeyValue::decode(value).map_err(|error| damaged(error.to_string()))?;
-    let is_marker = value.is_empty() && !revision.tombstone;
-    if is_marker {
-        // A restore adds this row to raise the revision. No client wrote it.
-        kv.create_revision = main;
-        kv.version = 1;
-    } else if kv.key.is_empty() {
-        return Err(damaged("its row has no key".to_owned()));
-    } else if !revision.tombstone && kv.mod_revision != main {
-        return Err(damaged(format!(
-            "the record in its row has revision {}",
-            kv.mod_revision
-        )));
-    }
-    Ok(Write {
-        revision: main,
-        sub: u32::try_from(revision.sub).map_err(|_| damaged("too many writes".to_owned()))?,
-        delete: revision.tombstone,
-        kv,
-    })
-}
-
-/// Adds the row that raises the revision, and marks everything before it as compacted.
-fn raise_revision(loader: &mut Loader, by: u64) -> Result<(), Error> {
-    let raised = i64::try_from(by)
-        .ok()
-        .and_then(|by| loader.revision().checked_add(by))
-        .ok_or_else(|| Error::Unsupported(format!("the revision cannot be raised by {by}")))?;
-    loader.compact_to(raised);
-    let marker = Revision {
-        main: raised,
-        sub: 0,
-        tombstone: false,
-    };
-    Ok(loader.write(decode_write(marker, &[])?)?)
 }

@@ -34,8 +34,8 @@ pub use etcd_migration::EtcdMigration;
 pub use etcd_v2::v2_warning;
 pub use export::{Cancel, Content, export, export_stream, export_without_version};
 pub use import::{
-    ImportSummary, Origin, RowsOf, auth, import, import_rows, import_with_stores, origin, stores,
-    voters,
+    ImportSummary, Origin, Restoration, RowsOf, auth, import, import_rows, import_with_stores,
+    origin, stores, voters,
 };
 pub use mainstay_bbolt::{self as bbolt, trailer};
 pub use status::{Status, StoreStatus, status};

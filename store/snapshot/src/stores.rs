@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use mainstay_apply::{DEFAULT_STORE_NAME, STORES_MAX, check_settings, rows};
-use mainstay_mvcc::FrozenStore;
+use mainstay_mvcc::{DEFAULT_STORE, FrozenStore};
 use mainstay_proto::admin::StoreSettings;
 use mainstay_proto::entry::StoreRow;
 use prost::Message;
@@ -74,6 +74,13 @@ pub(crate) fn read_settings(
     let settings =
         settings.filter(|settings| settings.name == name && check_settings(settings).is_ok());
     settings.ok_or_else(|| Error::damaged(format!("the store {name:.128?} has no valid settings")))
+}
+
+pub(crate) fn is_standby(store: &FrozenStore<'_>) -> Result<bool, Error> {
+    let row = store
+        .other(DEFAULT_STORE)?
+        .meta(&rows::standby_key(store.id()))?;
+    Ok(rows::standby_of(row)?.is_standby())
 }
 
 /// The rows of the stores that serve, by id.

@@ -93,7 +93,7 @@ impl Context {
         })
     }
 
-    async fn find_store(&self, name: &str) -> Result<Arc<Tenant>, Status> {
+    pub async fn find_store(&self, name: &str) -> Result<Arc<Tenant>, Status> {
         if name == DEFAULT_STORE_NAME {
             return Ok(self.tenant.clone());
         }
@@ -102,7 +102,7 @@ impl Context {
             return Ok(tenant);
         }
         // Another member may have created it a moment ago.
-        self.read_barrier().await?;
+        self.admin_barrier().await?;
         Ok(find().ok_or(Error::StoreNotFound)?)
     }
 }

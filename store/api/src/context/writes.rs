@@ -167,12 +167,14 @@ impl Context {
         }
     }
 
+    /// The most work of the writes of one revision.
+    pub fn write_work_max(&self) -> u64 {
+        self.response_limits.bytes_max() as u64 / MEMORY_PER_WORK
+    }
+
     /// The default store has no allowance. But apply keeps all writes of a txn in memory, on every member and at every replay.
     pub(super) async fn check_txn_fits(&self, body: Body) -> Result<Body, Status> {
-        let (tenant, work_max) = (
-            self.tenant.clone(),
-            self.response_limits.bytes_max() as u64 / MEMORY_PER_WORK,
-        );
+        let (tenant, work_max) = (self.tenant.clone(), self.write_work_max());
         let check = move |_: &_| match tenant.estimate_writes(&body, work_max) > work_max {
             true => Err(Error::TxnTooLarge.into()),
             false => Ok(body),

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 use http::{Extensions, HeaderMap, Request, Response};
 use mainstay_auth::Caller;
+use mainstay_proto::admin::ReplayRequest;
 use prost::Message;
 use tonic::{Code, Status};
 
@@ -187,7 +188,20 @@ impl<B: IncomingBody> GrpcRequest<B> {
             Method::Txn => CountMode::TxnOperations(limits.txn_ops),
             _ => CountMode::Fields,
         };
-        RequestLimits::new(self.connection.clone(), limits.message_bytes(), count_mode)
+        let has_standby = || {
+            self.context
+                .applied_state
+                .tenants()
+                .all()
+                .any(|tenant| tenant.is_standby())
+        };
+        let bytes_max = match self.rpc.method {
+            Method::MigrationReplay if self.context.tenant.is_default() && has_standby() => {
+                ReplayRequest::BYTES_MAX
+            }
+            _ => limits.message_bytes(),
+        };
+        RequestLimits::new(self.connection.clone(), bytes_max, count_mode)
     }
 
     /// Handles a unary call. The handler does not check permissions: the entry in `rights.rs` is

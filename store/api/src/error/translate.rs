@@ -60,6 +60,8 @@ impl From<StoreRefusal> for Error {
             StoreRefusal::Changed => Error::StoreChanged,
             StoreRefusal::Deleted => Error::StoreDeleted,
             StoreRefusal::Damaged => Error::DamagedBackup,
+            StoreRefusal::Standby => Error::Standby,
+            StoreRefusal::Diverged => Error::StandbyDiverged,
         }
     }
 }

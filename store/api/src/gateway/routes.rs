@@ -72,6 +72,11 @@ const ROUTES: &[(&str, Method)] = &[
     ("admin/archive/changes", Method::ArchiveChanges),
     ("admin/archive/export", Method::ArchiveExport),
     ("admin/archive/prove", Method::ArchiveProve),
+    ("admin/migration/describe", Method::MigrationDescribe),
+    ("admin/migration/check", Method::MigrationCheck),
+    ("admin/migration/setstandby", Method::MigrationSetStandby),
+    ("admin/migration/replay", Method::MigrationReplay),
+    ("admin/migration/exportclosed", Method::MigrationExportClosed),
 ];
 
 #[cfg(test)]

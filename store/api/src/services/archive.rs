@@ -11,7 +11,7 @@ use mainstay_proto::admin::{
 };
 use mainstay_proto::entry::command::Body;
 use mainstay_proto::etcdserverpb::AlarmType;
-use mainstay_snapshot::has_stamp;
+use mainstay_snapshot::{Content, has_stamp};
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 use tonic::Status;
@@ -99,7 +99,7 @@ pub async fn export<B: IncomingBody>(
     begin_read(&context).await?;
     let tenant = context.applied_state.tenants().get(request.store).cloned();
     let visit = context.visiting(tenant.ok_or(Error::StoreNotFound)?);
-    let backup = snapshot::stream(visit, metadata).await?;
+    let backup = snapshot::stream(visit, metadata, Content::OneStore).await?;
     // The stream ends well only if the stamp was committed after the backup's state.
     Ok(Box::pin(async_stream::try_stream! {
         for await message in backup {
@@ -110,7 +110,7 @@ pub async fn export<B: IncomingBody>(
 }
 
 pub async fn prove(context: Arc<Context>, request: ProveRequest) -> Result<ProveResponse, Status> {
-    context.read_barrier().await?;
+    context.admin_barrier().await?;
     let read = context.scan(move |store| {
         let frozen = store.freeze().map_err(Error::from)?;
         let proved = request.stamps.iter().map(|stamp| has_stamp(&frozen, stamp));
@@ -124,7 +124,7 @@ pub async fn prove(context: Arc<Context>, request: ProveRequest) -> Result<Prove
 
 /// While the members differ, nobody knows whose data is right. The archive must keep the state from before.
 async fn begin_read(context: &Context) -> Result<(), Status> {
-    context.read_barrier().await?;
+    context.admin_barrier().await?;
     let alarms = context.applied_state.alarms();
     match alarms
         .iter()

@@ -68,7 +68,7 @@ async fn read_barrier(context: &Context) -> Result<(), Status> {
         ReadError::Timeout if context.node.leader().is_none() => Error::DeadlineExceeded,
         other => Error::from(other),
     };
-    context.read_barrier_with(translate).await
+    context.admin_barrier_with(translate).await
 }
 
 /// Reads users and roles linearizably. Apply can publish a new registry at any time, so this function
@@ -79,6 +79,7 @@ async fn read_registry(
     check_permission: impl FnOnce(&PermissionCheck<'_>) -> Result<(), AuthError>,
 ) -> Result<Arc<Registry>, Status> {
     read_barrier(context).await?;
+    context.ensure_not_standby()?;
     let (caller, registry) = context
         .logins
         .identify_with_registry(&metadata.credentials, context.deadline())
@@ -138,7 +139,7 @@ pub async fn authenticate(
 ) -> Result<AuthenticateResponse, Status> {
     let password = logins::take_password(&mut request.password);
     let name = request.name;
-    context.read_barrier().await?;
+    context.admin_barrier().await?;
     loop {
         let verified = context
             .logins

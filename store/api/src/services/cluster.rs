@@ -23,7 +23,7 @@ pub async fn member_list(
     request: MemberListRequest,
 ) -> Result<MemberListResponse, Status> {
     if request.linearizable {
-        context.read_barrier().await?;
+        context.admin_barrier().await?;
     }
     Ok(MemberListResponse {
         header: header(&context),

@@ -36,7 +36,7 @@ pub async fn downgrade(
             propose(&context, &metadata, target_version, encoded_bytes).await?;
         }
         Ok(DowngradeAction::Cancel) => {
-            context.read_barrier().await?;
+            context.admin_barrier().await?;
             match context.applied_state.downgrade_target() {
                 Some(_) => propose(&context, &metadata, String::new(), encoded_bytes).await?,
                 // As in etcd, this is not an error.
@@ -67,7 +67,7 @@ async fn validated_target(
     request: &DowngradeRequest,
 ) -> Result<Version, Status> {
     let target = parse(&request.version)?;
-    context.read_barrier().await?;
+    context.admin_barrier().await?;
     check_target(&cluster_version(context)?, &target)?;
     match context.applied_state.downgrade_target() {
         Some(_) => Err(Error::DowngradeInProcess.into()),

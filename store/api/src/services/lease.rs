@@ -107,6 +107,7 @@ async fn renew(
     id: i64,
 ) -> Result<LeaseKeepAliveResponse, Status> {
     let _turn = context.wait_to_renew().await;
+    context.ensure_not_standby()?;
     let permit = permit_keys_of_leases(context, metadata, Access::Write, vec![id]).await?;
     context.ensure_auth_unchanged(permit)?;
     // As in etcd, read the revision before the renewal. The keys of the lease can change in the
@@ -140,6 +141,7 @@ pub async fn time_to_live(
         .await
         .map_err(Error::from)?;
     drop(turn);
+    ensure_leader_serves(&context).await?;
     let mut memory = Reserved::from(());
     let mut response = LeaseTimeToLiveResponse {
         id: request.id,
@@ -193,12 +195,20 @@ pub async fn leases(
     }))
 }
 
+/// Fails if the leader has answered from a standby. A follower may not have applied yet that the store is closed.
+async fn ensure_leader_serves(context: &Context) -> Result<(), Status> {
+    match context.node.is_leader() || context.is_visit {
+        true => context.ensure_not_standby(),
+        false => context.read_barrier().await,
+    }
+}
+
 /// Only the leader knows the order. Without a leader the member lists what it has applied, as etcd always does.
 async fn lease_ids(context: &Context) -> Result<Vec<i64>, Status> {
     let node = &context.node;
     if node.leader().is_some() {
         match node.lease_list(context.tenant.id, context.deadline()).await {
-            Ok(ids) => return Ok(ids),
+            Ok(ids) => return ensure_leader_serves(context).await.map(|()| ids),
             Err(LeaseError::NoLeader) => {}
         }
     }

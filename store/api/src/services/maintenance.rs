@@ -39,7 +39,7 @@ pub async fn alarm(
     match request.action() {
         // `etcdctl endpoint health` asks this, and a stranger must not write to the log.
         AlarmAction::Get if context.has_only_strange_certificate(&metadata.credentials) => {
-            context.read_barrier().await?;
+            context.admin_barrier().await?;
             let alarms = context
                 .tenant
                 .alarms()

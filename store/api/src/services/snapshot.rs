@@ -30,24 +30,31 @@ pub async fn snapshot<B: IncomingBody>(
     metadata: RequestMetadata,
 ) -> Result<MessageStream, Status> {
     let _: SnapshotRequest = messages.single().await?;
-    stream(context, metadata).await
+    let content = if context.is_visit {
+        Content::OneStore
+    } else {
+        Content::AllStores
+    };
+    stream(context, metadata, content).await
 }
 
 /// The backup of the context's store.
 pub async fn stream(
     context: Arc<Context>,
     metadata: RequestMetadata,
+    content: Content,
 ) -> Result<MessageStream, Status> {
     let auth_monitor = AuthMonitor::new(context.clone(), metadata.clone());
     // The permission was checked before, but it may have changed while the client sent its request.
     let _ = context.permit(&metadata, |check| check.root()).await?;
-    let messages_of_backup = messages_of_backup(context.clone());
+    let messages_of_backup = messages_of_backup(context.clone(), content);
     let messages_of_backup = auth_monitor.guard(|check| check.root(), Box::pin(messages_of_backup));
     Ok(leader::guard(context, metadata, messages_of_backup))
 }
 
 fn messages_of_backup(
     context: Arc<Context>,
+    content: Content,
 ) -> impl futures::Stream<Item = Result<Bytes, Status>> + Send {
     async_stream::try_stream! {
         let version = context.storage_version();
@@ -56,7 +63,7 @@ fn messages_of_backup(
         let notice = pipe::message(&version, estimate.max(1), Bytes::new());
         let (sender, mut receiver) = pipe::open(version);
         let cancel = CancelOnDrop(Cancel::default());
-        let mut export = std::pin::pin!(run_in_own_task(export(context, sender, cancel.0.clone())));
+        let mut export = std::pin::pin!(run_in_own_task(export(context, content, sender, cancel.0.clone())));
         let mut is_exported = false;
         loop {
             let next = tokio::select! {
@@ -88,7 +95,12 @@ impl Drop for CancelOnDrop {
     }
 }
 
-async fn export(context: Arc<Context>, sender: pipe::Sender, cancel: Cancel) -> Result<(), Error> {
+async fn export(
+    context: Arc<Context>,
+    content: Content,
+    sender: pipe::Sender,
+    cancel: Cancel,
+) -> Result<(), Error> {
     // The export reads the store once before it sends anything.
     context
         .wait_for_work(context.store().logical_bytes().unsigned_abs() as usize)
@@ -103,11 +115,6 @@ async fn export(context: Arc<Context>, sender: pipe::Sender, cancel: Cancel) -> 
             let durations = &context.metrics.maintenance.snapshot;
             durations.observe(started.elapsed());
             sender.expect_bytes(bytes)
-        };
-        let content = if context.is_visit {
-            Content::OneStore
-        } else {
-            Content::AllStores
         };
         Ok(export_stream(&context.store(), content, &cancel, begin)?.finish()?)
     });

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use mainstay_apply::{Outcome, Quota, Tenant, check_settings};
 use mainstay_auth::Caller;
+use mainstay_mvcc::Format;
 use mainstay_proto::admin::{
     CreateStoreRequest, DeleteStoreRequest, ListStoresRequest, ListStoresResponse, Store,
     StoreResponse, StoreSettings, UpdateStoreRequest,
@@ -92,7 +93,7 @@ pub async fn list(
     metadata: RequestMetadata,
     _: ListStoresRequest,
 ) -> Result<ListStoresResponse, Status> {
-    context.read_barrier().await?;
+    context.admin_barrier().await?;
     let _ = context.permit(&metadata, |check| check.root()).await?;
     let tenants = context.applied_state.tenants();
     let mut all: Vec<_> = tenants.others().chain(tenants.loading()).collect();
@@ -108,7 +109,7 @@ pub async fn list(
 }
 
 /// Checks the settings and fills in the defaults. A store keeps its limits if a later release has other defaults.
-fn complete(settings: Option<StoreSettings>) -> Result<StoreSettings, Error> {
+pub fn complete(settings: Option<StoreSettings>) -> Result<StoreSettings, Error> {
     let mut settings = settings.unwrap_or_default();
     check_settings(&settings)?;
     settings.clients.sort();
@@ -128,24 +129,27 @@ fn complete(settings: Option<StoreSettings>) -> Result<StoreSettings, Error> {
 }
 
 /// A member of an older release stops at the first such command, even if the command is refused.
-async fn require_format(context: &Context) -> Result<(), Status> {
-    context.read_barrier().await?;
-    if context.applied_state.tenants().has_had_others {
+pub async fn require_format(context: &Context, format: Format) -> Result<(), Status> {
+    context.admin_barrier().await?;
+    if context.applied_state.tenants().format >= format {
         return Ok(());
     }
+    let feature = if format == Format::Standbys {
+        "standbys"
+    } else {
+        "stores"
+    };
     let versions = context.node.ask_versions().await;
-    versions
-        .require_format(mainstay_apply::FORMAT)
-        .map_err(|error| {
-            let name = context
-                .applied_state
-                .attributes(error.member())
-                .unwrap_or_default()
-                .name;
-            Status::failed_precondition(format!(
-                "mainstay: stores need a newer release on {name:?}: {error}"
-            ))
-        })
+    versions.require_format(format as u32).map_err(|error| {
+        let name = context
+            .applied_state
+            .attributes(error.member())
+            .unwrap_or_default()
+            .name;
+        Status::failed_precondition(format!(
+            "mainstay: {feature} need a newer release on {name:?}: {error}"
+        ))
+    })
 }
 
 async fn propose(
@@ -153,13 +157,13 @@ async fn propose(
     metadata: &RequestMetadata,
     change: Change,
 ) -> Result<StoreRow, Status> {
-    context.read_barrier().await?;
+    context.admin_barrier().await?;
     // These refusals must not put a command of the newer format into the log: an older release could not start with it.
     let new_store = match &change {
         Change::Create(settings) | Change::BeginRestore(settings) => Some(settings),
         _ => None,
     };
-    if new_store.is_none() && !context.applied_state.tenants().has_had_others {
+    if new_store.is_none() && context.applied_state.tenants().format < Format::Stores {
         return Err(Error::StoreNotFound.into());
     }
     if !context.logins.registry().is_enabled() {
@@ -177,14 +181,18 @@ async fn propose(
             return Err(Error::StoreClientExists.into());
         }
     }
-    require_format(context).await?;
+    let format = match change {
+        Change::FinishRestore(finish) if finish.standby => Format::Standbys,
+        _ => Format::Stores,
+    };
+    require_format(context, format).await?;
     match context.propose(metadata, body(change), 0).await? {
         Outcome::Store(row) => Ok(*row),
         _ => Err(wrong_outcome("change of stores")),
     }
 }
 
-fn body(change: Change) -> Body {
+pub fn body(change: Change) -> Body {
     Body::StoreChange(StoreChange {
         change: Some(change),
     })
@@ -228,6 +236,7 @@ pub fn describe(tenant: &Tenant, limits: &ReachedLimits<'_>) -> Store {
         settings: row.settings,
         version: row.version,
         loading: row.restored_by != 0,
+        standby: tenant.is_standby(),
         revision: stats.revision,
         bytes: store.logical_bytes(),
         keys: keys.unwrap_or(stats.keys),

@@ -81,6 +81,17 @@ impl Builder {
         self.user = Some(User {
             name: name.into(),
             password: password.into(),
+            is_admin: false,
+        });
+        self
+    }
+
+    /// Like [`Builder::user`], for a tool that manages the cluster. It logs in even while the cluster is a standby.
+    pub fn admin(mut self, name: impl Into<String>, password: impl Into<String>) -> Builder {
+        self.user = Some(User {
+            name: name.into(),
+            password: password.into(),
+            is_admin: true,
         });
         self
     }
@@ -150,6 +161,15 @@ impl Builder {
         let client = self.client(vec![channel?], false);
         client.calls.log_in(client.deadline).await?;
         Ok(client)
+    }
+
+    /// How to reach the first endpoint.
+    pub(crate) fn route(&self) -> Result<(Dialler, Address), Error> {
+        let addresses = self.addresses()?;
+        Ok((
+            self.dialler(&addresses)?,
+            addresses.into_iter().next().ok_or_else(no_endpoints)?,
+        ))
     }
 
     fn addresses(&self) -> Result<Vec<Address>, Error> {

@@ -59,6 +59,10 @@ impl<'a> FrozenStore<'a> {
         FrozenStore::of(self.snapshot.clone(), self.release.clone(), Prefix::of(id))
     }
 
+    pub fn id(&self) -> u64 {
+        self.prefix.store()
+    }
+
     fn of(
         snapshot: Arc<Snapshot<'a>>,
         release: Arc<Release<'a>>,

@@ -186,6 +186,16 @@ impl Loader {
         self.freed = self.accounting.compactable_bytes_after();
     }
 
+    /// Like [`crate::Batch::raise_format`], for a loader from [`Loader::create`].
+    pub fn raise_format(&mut self, format: schema::Format) -> Result<(), Error> {
+        let Target::Database(db) = &self.target else {
+            return Err(Error::Failed);
+        };
+        let mut changes = db.begin();
+        db.raise_format(&mut changes, format)?;
+        db.write(changes)
+    }
+
     /// Sets a metadata row.
     pub fn put_meta(&mut self, key: &[u8], value: &[u8]) -> Result<(), Error> {
         self.put(&schema::meta_key(key), value.to_vec())
@@ -228,7 +238,7 @@ impl Loader {
             let is_default = db.prefix.store() == DEFAULT_STORE;
             match is_default {
                 true => changes.put_shared(schema::APPLIED, applied),
-                false => changes.put_shared(schema::FORMAT, &[schema::NEWEST_FORMAT]),
+                false => db.raise_format(&mut changes, schema::Format::Stores)?,
             }
             db.write(changes)?;
             if is_default {

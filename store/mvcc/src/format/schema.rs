@@ -27,10 +27,16 @@ pub(crate) const PROGRESS: &[u8] = b"sprogress";
 /// Version of the format of all rows.
 pub(crate) const FORMAT: &[u8] = b"sformat";
 
-/// The format of a database that has only ever had the default store.
-pub(crate) const FIRST_FORMAT: u8 = 1;
-/// The format of a database with rows of [`STORES`].
-pub(crate) const NEWEST_FORMAT: u8 = 2;
+pub(crate) const FIRST_FORMAT: u8 = Format::First as u8;
+pub(crate) const NEWEST_FORMAT: u8 = Format::Standbys as u8;
+
+/// The formats of a database and of commands. A database gets one when it first uses its feature, and never loses it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Format {
+    First = 1,
+    Stores = 2,
+    Standbys = 3,
+}
 
 pub(crate) const RECORD_KEY_BYTES: usize = 13;
 

@@ -44,7 +44,7 @@ pub struct Batch<'a> {
     writer: &'a mut Writer,
     core: Core,
     meta_rows: BTreeMap<Bytes, Option<Bytes>>,
-    raises_format: bool,
+    format: Option<schema::Format>,
 }
 
 /// The part of a batch that mutations work on.
@@ -112,7 +112,7 @@ impl Writer {
             writer: self,
             core,
             meta_rows: BTreeMap::new(),
-            raises_format: false,
+            format: None,
         }
     }
 
@@ -233,9 +233,9 @@ impl Batch<'_> {
         self.meta_rows.insert(key, value);
     }
 
-    /// Marks the database as one with several stores. Releases that know only the default store then refuse it.
-    pub fn raise_format(&mut self) {
-        self.raises_format = true;
+    /// Releases that do not know this format then refuse the database.
+    pub fn raise_format(&mut self, format: schema::Format) {
+        self.format = self.format.max(Some(format));
     }
 
     pub fn meta(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
@@ -284,7 +284,7 @@ impl Batch<'_> {
             writer,
             core,
             meta_rows,
-            raises_format,
+            format,
         } = self;
         let Core {
             pending,
@@ -294,8 +294,8 @@ impl Batch<'_> {
         } = core;
         writer.begin_write()?;
         let mut batch = writer.inner().db.begin();
-        if raises_format {
-            batch.put_shared(schema::FORMAT, &[schema::NEWEST_FORMAT]);
+        if let Some(format) = format {
+            writer.inner().db.raise_format(&mut batch, format)?;
         }
         for write in pending.writes() {
             writer.buffer.clear();

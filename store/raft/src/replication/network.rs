@@ -127,7 +127,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let format = self.applied_state.tenants().format();
+        let format = self.applied_state.tenants().format as u32;
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
             sent = send_snapshot(&self.client, &self.pins, vote, snapshot, format) => match sent {

@@ -168,7 +168,9 @@ pub async fn run_time(local: Arc<LocalLeases>, election_timeout: Duration) {
 /// The stores with expired leases share [`REVOKES_MAX`], so that none waits for another.
 fn revokes(applied_state: &AppliedState, term: u64) -> Vec<(u64, Body)> {
     let tenants = applied_state.tenants();
-    let is_due = |tenant: &&Arc<Tenant>| tenant.leases.timers().has_due() && !tenant.is_loading();
+    let is_due = |tenant: &&Arc<Tenant>| {
+        !tenant.is_standby() && tenant.leases.timers().has_due() && !tenant.is_loading()
+    };
     let due: Vec<_> = tenants.all().filter(is_due).collect();
     let share = REVOKES_MAX.div_ceil(due.len().max(1));
     let mut revokes = Vec::new();

@@ -22,6 +22,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use mainstay_apply::{AppliedState, ApplyError, Outcome, Waiters};
 use mainstay_auth::Caller;
+use mainstay_proto::admin::ReplayRequest;
 use mainstay_proto::entry::command::Body;
 use mainstay_threads::Queue;
 use tokio::sync::Semaphore;
@@ -160,12 +161,12 @@ impl Proposer {
         body: Body,
         deadline: Instant,
     ) -> Result<Outcome, ProposeError> {
-        let extra = if matches!(body, Body::StoreChange(_)) {
-            RESTORE_EXTRA_BYTES
-        } else {
-            0
+        let bytes_max = match body {
+            Body::StoreChange(_) => self.request_bytes_max.saturating_add(RESTORE_EXTRA_BYTES),
+            Body::Replay(_) => ReplayRequest::BYTES_MAX,
+            _ => self.request_bytes_max,
         };
-        if body.encoded_len() + ETCD_HEADER_BYTES > self.request_bytes_max.saturating_add(extra) {
+        if body.encoded_len() + ETCD_HEADER_BYTES > bytes_max {
             return Err(ProposeError::TooLarge);
         }
         if self.health.is_disk_hung() {

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Args;
+use mainstay_connect::Server;
 
 use super::backup_file::NewBackup;
 use super::offline::stopped::Stopped;
-use super::online::connect::Server;
 use super::online::download::download;
 use crate::data_dir;
 

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, bail};
 use mainstay_apply::AppliedPosition;
 use mainstay_mvcc::Options;
 use mainstay_raft::{Identity, InitialCluster, identity};
-use mainstay_snapshot::ImportSummary;
+use mainstay_snapshot::{ImportSummary, Restoration};
 
 use super::{MEMBER, MODE, STORE, etcd_guard, parent, sync, sync_parent};
 use crate::progress;
@@ -85,9 +85,27 @@ impl NewDir {
         bump_revision: u64,
         stores_min: i64,
     ) -> Result<ImportSummary> {
-        let raise_by = (Some(bump_revision).filter(|by| *by > 0), stores_min);
+        let restoration = Restoration {
+            raise_by: Some(bump_revision).filter(|by| *by > 0),
+            stores_min,
+            as_standby: false,
+        };
         let options = Options::new(self.store());
-        progress::import(file, &options, &self.applied, raise_by)
+        progress::import(file, &options, &self.applied, restoration)
+    }
+
+    /// Imports a backup with its revision, for a cluster that will follow the source of the backup.
+    pub fn import_standby(&self, file: File) -> Result<ImportSummary> {
+        let restoration = Restoration {
+            as_standby: true,
+            ..Restoration::default()
+        };
+        progress::import(
+            file,
+            &Options::new(self.store()),
+            &self.applied,
+            restoration,
+        )
     }
 
     /// Syncs the directory and gives it its final name.

@@ -2,8 +2,11 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use mainstay_apply::DEFAULT_STORE_NAME;
+
 use crate::context::Context;
 use crate::metrics::MetricsText;
+use crate::services::migration;
 use crate::store_limits::ReachedLimits;
 
 pub fn write(context: &Context, text: &mut MetricsText) {
@@ -17,7 +20,23 @@ pub fn write(context: &Context, text: &mut MetricsText) {
         "mainstay_format_in_use",
         "The format of the data. A release that does not know it cannot run this member.",
     )
-    .value(tenants.format());
+    .value(tenants.format as u32);
+    for tenant in tenants.all().filter(|tenant| tenant.is_standby()) {
+        let settings = tenant.settings();
+        let name = if tenant.is_default() {
+            DEFAULT_STORE_NAME
+        } else {
+            &settings.name
+        };
+        text.gauge(
+            "mainstay_standby_revision",
+            "The revision of a store that refuses its clients, because it moves or has moved.",
+        )
+        .labelled(&[("store", name)], tenant.store().revision());
+        if let Some(lag) = migration::lag(tenant) {
+            text.gauge("mainstay_standby_lag_seconds", "How long ago the source of a standby had no later revision. Missing while that is unknown.").labelled(&[("store", name)], lag.as_secs_f64());
+        }
+    }
     let pools = &context.pools;
     for (pool, used) in [
         ("request_bytes", context.budget.request_bytes()),

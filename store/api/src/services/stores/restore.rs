@@ -9,11 +9,11 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use mainstay_apply::Tenant;
 use mainstay_intent::revision_after_restore;
-use mainstay_mvcc::LoadedRows;
+use mainstay_mvcc::{Format, LoadedRows};
 use mainstay_proto::admin::{RestoreStoreRequest, RestoreStoreResponse, Store};
 use mainstay_proto::entry::{FinishRestore, RestoredRows, store_change::Change};
 use mainstay_raft::{FileSystem, Node, ProposeError};
-use mainstay_snapshot::RowsOf;
+use mainstay_snapshot::{ImportSummary, RowsOf};
 use prost::Message;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
@@ -44,15 +44,17 @@ pub async fn restore<B: IncomingBody>(
         let settings = complete(request.settings.clone())?;
         let replaced = check(&context, &settings.name, &request).await?;
         let file = receive(&context, request.data, &mut messages).await?;
-        let source = RowsOf { source: request.from_store, target: settings.name.clone() };
+        let source = RowsOf { source: request.from_store, target: settings.name.clone(), as_standby: request.standby };
         let replaces = replaced.as_ref().map_or(0, |tenant| tenant.id);
+        // A backup must neither open a store that has moved away, nor close one that serves.
+        let was_standby = replaced.as_ref().map(|tenant| tenant.is_standby());
         let mut attempts = 1;
         'attempt: loop {
             let store = propose(&context, &metadata, Change::BeginRestore(settings.clone())).await?.id;
             let mut cancel = CancelOnDrop(Some((context.node.clone(), store)));
             let (sender, mut groups) = mpsc::channel(1);
             let loaded = Arc::new(AtomicU64::new(0));
-            let (progress, keep_revision) = (loaded.clone(), request.keep_revision);
+            let (progress, keep_revision) = (loaded.clone(), request.keep_revision || request.standby);
             let (file, source, replaced) = (file.try_clone().map_err(refusal)?, source.clone(), replaced.clone());
             let import = spawn_blocking(move || import(file, &source, keep_revision, replaced, &progress, sender));
             while let Some(rows) = groups.recv().await {
@@ -68,8 +70,9 @@ pub async fn restore<B: IncomingBody>(
                 }
                 yield response(loaded.load(Relaxed), None);
             }
-            import.await.map_err(|_| Error::Internal)?.map_err(refusal)?;
-            let row = propose(&context, &metadata, Change::FinishRestore(FinishRestore { store, replaces })).await?;
+            let imported = import.await.map_err(|_| Error::Internal)?.map_err(refusal)?;
+            let standby = was_standby.unwrap_or(imported.is_standby);
+            let row = propose(&context, &metadata, Change::FinishRestore(FinishRestore { store, replaces, standby })).await?;
             cancel.0.take();
             yield response(loaded.load(Relaxed), Some(describe_row(&context, row)));
             break;
@@ -93,11 +96,16 @@ async fn check(
     name: &str,
     request: &RestoreStoreRequest,
 ) -> Result<Option<Arc<Tenant>>, Status> {
-    require_format(context).await?;
+    let format = if request.standby {
+        Format::Standbys
+    } else {
+        Format::Stores
+    };
+    require_format(context, format).await?;
     match context.applied_state.tenants().named(name) {
         _ if !context.logins.registry().is_enabled() => Err(Error::StoresNeedAuth.into()),
         Some(_) if !request.replace => Err(Error::StoreExists.into()),
-        Some(_) if request.keep_revision => Err(Error::RevisionMustRise.into()),
+        Some(_) if request.keep_revision || request.standby => Err(Error::RevisionMustRise.into()),
         found => Ok(found.cloned()),
     }
 }
@@ -140,7 +148,7 @@ fn import(
     replaced: Option<Arc<Tenant>>,
     loaded: &AtomicU64,
     groups: mpsc::Sender<LoadedRows>,
-) -> Result<(), mainstay_snapshot::Error> {
+) -> Result<ImportSummary, mainstay_snapshot::Error> {
     let raise_by = |of_backup: i64| {
         let highest = replaced
             .map_or(0, |tenant| tenant.store().revision())
@@ -154,7 +162,7 @@ fn import(
             .blocking_send(rows)
             .map_err(|_| mainstay_mvcc::Error::Failed)
     };
-    mainstay_snapshot::import_rows(file, source, raise_by, &progress, take).map(drop)
+    mainstay_snapshot::import_rows(file, source, raise_by, &progress, take)
 }
 
 fn refusal(error: impl Into<mainstay_snapshot::Error>) -> Status {

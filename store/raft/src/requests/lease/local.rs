@@ -122,7 +122,12 @@ impl LocalLeases {
         if !self.can_answer() {
             return peer::LeaseRenewResponse::default();
         }
-        let renewal = self.leases(store).map(|leases| leases.timers().renew(id));
+        let tenant = self.applied_state.tenants().get(store).cloned();
+        // The member that asks ends the stream when it has applied the same.
+        if tenant.as_ref().is_some_and(|tenant| tenant.is_standby()) {
+            return peer::LeaseRenewResponse::default();
+        }
+        let renewal = tenant.map(|tenant| tenant.leases.timers().renew(id));
         let ttl = match renewal.unwrap_or(Renewal::Unknown) {
             Renewal::Renewed(ttl) => ttl,
             Renewal::Unknown => 0,

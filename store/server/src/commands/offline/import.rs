@@ -69,8 +69,13 @@ pub fn run(arguments: &Arguments) -> Result<()> {
             membership: None,
         },
     };
-    let mut imported = progress::import(file, &options, &start_position, (None, 0))
-        .with_context(path_for_error)?;
+    let mut imported = progress::import(
+        file,
+        &options,
+        &start_position,
+        mainstay_snapshot::Restoration::default(),
+    )
+    .with_context(path_for_error)?;
     if !entries.is_empty() {
         let store = apply(&options, &entries)?;
         println!("applied {} entries of the log", entries.len());

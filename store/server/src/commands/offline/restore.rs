@@ -31,6 +31,9 @@ pub struct Arguments {
     /// With --bump-revision, raises each other store to at least this revision. All members need the same number.
     #[arg(long, value_name = "REVISION", requires = "mark_compacted")]
     raise_stores_to: Option<i64>,
+    /// The cluster refuses its clients, and `mainstay migrate` makes it follow the source of the backup.
+    #[arg(long, conflicts_with_all = ["bump_revision", "mark_compacted"])]
+    standby: bool,
 }
 
 pub fn run(arguments: &Arguments) -> Result<()> {
@@ -50,11 +53,18 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     // `store restore` raises a store to the clock, perhaps after this backup. Only a single member may read its own clock.
     let clock = revision_after_restore(0, SystemTime::now());
     let stores_min = arguments.raise_stores_to.or(is_alone.then_some(clock));
-    let imported = dir.import_with_stores(file, arguments.bump_revision, stores_min.unwrap_or(0));
+    let imported = match arguments.standby {
+        true => dir.import_standby(file),
+        false => dir.import_with_stores(file, arguments.bump_revision, stores_min.unwrap_or(0)),
+    };
     let imported = imported.with_context(|| arguments.file.display().to_string())?;
     if !is_alone {
         // Another release or another `--raise-stores-to` gives the stores other ids or revisions.
         dir.add_to_cluster_id(imported.stores_hash);
+    }
+    if imported.is_standby {
+        // A member that was restored without the flag, or from an earlier backup of the running source, must stay out.
+        dir.add_to_cluster_id(imported.revision as u32 | 1 << 31);
     }
     report(&dir, &imported);
     if imported.stores > 0 && arguments.mark_compacted && stores_min.is_none() {
@@ -80,6 +90,14 @@ pub fn report(dir: &NewDir, imported: &ImportSummary) {
     );
     if imported.stores > 0 {
         println!("restored {} other stores", imported.stores);
+    }
+    if imported.is_standby {
+        println!(
+            "the cluster is a standby: it refuses its clients until `mainstay migrate` opens it"
+        );
+    }
+    for name in &imported.standbys {
+        println!("the store {name} is a standby: it refuses its clients");
     }
     // The members do not compare their initial data, so remind the user.
     println!("restore all other members of this cluster from the same source");

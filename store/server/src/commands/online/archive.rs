@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use mainstay_archive::{Archive, Key, archiver, commands, split_store_folder};
+use mainstay_connect::Server;
 
-use super::connect::Server;
 use crate::process::signals;
 
 #[derive(Debug, Args)]

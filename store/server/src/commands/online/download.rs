@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use mainstay_client::Client;
+use mainstay_client::maintenance::Snapshot;
+use mainstay_connect::Server;
 
-use super::connect::Server;
 use crate::commands::backup_file::NewBackup;
 use crate::progress;
 
@@ -25,8 +26,12 @@ pub async fn download(server: &Server, store: Option<&str>, backup: &NewBackup) 
 
 /// Like [`download`], with a client whose deadline is [`MESSAGE_TIMEOUT`].
 pub async fn download_from(client: &Client, backup: &NewBackup) -> Result<String> {
+    receive(client.maintenance().snapshot().await?, backup).await
+}
+
+/// Like [`download`], for a backup that has begun.
+pub async fn receive(mut snapshot: Snapshot, backup: &NewBackup) -> Result<String> {
     let mut bar = progress::step("the member prepares the backup");
-    let mut snapshot = client.maintenance().snapshot().await?;
     let path_for_error = || backup.path().display().to_string();
     let mut file = backup.file();
     while let Some(piece) = snapshot.next().await? {

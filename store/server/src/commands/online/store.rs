@@ -13,10 +13,10 @@ use clap::{Args, Subcommand};
 use mainstay_apply::DEFAULT_STORE_NAME;
 use mainstay_client::Client;
 use mainstay_client::stores::{Store, StoreSettings, Stores};
+use mainstay_connect::Server;
 
-use self::limits::Limits;
+pub use self::limits::Limits;
 use self::table::table;
-use super::connect::Server;
 use super::download::download;
 use crate::commands::backup_file;
 

@@ -7,8 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Args;
 use mainstay_client::maintenance::UsageOptions;
-
-use super::connect::Server;
+use mainstay_connect::Server;
 
 #[derive(Debug, Args)]
 pub struct Arguments {

@@ -53,7 +53,10 @@ fn restore(mut settings: Settings, intent: &Intent, snapshot: &Path) -> Result<(
     if let Some(reason) = intent.cluster_mismatch(dir.identity().cluster) {
         bail!(reason);
     }
-    let imported = dir.import(file, intent.bump_revision.unwrap_or(0))?;
+    let imported = match intent.standby {
+        true => dir.import_standby(file)?,
+        false => dir.import(file, intent.bump_revision.unwrap_or(0))?,
+    };
     intent::save_incarnation(&dir.member(), intent.incarnation)?;
     dir.finish()?;
     tracing::info!(

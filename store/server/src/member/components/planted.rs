@@ -21,6 +21,7 @@ mod enabled {
         split_applied: bool,
         progress_first: bool,
         ignore_store_ids: bool,
+        leases_age_in_standby: bool,
     }
 
     impl Faults {
@@ -36,6 +37,7 @@ mod enabled {
                 "applied-index-apart" => faults.split_applied = true,
                 "progress-before-events" => faults.progress_first = true,
                 "store-id-ignored" => faults.ignore_store_ids = true,
+                "lease-expires-in-standby" => faults.leases_age_in_standby = true,
                 _ => bail!("{VARIABLE}: unknown fault {name:?}"),
             }
             tracing::error!(
@@ -59,6 +61,7 @@ mod enabled {
 
         pub fn plant_apply(&self, applier: &mut mainstay_apply::Applier) {
             applier.ignores_store_ids = self.ignore_store_ids;
+            applier.leases_age_in_standby = self.leases_age_in_standby;
         }
     }
 }

@@ -123,7 +123,10 @@ async fn compact_by_revision(kept_revisions: i64, node: Node, applied_state: App
 }
 
 async fn compact(node: &Node, tenant: &Tenant, revision: i64) {
-    if revision <= tenant.store().compact_revision().max(0) || !node.is_leader() {
+    if revision <= tenant.store().compact_revision().max(0)
+        || !node.is_leader()
+        || tenant.is_standby()
+    {
         return;
     }
     let request = CompactionRequest {

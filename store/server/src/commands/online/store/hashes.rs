@@ -7,8 +7,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use mainstay_apply::DEFAULT_STORE_NAME;
 use mainstay_client::Client;
 use mainstay_client::stores::Store;
-
-use crate::commands::online::connect::Server;
+use mainstay_connect::Server;
 
 /// A hash reads its whole store.
 const DEADLINE: Duration = Duration::from_secs(600);

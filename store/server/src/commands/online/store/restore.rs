@@ -28,6 +28,9 @@ pub struct Restore {
     /// Does not raise the revision. Use this only if no client knew the store of the backup.
     #[arg(long, conflicts_with = "replace")]
     keep_revision: bool,
+    /// The store keeps its revision and refuses its clients, and `mainstay migrate` makes it follow the source of the backup.
+    #[arg(long, conflicts_with = "replace")]
+    standby: bool,
     /// The store to take from the backup of a whole cluster, or `default`. By default it has the name of the new store.
     #[arg(long, value_name = "NAME")]
     from_store: Option<String>,
@@ -99,6 +102,7 @@ pub async fn run(arguments: Restore) -> Result<Store> {
     });
     let mut options = RestoreOptions::default();
     (options.replace, options.keep_revision) = (arguments.replace, arguments.keep_revision);
+    options.standby = arguments.standby;
     options.from_store = arguments.from_store;
     let show = |loaded| {
         bar.set_message("loading");

@@ -58,7 +58,9 @@ fn state(store: &Store) -> String {
         .reached_limits
         .iter()
         .filter(|limit| !store.alarms.contains(limit));
-    let states = Vec::from_iter(store.alarms.iter().chain(limits).map(String::as_str));
+    let standby = store.standby.then_some("standby").into_iter();
+    let states =
+        Vec::from_iter(standby.chain(store.alarms.iter().chain(limits).map(String::as_str)));
     match states[..] {
         _ if store.loading => "restoring".to_owned(),
         [] => "serving".to_owned(),

@@ -1,5 +1,6 @@
-//! Connects the commands `snapshot save`, `archive run`, `store` and `usage` to running members. The flags and their
-//! variables are those of etcdctl.
+//! The flags with which a command connects to running members. They and their variables are those of etcdctl.
+
+mod source;
 
 use std::fs::File;
 use std::io::Read;
@@ -11,9 +12,12 @@ use clap::Args;
 use mainstay_client::{Builder, Client, Resolver, TlsFiles};
 use zeroize::Zeroizing;
 
+pub use source::SourceFlags;
+
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
 const PASSWORD_VARIABLE: &str = "MAINSTAY_PASSWORD";
+const SOURCE_PASSWORD_VARIABLE: &str = "MAINSTAY_FROM_PASSWORD";
 const PASSWORD_FILE_BYTES_MAX: u64 = 1 << 16;
 
 #[derive(Debug, Args)]
@@ -43,6 +47,9 @@ pub struct Server {
     /// A file with the password in its first line.
     #[arg(long, value_name = "FILE", conflicts_with = "password")]
     password_file: Option<PathBuf>,
+    /// Made from [`SourceFlags`].
+    #[arg(skip)]
+    is_source: bool,
 }
 
 /// A text that is never printed.
@@ -69,7 +76,7 @@ impl Server {
         value.filter(|value| !value.is_empty() && self.endpoints.is_none())
     }
 
-    fn endpoints(&self) -> Vec<String> {
+    pub fn endpoints(&self) -> Vec<String> {
         let given = self
             .endpoints
             .clone()
@@ -127,15 +134,21 @@ impl Server {
         Ok(self.credentials()?.endpoints(self.endpoints()).build()?)
     }
 
-    fn credentials(&self) -> Result<Builder> {
+    /// A builder without endpoints.
+    pub fn credentials(&self) -> Result<Builder> {
         let mut builder = Client::builder();
         if self.files() != TlsFiles::default() {
             builder = builder.tls(self.files());
         }
-        let own_variable = std::env::var(PASSWORD_VARIABLE).ok();
+        let own_variable = std::env::var(if self.is_source {
+            SOURCE_PASSWORD_VARIABLE
+        } else {
+            PASSWORD_VARIABLE
+        })
+        .ok();
         let in_variable = own_variable.or_else(|| self.variable("PASSWORD"));
         if let Some((name, Secret(password))) = self.login(in_variable)? {
-            builder = builder.user(name, password.as_str());
+            builder = builder.admin(name, password.as_str());
         }
         Ok(builder)
     }
@@ -186,6 +199,9 @@ impl Server {
                 (Some(password), _, _) => (user.to_string(), password),
                 (None, Some((name, password)), _) => (name.to_owned(), password.into()),
                 (None, None, Some(password)) => (user.to_string(), Secret(password.into())),
+                (None, None, None) if self.is_source => bail!(
+                    "--from-user needs --from-password-file, {SOURCE_PASSWORD_VARIABLE}, or user:password"
+                ),
                 (None, None, None) => bail!(
                     "the user {} of --user or ETCDCTL_USER needs --password, --password-file, {PASSWORD_VARIABLE}, or user:password",
                     user.as_str()

@@ -1,0 +1,191 @@
+//! The Migration service: describes, fills, opens and closes standbys for `mainstay migrate`.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use mainstay_apply::{Tenant, limit};
+use mainstay_mvcc::{Format, work};
+use mainstay_proto::admin::{
+    CheckRequest, CheckResponse, DescribeRequest, DescribeResponse, ExportClosedRequest,
+    GrantedLease, MigrationResponse, ReplayRequest, SetStandbyRequest, Users, standby_state::Phase,
+};
+use mainstay_proto::entry::{Replay, command::Body, store_change::Change};
+use mainstay_snapshot::Content;
+use tonic::Status;
+
+use super::{snapshot, stores};
+use crate::context::{Context, Payer};
+use crate::error::Error;
+use crate::header;
+use crate::metadata::RequestMetadata;
+use crate::store_limits::ReachedLimits;
+use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
+
+/// A shorter replay always fits into the memory of apply.
+const COUNTED_REPLAY_BYTES: usize = 512 << 10;
+
+pub async fn describe(
+    context: Arc<Context>,
+    request: DescribeRequest,
+) -> Result<DescribeResponse, Status> {
+    context.admin_barrier().await?;
+    let tenant = context.find_store(&request.store).await?;
+    // The state is read first: if it says that the store is closed, all later reads are final.
+    let state = tenant.standby();
+    let registry = tenant.auth.registry();
+    let mut leases = Vec::new();
+    if request.with_leases {
+        let of_store = tenant.leases.clone();
+        leases = context
+            .scan_for(Payer::Work, move |_| Ok(of_store.granted()))
+            .await?;
+    }
+    Ok(DescribeResponse {
+        header: Some(context.header()),
+        state: Some(state),
+        compact_revision: tenant.store().compact_revision(),
+        store: Some(stores::describe(&tenant, &ReachedLimits::new(&context))),
+        users_version: Users::version(registry.revision(), registry.is_enabled()),
+        leases: leases
+            .into_iter()
+            .map(|(id, ttl)| GrantedLease { id, ttl })
+            .collect(),
+        lag_milliseconds: lag(&tenant).map_or(-1, |lag| lag.as_millis() as i64),
+        argon2_users: registry.user_names_by_hash(b"$argon2"),
+    })
+}
+
+/// The age of the last state of the source that this standby is known to have.
+pub fn lag(tenant: &Tenant) -> Option<Duration> {
+    let millis = now_millis().saturating_sub(tenant.current_at()?);
+    Some(Duration::from_millis(millis))
+}
+
+fn now_millis() -> u64 {
+    SystemTime::UNIX_EPOCH
+        .elapsed()
+        .unwrap_or_default()
+        .as_millis() as u64
+}
+
+pub async fn check(context: Arc<Context>, request: CheckRequest) -> Result<CheckResponse, Status> {
+    stores::require_format(&context, Format::Standbys).await?;
+    let settings = request
+        .settings
+        .map(|settings| stores::complete(Some(settings)))
+        .transpose()?;
+    if let Some(settings) = &settings {
+        context
+            .applied_state
+            .tenants()
+            .check_new(settings)
+            .map_err(Error::from)?;
+    }
+    let (size, quota) = context.size_and_quota();
+    let hashes = request.password_hashes.iter();
+    Ok(CheckResponse {
+        header: Some(context.header()),
+        settings,
+        is_costly: hashes
+            .map(|hash| context.logins.is_too_costly_for_stores(hash))
+            .collect(),
+        free_bytes: i64::try_from(limit(quota)).unwrap_or(i64::MAX) - size,
+        max_request_bytes: context.limits.request_bytes as u64,
+        max_txn_ops: context.limits.txn_ops as u64,
+    })
+}
+
+fn find(context: &Context, id: u64) -> Result<Arc<Tenant>, Error> {
+    context
+        .applied_state
+        .tenants()
+        .get(id)
+        .cloned()
+        .ok_or(Error::StoreChanged)
+}
+
+fn respond(context: &Context, tenant: &Tenant) -> MigrationResponse {
+    MigrationResponse {
+        header: Some(header::at(&context.node, tenant.store().revision())),
+    }
+}
+
+pub async fn set_standby(
+    context: Arc<Context>,
+    metadata: RequestMetadata,
+    request: SetStandbyRequest,
+) -> Result<MigrationResponse, Status> {
+    if !request
+        .state
+        .is_some_and(|state| Phase::is_valid(state.phase) && state.version != request.version)
+    {
+        return Err(Error::InvalidStandbyState.into());
+    }
+    stores::require_format(&context, Format::Standbys).await?;
+    let tenant = find(&context, request.store)?;
+    // A refusal must not put a command of the newer format into the log.
+    if tenant.check_standby_change(&request).map_err(Error::from)? {
+        context
+            .propose(&metadata, stores::body(Change::SetStandby(request)), 0)
+            .await?;
+    }
+    Ok(respond(&context, &tenant))
+}
+
+pub async fn replay(
+    context: Arc<Context>,
+    metadata: RequestMetadata,
+    request: ReplayRequest,
+) -> Result<MigrationResponse, Status> {
+    let lag = u64::try_from(request.lag_milliseconds)
+        .ok()
+        .filter(|lag| *lag > 0);
+    let current_at = lag.map_or(0, |lag| now_millis().saturating_sub(lag));
+    let follower = || {
+        find(&context, request.store)
+            .ok()
+            .filter(|tenant| tenant.standby().follows())
+    };
+    if follower().is_none() {
+        context.admin_barrier().await?;
+    }
+    let tenant = follower().ok_or(Error::StoreChanged)?;
+    if !request.events.is_empty() && tenant.is_over_memory() {
+        return Err(Error::StoreMemoryExceeded.into());
+    }
+    if request.events.len() > COUNTED_REPLAY_BYTES {
+        let events = request.events.clone();
+        let count = context.scan_for(Payer::Work, move |_| {
+            Ok(ReplayRequest::decode_events(events).count())
+        });
+        if work::of_writes(count.await? as u64, request.events.len() as u64)
+            > context.write_work_max()
+        {
+            return Err(Error::RequestTooLarge.into());
+        }
+    }
+    let body = Body::Replay(Replay {
+        request: Some(request),
+        current_at,
+    });
+    context
+        .visiting(tenant.clone())
+        .propose(&metadata, body, 0)
+        .await?;
+    Ok(respond(&context, &tenant))
+}
+
+pub async fn export_closed<B: IncomingBody>(
+    context: Arc<Context>,
+    mut messages: MessageReader<B>,
+    metadata: RequestMetadata,
+) -> Result<MessageStream, Status> {
+    let request: ExportClosedRequest = messages.single().await?;
+    context.admin_barrier().await?;
+    let tenant = find(&context, request.store)?;
+    let state = tenant.standby();
+    if state.phase() != Phase::Closed || state.version != request.version {
+        return Err(Error::StoreChanged.into());
+    }
+    snapshot::stream(context.visiting(tenant), metadata, Content::ForEtcd).await
+}

@@ -1,0 +1,86 @@
+//! What a migration asks of etcd, beyond the usual calls.
+
+use bytes::Bytes;
+use mainstay_proto::admin::Users;
+use mainstay_proto::etcdserverpb::auth_client::AuthClient;
+use mainstay_proto::etcdserverpb::lease_client::LeaseClient;
+use mainstay_proto::etcdserverpb::{
+    AuthStatusRequest, LeaseLeasesRequest, LeaseRevokeRequest, RangeRequest, ResponseHeader,
+};
+use tonic::{Code, Response, Status};
+
+use crate::calls::{CallKind, MemberChannel};
+use crate::client::Client;
+use crate::error::Error;
+
+/// Only a change of users, or of authentication, causes these errors for credentials that have worked.
+const USERS_CHANGED_TEXTS: [&str; 3] = [
+    "user name is empty",
+    "revision of auth store is old",
+    "permission denied",
+];
+
+/// Whether the alarm CORRUPT has its effect. etcd 3.5 can list the alarm, and accept writes.
+pub async fn is_fenced(client: &Client) -> Result<bool, Error> {
+    let send = |channel| async move {
+        // No lease has the id 0.
+        match LeaseClient::new(channel)
+            .lease_revoke(LeaseRevokeRequest { id: 0 })
+            .await
+        {
+            Err(status) if status.message().contains("corrupt cluster") => Ok(Response::new(true)),
+            Err(status) if status.code() != Code::NotFound => Err(status),
+            _ => Ok(Response::new(false)),
+        }
+    };
+    client.call("LeaseRevoke", CallKind::Read, send).await
+}
+
+/// The state of the cluster with the [version](Users::version) of its users. `None` if the credentials no longer
+/// suffice: a new login would take time in which etcd may stop.
+pub async fn users_version(client: &Client) -> Result<Option<(ResponseHeader, u64)>, Error> {
+    let send = |channel| async move {
+        match AuthClient::new(channel)
+            .auth_status(AuthStatusRequest {})
+            .await
+        {
+            Ok(response) => Ok(response.map(|status| {
+                Some((
+                    status.header.unwrap_or_default(),
+                    Users::version(status.auth_revision, status.enabled),
+                ))
+            })),
+            Err(status)
+                if USERS_CHANGED_TEXTS
+                    .iter()
+                    .any(|text| status.message().contains(text)) =>
+            {
+                Ok(Response::new(None))
+            }
+            Err(status) => Err(status),
+        }
+    };
+    client.call("AuthStatus", CallKind::Read, send).await
+}
+
+/// The ids of all leases. A member lists what it has applied, so the same member does a linearizable read first.
+pub async fn lease_ids(client: &Client) -> Result<Vec<i64>, Error> {
+    let send = |channel: MemberChannel| async move {
+        let range = RangeRequest {
+            key: Bytes::from_static(b"\0"),
+            count_only: true,
+            ..RangeRequest::default()
+        };
+        let read = client.kv(channel.clone()).range(range).await?.into_inner();
+        let mut stub = LeaseClient::new(channel).max_decoding_message_size(usize::MAX);
+        let listed = stub.lease_leases(LeaseLeasesRequest {}).await?.into_inner();
+        let member = |header: Option<ResponseHeader>| header.map(|header| header.member_id);
+        match member(read.header) == member(listed.header) {
+            true => Ok(Response::new(
+                listed.leases.iter().map(|lease| lease.id).collect(),
+            )),
+            false => Err(Status::unavailable("two members answer at one endpoint")),
+        }
+    };
+    client.call("LeaseLeases", CallKind::Read, send).await
+}

@@ -1,0 +1,107 @@
+//! `migrate back` and `migrate open`: close or open a store without a look at another cluster.
+
+use anyhow::{Context as _, Result, bail, ensure};
+use mainstay_client::maintenance::Snapshot;
+use mainstay_client::migration as calls;
+use mainstay_proto::admin::{ExportClosedRequest, standby_state::Phase};
+
+use crate::Target;
+use crate::copy::BACKUP_SILENCE;
+use crate::report::say;
+use crate::store::new_state;
+
+const MAY_BE_CLOSED: &str = "the store may be closed; run `migrate back` again, or `migrate open`";
+
+/// Closes the store, and passes its backup for etcd to `save`. If `save` fails, it must leave no file.
+pub async fn back(target: &Target, save: impl AsyncFnOnce(Snapshot) -> Result<()>) -> Result<()> {
+    let store = target.get().await?;
+    if target.store.is_none() {
+        store.ensure_is_only_store("--store").await?;
+    }
+    let view = store.view().await?;
+    match view.state.phase() {
+        Phase::Serving => {}
+        Phase::Closed if view.state.fence == 0 => {}
+        _ => bail!(
+            "the store is a standby, so another copy may have later writes; see `migrate status`"
+        ),
+    }
+    let users = &view.details.argon2_users;
+    ensure!(
+        users.is_empty(),
+        "etcd cannot verify the passwords of {users:?}; start the members with --password-hash=bcrypt, and set them again"
+    );
+    ensure!(
+        view.store.alarms.is_empty(),
+        "etcd would get the alarms {:?}; disarm them",
+        view.store.alarms
+    );
+    calls::check(&store.client, &Default::default()).await?;
+
+    let closed = store
+        .set(view.state, new_state(Phase::Closed, 0))
+        .await
+        .context(MAY_BE_CLOSED)?;
+    say("the store is closed, and refuses its clients");
+    let export = async {
+        let request = ExportClosedRequest {
+            store: store.id,
+            version: closed.version,
+        };
+        save(calls::export_closed(&store.client, request, BACKUP_SILENCE).await?).await
+    };
+    match export.await {
+        Ok(()) => ensure!(
+            store.view().await.context(MAY_BE_CLOSED)?.state == closed,
+            "another command has changed the store meanwhile; see `migrate status`"
+        ),
+        // etcd may run with the file of an earlier command.
+        Err(error) if view.state.is_standby() => return Err(error.context(MAY_BE_CLOSED)),
+        Err(error) => {
+            store
+                .set(closed, new_state(Phase::Serving, 0))
+                .await
+                .with_context(|| format!("{error:#}; {MAY_BE_CLOSED}"))?;
+            return Err(error.context("the backup has failed, and the store serves again"));
+        }
+    }
+    Ok(())
+}
+
+/// Opens a standby whose source or successor is gone. Without `force`, it only says what the user must be sure of.
+pub async fn open(target: &Target, force: bool) -> Result<()> {
+    let store = target.get().await?;
+    let view = store.view().await?;
+    let revision = view.store.revision;
+    let risk = match view.state.phase() {
+        Phase::Serving => {
+            say("the store serves already");
+            return Ok(());
+        }
+        Phase::Complete => {
+            "It has all that its source had when that was fenced. Make sure that the source is stopped or closed, and that nobody has lifted the fence or changed users"
+        }
+        Phase::Closed => {
+            "It has served until it was closed. Make sure that no other copy has served since, or will"
+        }
+        Phase::Following | Phase::Switching => {
+            "All later writes of its source would be lost, and clients that have seen them must restart. Make sure that the source never serves again"
+        }
+    };
+    ensure!(
+        force,
+        "the standby has revision {revision}. {risk}. Then add --force"
+    );
+    let fence = if view.state.follows() {
+        view.state.fence
+    } else {
+        0
+    };
+    store
+        .set(view.state, new_state(Phase::Serving, fence))
+        .await?;
+    say(format_args!(
+        "the standby has opened at revision {revision}"
+    ));
+    Ok(())
+}

@@ -1,0 +1,216 @@
+//! Finds what would block a move, or behave differently afterwards.
+
+mod limits;
+mod load;
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use indicatif::HumanBytes;
+use mainstay_client::maintenance::AlarmKind;
+use mainstay_client::migration as calls;
+use mainstay_proto::admin::{CheckRequest, CheckResponse, standby_state::Phase};
+
+use crate::Target;
+use crate::etcd::{Members, explain};
+use crate::fence::Fence;
+use crate::report::{Waiting, say};
+use crate::source::Source;
+use crate::store::{SOURCE, Store, TARGET, View};
+
+pub struct Findings<'a> {
+    pub source: &'a Source,
+    pub target: &'a Target,
+    /// `None` if the source is Mainstay.
+    members: Option<Members>,
+    has_auth: bool,
+    blockers: BTreeSet<String>,
+    notes: BTreeSet<String>,
+}
+
+fn size(bytes: i64) -> HumanBytes {
+    HumanBytes(bytes.max(0).unsigned_abs())
+}
+
+impl<'a> Findings<'a> {
+    pub async fn new(source: &'a Source, target: &'a Target) -> Result<Findings<'a>> {
+        let members = match source {
+            Source::Etcd(etcd) => Some(etcd.members().await?),
+            Source::Mainstay(_) => None,
+        };
+        let has_auth = source
+            .client()
+            .access()
+            .status()
+            .await
+            .context(SOURCE)?
+            .enabled;
+        let mut findings = Findings {
+            source,
+            target,
+            members,
+            has_auth,
+            blockers: BTreeSet::new(),
+            notes: BTreeSet::new(),
+        };
+        if has_auth {
+            findings
+                .note("tokens are not copied, so clients with a password log in again".to_owned());
+        }
+        Ok(findings)
+    }
+
+    fn block(&mut self, reason: String) {
+        self.blockers.insert(reason);
+    }
+
+    fn note(&mut self, note: String) {
+        if self.notes.insert(note.clone()) {
+            say(format_args!("note: {note}"));
+        }
+    }
+
+    /// Fails if something blocks the move.
+    pub fn report(&self) -> Result<()> {
+        ensure!(
+            self.blockers.is_empty(),
+            "the move is blocked: {}",
+            Vec::from_iter(self.blockers.iter().map(String::as_str)).join(". Also, ")
+        );
+        Ok(())
+    }
+
+    /// Repeats a check while a cluster is unavailable.
+    pub async fn persist<T>(&mut self, check: impl AsyncFn(&mut Self) -> Result<T>) -> Result<T> {
+        let mut waiting = Waiting::default();
+        loop {
+            match check(self).await {
+                Ok(value) => return Ok(value),
+                Err(error) => waiting.after(error).await?,
+            }
+        }
+    }
+
+    async fn ask_target(&mut self, request: CheckRequest) -> Result<CheckResponse> {
+        let offer = calls::check(&self.target.client, &request)
+            .await
+            .context(TARGET)?;
+        self.note(format!("the flags of the source are not copied; the target has --max-request-bytes={} and --max-txn-ops={}, and its own automatic compaction", offer.max_request_bytes, offer.max_txn_ops));
+        Ok(offer)
+    }
+
+    /// `fence` is that of the standby, or 0.
+    async fn of_source(&mut self, fence: u64) -> Result<()> {
+        match self.source {
+            Source::Etcd(etcd) => {
+                let alarms = etcd.alarms().await?;
+                let is_own = |id: u64| fence != 0 && id == fence;
+                let is_fenced = alarms.iter().any(|alarm| is_own(alarm.member_id));
+                for alarm in alarms.iter().filter(|alarm| !is_own(alarm.member_id)) {
+                    match alarm.kind {
+                        AlarmKind::NoSpace if is_fenced => {}
+                        AlarmKind::NoSpace => self.block("the source has the alarm NOSPACE; free space and disarm it".to_owned()),
+                        _ => self.block("the source has the alarm CORRUPT: it is damaged, or fenced for another standby".to_owned()),
+                    }
+                }
+            }
+            Source::Mainstay(store) => {
+                let view = store.view().await?;
+                if view.state.is_standby() && !Fence::is_of(view.state, fence) {
+                    self.block("the source is a standby itself, or is closed for another move; check the direction".to_owned());
+                }
+                let is_corrupt = |state: &&String| state.ends_with("CORRUPT");
+                for alarm in view
+                    .store
+                    .alarms
+                    .iter()
+                    .chain(view.store.reached_limits.iter().filter(is_corrupt))
+                {
+                    self.block(format!("the source has the alarm {alarm}"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn unreachable_members(&self) -> Option<String> {
+        let members = self
+            .members
+            .as_ref()
+            .filter(|members| !members.unreachable.is_empty())?;
+        Some(format!(
+            "a switch cannot see whether these members of etcd stop: {}; add their URLs to --from-endpoints, or give `migrate switch` the flag --accept-unreachable-members",
+            members.unreachable.join(", ")
+        ))
+    }
+
+    /// Returns the bytes of the source that would count for a quota. For etcd, this is an estimate.
+    async fn of_source_without_standby(&mut self) -> Result<i64> {
+        self.of_source(0).await?;
+        if let Some(note) = self.unreachable_members() {
+            self.note(note);
+        }
+        Ok(match self.source {
+            Source::Etcd(etcd) => etcd.status.db_size_in_use,
+            Source::Mainstay(store) => store.view().await?.store.bytes,
+        })
+    }
+
+    pub async fn of_new_cluster(&mut self) -> Result<()> {
+        let bytes = self.of_source_without_standby().await?;
+        if let Source::Etcd(etcd) = self.source {
+            etcd.client
+                .maintenance()
+                .snapshot()
+                .await
+                .map_err(explain)?
+                .next()
+                .await
+                .map_err(explain)?;
+        }
+        self.note(format!("the source has {}; the new members need a higher --quota-backend-bytes, which is 2 GiB by default", size(bytes)));
+        Ok(())
+    }
+
+    /// Whether this store may follow the source.
+    pub async fn of_pair(&mut self, standby: &Store, view: &View) -> Result<()> {
+        let of_source = match self.source {
+            Source::Mainstay(store) => {
+                let state = store.view().await?.state;
+                ensure!(
+                    (store.cluster, store.id, state) != (standby.cluster, standby.id, view.state),
+                    "the source and the target are the same"
+                );
+                Some(state)
+            }
+            Source::Etcd(_) => None,
+        };
+        // After `migrate back`, the fence is 0, and only the data tells whether the source is the successor.
+        let is_successor = view.state.fence == 0
+            || of_source
+                .is_some_and(|state| !state.is_standby() && state.fence == view.state.fence);
+        match view.state.phase() {
+            Phase::Serving => bail!(
+                "the target is no standby: it serves its clients. Choose a new store with --store, or restore a new cluster with --standby"
+            ),
+            Phase::Closed if !is_successor => bail!(
+                "the target is fenced for a switch away from it; finish or cancel that switch"
+            ),
+            _ => self.of_source(view.state.fence).await,
+        }
+    }
+
+    /// Whether the standby could serve the clients of the source now.
+    pub async fn of_switch(&mut self, view: &View, accepts_unreachable: bool) -> Result<()> {
+        if let Some(reason) = self.unreachable_members().filter(|_| !accepts_unreachable) {
+            self.block(reason);
+        }
+        if let Source::Mainstay(store) = self.source {
+            calls::check(&store.client, &CheckRequest::default())
+                .await
+                .context(SOURCE)?;
+        }
+        let free_bytes = self.ask_target(CheckRequest::default()).await?.free_bytes;
+        self.of_standby_limits(view, free_bytes).await
+    }
+}

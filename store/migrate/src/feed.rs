@@ -1,0 +1,209 @@
+//! Reads the revisions of the source into the spool, as fast as the source makes them.
+
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Error, Result, anyhow};
+use bytes::Bytes;
+use futures::future::try_join_all;
+use mainstay_client::{FeedError, Revision};
+use parking_lot::Mutex;
+use prost::Message;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::report::{START_AGAIN, retry};
+use crate::source::Source;
+use crate::spool::{Scratch, Spool};
+
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+const SAMPLES_MAX: usize = 10_000;
+/// A watch that is behind gets 1,000 revisions from etcd every 100 ms, which is less than etcd can write. So several
+/// watches read one part each. A part repeats the last revision of the one before.
+const PART_REVISIONS: i64 = 999;
+const PARTS_MAX: usize = 64;
+/// The parts wait in memory.
+const PARTS_BYTES: usize = 64 << 20;
+
+/// The tasks end when this is dropped.
+pub struct Feed {
+    /// The spool begins with this revision, or with the next one if the source has no events of it.
+    pub first: i64,
+    shared: Arc<Shared>,
+    _task: AbortOnDropHandle<()>,
+}
+
+struct Shared {
+    source: Source,
+    spool: Mutex<Spool>,
+    /// The last revision in the spool, or 0.
+    last: watch::Sender<i64>,
+    /// At each time, the source had no more than this revision.
+    samples: Mutex<VecDeque<(Instant, i64)>>,
+    failure: watch::Sender<Option<String>>,
+}
+
+impl Feed {
+    pub fn start(source: &Source, first: i64, scratch: &Scratch) -> Result<Feed> {
+        let shared = Arc::new(Shared {
+            source: source.clone(),
+            spool: Mutex::new(Spool::new(scratch)?),
+            last: watch::Sender::new(0),
+            samples: Mutex::default(),
+            failure: watch::Sender::new(None),
+        });
+        let own = shared.clone();
+        let task = tokio::spawn(async move {
+            let Err(error) = tokio::try_join!(own.read(first), own.sample());
+            own.failure.send_replace(Some(format!("{error:#}")));
+        });
+        Ok(Feed {
+            first,
+            shared,
+            _task: AbortOnDropHandle::new(task),
+        })
+    }
+
+    /// Runs `work`, unless the feed fails first.
+    pub async fn beside<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let mut failure = self.shared.failure.subscribe();
+        tokio::select! {
+            result = work => result,
+            reason = failure.wait_for(Option::is_some) => Err(Error::msg(reason?.clone().unwrap_or_default())),
+        }
+    }
+
+    /// Waits for a later revision. See [`Spool::after`].
+    pub async fn after(&self, revision: i64) -> Result<Bytes> {
+        self.shared
+            .last
+            .subscribe()
+            .wait_for(|last| *last > revision)
+            .await?;
+        self.shared.spool.lock().after(revision)
+    }
+
+    /// The highest revision that the source has shown.
+    pub fn newest(&self) -> i64 {
+        self.shared.newest()
+    }
+
+    /// How long ago the source had no more than this revision; `None` if it had more from the start.
+    pub fn lag(&self, revision: i64) -> Option<Duration> {
+        let mut samples = self.shared.samples.lock();
+        let reached = samples.partition_point(|(_, sampled)| *sampled <= revision);
+        samples.drain(..reached.checked_sub(1)?);
+        samples.front().map(|(time, _)| time.elapsed())
+    }
+}
+
+impl Shared {
+    fn newest(&self) -> i64 {
+        let sampled = self
+            .samples
+            .lock()
+            .back()
+            .map_or(0, |(_, revision)| *revision);
+        sampled.max(*self.last.borrow())
+    }
+
+    async fn sample(&self) -> Result<Infallible> {
+        loop {
+            let sample =
+                retry(|| async { Ok((Instant::now(), self.source.revision().await?)) }).await?;
+            {
+                let mut samples = self.samples.lock();
+                samples.truncate(SAMPLES_MAX);
+                samples.push_back(sample);
+            }
+            sleep(SAMPLE_INTERVAL).await;
+        }
+    }
+
+    async fn read(&self, first: i64) -> Result<Infallible> {
+        let mut last = Revision {
+            number: first,
+            events: Vec::new(),
+        };
+        let mut watch = None;
+        let mut parts = 0;
+        loop {
+            let mut revisions = if parts > 1 {
+                watch = None;
+                self.read_parts(&last, parts).await?
+            } else {
+                let watch = watch.get_or_insert_with(|| self.source.client().feed(last.clone()));
+                watch.next().await.map_err(explain)?
+            };
+            revisions
+                .iter()
+                .try_for_each(|revision| self.spool.lock().push(revision))?;
+            parts = self.parts_after(&revisions);
+            if let Some(newest) = revisions.pop() {
+                self.last.send_replace(newest.number);
+                last = newest;
+            }
+        }
+    }
+
+    /// In how many parts to read what follows these revisions.
+    fn parts_after(&self, revisions: &[Revision]) -> usize {
+        // A watch that etcd serves at once gets the revisions one by one.
+        let (Source::Etcd(_), [_, .., last]) = (&self.source, revisions) else {
+            return 0;
+        };
+        let bytes: usize = revisions
+            .iter()
+            .flat_map(|revision| &revision.events)
+            .map(Message::encoded_len)
+            .sum();
+        let part_bytes = bytes.div_ceil(revisions.len()).max(1) * PART_REVISIONS as usize;
+        let missing = usize::try_from((self.newest() - last.number) / PART_REVISIONS).unwrap_or(0);
+        missing.min(PARTS_MAX).min(PARTS_BYTES / part_bytes)
+    }
+
+    async fn read_parts(&self, last: &Revision, parts: usize) -> Result<Vec<Revision>> {
+        let later = (1..parts as i64).map(|part| Revision {
+            number: last.number + part * PART_REVISIONS,
+            events: Vec::new(),
+        });
+        let reads = [last.clone()]
+            .into_iter()
+            .chain(later)
+            .map(|before| self.read_part(before));
+        Ok(try_join_all(reads).await?.into_iter().flatten().collect())
+    }
+
+    async fn read_part(&self, before: Revision) -> Result<Vec<Revision>> {
+        let wanted = before.number + 1..=before.number + PART_REVISIONS;
+        let mut watch = self.source.client().feed(before);
+        let mut revisions: Vec<Revision> = Vec::new();
+        while revisions.len() < PART_REVISIONS as usize {
+            let next = watch.next().await.map_err(explain)?;
+            revisions.extend(
+                next.into_iter()
+                    .filter(|revision| wanted.contains(&revision.number)),
+            );
+        }
+        Ok(revisions)
+    }
+}
+
+fn explain(error: FeedError) -> Error {
+    match error {
+        FeedError::Compacted(revision) => anyhow!(
+            "the source has compacted revision {revision}, which the standby needs. {START_AGAIN}"
+        ),
+        FeedError::Diverged(revision) => diverged(format!("they differ at revision {revision}")),
+        error => Error::new(error).context("cannot watch the source; its users may have changed"),
+    }
+}
+
+pub fn diverged(evidence: String) -> Error {
+    anyhow!(
+        "the standby is no copy of this source: {evidence}. Check the endpoints. If they are right, one side was restored. {START_AGAIN}"
+    )
+}

@@ -1,0 +1,157 @@
+//! Stops the writes of a source. For etcd that is the alarm CORRUPT, and a store of Mainstay is closed.
+//!
+//! A fence has the number of the standby for which it was raised. So no command lifts the fence of another move, or
+//! disarms a real alarm, and two standbys of one source cannot both open.
+
+use anyhow::{Context as _, Result, ensure};
+use mainstay_client::maintenance::{Alarm, AlarmKind};
+use mainstay_proto::admin::{StandbyState, standby_state::Phase};
+
+use crate::etcd::Etcd;
+use crate::planted::Fault;
+use crate::source::Source;
+use crate::store::{SOURCE, Store, new_state};
+
+pub enum Fence<'a> {
+    /// The number takes the place of a member's id in the alarm.
+    Alarm {
+        etcd: &'a Etcd,
+        number: u64,
+        is_listed: bool,
+    },
+    /// The store must still have the state `seen` to get the state `closed`.
+    Closed {
+        store: &'a Store,
+        seen: StandbyState,
+        closed: StandbyState,
+    },
+}
+
+impl Fence<'_> {
+    /// Call this before you change the phase of the standby. Of two commands, only one can then change a store.
+    pub async fn read(source: &Source, number: u64) -> Result<Fence<'_>> {
+        Ok(match source {
+            Source::Etcd(etcd) => {
+                let is_listed = number != 0
+                    && etcd
+                        .alarms()
+                        .await?
+                        .iter()
+                        .any(|alarm| alarm.member_id == number);
+                Fence::Alarm {
+                    etcd,
+                    number,
+                    is_listed,
+                }
+            }
+            Source::Mainstay(store) => Fence::Closed {
+                store,
+                seen: store.view().await?.state,
+                closed: new_state(Phase::Closed, number),
+            },
+        })
+    }
+
+    pub fn is_of(state: StandbyState, number: u64) -> bool {
+        state.phase() == Phase::Closed && number != 0 && state.fence == number
+    }
+
+    /// Whether an earlier command had raised it when it was read.
+    pub fn was_raised(&self) -> bool {
+        match *self {
+            Fence::Alarm { is_listed, .. } => is_listed,
+            Fence::Closed { seen, closed, .. } => Fence::is_of(seen, closed.fence),
+        }
+    }
+
+    /// It can be repeated.
+    pub async fn raise(&self, may_have_3_5: bool) -> Result<()> {
+        match *self {
+            _ if Fault::NoFence.is_planted() => {}
+            Fence::Alarm { etcd, number, .. } => {
+                // Only the first NOSPACE lifts the fence of etcd 3.5, so that one comes before the fence.
+                for kind in may_have_3_5
+                    .then_some(AlarmKind::NoSpace)
+                    .into_iter()
+                    .chain([AlarmKind::Corrupt])
+                {
+                    etcd.client
+                        .maintenance()
+                        .raise(Alarm {
+                            member_id: number,
+                            kind,
+                        })
+                        .await
+                        .context(SOURCE)?;
+                }
+                ensure!(
+                    etcd.is_fenced().await?,
+                    "etcd takes writes despite the alarm CORRUPT; a tool may have disarmed an alarm"
+                );
+                let is_foreign =
+                    |alarm: &Alarm| alarm.kind == AlarmKind::Corrupt && alarm.member_id != number;
+                ensure!(
+                    !etcd.alarms().await?.iter().any(is_foreign),
+                    "etcd has another alarm CORRUPT: it is damaged, or fenced for another standby"
+                );
+            }
+            Fence::Closed {
+                store,
+                seen,
+                closed,
+            } => {
+                ensure!(
+                    !seen.is_standby() || self.was_raised(),
+                    "the source is closed for another move"
+                );
+                store.set(seen, closed).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Lifts the fence that was read, or that [`Fence::raise`] has raised. It can be repeated.
+    pub async fn lift(&self) -> Result<()> {
+        match *self {
+            Fence::Alarm { etcd, number, .. } => {
+                for kind in [AlarmKind::NoSpace, AlarmKind::Corrupt]
+                    .into_iter()
+                    .filter(|_| number != 0)
+                {
+                    etcd.client
+                        .maintenance()
+                        .disarm(Alarm {
+                            member_id: number,
+                            kind,
+                        })
+                        .await
+                        .context(SOURCE)?;
+                }
+                ensure!(
+                    !etcd.is_fenced().await?,
+                    "etcd has an alarm CORRUPT that is not the fence of this standby; if no other standby has opened and etcd is not damaged, run `etcdctl alarm disarm`"
+                );
+            }
+            Fence::Closed {
+                store,
+                seen,
+                closed,
+            } => {
+                let now = store.view().await?.state;
+                if now == closed || (now == seen && self.was_raised()) {
+                    store.set(now, new_state(Phase::Serving, 0)).await?;
+                    return Ok(());
+                }
+                ensure!(
+                    !now.is_standby(),
+                    "the source is a standby, but another command or another move has closed it; see `migrate status`"
+                );
+                if now == seen && closed.fence != 0 {
+                    // A request to close the store may still be on its way. The new version makes it fail.
+                    store.set(now, new_state(Phase::Serving, now.fence)).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,178 @@
+//! `migrate check` and `migrate run`: makes a standby if there is none, and follows the source until the standby opens.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use anyhow::Result;
+use mainstay_client::migration::Failure;
+use mainstay_proto::admin::standby_state::Phase;
+use tokio::time::{sleep, timeout};
+
+use crate::check::Findings;
+use crate::copy::Backup;
+use crate::feed::Feed;
+use crate::follower::Follower;
+use crate::report::{failure, retry, say};
+use crate::source::Source;
+use crate::store::{DEFAULT, Store};
+use crate::switch::finish_earlier;
+use crate::{Limits, Scratch, SourceFlags, Target, compare};
+
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
+const OPEN_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// A whole cluster that does not answer in this time is probably not restored yet.
+const FIRST_LOOK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Prints what would block the move, or behave differently afterwards. Changes nothing.
+pub async fn check(
+    from: &SourceFlags,
+    target: &Target,
+    limits: Limits<'_>,
+    scratch: &Scratch,
+) -> Result<()> {
+    let source = Source::connect(from, target).await?;
+    let mut findings = Findings::new(&source, target).await?;
+    match target.find().await {
+        Ok(Some(standby)) => {
+            let view = standby.view().await?;
+            findings.of_pair(&standby, &view).await?;
+            findings.of_switch(&view, false).await?;
+        }
+        Ok(None) => {
+            let settings = findings.of_new_store(limits).await?;
+            findings
+                .of_users(&Backup::save(&source, scratch).await?, &settings)
+                .await?;
+        }
+        Err(error) if target.name() == DEFAULT && failure(&error) == Failure::Unavailable => {
+            findings.of_new_cluster().await?;
+            say(format_args!("only the source is checked: {error:#}"));
+        }
+        Err(error) => return Err(error),
+    }
+    findings.report()?;
+    say("nothing blocks the move");
+    Ok(())
+}
+
+pub async fn run(
+    from: &SourceFlags,
+    target: &Target,
+    limits: Limits<'_>,
+    scratch: &Scratch,
+) -> Result<()> {
+    let existing = match target.name() {
+        DEFAULT => timeout(FIRST_LOOK_TIMEOUT, retry(|| target.find()))
+            .await
+            .unwrap_or(Ok(None))?,
+        _ => retry(|| target.find()).await?,
+    };
+    if let Some(store) = &existing
+        && finish_earlier(from, target, store).await?
+    {
+        return Ok(());
+    }
+    let source = retry(|| Source::connect(from, target)).await?;
+    let mut findings = retry(|| Findings::new(&source, target)).await?;
+    let (standby, early_feed) = match existing {
+        Some(standby) => (standby, None),
+        None => {
+            let feed = Feed::start(&source, retry(|| source.revision()).await?, scratch)?;
+            (
+                feed.beside(create(&mut findings, limits, scratch)).await?,
+                Some(feed),
+            )
+        }
+    };
+    let view = retry(|| standby.view()).await?;
+    findings
+        .persist(async |findings| findings.of_pair(&standby, &view).await)
+        .await?;
+    findings.of_unused_limits(&view, limits);
+    findings.report()?;
+    drop(findings);
+
+    let feed = match early_feed.filter(|feed| feed.first <= view.store.revision) {
+        Some(feed) => feed,
+        None => Feed::start(&source, view.store.revision, scratch)?,
+    };
+    let follower = Follower::attach(source, standby, &view, feed).await?;
+    tokio::select! {
+        Err(error) = follower.beside(report_lag(&follower)) => {
+            // A switch stops or moves the source, which can cause any error.
+            if !has_opened(&follower.standby).await.unwrap_or(false) {
+                return Err(error);
+            }
+        }
+        opened = wait_until_open(&follower.standby) => opened?,
+    }
+    say("the standby has opened");
+    Ok(())
+}
+
+async fn create(
+    findings: &mut Findings<'_>,
+    limits: Limits<'_>,
+    scratch: &Scratch,
+) -> Result<Store> {
+    let (source, target) = (findings.source, findings.target);
+    if target.name() == DEFAULT {
+        findings
+            .persist(async |findings| findings.of_new_cluster().await)
+            .await?;
+        findings.report()?;
+        say(
+            "keeping the revisions of the source. Now save a backup of it, restore that with --standby, and start the members",
+        );
+        return retry(|| target.get()).await;
+    }
+    let settings = findings
+        .persist(async |findings| findings.of_new_store(limits).await)
+        .await?;
+    findings.report()?;
+    let backup = retry(|| Backup::save(source, scratch)).await?;
+    findings
+        .persist(async |findings| findings.of_users(&backup, &settings).await)
+        .await?;
+    findings.report()?;
+    retry(|| backup.restore(target, &settings)).await
+}
+
+async fn has_opened(standby: &Store) -> Result<bool> {
+    Ok(matches!(
+        standby.view().await?.state.phase(),
+        Phase::Serving | Phase::Closed
+    ))
+}
+
+async fn wait_until_open(standby: &Store) -> Result<()> {
+    while !retry(|| has_opened(standby)).await? {
+        sleep(OPEN_CHECK_INTERVAL).await;
+    }
+    Ok(())
+}
+
+async fn report_lag(follower: &Follower) -> Result<Infallible> {
+    let verify = async {
+        compare::hashes(follower).await?;
+        say("ready for `migrate switch`");
+        std::future::pending().await
+    };
+    let report = async {
+        loop {
+            sleep(REPORT_INTERVAL).await;
+            let revision = follower.revision();
+            let behind = (follower.feed.newest() - revision).max(0);
+            let lag = follower.lag().map_or("unknown".to_owned(), |lag| {
+                format!("{:.1} s", lag.as_secs_f64())
+            });
+            say(format_args!(
+                "revision {revision}, {behind} behind, lag {lag}"
+            ));
+        }
+    };
+    tokio::select! {
+        failed = verify => failed,
+        never = report => never,
+    }
+}

@@ -1,0 +1,159 @@
+//! One store of a Mainstay cluster, as the target or as the source of a migration.
+
+use anyhow::{Context as _, Result, bail, ensure};
+use mainstay_client::Client;
+use mainstay_client::migration::{self as calls, Failure};
+use mainstay_proto::admin::{
+    DescribeResponse, ReplayRequest, SetStandbyRequest, StandbyState, standby_state::Phase,
+};
+
+use crate::Target;
+
+pub const DEFAULT: &str = "default";
+pub const TARGET: &str = "the target";
+pub const SOURCE: &str = "the source";
+
+/// A name is not an identity, so each call checks the ids.
+#[derive(Clone)]
+pub struct Store {
+    pub client: Client,
+    /// Reads the keys of the store, even while it is a standby.
+    pub visitor: Client,
+    pub name: String,
+    pub id: u64,
+    pub cluster: u64,
+    role: &'static str,
+}
+
+/// A store at one moment.
+pub struct View {
+    pub state: StandbyState,
+    pub store: mainstay_proto::admin::Store,
+    pub details: DescribeResponse,
+}
+
+/// A state with a new version.
+pub fn new_state(phase: Phase, fence: u64) -> StandbyState {
+    StandbyState {
+        phase: phase.into(),
+        version: rand::random_range(1..u64::MAX),
+        fence,
+    }
+}
+
+impl Target {
+    pub(crate) fn name(&self) -> &str {
+        self.store.as_deref().unwrap_or(DEFAULT)
+    }
+
+    pub(crate) async fn find(&self) -> Result<Option<Store>> {
+        match Store::find(&self.client, self.name(), TARGET).await {
+            Err(error) if error.is_unimplemented() => bail!(
+                "the target is etcd, or a release of Mainstay without standbys; check --endpoints"
+            ),
+            found => found.context(TARGET),
+        }
+    }
+
+    pub(crate) async fn get(&self) -> Result<Store> {
+        self.find().await?.with_context(|| {
+            format!(
+                "the target has no store {:?}; `migrate run` creates it",
+                self.name()
+            )
+        })
+    }
+}
+
+impl Store {
+    pub async fn find(
+        client: &Client,
+        name: &str,
+        role: &'static str,
+    ) -> Result<Option<Store>, mainstay_client::Error> {
+        let found = match calls::describe(client, name, false).await {
+            Err(error) if Failure::of(&error) == Failure::NoSuchStore => return Ok(None),
+            found => found?,
+        };
+        Ok(Some(Store {
+            client: client.clone(),
+            visitor: client.in_store(name),
+            name: name.to_owned(),
+            id: found.store.unwrap_or_default().id,
+            cluster: found.header.unwrap_or_default().cluster_id,
+            role,
+        }))
+    }
+
+    pub async fn view(&self) -> Result<View> {
+        self.describe(false).await
+    }
+
+    pub async fn view_with_leases(&self) -> Result<View> {
+        self.describe(true).await
+    }
+
+    async fn describe(&self, with_leases: bool) -> Result<View> {
+        let mut details = calls::describe(&self.client, &self.name, with_leases)
+            .await
+            .context(self.role)?;
+        let store = details.store.take().unwrap_or_default();
+        ensure!(
+            (details.header.unwrap_or_default().cluster_id, store.id) == (self.cluster, self.id),
+            "{} was restored or replaced, or its endpoints belong to two clusters",
+            self.role
+        );
+        Ok(View {
+            state: details.state.unwrap_or_default(),
+            store,
+            details,
+        })
+    }
+
+    /// Fails unless the store has the state `old`.
+    pub async fn set(&self, old: StandbyState, new: StandbyState) -> Result<StandbyState> {
+        self.set_at(old, new, 0).await
+    }
+
+    /// Like [`Store::set`], and fails unless the store has this revision.
+    pub async fn set_at(
+        &self,
+        old: StandbyState,
+        new: StandbyState,
+        revision: i64,
+    ) -> Result<StandbyState> {
+        let request = SetStandbyRequest {
+            store: self.id,
+            version: old.version,
+            state: Some(new),
+            revision,
+        };
+        calls::set_standby(&self.client, request)
+            .await
+            .context(self.role)?;
+        Ok(new)
+    }
+
+    /// Returns the revision of the standby.
+    pub async fn replay(&self, state: StandbyState, changes: ReplayRequest) -> Result<i64> {
+        let request = ReplayRequest {
+            store: self.id,
+            version: state.version,
+            ..changes
+        };
+        calls::replay(&self.client, &request)
+            .await
+            .context(self.role)
+    }
+
+    /// A forgotten flag must not close the default store of a host.
+    pub async fn ensure_is_only_store(&self, flag: &str) -> Result<()> {
+        let others = self.client.stores().list().await.context(self.role)?;
+        ensure!(
+            others.is_empty(),
+            "{} has several stores; choose one with {flag}, which can be `default`",
+            self.role
+        );
+        Ok(())
+    }
+}

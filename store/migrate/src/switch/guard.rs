@@ -1,0 +1,100 @@
+//! Watches a fenced source until it has stopped. Anybody with root can lift the fence, and etcd's users can change behind it.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use anyhow::{Result, bail, ensure};
+use futures::{StreamExt, stream::FuturesUnordered};
+use mainstay_client::Client;
+use mainstay_client::migration::etcd as calls;
+use tokio::time::{MissedTickBehavior, interval, timeout};
+
+use super::LOOK_TIMEOUT;
+use crate::etcd::Etcd;
+use crate::fence::Fence;
+use crate::follower::Follower;
+use crate::planted::Fault;
+
+/// The members take turns to tell their revision and the version of their users.
+const STATE_INTERVAL: Duration = Duration::from_millis(10);
+/// Each member tests the fence. etcd logs a warning for each test.
+const FENCE_INTERVAL: Duration = Duration::from_millis(100);
+const LIFTED: &str = "somebody has lifted the fence";
+
+/// The revision that the standby must have.
+pub fn expected(revision: i64) -> i64 {
+    if Fault::NoFence.is_planted() {
+        0
+    } else {
+        revision
+    }
+}
+
+/// Runs `work`. Fails if the source has changed after `revision`, or could have.
+pub async fn beside<T>(
+    follower: &Follower,
+    fence: &Fence<'_>,
+    members: &[Client],
+    revision: i64,
+    work: impl Future<Output = T>,
+) -> Result<T> {
+    let outcome = match *fence {
+        _ if Fault::NoFence.is_planted() => return Ok(work.await),
+        Fence::Alarm { etcd, .. } => tokio::select! {
+            biased;
+            Err(breach) = watch_etcd(follower, etcd, members, revision) => return Err(breach),
+            outcome = work => outcome,
+        },
+        Fence::Closed { store, closed, .. } => {
+            let outcome = work.await;
+            // Only `migrate open` opens a closed store without a change of the standby.
+            if let Ok(Ok(view)) = timeout(LOOK_TIMEOUT, store.view()).await {
+                ensure!(view.state == closed, LIFTED);
+            }
+            outcome
+        }
+    };
+    ensure_final(follower.feed.newest(), revision)?;
+    Ok(outcome)
+}
+
+fn ensure_final(seen: i64, revision: i64) -> Result<()> {
+    ensure!(
+        seen <= revision,
+        "{LIFTED}, and the source has written revision {seen}"
+    );
+    Ok(())
+}
+
+/// No test waits for an earlier one, because a member that is being stopped may never answer. That is no breach.
+async fn watch_etcd(
+    follower: &Follower,
+    etcd: &Etcd,
+    members: &[Client],
+    revision: i64,
+) -> Result<Infallible> {
+    let [mut state_ticks, mut fence_ticks] = [STATE_INTERVAL, FENCE_INTERVAL].map(|period| {
+        let mut ticks = interval(period);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        ticks
+    });
+    let mut turns = members.iter().cycle();
+    let mut states = FuturesUnordered::new();
+    let mut fences = FuturesUnordered::new();
+    loop {
+        tokio::select! {
+            _ = state_ticks.tick() => states.extend(turns.next().map(calls::users_version)),
+            _ = fence_ticks.tick() => fences.extend(members.iter().map(calls::is_fenced)),
+            Some(is_fenced) = fences.next() => ensure!(!matches!(is_fenced, Ok(false)), LIFTED),
+            Some(state) = states.next() => match state {
+                Ok(Some((header, users))) if header.cluster_id == etcd.status.cluster_id => {
+                    ensure_final(header.revision, revision)?;
+                    follower.ensure_same_users(Some(users))?;
+                }
+                Ok(None) => follower.ensure_same_users(None)?,
+                Err(error) if error.is_denied() => bail!("the users of the source have changed: {error}"),
+                Ok(Some(_)) | Err(_) => {}
+            },
+        }
+    }
+}

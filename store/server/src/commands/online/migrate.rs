@@ -1,0 +1,147 @@
+//! `mainstay migrate`: the flags of a live migration. `store/migrate` does the work.
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use mainstay_connect::{Server, SourceFlags};
+use mainstay_migrate::{self as migrate, Scratch, SwitchOptions, Target};
+
+use super::download::receive;
+use super::store::Limits;
+use crate::commands::backup_file::NewBackup;
+
+#[derive(Debug, Args)]
+pub struct TargetFlags {
+    /// One store of the cluster in --endpoints. By default, the whole cluster.
+    #[arg(long, value_name = "NAME")]
+    store: Option<String>,
+    #[command(flatten)]
+    server: Server,
+}
+
+#[derive(Debug, Args)]
+#[command(mut_arg("from_endpoints", |flag| flag.required(true)))]
+pub struct Pair {
+    #[command(flatten)]
+    from: SourceFlags,
+    #[command(flatten)]
+    target: TargetFlags,
+}
+
+#[derive(Debug, Args)]
+#[command(mut_group("Limits", |flags| flags.requires("store")))]
+pub struct Move {
+    #[command(flatten)]
+    pair: Pair,
+    #[command(flatten)]
+    limits: Limits,
+    #[command(flatten)]
+    scratch: Scratch,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum Action {
+    /// Says what would block the move, or behave differently afterwards. Changes nothing.
+    Check(Move),
+    /// Keeps the standby equal to the source, and prints the lag, until the standby opens. With --store, it creates the standby.
+    Run(Move),
+    /// Says whether the standby has opened, how far it is behind, and whether the source is fenced.
+    Status {
+        #[command(flatten)]
+        from: SourceFlags,
+        #[command(flatten)]
+        target: TargetFlags,
+    },
+    /// Compares the hashes, fences the source, waits until etcd is stopped, and opens the standby.
+    Switch {
+        #[command(flatten)]
+        pair: Pair,
+        #[command(flatten)]
+        options: SwitchOptions,
+    },
+    /// Ends a switch before the standby opens, and lifts the fence.
+    Cancel(Pair),
+    /// Closes the cluster or store, and saves a backup from which etcd continues with the same revisions.
+    Back {
+        /// File for the backup. An existing file is replaced when the new backup is complete.
+        file: PathBuf,
+        #[command(flatten)]
+        target: TargetFlags,
+    },
+    /// Opens a standby without a switch, because the other copy is gone.
+    Open {
+        /// Without this flag, the command only says what could be lost.
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        target: TargetFlags,
+    },
+}
+
+impl TargetFlags {
+    fn connect(&self) -> Result<Target> {
+        Ok(Target {
+            client: self.server.client()?,
+            store: self.store.clone(),
+        })
+    }
+}
+
+pub fn run(action: Action) -> Result<()> {
+    // The worker reads the source while this thread waits for a file.
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()?;
+    let result = runtime.block_on(Box::pin(call(action)));
+    // The lookup of a stopped member's name may never end.
+    runtime.shutdown_background();
+    result
+}
+
+async fn call(action: Action) -> Result<()> {
+    match action {
+        Action::Check(Move {
+            pair,
+            limits,
+            scratch,
+        }) => {
+            migrate::check(
+                &pair.from,
+                &pair.target.connect()?,
+                &|settings| limits.over(settings),
+                &scratch,
+            )
+            .await
+        }
+        Action::Run(Move {
+            pair,
+            limits,
+            scratch,
+        }) => {
+            migrate::run(
+                &pair.from,
+                &pair.target.connect()?,
+                &|settings| limits.over(settings),
+                &scratch,
+            )
+            .await
+        }
+        Action::Status { from, target } => migrate::status(&from, &target.connect()?).await,
+        Action::Switch { pair, options } => {
+            migrate::switch(&pair.from, &pair.target.connect()?, &options).await
+        }
+        Action::Cancel(pair) => migrate::cancel(&pair.from, &pair.target.connect()?).await,
+        Action::Open { force, target } => migrate::open(&target.connect()?, force).await,
+        Action::Back { file, target } => {
+            anyhow::ensure!(!file.is_dir(), "{} is a directory", file.display());
+            let backup = NewBackup::create(&file)?;
+            migrate::back(&target.connect()?, async |snapshot| {
+                receive(snapshot, &backup).await.map(drop)
+            })
+            .await?;
+            backup.finish("")
+        }
+    }
+}

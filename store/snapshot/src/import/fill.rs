@@ -1,0 +1,204 @@
+//! Fills one store from its buckets.
+
+use std::collections::HashSet;
+
+use mainstay_apply::rows;
+use mainstay_lease::{TTL_MAX_SECONDS, row as lease_row};
+use mainstay_mvcc::{Loader, Write};
+use mainstay_proto::etcdserverpb::AlarmMember;
+use mainstay_proto::mvccpb::KeyValue;
+use prost::Message;
+
+use super::meta::Meta;
+use super::{ImportSummary, find_bucket, for_each_row, read_auth};
+use crate::bbolt::{Bucket, Scan};
+use crate::schema::LeaseRow;
+use crate::{Error, revision::Revision, schema};
+
+const KNOWN_BUCKETS: &[&[u8]] = &[
+    schema::ALARM,
+    schema::AUTH,
+    schema::AUTH_ROLES,
+    schema::AUTH_USERS,
+    schema::CLUSTER,
+    schema::KEY,
+    schema::LEASE,
+    schema::MEMBERS,
+    schema::MEMBERS_REMOVED,
+    schema::META,
+    schema::SETTINGS,
+    schema::STANDBY,
+];
+
+/// A store that has all rows of its buckets.
+pub(super) struct Filled {
+    pub loader: Loader,
+    finished_compaction: i64,
+    leases: usize,
+    pub has_auth: bool,
+    pub is_standby: bool,
+    /// The row that raises the revision has the empty key, which the file did not have.
+    has_new_marker: bool,
+}
+
+impl Filled {
+    /// `create` gets the compact revision, and `raise_by` the latest revision.
+    pub fn new(
+        scan: &mut Scan<'_>,
+        buckets: &[Bucket],
+        as_standby: bool,
+        create: impl FnOnce(i64) -> Result<Loader, mainstay_mvcc::Error>,
+        raise_by: impl FnOnce(i64) -> Option<u64>,
+        progress: &dyn Fn(u64),
+    ) -> Result<Filled, Error> {
+        for bucket in buckets {
+            if !KNOWN_BUCKETS.contains(&bucket.name.as_slice()) {
+                let name = bucket.name.escape_ascii();
+                return Err(Error::Unsupported(format!("its bucket {name} is unknown")));
+            }
+        }
+        let meta = Meta::read(scan, find_bucket(buckets, schema::META)?)?;
+        meta.check_version()?;
+        let mut loader = create(meta.compact_revision())?;
+        if !as_standby {
+            import_alarms(scan, buckets, &mut loader)?;
+        }
+        let auth = read_auth(scan, buckets)?;
+        let has_auth = auth.enabled;
+        auth.into_store(&mut loader)?;
+        let leases = import_leases(scan, buckets, &mut loader)?;
+        let keys = find_bucket(buckets, schema::KEY)?;
+        let had_marker = import_keys(scan, keys, &mut loader, progress)?;
+        for (id, key) in loader.leased_keys() {
+            if !leases.contains(&id) {
+                let key = key.escape_ascii();
+                return Err(Error::Unsupported(format!(
+                    "key {key} has lease {id:x}, which the file does not contain"
+                )));
+            }
+        }
+        let mut is_standby = as_standby;
+        for_each_row(scan, buckets, schema::STANDBY, |_, value| {
+            is_standby |= Revision::read(value)?.main == loader.revision();
+            Ok(())
+        })?;
+        let raise_by = raise_by(loader.revision());
+        if let Some(by) = raise_by {
+            raise_revision(&mut loader, by)?;
+        }
+        Ok(Filled {
+            loader,
+            finished_compaction: meta.finished_compaction,
+            leases: leases.len(),
+            has_auth,
+            is_standby,
+            has_new_marker: raise_by.is_some() && !had_marker,
+        })
+    }
+
+    pub fn finish(self, applied: &[u8]) -> Result<ImportSummary, Error> {
+        let loaded = self.loader.finish(applied, self.finished_compaction)?;
+        Ok(ImportSummary {
+            revision: loaded.revision,
+            compact_revision: loaded.compact_revision,
+            keys: loaded.keys - u64::from(self.has_new_marker),
+            leases: self.leases,
+            is_standby: self.is_standby,
+            ..ImportSummary::default()
+        })
+    }
+}
+
+fn import_alarms(
+    scan: &mut Scan<'_>,
+    buckets: &[Bucket],
+    loader: &mut Loader,
+) -> Result<(), Error> {
+    for_each_row(scan, buckets, schema::ALARM, |key, _| {
+        let alarm = AlarmMember::decode(key)
+            .map_err(|error| Error::damaged(format!("an alarm: {error}")))?;
+        let key = rows::alarm_key(alarm.alarm, alarm.member_id);
+        Ok(loader.put_meta(&key, &[])?)
+    })
+}
+
+fn import_leases(
+    scan: &mut Scan<'_>,
+    buckets: &[Bucket],
+    loader: &mut Loader,
+) -> Result<HashSet<i64>, Error> {
+    let mut ids = HashSet::new();
+    for_each_row(scan, buckets, schema::LEASE, |key, value| {
+        let lease =
+            LeaseRow::decode(value).map_err(|error| Error::damaged(format!("a lease: {error}")))?;
+        let is_valid_ttl = (1..=TTL_MAX_SECONDS).contains(&lease.ttl);
+        if lease.id == 0 || key != lease.id.to_be_bytes() || !is_valid_ttl {
+            return Err(Error::damaged(format!("lease {:x} is invalid", lease.id)));
+        }
+        let (key, value) = lease_row::encode(lease.id, lease.ttl);
+        ids.insert(lease.id);
+        Ok(loader.put_meta(&key, &value)?)
+    })?;
+    Ok(ids)
+}
+
+/// Returns whether an earlier restore has raised the revision.
+fn import_keys(
+    scan: &mut Scan<'_>,
+    bucket: &Bucket,
+    loader: &mut Loader,
+    progress: &dyn Fn(u64),
+) -> Result<bool, Error> {
+    let mut has_marker = false;
+    scan.rows(bucket, |key, value| {
+        progress((key.len() + value.len()) as u64);
+        let write = decode_write(Revision::read(key)?, value)?;
+        has_marker |= write.kv.key.is_empty();
+        loader.write(write).map_err(|error| match error {
+            // The file is corrupt, not the new store.
+            mainstay_mvcc::Error::Corrupt { what } => Error::Damaged(what),
+            error => error.into(),
+        })
+    })?;
+    Ok(has_marker)
+}
+
+fn decode_write(revision: Revision, value: &[u8]) -> Result<Write, Error> {
+    let main = revision.main;
+    let damaged = |what: String| Error::damaged(format!("revision {main}: {what}"));
+    let mut kv = KeyValue::decode(value).map_err(|error| damaged(error.to_string()))?;
+    let is_marker = value.is_empty() && !revision.tombstone;
+    if is_marker {
+        // A restore adds this row to raise the revision. No client wrote it.
+        kv.create_revision = main;
+        kv.version = 1;
+    } else if kv.key.is_empty() {
+        return Err(damaged("its row has no key".to_owned()));
+    } else if !revision.tombstone && kv.mod_revision != main {
+        return Err(damaged(format!(
+            "the record in its row has revision {}",
+            kv.mod_revision
+        )));
+    }
+    Ok(Write {
+        revision: main,
+        sub: u32::try_from(revision.sub).map_err(|_| damaged("too many writes".to_owned()))?,
+        delete: revision.tombstone,
+        kv,
+    })
+}
+
+/// Adds the row that raises the revision, and marks everything before it as compacted.
+fn raise_revision(loader: &mut Loader, by: u64) -> Result<(), Error> {
+    let raised = i64::try_from(by)
+        .ok()
+        .and_then(|by| loader.revision().checked_add(by))
+        .ok_or_else(|| Error::Unsupported(format!("the revision cannot be raised by {by}")))?;
+    loader.compact_to(raised);
+    let marker = Revision {
+        main: raised,
+        sub: 0,
+        tombstone: false,
+    };
+    Ok(loader.write(decode_write(marker, &[])?)?)
+}
