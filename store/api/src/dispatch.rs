@@ -97,7 +97,8 @@ pub async fn grpc<B: IncomingBody>(
                 return grpc::error_response(&status);
             }
         }
-    } else if rpc.standby == InStandby::Closed
+    } else if (rpc.standby == InStandby::Closed
+        || (rpc.standby == InStandby::Host && !context.tenant.is_default()))
         && let Err(status) = context.ensure_not_standby()
     {
         // Before all other checks: the client may have a token of the source, and must try its next endpoint.

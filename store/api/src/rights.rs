@@ -71,6 +71,8 @@ pub enum Scope {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InStandby {
     Open,
+    /// Only for the clients of the default store. The backup job of a store that has moved away must fail.
+    Host,
     /// Only with the header `mainstay-store`.
     Closed,
 }
@@ -147,19 +149,19 @@ rpcs! {
         MemberPromote "MemberPromote" Unary Root Refuses Cluster Open;
     }
     "etcdserverpb.Maintenance" {
-        Alarm "Alarm" Unary Token Refuses StoreOrRoot Open;
+        Alarm "Alarm" Unary Token Refuses StoreOrRoot Host;
         Status "Status" Unary Token Serves StoreOrRoot Open;
-        Defragment "Defragment" Unary Root Refuses Store Open;
-        Hash "Hash" Unary Root Refuses Store Open;
-        HashKv "HashKV" Unary Root Refuses StoreOrRoot Open;
-        Snapshot "Snapshot" ServerStream Root Serves StoreOrRoot Open;
+        Defragment "Defragment" Unary Root Refuses Store Host;
+        Hash "Hash" Unary Root Refuses Store Host;
+        HashKv "HashKV" Unary Root Refuses StoreOrRoot Host;
+        Snapshot "Snapshot" ServerStream Root Serves StoreOrRoot Host;
         MoveLeader "MoveLeader" Unary Root Refuses Cluster Open;
         Downgrade "Downgrade" Unary Root Refuses Cluster Open;
     }
     "etcdserverpb.Auth" {
         AuthEnable "AuthEnable" Unary Root Refuses Store Closed;
         AuthDisable "AuthDisable" Unary Root Refuses Store Closed;
-        AuthStatus "AuthStatus" Unary Public Refuses StoreOrRoot Open;
+        AuthStatus "AuthStatus" Unary Public Refuses StoreOrRoot Host;
         Authenticate "Authenticate" Unary Public Refuses Anywhere Closed;
         UserAdd "UserAdd" Unary Root Refuses Store Closed;
         UserGet "UserGet" Unary RootOrOwn Refuses Store Closed;
@@ -187,7 +189,7 @@ rpcs! {
         Resign "Resign" Unary Keys Refuses Store Closed;
     }
     "mainstay.admin.Admin" {
-        Usage "Usage" Unary Root Serves StoreOrRoot Open;
+        Usage "Usage" Unary Root Serves StoreOrRoot Host;
     }
     "mainstay.admin.Stores" {
         StoreCreate "Create" Unary Root Refuses Cluster Open;

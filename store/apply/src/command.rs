@@ -80,7 +80,15 @@ impl BatchContext<'_> {
             .and_then(|()| context.authorize(&caller, &body))
             .and_then(|()| check_scope(self.tenants, store, is_stranger, &body))
             .and_then(|()| self.space.admit(quota, &mut context, &body))
-            .and_then(|()| dispatch(&mut context, self.members, self.tenant, &body))
+            .and_then(|()| {
+                dispatch(
+                    &mut context,
+                    self.members,
+                    self.tenant,
+                    &|bytes| self.space.allows(quota, bytes),
+                    &body,
+                )
+            })
             .split_refusal()?;
         if context.auth_state() != auth_before {
             changes::log_auth(index, &caller, &body);
@@ -156,6 +164,7 @@ fn dispatch(
     context: &mut Context<'_, '_, '_>,
     members: &mut Members,
     tenant: &Tenant,
+    fits: &dyn Fn(i64) -> bool,
     body: &Body,
 ) -> Result<Outcome, Failure> {
     match body {
@@ -166,7 +175,7 @@ fn dispatch(
         Body::LeaseGrant(request) => lease::grant(context, request),
         Body::LeaseRevoke(request) => lease::revoke(context, request),
         Body::Alarm(request) => alarm::apply(context, request),
-        Body::Replay(request) => replay::apply(context, tenant, request),
+        Body::Replay(request) => replay::apply(context, tenant, fits, request),
         Body::Stamp(stamp) => {
             let (key, value) = rows::stamp(stamp);
             // A member repeats the stamp of an idle reader, which must not undo a later one.

@@ -377,13 +377,13 @@ mod tests {
             Err(Error::Undecodable { index: 9, .. })
         ));
         let newer = Command {
-            format: 3,
+            format: 4,
             ..Command::decode(good).expect("valid bytes")
         };
         let newer = Bytes::from(newer.encode_to_vec());
         assert!(matches!(
             decode(9, &newer),
-            Err(Error::UnknownFormat { format: 3, .. })
+            Err(Error::UnknownFormat { format: 4, .. })
         ));
         let empty = Command {
             format: FORMAT,

@@ -62,6 +62,13 @@ impl Space {
         }
     }
 
+    /// Whether a store of this size is below both quotas.
+    pub(crate) fn allows(self, of_cluster: Quota, bytes: i64) -> bool {
+        !self.is_cluster_full
+            && of_cluster.allows(bytes.saturating_add(self.bytes_of_others))
+            && self.own_quota.is_none_or(|quota| quota.allows(bytes))
+    }
+
     /// Refuses a command that an active alarm forbids or that would exceed the quota. If the command
     /// would exceed the quota, this also raises a NOSPACE alarm for the member that received the
     /// request. The alarm stays active until it is disarmed, even if space is freed. A store that has space
@@ -91,12 +98,9 @@ impl Space {
         {
             return fits_cluster.then_some(()).ok_or(ApplyError::NoSpace.into());
         }
-        // A standby continues by itself when it has space again.
-        if !matches!(body, Body::Replay(_)) {
-            context
-                .alarms
-                .raise(context.batch, AlarmType::Nospace as i32, context.proposer)?;
-        }
+        context
+            .alarms
+            .raise(context.batch, AlarmType::Nospace as i32, context.proposer)?;
         Err(ApplyError::NoSpace.into())
     }
 }
@@ -117,10 +121,6 @@ pub fn cost(body: &Body) -> i64 {
         Body::Put(request) => put_cost(request),
         Body::Txn(request) => txn_cost(request),
         Body::LeaseGrant(_) => LEASE_COST,
-        Body::Replay(replay) => replay
-            .request
-            .as_ref()
-            .map_or(0, |request| request.events.len() as i64),
         _ => 0,
     }
 }

@@ -7,10 +7,11 @@ use std::iter::Peekable;
 use mainstay_mvcc::Mutation;
 use mainstay_proto::admin::ReplayRequest;
 use mainstay_proto::entry::Replay;
+use mainstay_proto::etcdserverpb::AlarmType;
 use mainstay_proto::mvccpb::{Event, KeyValue, event::EventType};
 
 use crate::context::{Attachment, Context, attach_all};
-use crate::{Outcome, StoreRefusal, Tenant, error::Failure};
+use crate::{ApplyError, Outcome, StoreRefusal, Tenant, error::Failure};
 
 /// For a lease that ended before its TTL was read. A later revision deletes its keys.
 const UNKNOWN_TTL: i64 = 1;
@@ -18,6 +19,7 @@ const UNKNOWN_TTL: i64 = 1;
 pub(crate) fn apply(
     context: &mut Context<'_, '_, '_>,
     tenant: &Tenant,
+    fits: &dyn Fn(i64) -> bool,
     replay: &Replay,
 ) -> Result<Outcome, Failure> {
     let request = replay.request.as_ref().ok_or(StoreRefusal::Diverged)?;
@@ -32,7 +34,9 @@ pub(crate) fn apply(
         context.leases.set(context.batch, lease.id, lease.ttl)?;
     }
     while events.peek().is_some() {
-        apply_revision(context, &mut events)?;
+        let is_full =
+            !fits(context.batch.logical_bytes()) || context.alarms.is_active(AlarmType::Nospace);
+        apply_revision(context, is_full, &mut events)?;
     }
     for &id in &request.ended_leases {
         let has_keys = context.leases.try_for_each_key(id, |_| Err(())).is_err();
@@ -54,12 +58,17 @@ fn revision_of(event: &Event) -> i64 {
 
 fn apply_revision(
     context: &mut Context<'_, '_, '_>,
+    is_full: bool,
     events: &mut Peekable<impl Iterator<Item = Event>>,
 ) -> Result<(), Failure> {
     let revision = context.batch.revision() + 1;
     let mut attachments = Vec::new();
     let mut mutation = context.batch.mutate();
     while let Some(event) = events.next_if(|event| revision_of(event) == revision) {
+        // As in the source, a delete needs no space. Without an alarm, the standby continues when it has space again.
+        if is_full && event.r#type() == EventType::Put {
+            return Err(ApplyError::NoSpace.into());
+        }
         attachments.extend(apply_event(&mut mutation, event)?);
     }
     if mutation.finish() != revision {

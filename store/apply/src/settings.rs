@@ -38,6 +38,8 @@ pub enum StoreRefusal {
     Standby,
     #[error("the events do not continue the history of the standby")]
     Diverged,
+    #[error("the store is in a switch")]
+    Switching,
 }
 
 /// A limit of the settings as a number.

@@ -40,7 +40,7 @@ impl Applier {
             Change::Delete(name) => {
                 let serving = self.tenants.named(name).map(|tenant| tenant.id);
                 let ids = Vec::from_iter(serving.into_iter().chain(self.loading_as(name)));
-                ids.first().ok_or(StoreRefusal::NotFound)?;
+                self.check_not_switching(*ids.first().ok_or(StoreRefusal::NotFound)?)?;
                 (None, ids)
             }
             Change::BeginRestore(settings) => {
@@ -61,6 +61,18 @@ impl Applier {
         let is_new_standby =
             matches!(change, Some(Change::FinishRestore(request)) if request.standby);
         self.commit_list(row, is_new_standby, &deleted, applied)
+    }
+
+    /// Both copies are standbys then, and either could be taken for the one that is no longer needed.
+    fn check_not_switching(&self, id: u64) -> Result<(), StoreRefusal> {
+        match self
+            .tenants
+            .get(id)
+            .is_some_and(|tenant| tenant.standby().is_switching())
+        {
+            true => Err(StoreRefusal::Switching),
+            false => Ok(()),
+        }
     }
 
     fn check_name_is_free(&self, name: &str) -> Result<(), StoreRefusal> {
@@ -153,6 +165,7 @@ impl Applier {
                 .get(request.replaces)
                 .filter(|replaced| replaced.is_standby() == request.standby)
                 .ok_or(StoreRefusal::Changed)?;
+            self.check_not_switching(replaced.id)?;
             row.settings = replaced.row().settings;
         }
         let target = self.loading(request.store)?;

@@ -347,17 +347,23 @@ fn describe_stores(
     only: Option<u64>,
     lacking: &BTreeSet<u64>,
 ) -> Vec<String> {
-    let others = stores(timeline, newest, only).filter(|store| store.cursor.id != DEFAULT_STORE);
+    let others = stores(timeline, newest, only)
+        .filter(|store| store.cursor.id != DEFAULT_STORE || store.cursor.standby);
     let describe = |store: &StoreState| match lacking.contains(&store.cursor.id) {
         true => format!(
             "store {}: not up to the newest state",
             store.name().escape_debug()
         ),
         false => format!(
-            "store {}: until {}, revision {}",
+            "store {}: until {}, revision {}{}",
             store.name().escape_debug(),
             timestamp(newest.time),
-            store.cursor.revision
+            store.cursor.revision,
+            if store.cursor.standby {
+                ", a standby"
+            } else {
+                ""
+            }
         ),
     };
     let mut lines = Vec::from_iter(others.map(describe));

@@ -306,6 +306,9 @@ impl Restore {
         (revision, is_behind): (i64, bool),
         notes: &mut Vec<String>,
     ) -> Result<Option<Reading>> {
+        if store.cursor.standby {
+            notes.push(format!("the store {} was a standby, and stays one; the copy that served may have later writes", store.name()));
+        }
         let reading = reader.read(store, revision).await?;
         let reached = reading.as_ref().map(|reading| reading.replay.revision);
         if reached != Some(revision) || is_behind {

@@ -18,7 +18,7 @@ use tracing::Instrument;
 
 use crate::backoff::Backoff;
 use crate::error::Error;
-use crate::error_class::ErrorClass;
+use crate::error_class::{ErrorClass, is_one_learner};
 use crate::token::{Token, Tokens};
 
 /// Back-off between attempts of a call that no member processed.
@@ -322,6 +322,9 @@ impl CallState<'_> {
     fn after_error(&mut self, index: usize, class: ErrorClass, status: &Status) -> NextStep {
         self.note_failure(index, status_text(status));
         match (class, self.kind) {
+            _ if is_one_learner(self.endpoints.len(), status.message()) => {
+                NextStep::RetryOtherMember(index)
+            }
             (ErrorClass::Refused | ErrorClass::TokenStale, _) => {
                 NextStep::Fail(refused(self.call, status))
             }
@@ -343,6 +346,9 @@ impl CallState<'_> {
     fn after_login_error(&mut self, index: usize, status: &Status) -> NextStep {
         self.note_failure(index, status_text(status));
         match ErrorClass::of(status) {
+            _ if is_one_learner(self.endpoints.len(), status.message()) => {
+                NextStep::RetryOtherMember(index)
+            }
             ErrorClass::Refused | ErrorClass::TokenStale => {
                 NextStep::Fail(refused(LOGIN_CALL, status))
             }

@@ -77,6 +77,11 @@ impl ErrorClass {
     }
 }
 
+/// Whether a learner has refused the call, and another endpoint may be a voter.
+pub(crate) fn is_one_learner(endpoints: usize, message: &str) -> bool {
+    endpoints > 1 && message.contains("rpc not supported for learner")
+}
+
 /// True if the client could not connect.
 fn never_sent(status: &Status) -> bool {
     let mut reason = status.source();

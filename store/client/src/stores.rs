@@ -48,6 +48,8 @@ pub struct Store {
     pub loading: bool,
     /// It refuses its clients, because it moves or has moved.
     pub standby: bool,
+    /// It is one side of an unfinished switch, so it cannot be deleted or replaced.
+    pub switching: bool,
     pub revision: i64,
     /// The bytes that count for the quota.
     pub bytes: i64,
@@ -121,6 +123,7 @@ impl Store {
             version: store.version,
             loading: store.loading,
             standby: store.standby,
+            switching: store.switching,
             revision: store.revision,
             bytes: store.bytes,
             keys: store.keys,

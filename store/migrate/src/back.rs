@@ -8,16 +8,14 @@ use mainstay_proto::admin::{ExportClosedRequest, standby_state::Phase};
 use crate::Target;
 use crate::copy::BACKUP_SILENCE;
 use crate::report::say;
-use crate::store::new_state;
+use crate::store::{changed, new_state};
 
 const MAY_BE_CLOSED: &str = "the store may be closed; run `migrate back` again, or `migrate open`";
 
 /// Closes the store, and passes its backup for etcd to `save`. If `save` fails, it must leave no file.
 pub async fn back(target: &Target, save: impl AsyncFnOnce(Snapshot) -> Result<()>) -> Result<()> {
     let store = target.get().await?;
-    if target.store.is_none() {
-        store.ensure_is_only_store("--store").await?;
-    }
+
     let view = store.view().await?;
     match view.state.phase() {
         Phase::Serving => {}
@@ -92,14 +90,12 @@ pub async fn open(target: &Target, force: bool) -> Result<()> {
         force,
         "the standby has revision {revision}. {risk}. Then add --force"
     );
-    let fence = if view.state.follows() {
-        view.state.fence
+    let serving = if view.state.follows() {
+        changed(view.state, Phase::Serving)
     } else {
-        0
+        new_state(Phase::Serving, 0)
     };
-    store
-        .set(view.state, new_state(Phase::Serving, fence))
-        .await?;
+    store.set(view.state, serving).await?;
     say(format_args!(
         "the standby has opened at revision {revision}"
     ));

@@ -7,7 +7,7 @@ use mainstay_proto::admin::standby_state::Phase;
 use crate::fence::Fence;
 use crate::report::{failure, say};
 use crate::source::Source;
-use crate::store::{Store, new_state};
+use crate::store::{Store, changed};
 use crate::{SourceFlags, Target};
 
 const TARGET_LOST: &str = "cannot make sure that the standby stays closed. If it is lost for good and has never opened, run `etcdctl alarm disarm` at etcd, or `migrate open` at a Mainstay source";
@@ -15,7 +15,10 @@ const TARGET_LOST: &str = "cannot make sure that the standby stays closed. If it
 pub async fn cancel(from: &SourceFlags, target: &Target) -> Result<()> {
     from.server()
         .context("name the source with --from-endpoints")?;
-    let standby = target.get().await.context(TARGET_LOST)?;
+    let standby = target.get().await.map_err(|error| match failure(&error) {
+        Failure::Unavailable => error.context(TARGET_LOST),
+        _ => error,
+    })?;
     // A running switch must stop even if the source does not answer.
     let number = hold(&standby).await?;
     let lift = async {
@@ -26,8 +29,10 @@ pub async fn cancel(from: &SourceFlags, target: &Target) -> Result<()> {
         fence.lift().await?;
         anyhow::Ok(fence.was_raised())
     };
-    match lift.await.context("the standby will not open, but the source may still be fenced; start it if it was stopped, and cancel again")? {
-        true => say("cancelled: the source takes writes again, and the standby stays closed"),
+    match lift.await.context(
+        "the standby will not open, but the source may still be fenced, and must run for a cancel",
+    )? {
+        true => say("cancelled: the fence is lifted, and the standby stays closed"),
         false => say("the source was not fenced, and the standby stays closed"),
     }
     Ok(())
@@ -41,10 +46,7 @@ async fn hold(standby: &Store) -> Result<u64> {
             state.follows(),
             "the target has served clients, so the source may lack writes and must stay as it is; go back with a switch in the other direction, or with `migrate back`"
         );
-        match standby
-            .set(state, new_state(Phase::Following, state.fence))
-            .await
-        {
+        match standby.set(state, changed(state, Phase::Following)).await {
             Err(error) if failure(&error) == Failure::Changed => {}
             held => return held.map(|state| state.fence),
         }

@@ -1,5 +1,6 @@
 //! Finds what would block a move, or behave differently afterwards.
 
+mod accepted;
 mod limits;
 mod load;
 
@@ -11,18 +12,20 @@ use mainstay_client::maintenance::AlarmKind;
 use mainstay_client::migration as calls;
 use mainstay_proto::admin::{CheckRequest, CheckResponse, standby_state::Phase};
 
-use crate::Target;
+pub use self::accepted::Accepted;
+use self::accepted::unreachable;
 use crate::etcd::{Members, explain};
 use crate::fence::Fence;
 use crate::report::{Waiting, say};
 use crate::source::Source;
 use crate::store::{SOURCE, Store, TARGET, View};
+use crate::{Target, compare};
 
 pub struct Findings<'a> {
     pub source: &'a Source,
     pub target: &'a Target,
     /// `None` if the source is Mainstay.
-    members: Option<Members>,
+    pub members: Option<Members>,
     has_auth: bool,
     blockers: BTreeSet<String>,
     notes: BTreeSet<String>,
@@ -117,7 +120,7 @@ impl<'a> Findings<'a> {
             Source::Mainstay(store) => {
                 let view = store.view().await?;
                 if view.state.is_standby() && !Fence::is_of(view.state, fence) {
-                    self.block("the source is a standby itself, or is closed for another move; check the direction".to_owned());
+                    self.block("the source is a standby itself, or is closed for another move; check the direction. If no copy serves after a restore, run `migrate open` at the one with the last writes".to_owned());
                 }
                 let is_corrupt = |state: &&String| state.ends_with("CORRUPT");
                 for alarm in view
@@ -133,21 +136,10 @@ impl<'a> Findings<'a> {
         Ok(())
     }
 
-    fn unreachable_members(&self) -> Option<String> {
-        let members = self
-            .members
-            .as_ref()
-            .filter(|members| !members.unreachable.is_empty())?;
-        Some(format!(
-            "a switch cannot see whether these members of etcd stop: {}; add their URLs to --from-endpoints, or give `migrate switch` the flag --accept-unreachable-members",
-            members.unreachable.join(", ")
-        ))
-    }
-
     /// Returns the bytes of the source that would count for a quota. For etcd, this is an estimate.
     async fn of_source_without_standby(&mut self) -> Result<i64> {
         self.of_source(0).await?;
-        if let Some(note) = self.unreachable_members() {
+        if let Some(note) = self.members.as_ref().and_then(unreachable) {
             self.note(note);
         }
         Ok(match self.source {
@@ -196,16 +188,22 @@ impl<'a> Findings<'a> {
             Phase::Closed if !is_successor => bail!(
                 "the target is fenced for a switch away from it; finish or cancel that switch"
             ),
-            _ => self.of_source(view.state.fence).await,
+            _ => self.of_source(view.state.fence).await?,
         }
+        self.report()?;
+        compare::origin(self.source, standby, view).await
     }
 
     /// Whether the standby could serve the clients of the source now.
-    pub async fn of_switch(&mut self, view: &View, accepts_unreachable: bool) -> Result<()> {
-        if let Some(reason) = self.unreachable_members().filter(|_| !accepts_unreachable) {
-            self.block(reason);
-        }
+    pub async fn of_switch(&mut self, view: &View, accepted: Accepted) -> Result<()> {
+        self.blockers.extend(
+            self.members
+                .as_ref()
+                .and_then(|members| accepted.of_members(members)),
+        );
         if let Source::Mainstay(store) = self.source {
+            self.blockers
+                .extend(accepted.of_clients(&store.view().await?, view));
             calls::check(&store.client, &CheckRequest::default())
                 .await
                 .context(SOURCE)?;

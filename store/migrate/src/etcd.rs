@@ -1,5 +1,6 @@
 //! An etcd as the source.
 
+mod alarms;
 mod members;
 
 use anyhow::{Context as _, Result, bail, ensure};

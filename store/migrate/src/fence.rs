@@ -3,14 +3,14 @@
 //! A fence has the number of the standby for which it was raised. So no command lifts the fence of another move, or
 //! disarms a real alarm, and two standbys of one source cannot both open.
 
-use anyhow::{Context as _, Result, ensure};
-use mainstay_client::maintenance::{Alarm, AlarmKind};
+use anyhow::{Result, ensure};
+
 use mainstay_proto::admin::{StandbyState, standby_state::Phase};
 
 use crate::etcd::Etcd;
 use crate::planted::Fault;
 use crate::source::Source;
-use crate::store::{SOURCE, Store, new_state};
+use crate::store::{Store, changed, new_state};
 
 pub enum Fence<'a> {
     /// The number takes the place of a member's id in the alarm.
@@ -69,31 +69,7 @@ impl Fence<'_> {
         match *self {
             _ if Fault::NoFence.is_planted() => {}
             Fence::Alarm { etcd, number, .. } => {
-                // Only the first NOSPACE lifts the fence of etcd 3.5, so that one comes before the fence.
-                for kind in may_have_3_5
-                    .then_some(AlarmKind::NoSpace)
-                    .into_iter()
-                    .chain([AlarmKind::Corrupt])
-                {
-                    etcd.client
-                        .maintenance()
-                        .raise(Alarm {
-                            member_id: number,
-                            kind,
-                        })
-                        .await
-                        .context(SOURCE)?;
-                }
-                ensure!(
-                    etcd.is_fenced().await?,
-                    "etcd takes writes despite the alarm CORRUPT; a tool may have disarmed an alarm"
-                );
-                let is_foreign =
-                    |alarm: &Alarm| alarm.kind == AlarmKind::Corrupt && alarm.member_id != number;
-                ensure!(
-                    !etcd.alarms().await?.iter().any(is_foreign),
-                    "etcd has another alarm CORRUPT: it is damaged, or fenced for another standby"
-                );
+                etcd.raise_fence(number, may_have_3_5).await?;
             }
             Fence::Closed {
                 store,
@@ -114,23 +90,7 @@ impl Fence<'_> {
     pub async fn lift(&self) -> Result<()> {
         match *self {
             Fence::Alarm { etcd, number, .. } => {
-                for kind in [AlarmKind::NoSpace, AlarmKind::Corrupt]
-                    .into_iter()
-                    .filter(|_| number != 0)
-                {
-                    etcd.client
-                        .maintenance()
-                        .disarm(Alarm {
-                            member_id: number,
-                            kind,
-                        })
-                        .await
-                        .context(SOURCE)?;
-                }
-                ensure!(
-                    !etcd.is_fenced().await?,
-                    "etcd has an alarm CORRUPT that is not the fence of this standby; if no other standby has opened and etcd is not damaged, run `etcdctl alarm disarm`"
-                );
+                etcd.lift_fence(number).await?;
             }
             Fence::Closed {
                 store,
@@ -144,11 +104,11 @@ impl Fence<'_> {
                 }
                 ensure!(
                     !now.is_standby(),
-                    "the source is a standby, but another command or another move has closed it; see `migrate status`"
+                    "the source is a standby, but not by the fence of this switch; see `migrate status`. If no copy serves after a restore, run `migrate open` at the one with the last writes"
                 );
                 if now == seen && closed.fence != 0 {
                     // A request to close the store may still be on its way. The new version makes it fail.
-                    store.set(now, new_state(Phase::Serving, now.fence)).await?;
+                    store.set(now, changed(now, Phase::Serving)).await?;
                 }
             }
         }

@@ -56,14 +56,36 @@ impl Follower {
         };
         follower
             .feed
-            .beside(retry(|| compare::last_revisions(&follower, view)))
+            .beside(retry(|| compare::last_write(&follower)))
             .await?;
         retry(|| follower.compare_users()).await?;
-        if view.state.phase() == Phase::Closed {
-            let following = new_state(Phase::Following, 0);
-            *follower.state.lock() = retry(|| follower.standby.set(view.state, following)).await?;
+        if view.state.source == 0 {
+            follower.record_source(view.state).await?;
         }
         Ok(follower)
+    }
+
+    async fn record_source(&self, old: StandbyState) -> Result<()> {
+        let source = self.source.identity();
+        let fence = if old.follows() { old.fence } else { 0 };
+        let new = StandbyState {
+            source,
+            ..new_state(Phase::Following, fence)
+        };
+        let state = match retry(|| self.standby.set(old, new)).await {
+            Err(error) if failure(&error) == Failure::Changed => self.standby.view().await?.state,
+            recorded => recorded?,
+        };
+        ensure!(
+            state.follows() && state.source == source,
+            "another command has changed the standby; see `migrate status`"
+        );
+        self.note_state(state);
+        Ok(())
+    }
+
+    pub fn state(&self) -> StandbyState {
+        *self.state.lock()
     }
 
     /// Follows the source while `work` runs.
@@ -100,8 +122,7 @@ impl Follower {
     async fn persist<T>(&self, attempt: impl AsyncFn(StandbyState) -> Result<T>) -> Result<T> {
         let mut waiting = Waiting::default();
         loop {
-            let state = *self.state.lock();
-            match attempt(state).await {
+            match attempt(self.state()).await {
                 Ok(value) => return Ok(value),
                 Err(error) if failure(&error) == Failure::Changed => {
                     let state = retry(|| self.standby.view()).await?.state;

@@ -8,7 +8,7 @@ use mainstay_client::migration::Failure;
 use mainstay_proto::admin::standby_state::Phase;
 use tokio::time::{sleep, timeout};
 
-use crate::check::Findings;
+use crate::check::{Accepted, Findings};
 use crate::copy::Backup;
 use crate::feed::Feed;
 use crate::follower::Follower;
@@ -36,7 +36,7 @@ pub async fn check(
         Ok(Some(standby)) => {
             let view = standby.view().await?;
             findings.of_pair(&standby, &view).await?;
-            findings.of_switch(&view, false).await?;
+            findings.of_switch(&view, Accepted::default()).await?;
         }
         Ok(None) => {
             let settings = findings.of_new_store(limits).await?;
@@ -68,7 +68,7 @@ pub async fn run(
         _ => retry(|| target.find()).await?,
     };
     if let Some(store) = &existing
-        && finish_earlier(from, target, store).await?
+        && finish_earlier(from, target, store, None).await?
     {
         return Ok(());
     }
@@ -154,7 +154,7 @@ async fn wait_until_open(standby: &Store) -> Result<()> {
 
 async fn report_lag(follower: &Follower) -> Result<Infallible> {
     let verify = async {
-        compare::hashes(follower).await?;
+        compare::hashes(follower, &[]).await?;
         say("ready for `migrate switch`");
         std::future::pending().await
     };

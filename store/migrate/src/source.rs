@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use mainstay_client::Client;
 
 use crate::etcd::Etcd;
-use crate::store::{SOURCE, Store};
+use crate::store::{SOURCE, Store, identity};
 use crate::{SourceFlags, Target};
 
 #[derive(Clone)]
@@ -46,6 +46,14 @@ impl Source {
                 )))
             }
             Err(error) => Err(error).context(SOURCE),
+        }
+    }
+
+    /// Two etcds with the same peer URLs have the same one, so it proves only a difference.
+    pub fn identity(&self) -> u64 {
+        match self {
+            Source::Etcd(etcd) => identity(etcd.status.cluster_id, 0),
+            Source::Mainstay(store) => identity(store.cluster, store.id),
         }
     }
 

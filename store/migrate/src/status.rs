@@ -58,7 +58,7 @@ async fn describe_source(
             let is_fenced = etcd.is_fenced().await?;
             let phase = match (is_fenced, is_own) {
                 (true, _) => "fenced",
-                (false, true) => "partly fenced",
+                (false, true) => "partly fenced (cancel or switch before a member restarts)",
                 (false, false) => "serving",
             };
             (

@@ -1,6 +1,9 @@
 //! One store of a Mainstay cluster, as the target or as the source of a migration.
 
+use std::hash::Hasher;
+
 use anyhow::{Context as _, Result, bail, ensure};
+use fnv::FnvHasher;
 use mainstay_client::Client;
 use mainstay_client::migration::{self as calls, Failure};
 use mainstay_proto::admin::{
@@ -32,13 +35,35 @@ pub struct View {
     pub details: DescribeResponse,
 }
 
-/// A state with a new version.
-pub fn new_state(phase: Phase, fence: u64) -> StandbyState {
+/// The state with another phase and a new version.
+pub fn changed(state: StandbyState, phase: Phase) -> StandbyState {
     StandbyState {
         phase: phase.into(),
         version: rand::random_range(1..u64::MAX),
-        fence,
+        ..state
     }
+}
+
+/// A state that says nothing about a source.
+pub fn new_state(phase: Phase, fence: u64) -> StandbyState {
+    changed(
+        StandbyState {
+            fence,
+            ..StandbyState::default()
+        },
+        phase,
+    )
+}
+
+/// It is stored, so it must be the same in every release.
+pub fn digest(text: &str) -> u64 {
+    let mut hasher = FnvHasher::default();
+    hasher.write(text.as_bytes());
+    hasher.finish()
+}
+
+pub fn identity(cluster: u64, store: u64) -> u64 {
+    digest(&format!("{cluster}/{store}"))
 }
 
 impl Target {
@@ -56,12 +81,16 @@ impl Target {
     }
 
     pub(crate) async fn get(&self) -> Result<Store> {
-        self.find().await?.with_context(|| {
+        let store = self.find().await?.with_context(|| {
             format!(
                 "the target has no store {:?}; `migrate run` creates it",
                 self.name()
             )
-        })
+        })?;
+        if self.store.is_none() {
+            store.ensure_is_only_store("--store").await?;
+        }
+        Ok(store)
     }
 }
 
@@ -146,7 +175,7 @@ impl Store {
             .context(self.role)
     }
 
-    /// A forgotten flag must not close the default store of a host.
+    /// A forgotten flag must not select the default store of a host.
     pub async fn ensure_is_only_store(&self, flag: &str) -> Result<()> {
         let others = self.client.stores().list().await.context(self.role)?;
         ensure!(

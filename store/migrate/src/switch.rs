@@ -1,6 +1,8 @@
 //! `migrate switch`: fences the source, copies the rest, and opens the standby.
 
+mod finish;
 mod guard;
+mod prepare;
 mod stop;
 
 use std::time::Duration;
@@ -11,18 +13,18 @@ use mainstay_client::migration::Failure;
 use mainstay_proto::admin::{StandbyState, standby_state::Phase};
 use tokio::time::{Instant, timeout};
 
-use crate::check::Findings;
+pub use self::finish::finish_earlier;
+use self::finish::retire;
+use self::prepare::{Prepared, prepare};
+use crate::check::Accepted;
 use crate::etcd::Members;
-use crate::feed::Feed;
 use crate::fence::Fence;
 use crate::follower::Follower;
 use crate::leases::Ttls;
 use crate::report::{Waiting, failure, retry, say};
-use crate::source::Source;
-use crate::store::{Store, View, new_state};
-use crate::{Scratch, SourceFlags, Target, compare};
+use crate::store::{changed, digest};
+use crate::{Scratch, SourceFlags, Target};
 
-const LAG_MAX: Duration = Duration::from_secs(1);
 /// Nobody expects a fence long after the command has begun to wait.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 /// For a look at a cluster that the outcome does not depend on.
@@ -34,41 +36,42 @@ const UNWATCHED: &str = "an earlier switch has copied everything, but has not se
 #[derive(Debug, Args)]
 pub struct SwitchOptions {
     /// A shell command that runs while the source is fenced. It must stop each member of etcd for good, best with SIGKILL,
-    /// and can move a load balancer. Without it, you are asked to stop etcd.
+    /// and fail unless it has. It gets no input, and can move a load balancer. Without it, you are asked to stop etcd.
     #[arg(long, value_name = "COMMAND")]
     stop_command: Option<String>,
     /// Lifts the fence again if the last changes are not copied after this time.
     #[arg(long, value_name = "SECONDS", default_value_t = 15, value_parser = clap::value_parser!(u32).range(1..))]
     copy_timeout: u32,
-    /// Switches although a member of etcd does not answer. Make sure yourself that it serves no client afterwards.
-    #[arg(long)]
-    accept_unreachable_members: bool,
+    #[command(flatten)]
+    accepted: Accepted,
     #[command(flatten)]
     scratch: Scratch,
 }
 
 pub async fn switch(from: &SourceFlags, target: &Target, options: &SwitchOptions) -> Result<()> {
+    let mut urls = from
+        .server()
+        .context("name the source with --from-endpoints")?
+        .endpoints();
+    urls.sort();
+    let endpoints = digest(&urls.join(","));
     let standby = target.get().await?;
-    if finish_earlier(from, target, &standby).await? {
+    if finish_earlier(from, target, &standby, Some(endpoints)).await? {
         return Ok(());
     }
     let view = standby.view().await?;
     say("step 1 of 5: comparing the standby with the source");
     let prepared = prepare(from, target, standby, &view, options).await;
-    let (follower, members) =
-        prepared.map_err(|error| match (view.state.phase(), failure(&error)) {
-            (Phase::Complete, Failure::Unavailable) => error.context(UNWATCHED),
-            (Phase::Switching | Phase::Complete, _) => error.context(STILL_FENCED),
-            _ => error,
-        })?;
+    let Prepared {
+        follower,
+        members,
+        before,
+    } = prepared.map_err(|error| match (view.state.phase(), failure(&error)) {
+        (Phase::Complete, Failure::Unavailable) => error.context(UNWATCHED),
+        (Phase::Switching | Phase::Complete, _) => error.context(STILL_FENCED),
+        _ => error,
+    })?;
 
-    // A `cancel` during step 1 has changed the version, and must end this switch too.
-    let before = if view.state.follows() {
-        view.state
-    } else {
-        follower.standby.view().await?.state
-    };
-    ensure!(before.follows(), "another command has opened the standby");
     let number = Some(before.fence)
         .filter(|number| *number != 0)
         .unwrap_or_else(|| rand::random_range(1..u64::MAX));
@@ -79,82 +82,22 @@ pub async fn switch(from: &SourceFlags, target: &Target, options: &SwitchOptions
         members,
         options,
         states: vec![before],
-        number,
+        claim: StandbyState {
+            fence: number,
+            endpoints,
+            ..before
+        },
     };
     let claimed = timeout(CATCH_UP_TIMEOUT, switch.enter(Phase::Switching, 0)).await;
     claimed.context("the target has no quorum")??;
     switch.run().await
 }
 
-/// Step 1.
-async fn prepare(
-    from: &SourceFlags,
-    target: &Target,
-    standby: Store,
-    view: &View,
-    options: &SwitchOptions,
-) -> Result<(Follower, Option<Members>)> {
-    let source = Source::connect(from, target).await?;
-    // Clients wait already, and the earlier command has compared everything.
-    let is_resumed = view.state.phase() != Phase::Following
-        && Fence::read(&source, view.state.fence).await?.was_raised();
-    let mut findings = Findings::new(&source, target).await?;
-    findings.of_pair(&standby, view).await?;
-    if !is_resumed {
-        findings
-            .of_switch(view, options.accept_unreachable_members)
-            .await?;
-    }
-    findings.report()?;
-
-    // Another command may have brought the standby forward during the checks.
-    let newer = View {
-        state: view.state,
-        ..standby.view().await?
-    };
-    let feed = Feed::start(&source, newer.store.revision, &options.scratch)?;
-    let follower = Follower::attach(source.clone(), standby, &newer, feed).await?;
-    let members = follower
-        .beside(async {
-            if !is_resumed {
-                reduce_lag(&follower).await?;
-                compare::hashes(&follower).await?;
-                follower.copy_leases(Ttls::All).await?;
-            }
-            let mut members = None;
-            if let Source::Etcd(etcd) = &source {
-                if options.stop_command.is_none() && !is_resumed {
-                    stop::ask("Get ready to stop etcd. To fence it, type", "fence").await?;
-                }
-                members = Some(etcd.members().await?);
-            }
-            reduce_lag(&follower).await?;
-            Ok(members)
-        })
-        .await?;
-    Ok((follower, members))
-}
-
-async fn reduce_lag(follower: &Follower) -> Result<()> {
-    let reduce = async {
-        loop {
-            follower.copy_leases(Ttls::OfNewLeases).await?;
-            let began = Instant::now();
-            follower.catch_up().await?;
-            if began.elapsed() < LAG_MAX {
-                return Ok(());
-            }
-        }
-    };
-    timeout(CATCH_UP_TIMEOUT, reduce).await.map_err(|_| {
-        anyhow!("the standby is more than a second behind; let `migrate run` catch up first")
-    })?
-}
-
 struct Switch<'a> {
     follower: &'a Follower,
     fence: Fence<'a>,
-    number: u64,
+    /// What all states of this switch have in common.
+    claim: StandbyState,
     /// `None` if the source is Mainstay.
     members: Option<Members>,
     options: &'a SwitchOptions,
@@ -168,7 +111,7 @@ impl Switch<'_> {
     }
 
     async fn enter(&mut self, phase: Phase, revision: i64) -> Result<()> {
-        let (old, new) = (self.state(), new_state(phase, self.number));
+        let (old, new) = (self.state(), changed(self.claim, phase));
         self.states.push(new);
         retry(|| self.follower.standby.set_at(old, new, revision))
             .await
@@ -200,10 +143,10 @@ impl Switch<'_> {
             began.elapsed().as_secs_f64()
         ));
         if let Fence::Closed { store, closed, .. } = self.fence
-            && let Err(error) = retire(store, closed).await
+            && let Err(error) = retire(store, closed, &follower.standby).await
         {
             say(format_args!(
-                "note: run this command again, to tell the old copy that it has a successor: {error:#}"
+                "note: run this command again with the members of the source, to tell the old copy that it has a successor: {error:#}"
             ));
         }
         Ok(())
@@ -232,6 +175,13 @@ impl Switch<'_> {
             follower.copy_compaction(),
             retry(|| follower.compare_users())
         )?;
+        if let Fence::Closed { store, .. } = self.fence {
+            let (source, standby) =
+                tokio::try_join!(retry(|| store.view()), retry(|| follower.standby.view()))?;
+            if let Some(reason) = self.options.accepted.of_clients(&source, &standby) {
+                bail!(reason);
+            }
+        }
         self.enter(Phase::Complete, guard::expected(revision))
             .await?;
         Ok(revision)
@@ -250,7 +200,7 @@ impl Switch<'_> {
             self.step_back(Phase::Following)
         );
         match lifted {
-            Ok(Ok(())) => "The switch is cancelled, and the source takes writes".to_owned(),
+            Ok(Ok(())) => "The switch is cancelled, and the fence is lifted".to_owned(),
             Ok(Err(error)) => {
                 format!("The source may still be fenced; run `migrate cancel`: {error:#}")
             }
@@ -265,7 +215,7 @@ impl Switch<'_> {
         let change = async {
             let state = standby.view().await?.state;
             if self.states.contains(&state) {
-                standby.set(state, new_state(phase, self.number)).await?;
+                standby.set(state, changed(self.claim, phase)).await?;
             }
             anyhow::Ok(())
         };
@@ -278,7 +228,7 @@ impl Switch<'_> {
 
     async fn stop_and_open(&mut self, revision: i64) -> Result<()> {
         say("step 4 of 5: stopping the source");
-        let (complete, serving) = (self.state(), new_state(Phase::Serving, self.number));
+        let (complete, serving) = (self.state(), changed(self.claim, Phase::Serving));
         let clients = self
             .members
             .as_ref()
@@ -321,39 +271,4 @@ fn explain_change(error: Error) -> Error {
         ),
         _ => error,
     }
-}
-
-/// From now on, `cancel` does not open the old copy, and it can follow its successor.
-async fn retire(store: &Store, closed: StandbyState) -> Result<()> {
-    store
-        .set(closed, new_state(Phase::Following, 0))
-        .await
-        .map(drop)
-}
-
-/// Returns true if an earlier switch has opened this store, and does what that has left.
-pub async fn finish_earlier(from: &SourceFlags, target: &Target, store: &Store) -> Result<bool> {
-    let state = store.view().await?.state;
-    if state.is_standby() || state.fence == 0 {
-        return Ok(false);
-    }
-    let Ok(source) = timeout(LOOK_TIMEOUT, retry(|| Source::connect(from, target))).await else {
-        say("the standby has opened in an earlier switch, and the source does not answer");
-        return Ok(true);
-    };
-    let source = source?;
-    match Fence::read(&source, state.fence).await? {
-        Fence::Alarm {
-            is_listed: true, ..
-        } => bail!(
-            "the standby has opened, but the old etcd runs again and serves old data; stop it"
-        ),
-        Fence::Closed { store, seen, .. } if Fence::is_of(seen, state.fence) => {
-            retire(store, seen).await?
-        }
-        Fence::Closed { seen, .. } if seen.follows() => {}
-        _ => return Ok(false),
-    }
-    say("the standby has opened in an earlier switch, and the source is a standby");
-    Ok(true)
 }

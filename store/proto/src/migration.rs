@@ -12,10 +12,21 @@ impl StandbyState {
         phase: Phase::Following as i32,
         version: 0,
         fence: 0,
+        source: 0,
+        endpoints: 0,
     };
 
     pub fn is_standby(&self) -> bool {
         self.phase != Phase::Serving as i32
+    }
+
+    /// Whether the other copy may not serve either.
+    pub fn is_switching(&self) -> bool {
+        self.fence != 0
+            && matches!(
+                self.phase(),
+                Phase::Switching | Phase::Complete | Phase::Closed
+            )
     }
 
     /// Whether the store takes the changes of a source.

@@ -6,7 +6,7 @@ mod meta;
 
 use std::fs::File;
 
-use mainstay_apply::{AppliedPosition, rows};
+use mainstay_apply::{AppliedPosition, DEFAULT_STORE_NAME, rows};
 use mainstay_mvcc::{DEFAULT_STORE, Format, LoadedRows, Loader, Options};
 use mainstay_proto::admin::{StandbyState, StoreSettings};
 use mainstay_proto::entry::StoreRow;
@@ -134,6 +134,17 @@ pub fn stores(file: File) -> Result<Vec<StoreSettings>, Error> {
         .iter()
         .map(|(name, buckets)| stores::read_settings(&mut scan, buckets, name))
         .collect()
+}
+
+/// The names of the stores in a file that were saved from a standby. In the backup of one store, that is `default`.
+pub fn standbys(file: File) -> Result<Vec<String>, Error> {
+    let Buckets { default, others } = Buckets::read(&mut open(file)?.scan())?;
+    let all = [(DEFAULT_STORE_NAME.to_owned(), default)]
+        .into_iter()
+        .chain(others);
+    let marked =
+        all.filter(|(_, buckets)| buckets.iter().any(|bucket| bucket.name == schema::STANDBY));
+    Ok(marked.map(|(name, _)| name).collect())
 }
 
 /// Which store of a file [`import_rows`] reads.

@@ -35,7 +35,7 @@ pub use etcd_v2::v2_warning;
 pub use export::{Cancel, Content, export, export_stream, export_without_version};
 pub use import::{
     ImportSummary, Origin, Restoration, RowsOf, auth, import, import_rows, import_with_stores,
-    origin, stores, voters,
+    origin, standbys, stores, voters,
 };
 pub use mainstay_bbolt::{self as bbolt, trailer};
 pub use status::{Status, StoreStatus, status};

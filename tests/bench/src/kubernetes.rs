@@ -12,7 +12,7 @@ mod table;
 use anyhow::Result;
 
 use self::costs::Meter;
-use self::go_client::GoClient;
+pub use self::go_client::GoClient;
 pub use self::table::table;
 use crate::client::block_on;
 use crate::large::{self, pods, pods::Pods, traffic::Traffic};

@@ -16,6 +16,7 @@ mod client;
 mod kubernetes;
 mod large;
 mod library;
+mod migrate;
 mod product;
 mod readings;
 mod report;
@@ -77,6 +78,8 @@ enum Command {
     Large(large::Options),
     /// Measure hundreds of stores in one cluster, and etcd with as many prefixes
     Stores(stores::Options),
+    /// Measure the pause and the lag of a live migration from etcd
+    Migrate,
     /// Measure our client library instead of the server
     Client,
     /// Measure the CPU time that each server thread needs per request
@@ -101,22 +104,24 @@ fn main() -> ExitCode {
 
 fn run(options: Options) -> Result<()> {
     let mut workloads: Vec<&Workload> = match options.command {
-        Some(Command::Archive | Command::Client | Command::Large(_) | Command::Stores(_)) => {
-            Vec::new()
-        }
+        Some(
+            Command::Archive
+            | Command::Migrate
+            | Command::Client
+            | Command::Large(_)
+            | Command::Stores(_),
+        ) => Vec::new(),
         Some(Command::Kubernetes { .. }) => kubernetes::LOADS.iter().collect(),
         Some(Command::Threads) => threads::LOADS.iter().collect(),
         None => WORKLOADS.iter().collect(),
     };
-    let rows = workloads.iter().map(|load| (load.name, load.about));
-    let rows: Vec<(&str, &str)> = rows.collect();
     if options.list {
-        for (name, about) in rows {
+        for Workload { name, about, .. } in workloads {
             println!("{name:<16} {about}");
         }
         return Ok(());
     }
-    let names: Vec<&str> = rows.iter().map(|(name, _)| *name).collect();
+    let names: Vec<&str> = workloads.iter().map(|workload| workload.name).collect();
     tasks::check_names("row", &options.rows, &names)?;
     ensure!(options.scale > 0.0, "--scale must be greater than zero");
     interrupt::listen()?;
@@ -133,6 +138,7 @@ fn run(options: Options) -> Result<()> {
     };
     let report = match &options.command {
         Some(Command::Archive) => return archive::run(options.rounds, options.scale),
+        Some(Command::Migrate) => return migrate::run(options.rounds, options.scale),
         Some(Command::Large(large)) => return large::run(large),
         Some(Command::Stores(stores)) => return stores::run(stores, options.rounds),
         Some(Command::Client) => return library::run(options.rounds),

@@ -58,7 +58,7 @@ pub fn describe_goal(goal: Option<f64>, better: Better, ratio: f64) -> String {
     format!("{goal} x, {}", describe_outcome(reached))
 }
 
-pub fn describe_outcome(reached: bool) -> &'static str {
+fn describe_outcome(reached: bool) -> &'static str {
     if reached { "reached" } else { "not reached" }
 }
 

@@ -116,6 +116,24 @@ impl Cluster {
         plan: &Plan,
         prepare: impl AsyncFn(&NewMember) -> Result<()>,
     ) -> Result<Self> {
+        let mut cluster = Self::new(plan)?;
+        let initial_cluster = cluster::initial_cluster(&cluster.members);
+        for member in &mut cluster.members {
+            let new_member = NewMember {
+                name: member.name.clone(),
+                data_dir: member.data(),
+                peer_url: member.peer_url(),
+                initial_cluster: initial_cluster.clone(),
+            };
+            prepare(&new_member).await?;
+            member.start()?;
+        }
+        cluster.wait_ready().await?;
+        Ok(cluster)
+    }
+
+    /// A cluster whose members have not started.
+    pub fn new(plan: &Plan) -> Result<Self> {
         let dir = TempDir::with_prefix("mainstay-wire-")?;
         let certificates = plan.tls.then(|| Certificates::new(dir.path()));
         let certificates = certificates.transpose()?;
@@ -130,16 +148,8 @@ impl Cluster {
             }
         }
         cluster::form(&mut members);
-        let initial_cluster = cluster::initial_cluster(&members);
         let mut metrics_ports = Vec::new();
         for member in &mut members {
-            let new_member = NewMember {
-                name: member.name.clone(),
-                data_dir: member.data(),
-                peer_url: member.peer_url(),
-                initial_cluster: initial_cluster.clone(),
-            };
-            prepare(&new_member).await?;
             if plan.metrics {
                 let port = free_port()?;
                 member.set_flags([format!("--listen-metrics-urls=http://127.0.0.1:{port}")]);
@@ -153,18 +163,15 @@ impl Cluster {
                 member.flags.extend(flags);
             }
             member.flags.extend(plan.flags.iter().cloned());
-            member.start()?;
         }
-        let mut cluster = Self {
+        Ok(Self {
             label: plan.label,
             members,
             certificates,
             metrics_ports,
             network,
             dir,
-        };
-        cluster.wait_ready().await?;
-        Ok(cluster)
+        })
     }
 
     /// Waits until every member answers a linearizable read. Fails if a member was killed and not

@@ -35,6 +35,7 @@ pub mod known_state;
 pub mod lock;
 pub mod manual;
 pub mod member;
+pub mod migrate;
 pub mod network;
 pub mod normalise;
 pub mod observe;
@@ -143,6 +144,11 @@ pub const SUITES: &[Suite] = &[
         name: "archive",
         about: "continuous backup of both servers, with faults; restores to revisions and times",
         cases: archive::cases,
+    },
+    Suite {
+        name: "migrate",
+        about: "live migration: the pages, an API server, bad input, backups; with --long also from etcd 3.5 and 3.6",
+        cases: migrate::cases,
     },
     Suite {
         name: "manual",

@@ -28,7 +28,7 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
 }
 
 /// The shell blocks of a page. Fails if it has another number, so that no new block goes untested.
-fn page<const COUNT: usize>(name: &str) -> Result<[String; COUNT]> {
+pub fn page<const COUNT: usize>(name: &str) -> Result<[String; COUNT]> {
     let found = blocks(&paths::read(&format!("docs/{name}.md"))?, "sh");
     let count = found.len();
     let found = found.try_into();

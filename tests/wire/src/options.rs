@@ -74,7 +74,7 @@ pub struct Options {
     /// The server under test.
     pub subject: PathBuf,
     /// Folder with the reference programs: etcd, etcdctl and the Kubernetes binaries.
-    peers: PathBuf,
+    pub peers: PathBuf,
     /// Folder with the programs of `tests/wire/clients`.
     pub clients: PathBuf,
     /// Folder with the built examples of `store/client`. The program of `tests/demo` is in the parent
@@ -93,7 +93,7 @@ impl Options {
         }
         let peers = match env_path("MAINSTAY_PEERS") {
             Some(folder) => folder,
-            None if needs(&["apiserver", "stores"]) => peers::ensure(peers::STORE)?,
+            None if needs(&["apiserver", "migrate", "stores"]) => peers::ensure(peers::STORE)?,
             None => peers::ensure(peers::ETCD)?,
         };
         let clients = match env_path("MAINSTAY_CLIENTS") {

@@ -1,6 +1,7 @@
 //! `cargo xtask peers`: builds the *peers*: etcd, Kubernetes and other programs that the tests run
 //! Mainstay against. `tests/peers` pins their versions. `conda.rs` lists those that need no build.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -178,11 +179,11 @@ pub fn ensure(names: &[&str]) -> Result<PathBuf> {
 
 /// Like [`ensure`], with the programs of another version of Kubernetes, such as `1.37`. `current` keeps the usual version.
 pub fn ensure_with_kubernetes(version: &str, names: &[&str]) -> Result<PathBuf> {
-    let is_replaced = |name: &&str| kubernetes_package(name).is_some();
+    let is_replaced = |name: &&str| package_of(KUBERNETES, name).is_some();
     let (replaced, others): (Vec<&str>, Vec<&str>) = names.iter().copied().partition(is_replaced);
     let mut folder = PathBuf::new();
     for name in replaced {
-        folder = build_kubernetes(version, name)?;
+        folder = build_version(KUBERNETES, version, name)?;
     }
     // `ensure` would build everything for an empty list.
     for name in others {
@@ -193,30 +194,50 @@ pub fn ensure_with_kubernetes(version: &str, names: &[&str]) -> Result<PathBuf> 
 
 /// Returns the API server of another version of Kubernetes, and builds it if necessary.
 pub fn ensure_api_server(version: &str) -> Result<PathBuf> {
-    Ok(build_kubernetes(version, "kube-apiserver")?.join("kube-apiserver"))
+    Ok(build_version(KUBERNETES, version, "kube-apiserver")?.join("kube-apiserver"))
 }
 
-fn kubernetes_package(program: &str) -> Option<&'static str> {
-    let module = MODULES.iter().find(|module| module.name == KUBERNETES)?;
+/// Returns the folder with `etcd` and `etcdutl` of an older version, and builds them if necessary.
+pub fn ensure_etcd(version: &str) -> Result<PathBuf> {
+    build_version("etcd", version, "etcd")?;
+    build_version("etcd", version, "etcdutl")
+}
+
+fn package_of(product: &str, program: &str) -> Option<&'static str> {
+    let module = MODULES.iter().find(|module| module.name == product)?;
     let (_, package) = module.programs.iter().find(|(name, _)| *name == program)?;
     Some(package)
 }
 
-/// Builds a program of the module `kubernetes-<version>` unless it is built already, and returns its folder.
-fn build_kubernetes(version: &str, name: &str) -> Result<PathBuf> {
+/// Builds a program of the module `<product>-<version>` unless it is built already, and returns its folder.
+fn build_version(product: &str, version: &str, name: &str) -> Result<PathBuf> {
     let (sources, module) = (
         paths::checkout()?.join("tests/peers"),
-        format!("{KUBERNETES}-{version}"),
+        format!("{product}-{version}"),
     );
-    let hash = hash_of(&sources, &[&module])
-        .with_context(|| format!("tests/peers has no Kubernetes {version}"))?;
+    let hash =
+        hash_of(&sources, &[&module]).with_context(|| format!("tests/peers has no {module}"))?;
     let folder = paths::cache()?.join(format!("peers/{module}-{hash}"));
     if !folder.join(name).exists() {
         let package =
-            kubernetes_package(name).with_context(|| format!("Kubernetes has no {name}"))?;
+            package_of(product, name).with_context(|| format!("{product} has no {name}"))?;
         build(name, package, &sources.join(module), &folder)?;
     }
     Ok(folder)
+}
+
+/// Runs Go on the files of the benchmarks' client. With the options of the peers, Go takes the libraries from its cache.
+pub fn go_on_bench_client(arguments: &[&OsStr]) -> Result<Command> {
+    let tests = paths::checkout()?.join("tests");
+    let mut go = Command::new("go");
+    go.current_dir(tests.join("peers/etcd"))
+        .env("CGO_ENABLED", "0");
+    go.args(arguments)
+        .args(["-trimpath", "-gcflags=all=-dwarf=false"]);
+    for file in fs::read_dir(tests.join("bench/go"))? {
+        go.arg(file?.path());
+    }
+    Ok(go)
 }
 
 /// Hashes the files `go.mod`, `go.sum` and `main.go` (if it exists) of the named modules.

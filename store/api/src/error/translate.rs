@@ -61,6 +61,7 @@ impl From<StoreRefusal> for Error {
             StoreRefusal::Deleted => Error::StoreDeleted,
             StoreRefusal::Damaged => Error::DamagedBackup,
             StoreRefusal::Standby => Error::Standby,
+            StoreRefusal::Switching => Error::StoreSwitching,
             StoreRefusal::Diverged => Error::StandbyDiverged,
         }
     }

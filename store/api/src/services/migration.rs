@@ -150,7 +150,10 @@ pub async fn replay(
         context.admin_barrier().await?;
     }
     let tenant = follower().ok_or(Error::StoreChanged)?;
-    if !request.events.is_empty() && tenant.is_over_memory() {
+    // A source with the same limit can be somewhat above it, and then delete keys.
+    if !request.events.is_empty()
+        && tenant.memory_bytes() / 2 > limit(tenant.settings().memory_bytes) as u64
+    {
         return Err(Error::StoreMemoryExceeded.into());
     }
     if request.events.len() > COUNTED_REPLAY_BYTES {

@@ -237,6 +237,7 @@ pub fn describe(tenant: &Tenant, limits: &ReachedLimits<'_>) -> Store {
         version: row.version,
         loading: row.restored_by != 0,
         standby: tenant.is_standby(),
+        switching: tenant.standby().is_switching(),
         revision: stats.revision,
         bytes: store.logical_bytes(),
         keys: keys.unwrap_or(stats.keys),

@@ -7,6 +7,7 @@ mod model;
 mod parallel_readers;
 mod read_ahead;
 mod rules;
+mod standby;
 mod support;
 mod txn;
 mod unawaited;

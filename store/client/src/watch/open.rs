@@ -12,7 +12,7 @@ use super::messages::{Message, MessageStream};
 use super::refused;
 use crate::calls::{Calls, SelectedMember, refused as refused_call, status_text};
 use crate::error::Error;
-use crate::error_class::ErrorClass;
+use crate::error_class::{ErrorClass, is_one_learner};
 
 /// Back-off between attempts to open a stream.
 pub(super) const RETRY_FIRST: Duration = Duration::from_millis(20);
@@ -44,7 +44,10 @@ impl Stream {
     ) -> Result<Stream, OpenError> {
         let selected = match calls.select(true).await {
             Ok(selected) => selected,
-            Err((index, status)) if ErrorClass::of(&status) == ErrorClass::Refused => {
+            Err((index, status))
+                if ErrorClass::of(&status) == ErrorClass::Refused
+                    && !is_one_learner(calls.members(), status.message()) =>
+            {
                 tracing::debug!(index, "login rejected");
                 return Err(OpenError::Fatal(refused_call("Authenticate", &status)));
             }
@@ -94,6 +97,10 @@ async fn create_watch(
 async fn open_error(calls: &Calls, selected: &SelectedMember, message: Message) -> OpenError {
     match message {
         Message::Compacted { revision } => OpenError::Fatal(Error::Compacted { revision }),
+        Message::Refused { message, .. } if is_one_learner(calls.members(), &message) => {
+            calls.skip(selected);
+            OpenError::Temporary(message)
+        }
         Message::Refused { code, message } => OpenError::Fatal(refused(code, message)),
         Message::TokenStale { reason } => {
             if !calls.discard_token(&selected.token).await {

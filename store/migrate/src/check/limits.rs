@@ -5,6 +5,7 @@ use mainstay_client::migration::etcd::lease_ids;
 use mainstay_client::stores::StoreSettings;
 use mainstay_proto::admin::CheckRequest;
 
+use super::accepted::is_owner;
 use super::load::Load;
 use super::{Findings, size};
 use crate::Limits;
@@ -15,6 +16,8 @@ use crate::store::{DEFAULT, SOURCE, View};
 /// The memory of a key, without its name, and of a lease. The index needs a quarter more than its content.
 const KEY_BYTES: i64 = 52;
 const LEASE_BYTES: i64 = 200;
+/// Those of `run` and `switch`.
+const OWN_WATCHERS: i64 = 2;
 const SAMPLED_KEYS: i64 = 10_000;
 const HASHES_PER_CALL: usize = 1000;
 /// The states of `store list` in which a store would refuse some of the source's clients.
@@ -137,7 +140,7 @@ impl Findings<'_> {
     }
 
     fn of_load(&mut self, load: &Load, settings: &StoreSettings) {
-        if exceeds(load.watchers, settings.watchers) {
+        if exceeds(load.watchers - OWN_WATCHERS - 1, settings.watchers) {
             self.block(format!(
                 "a member of the source has {} watchers, and the store's --watchers is {}",
                 load.watchers, settings.watchers
@@ -162,7 +165,15 @@ impl Findings<'_> {
             new,
         );
         let old = settings_of(source);
+        if old.retention_seconds != new.retention_seconds {
+            self.note(format!(
+                "the store's --retention is {} s, and in the source {} s",
+                new.retention_seconds, old.retention_seconds
+            ));
+        }
         for (flag, old, new) in [
+            ("quota", old.quota_bytes, new.quota_bytes),
+            ("memory", old.memory_bytes, new.memory_bytes),
             (
                 "requests-per-second",
                 old.requests_per_second,
@@ -221,10 +232,7 @@ impl Findings<'_> {
             }
         }
         for client in &settings.clients {
-            if self.has_auth
-                && !client.starts_with("owner:")
-                && users.iter().all(|user| user.name != client)
-            {
+            if self.has_auth && !is_owner(client) && users.iter().all(|user| user.name != client) {
                 self.note(format!("the source has no user {client:?}, so the client with that certificate needs a password"));
             }
         }

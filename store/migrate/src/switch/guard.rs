@@ -7,13 +7,15 @@ use anyhow::{Result, bail, ensure};
 use futures::{StreamExt, stream::FuturesUnordered};
 use mainstay_client::Client;
 use mainstay_client::migration::etcd as calls;
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use mainstay_proto::admin::StandbyState;
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::LOOK_TIMEOUT;
 use crate::etcd::Etcd;
 use crate::fence::Fence;
 use crate::follower::Follower;
 use crate::planted::Fault;
+use crate::store::Store;
 
 /// The members take turns to tell their revision and the version of their users.
 const STATE_INTERVAL: Duration = Duration::from_millis(10);
@@ -46,16 +48,27 @@ pub async fn beside<T>(
             outcome = work => outcome,
         },
         Fence::Closed { store, closed, .. } => {
-            let outcome = work.await;
-            // Only `migrate open` opens a closed store without a change of the standby.
-            if let Ok(Ok(view)) = timeout(LOOK_TIMEOUT, store.view()).await {
-                ensure!(view.state == closed, LIFTED);
-            }
+            let outcome = tokio::select! {
+                outcome = work => outcome,
+                () = until_reopened(store, closed) => bail!(LIFTED),
+            };
+            ensure!(!is_reopened(store, closed).await, LIFTED);
             outcome
         }
     };
     ensure_final(follower.feed.newest(), revision)?;
     Ok(outcome)
+}
+
+/// A source that does not answer is no breach: only `migrate open` opens it without a change of the standby.
+async fn is_reopened(store: &Store, closed: StandbyState) -> bool {
+    matches!(timeout(LOOK_TIMEOUT, store.view()).await, Ok(Ok(view)) if view.state != closed)
+}
+
+async fn until_reopened(store: &Store, closed: StandbyState) {
+    while !is_reopened(store, closed).await {
+        sleep(FENCE_INTERVAL).await;
+    }
 }
 
 fn ensure_final(seen: i64, revision: i64) -> Result<()> {

@@ -1,8 +1,10 @@
 //! Has etcd stopped. A fenced etcd still serves reads and renews leases, so it must be gone before the standby opens.
 
+use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
@@ -19,18 +21,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 pub async fn stop(command: Option<&str>, members: Option<&mut Members>) -> Result<()> {
     match command {
         _ if Fault::OpenWhileEtcdRuns.is_planted() => return Ok(()),
-        Some(command) => {
-            let status = Command::new("sh")
-                .args(["-c", command])
-                .kill_on_drop(true)
-                .status()
-                .await;
-            let status = status.context("cannot run the stop command with `sh`")?;
-            ensure!(
-                status.success(),
-                "the stop command has failed with {status}"
-            );
-        }
+        Some(command) => run(command).await?,
         None if members.is_some() => {
             ask("Stop each member of etcd for good. Then type", "stopped").await?
         }
@@ -51,6 +42,37 @@ pub async fn stop(command: Option<&str>, members: Option<&mut Members>) -> Resul
         );
         sleep(CHECK_INTERVAL).await;
     }
+}
+
+/// A command that outlives its switch could stop etcd after a cancel. So a second shell kills their process group when its
+/// input ends without a line, which also happens if this process is killed.
+async fn run(command: &str) -> Result<()> {
+    let mut reaper = Command::new("sh");
+    reaper
+        .args(["-c", "trap '' TTIN TTOU; read line || kill -s KILL 0"])
+        .stdin(Stdio::piped());
+    #[cfg(unix)]
+    reaper.process_group(0);
+    let mut reaper = reaper.spawn().context("cannot run `sh`")?;
+    let mut shell = Command::new("sh");
+    // Outside the terminal's group, a prompt must fail instead of suspending the command.
+    shell
+        .args(["-c", "trap '' TTIN TTOU; exec sh -c \"$0\"", command])
+        .stdin(Stdio::null());
+    #[cfg(unix)]
+    shell.process_group(reaper.id().context("`sh` has ended")?.try_into()?);
+    let status = shell.status().await.context("cannot run `sh`")?;
+    ensure!(
+        status.success(),
+        "the stop command has failed with {status}"
+    );
+    if let Some(input) = &mut reaper.stdin {
+        input
+            .write_all(b"\n")
+            .await
+            .context("the stop command has killed its process group")?;
+    }
+    Ok(())
 }
 
 /// Waits until the user types the word.

@@ -6,6 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
+use mainstay_apply::DEFAULT_STORE_NAME;
 use tempfile::NamedTempFile;
 
 use crate::data_dir;
@@ -73,6 +74,7 @@ impl NewBackup {
         if !version.is_empty() {
             println!("Server version {version}");
         }
+        warn_about_standbys(&saved)?;
         warn_about_argon2id_users(&saved)
     }
 
@@ -100,6 +102,21 @@ fn remove_abandoned_parts(dir: &Path, prefix: &OsStr) -> io::Result<()> {
         if is_part && entry.file_type()?.is_file() && File::open(entry.path())?.try_lock().is_ok() {
             fs::remove_file(entry.path())?;
         }
+    }
+    Ok(())
+}
+
+/// A backup job that nobody has changed after a migration saves the same old data every day.
+pub fn warn_about_standbys(path: &Path) -> Result<()> {
+    for name in mainstay_snapshot::standbys(open(path)?)? {
+        let what = if name == DEFAULT_STORE_NAME {
+            "this backup".to_owned()
+        } else {
+            format!("the store {name:?}")
+        };
+        eprintln!(
+            "warning: {what} was saved from a standby, so the copy that serves may have later writes"
+        );
     }
     Ok(())
 }

@@ -1,13 +1,12 @@
 //! Builds and runs the program in `tests/bench/go`, which uses etcd's client library.
 
-use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use mainstay_harness::{command, process};
-use xtask::paths;
+use xtask::{paths, peers};
 
 use crate::readings::Readings;
 
@@ -63,21 +62,12 @@ impl Drop for GoClient {
     }
 }
 
-/// With the options of the peers, Go takes the libraries from its cache.
 fn build() -> Result<PathBuf> {
-    let (tests, program) = (
-        paths::checkout()?.join("tests"),
-        paths::cache()?.join("bench/go-client"),
-    );
-    let mut go = Command::new("go");
-    go.args(["build", "-trimpath", "-gcflags=all=-dwarf=false", "-o"])
-        .arg(&program);
-    for file in fs::read_dir(tests.join("bench/go"))? {
-        go.arg(file?.path());
-    }
-    command::output(
-        go.current_dir(tests.join("peers/etcd"))
-            .env("CGO_ENABLED", "0"),
-    )?;
+    let program = paths::cache()?.join("bench/go-client");
+    command::output(&mut peers::go_on_bench_client(&[
+        "build".as_ref(),
+        "-o".as_ref(),
+        program.as_ref(),
+    ])?)?;
     Ok(program)
 }

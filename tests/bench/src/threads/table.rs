@@ -9,14 +9,14 @@ use crate::report::{Spread, compare_values, describe_goal, describe_run};
 
 /// The names of threads that do not limit the throughput: on a machine with more cores, a member starts
 /// more of these threads.
-pub const SCALING_THREADS: [&str; 3] = ["client", "scan", "blocking"];
+const SCALING_THREADS: [&str; 3] = ["client", "scan", "blocking"];
 /// A thread is not shown if its CPU time, divided by that of all threads of etcd, is less than this.
 const MIN_RATIO: f64 = 0.002;
 pub const HEAD: &str = "| request | thread | etcd 3.7.1, all threads | Mainstay | ratio (min to max) | goal | maximum rate |\n\
                         |---|---|---|---|---|---|---|";
 
 /// The CPU time of one of our threads for one request, or that of all threads together.
-pub struct Share<'a> {
+struct Share<'a> {
     pub thread: &'a str,
     /// For each round, two CPU times in microseconds: that of all threads of etcd, and that of our thread.
     pub pairs: Vec<[f64; 2]>,

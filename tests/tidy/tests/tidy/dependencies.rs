@@ -15,6 +15,8 @@ const STORE_CRATES: &[(&str, &str)] = &[
     ("client", "proto transport"),
     ("bbolt", ""),
     ("archive", "bbolt client intent proto"),
+    ("connect", "client"),
+    ("migrate", "bbolt client connect proto"),
     ("wal", ""),
     ("rocksdb", ""),
     ("mvcc", "proto rocksdb"),
@@ -33,7 +35,7 @@ const STORE_CRATES: &[(&str, &str)] = &[
     ),
     (
         "server",
-        "api archive client intent raft snapshot transport wal apply mvcc lease auth watch proto threads",
+        "api archive client connect intent migrate raft snapshot transport wal apply mvcc lease auth watch proto threads",
     ),
 ];
 
@@ -58,7 +60,7 @@ const OPERATOR_CRATES: &[(&str, &str)] = &[
     ),
 ];
 /// The crates of the store that the operator may use. None of them needs RocksDB.
-const STORE_CRATES_OF_OPERATOR: &str = "proto transport client intent bbolt archive";
+const STORE_CRATES_OF_OPERATOR: &str = "proto transport client intent bbolt archive migrate";
 
 fn find<'a>(manifests: &'a [Manifest], folder: &str) -> Result<&'a Manifest> {
     let found = manifests.iter().find(|manifest| manifest.folder == folder);

@@ -31,9 +31,6 @@ pub struct ControlPlane {
 impl ControlPlane {
     /// Starts the API server and the proxy, and waits until the API server is ready.
     pub async fn start(options: &Options, cluster: &Cluster) -> Result<Self> {
-        let dir = tempfile::Builder::new()
-            .prefix("mainstay-apiserver-")
-            .tempdir()?;
         let mut datastore = vec![format!("--etcd-servers={}", cluster.endpoints())];
         if let Some(certificates) = &cluster.certificates {
             let client = &certificates.client;
@@ -43,9 +40,17 @@ impl ControlPlane {
                 format!("--etcd-keyfile={}", client.key.display()),
             ]);
         }
+        Self::with_datastore(options, &datastore).await
+    }
+
+    /// Like [`ControlPlane::start`], with these flags for etcd.
+    pub async fn with_datastore(options: &Options, datastore: &[String]) -> Result<Self> {
+        let dir = tempfile::Builder::new()
+            .prefix("mainstay-apiserver-")
+            .tempdir()?;
         let program = options.program("kube-apiserver")?;
         let address = Ipv4Addr::LOCALHOST.into();
-        let server = ApiServer::start(&program, dir.path(), address, &datastore)?;
+        let server = ApiServer::start(&program, dir.path(), address, datastore)?;
         let (kubectl, port) = (options.program("kubectl")?, free_port()?);
         let mut proxy = Command::new(&kubectl);
         proxy

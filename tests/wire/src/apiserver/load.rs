@@ -96,7 +96,7 @@ impl Load {
 
 /// Creates one object. If a request fails during a change of leader, its outcome is unknown, so a
 /// later "already exists" counts as success.
-async fn create(port: u16, name: &str, value: &str) -> Result<()> {
+pub async fn create(port: u16, name: &str, value: &str) -> Result<()> {
     let path = format!("/api/v1/namespaces/{NAMESPACE}/configmaps");
     let object = json!({"apiVersion": "v1", "kind": "ConfigMap",
         "metadata": {"name": name}, "data": {"x": value}});

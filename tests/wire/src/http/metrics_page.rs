@@ -13,6 +13,7 @@ use mainstay_harness::background::Background;
 use mainstay_harness::generated::{check_page, metric_rows};
 use mainstay_harness::ports::free_port;
 use mainstay_harness::process::wait_async;
+use mainstay_proto::admin::ReplayRequest;
 use mainstay_proto::etcdserverpb::alarm_request::AlarmAction;
 use mainstay_proto::etcdserverpb::{AlarmRequest, AlarmType, MemberPromoteRequest};
 use tokio::time::sleep;
@@ -113,6 +114,24 @@ async fn cause_rare_metrics(hosting: &mut Hosting) -> Result<()> {
     let mut root = hosting.act_as(hosting::ROOT)?.connect(0).await?;
     let promotion = root.cluster.member_promote(MemberPromoteRequest { id: 1 });
     ensure!(promotion.await.is_err(), "an unknown member was promoted");
+
+    hosting.store(&format!("backup {STORE} standby.db")).await?;
+    hosting
+        .store("restore standby standby.db --standby")
+        .await?;
+    let store = hosting
+        .root
+        .stores()
+        .get("standby")
+        .await?
+        .context("no standby")?
+        .id;
+    let replay = ReplayRequest {
+        store,
+        lag_milliseconds: 1,
+        ..ReplayRequest::default()
+    };
+    mainstay_client::migration::replay(&hosting.root, &replay).await?;
 
     let mut tenant = hosting.act_as(STORE)?.connect(0).await?;
     for client in [&mut tenant, &mut root] {

@@ -71,6 +71,11 @@ pub const ROWS: &[Row] = &[
     ("Archive.Changes", "admin/archive/changes", r#"{"stamp":{"id":1}}"#, Denied),
     ("Archive.Export", "admin/archive/export", r#"{"store":1,"stamp":{"id":1}}"#, Denied),
     ("Archive.Prove", "admin/archive/prove", "{}", Denied),
+    ("Migration.Describe", "admin/migration/describe", r#"{"store":"victim"}"#, Denied),
+    ("Migration.Check", "admin/migration/check", r#"{"settings":{"name":"victim"}}"#, Denied),
+    ("Migration.SetStandby", "admin/migration/setstandby", r#"{"store":1,"state":{"phase":"CLOSED","version":1}}"#, Denied),
+    ("Migration.Replay", "admin/migration/replay", r#"{"store":1}"#, Denied),
+    ("Migration.ExportClosed", "admin/migration/exportclosed", r#"{"store":1}"#, Denied),
     ("Stores.List", "admin/store/list", "{}", Denied),
     ("Stores.Restore", "admin/store/restore", SETTINGS, Denied),
 

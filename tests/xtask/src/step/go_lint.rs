@@ -1,31 +1,21 @@
 //! Checks the Go client of the benchmarks with `gofmt` and `go vet`.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
 use mainstay_harness::command;
-use xtask::{paths, tasks};
+use xtask::{paths, peers, tasks};
 
 pub fn run() -> Result<()> {
     let tests = paths::checkout()?.join("tests");
-    let files: Vec<PathBuf> = fs::read_dir(tests.join("bench/go"))?
-        .map(|entry| Ok(entry?.path()))
-        .collect::<Result<_>>()?;
-    let go = || {
-        let mut go = Command::new("go");
-        go.current_dir(tests.join("peers/etcd"))
-            .env("CGO_ENABLED", "0");
-        go
-    };
-    let root = command::output(go().args(["env", "GOROOT"]))?;
+    let root = command::output(
+        Command::new("go")
+            .current_dir(tests.join("peers/etcd"))
+            .args(["env", "GOROOT"]),
+    )?;
     let gofmt = Path::new(root.trim()).join("bin/gofmt");
-    let unformatted = command::output(Command::new(gofmt).arg("-l").args(&files))?;
+    let unformatted = command::output(Command::new(gofmt).arg("-l").arg(tests.join("bench/go")))?;
     ensure!(unformatted.is_empty(), "run `gofmt -w` on {unformatted}");
-    // With the options of the peers, Go takes the libraries from its cache.
-    tasks::run_command(
-        go().args(["vet", "-trimpath", "-gcflags=all=-dwarf=false"])
-            .args(&files),
-    )
+    tasks::run_command(&mut peers::go_on_bench_client(&["vet".as_ref()])?)
 }

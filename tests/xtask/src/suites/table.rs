@@ -75,6 +75,7 @@ pub const SUITES: &[Suite] = &[
         .long("mainstay-wire archive --long")
         .after("etcd api-server s3 old-servers")
         .root_part("a slow link"),
+    suite("migrate", 20, 70, "mainstay-wire migrate").long("mainstay-wire migrate --long").after("etcd api-server old-servers"),
     suite("member", 15, 50, "mainstay-wire member").long("mainstay-wire member --long").after("etcd").root_part("SRV records"),
     demanding("auth", 15, 50, "mainstay-wire auth")
         .long("mainstay-wire auth --long --timed && mainstay-wire auth --tls --timed")
@@ -107,6 +108,7 @@ pub const SUITES: &[Suite] = &[
     demanding("store-faults", 12, 90, "mainstay-chaos stores --seconds 20")
         .long("mainstay-chaos stores --seconds 300 --timed")
         .after("old-servers"),
+    demanding("migration-faults", 15, 150, "mainstay-chaos migrate").long("mainstay-chaos migrate --long").after("etcd"),
     demanding("patterns", 12, 100, "mainstay-chaos patterns --break cut --jobs 3")
         .long("mainstay-chaos patterns --pattern all --break cut --jobs 3 --timed && \
             mainstay-chaos patterns --break black-hole --break slow --break lossy --jobs 3 --timed"),

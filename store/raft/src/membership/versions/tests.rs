@@ -63,7 +63,7 @@ fn a_format_is_used_only_if_every_voter_and_learner_knows_it() {
     let node = &member.node;
     let newer = Versions {
         protocol: 2,
-        format: 3,
+        format: 4,
         api: (3, 8),
     };
     let runtime = tokio::runtime::Runtime::new().unwrap();
@@ -85,18 +85,18 @@ fn a_format_is_used_only_if_every_voter_and_learner_knows_it() {
         let too_old = |member, known| FormatError::TooOld {
             member,
             known,
-            needed: 3,
+            needed: 4,
         };
         let after_own_upgrade = |mut versions: ClusterVersions| {
             versions.0.insert(node.member_id(), Some(newer));
-            (versions.require_format(3), versions.api())
+            (versions.require_format(4), versions.api())
         };
 
         let learner = run_learner(Some(newer.encode()));
         let versions = versions_with(node, Some(newer)).await;
         assert_eq!(
-            versions.require_format(3),
-            Err(too_old(node.member_id(), 2))
+            versions.require_format(4),
+            Err(too_old(node.member_id(), 3))
         );
         assert_eq!(versions.api(), Some((3, 7)));
         assert_eq!(after_own_upgrade(versions), (Ok(()), Some((3, 8))));
@@ -106,7 +106,7 @@ fn a_format_is_used_only_if_every_voter_and_learner_knows_it() {
         assert_eq!(versions.require_format(1), Ok(()));
         let unknown = FormatError::Unknown {
             member: LEARNER,
-            needed: 3,
+            needed: 4,
         };
         assert_eq!(after_own_upgrade(versions), (Err(unknown), None));
 
@@ -163,7 +163,7 @@ fn a_member_tells_its_versions_and_does_not_store_a_newer_command() {
         assert!(
             response
                 .reason
-                .contains("has format 3, this program reads format 2"),
+                .contains("has format 4, this program reads format 3"),
             "{response:?}"
         );
         let failure = timeout(LIMIT, node.wait_for_failure()).await.unwrap();

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum};
 use mainstay_snapshot::{Status, status};
 
-use crate::commands::backup_file::open;
+use crate::commands::backup_file::{open, warn_about_standbys};
 
 #[derive(Debug, Args)]
 pub struct Arguments {
@@ -41,7 +41,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
             );
         }
     }
-    Ok(())
+    warn_about_standbys(&arguments.file)
 }
 
 const HEADERS: [&str; 5] = ["HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"];

@@ -45,9 +45,25 @@ fn weight(method: Method) -> u32 {
         | RoleList | RoleDelete | RoleGrantPermission | RoleRevokePermission => 1,
         Alarm | Status | MemberList | HealthCheck | HealthWatch | Reflection | ReflectionAlpha => 1,
         // A tenant may not call these.
-        MemberAdd | MemberRemove | MemberUpdate | MemberPromote | MoveLeader | Downgrade
-        | StoreCreate | StoreUpdate | StoreDelete | StoreList | StoreRestore | ArchiveChanges
-        | ArchiveExport | ArchiveProve => 1,
+        MemberAdd
+        | MemberRemove
+        | MemberUpdate
+        | MemberPromote
+        | MoveLeader
+        | Downgrade
+        | StoreCreate
+        | StoreUpdate
+        | StoreDelete
+        | StoreList
+        | StoreRestore
+        | ArchiveChanges
+        | ArchiveExport
+        | ArchiveProve
+        | MigrationDescribe
+        | MigrationCheck
+        | MigrationSetStandby
+        | MigrationReplay
+        | MigrationExportClosed => 1,
     }
 }
 

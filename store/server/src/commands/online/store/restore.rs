@@ -31,6 +31,9 @@ pub struct Restore {
     /// The store keeps its revision and refuses its clients, and `mainstay migrate` makes it follow the source of the backup.
     #[arg(long, conflicts_with = "replace")]
     standby: bool,
+    /// Replaces the store although the file was saved from a standby, whose data can be much older than the file.
+    #[arg(long, requires = "replace")]
+    accept_standby: bool,
     /// The store to take from the backup of a whole cluster, or `default`. By default it has the name of the new store.
     #[arg(long, value_name = "NAME")]
     from_store: Option<String>,
@@ -134,6 +137,13 @@ fn check_source(
     settings: &StoreSettings,
 ) -> Result<()> {
     let (name, path) = (&arguments.target.name, arguments.file.display());
+    let source = saved_settings(arguments, in_file)
+        .map_or("default", |_| arguments.from_store.as_ref().unwrap_or(name));
+    let standbys = mainstay_snapshot::standbys(backup_file::open(&arguments.file)?)?;
+    ensure!(
+        arguments.accept_standby || standbys.iter().all(|standby| standby != source),
+        "{path} was saved from a standby, so its data can be much older than the file; to restore it anyway, add --accept-standby"
+    );
     match (
         arguments.from_store.as_deref(),
         saved_settings(arguments, in_file),

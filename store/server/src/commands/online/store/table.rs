@@ -58,7 +58,14 @@ fn state(store: &Store) -> String {
         .reached_limits
         .iter()
         .filter(|limit| !store.alarms.contains(limit));
-    let standby = store.standby.then_some("standby").into_iter();
+    let standby = store
+        .standby
+        .then_some(if store.switching {
+            "switching"
+        } else {
+            "standby"
+        })
+        .into_iter();
     let states =
         Vec::from_iter(standby.chain(store.alarms.iter().chain(limits).map(String::as_str)));
     match states[..] {

@@ -1,0 +1,56 @@
+//! What blocks a switch unless the user accepts it. The switch looks again at the last moment.
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+
+use crate::etcd::Members;
+use crate::store::View;
+
+#[derive(Clone, Copy, Debug, Default, Args)]
+pub struct Accepted {
+    /// Switches although a member of etcd does not answer. Make sure yourself that it serves no client afterwards.
+    #[arg(long)]
+    accept_unreachable_members: bool,
+    /// Switches although the two stores have different clients.
+    #[arg(long)]
+    accept_other_clients: bool,
+}
+
+pub fn unreachable(members: &Members) -> Option<String> {
+    let names = members.unreachable.join(", ");
+    (!names.is_empty()).then(|| format!("a switch cannot see whether these members of etcd stop: {names}; add their URLs to --from-endpoints, or give `migrate switch` the flag --accept-unreachable-members"))
+}
+
+/// The operator records the owner of a store as a client.
+pub fn is_owner(client: &str) -> bool {
+    client.starts_with("owner:")
+}
+
+/// `None` for the default store.
+fn clients(view: &View) -> Option<BTreeSet<&String>> {
+    let settings = view
+        .store
+        .settings
+        .as_ref()
+        .filter(|_| view.store.id != 0)?;
+    Some(
+        settings
+            .clients
+            .iter()
+            .filter(|client| !is_owner(client))
+            .collect(),
+    )
+}
+
+impl Accepted {
+    pub fn of_members(self, members: &Members) -> Option<String> {
+        unreachable(members).filter(|_| !self.accept_unreachable_members)
+    }
+
+    /// The settings are copied only once, and a client may have lost its access since.
+    pub fn of_clients(self, source: &View, standby: &View) -> Option<String> {
+        let (old, new) = clients(source).zip(clients(standby))?;
+        (old != new && !self.accept_other_clients).then(|| format!("the source has the clients {old:?}, and the standby {new:?}; run `store update`, or give `migrate switch` the flag --accept-other-clients"))
+    }
+}

@@ -1,0 +1,107 @@
+//! Step 1 of a switch: all that can be done before the fence.
+
+use std::time::Duration;
+
+use anyhow::{Result, anyhow, bail};
+use mainstay_proto::admin::{StandbyState, standby_state::Phase};
+use tokio::time::{Instant, timeout};
+
+use super::{CATCH_UP_TIMEOUT, SwitchOptions, stop};
+use crate::check::Findings;
+use crate::etcd::Members;
+use crate::feed::Feed;
+use crate::fence::Fence;
+use crate::follower::Follower;
+use crate::leases::Ttls;
+use crate::source::Source;
+use crate::store::{Store, View};
+use crate::{SourceFlags, Target, compare};
+
+const LAG_MAX: Duration = Duration::from_secs(1);
+
+pub struct Prepared {
+    pub follower: Follower,
+    /// `None` if the source is Mainstay.
+    pub members: Option<Members>,
+    /// The state of the standby at the beginning, so that a `cancel` during this step ends the switch.
+    pub before: StandbyState,
+}
+
+pub async fn prepare(
+    from: &SourceFlags,
+    target: &Target,
+    standby: Store,
+    view: &View,
+    options: &SwitchOptions,
+) -> Result<Prepared> {
+    let source = Source::connect(from, target).await?;
+    // Clients wait already, and the earlier command has compared everything.
+    let is_resumed = view.state.phase() != Phase::Following
+        && Fence::read(&source, view.state.fence).await?.was_raised();
+    let mut findings = Findings::new(&source, target).await?;
+    findings.of_pair(&standby, view).await?;
+    if !is_resumed {
+        findings.of_switch(view, options.accepted).await?;
+    }
+    findings.report()?;
+
+    // Another command may have brought the standby forward during the checks.
+    let newer = View {
+        state: view.state,
+        ..standby.view().await?
+    };
+    let feed = Feed::start(&source, newer.store.revision, &options.scratch)?;
+    let follower = Follower::attach(source.clone(), standby, &newer, feed).await?;
+    let before = follower.state();
+    let members = follower
+        .beside(async {
+            if !is_resumed {
+                reduce_lag(&follower).await?;
+                compare::hashes(
+                    &follower,
+                    findings
+                        .members
+                        .as_ref()
+                        .map_or(&[], |members| &members.clients),
+                )
+                .await?;
+                follower.copy_leases(Ttls::All).await?;
+            }
+            let mut members = None;
+            if let Source::Etcd(etcd) = &source {
+                if options.stop_command.is_none() && !is_resumed {
+                    stop::ask("Get ready to stop etcd. To fence it, type", "fence").await?;
+                }
+                if let Some(reason) = options
+                    .accepted
+                    .of_members(members.insert(etcd.members().await?))
+                {
+                    bail!(reason);
+                }
+            }
+            reduce_lag(&follower).await?;
+            Ok(members)
+        })
+        .await?;
+    Ok(Prepared {
+        follower,
+        members,
+        before,
+    })
+}
+
+async fn reduce_lag(follower: &Follower) -> Result<()> {
+    let reduce = async {
+        loop {
+            follower.copy_leases(Ttls::OfNewLeases).await?;
+            let began = Instant::now();
+            follower.catch_up().await?;
+            if began.elapsed() < LAG_MAX {
+                return Ok(());
+            }
+        }
+    };
+    timeout(CATCH_UP_TIMEOUT, reduce).await.map_err(|_| {
+        anyhow!("the standby is more than a second behind; let `migrate run` catch up first")
+    })?
+}

@@ -1,0 +1,78 @@
+//! Live migration: the pages of the manual, a real API server, bad input, and what a standby does to other features.
+//! `mainstay-chaos migrate` has the histories with faults.
+
+mod control_plane;
+mod fence;
+mod following;
+mod hosts;
+mod pages;
+mod refusals;
+mod scene;
+
+use std::path::Path;
+
+use anyhow::Result;
+use xtask::{peers, release};
+
+use crate::case::{Case, case};
+use crate::options::{Flags, Options};
+
+/// Only the long form builds these.
+const OLDER_ETCDS: [&str; 2] = ["3.5", "3.6"];
+
+pub fn cases(flags: &Flags) -> Vec<Case> {
+    let mut cases = vec![
+        case(
+            "an API server that lists both clusters",
+            control_plane::lists_both,
+        ),
+        case("one of three stores, with archives", hosts::there_and_back),
+        case("backups of a standby", hosts::backups),
+        case("wrong sources and targets", refusals::wrong_sides),
+        case(
+            "members of etcd that differ, are down or learn",
+            refusals::odd_members,
+        ),
+        case("mistakes of a host", hosts::mistakes),
+        case("limits of a store", refusals::limits),
+        case("members of the previous release", refusals::old_member)
+            .needs(release::NEED, release::is_available(release::PREVIOUS)),
+        case("a full standby", following::full),
+        case("a member that was away", following::member_away),
+    ];
+    if flags.long {
+        cases.push(case(
+            "an API server behind a load balancer",
+            control_plane::behind_balancer,
+        ));
+    }
+    let older = OLDER_ETCDS.into_iter().filter(|_| flags.long).map(Some);
+    for version in [None].into_iter().chain(older) {
+        cases.extend([
+            with_etcd(version, "the page for a cluster", pages::cluster),
+            with_etcd(version, "the page for a store", pages::store),
+            with_etcd(
+                version,
+                "a backlog with large revisions and leases",
+                following::backlog,
+            ),
+            with_etcd(version, "auth enable at any time", fence::auth_enable),
+            with_etcd(version, "alarms during a switch", fence::alarms),
+            with_etcd(version, "an etcd that ends slowly", fence::slow_end),
+        ]);
+    }
+    cases
+}
+
+/// `steps` gets the folder with `etcd` and `etcdutl`. `None` is the usual version.
+fn with_etcd(
+    version: Option<&'static str>,
+    name: &str,
+    steps: impl AsyncFnOnce(&Options, &Path) -> Result<()> + Send + 'static,
+) -> Case {
+    let name = version.map_or(name.to_owned(), |version| format!("etcd {version}: {name}"));
+    case(name, async move |options: &Options| match version {
+        Some(version) => steps(options, &peers::ensure_etcd(version)?).await,
+        None => steps(options, &options.peers).await,
+    })
+}
