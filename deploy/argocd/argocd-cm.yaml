@@ -46,6 +46,7 @@ data:
     local temporary = {
       ApiServer = true, ClusterMissing = true, ClusterUnavailable = true, Deleting = true, Drifting = true,
       RoleMissing = true, StoreUnreachable = true, UserMissing = true, UserNotReady = true,
+      ClusterStandby = true, StoreStandby = true,
     }
     if has("Ready", "False") and conditions.Reconciling == nil and not temporary[conditions.Ready.reason] then
       return health("Degraded", "Ready")

@@ -28,6 +28,8 @@ pub struct BootstrapSpec {
     .message("set exactly one of restoreFrom.backup and restoreFrom.from, or restoreFrom.archive.schedule"))]
 #[x_kube(validation = Rule::new("!has(self.backup) || !has(self.archive)")
     .message("a backup has no archive: name a schedule, or the folder of the archive in restoreFrom.from"))]
+#[x_kube(validation = Rule::new("!has(self.standby) || !self.standby || !has(self.archive)")
+    .message("a standby needs the revisions of its source, but a restore from an archive raises them: use a backup"))]
 #[serde(rename_all = "camelCase")]
 pub struct RestoreSource {
     /// Name of a `MainstayBackup` in the same namespace.
@@ -40,6 +42,11 @@ pub struct RestoreSource {
     /// A second or a revision of a continuous backup. With this field, `from` is the folder of the archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<ArchiveSource>,
+    /// Start a new cluster as a standby for a live migration: it keeps the revisions of the backup, and refuses clients until
+    /// `kubectl mainstay migrate switch` opens it. A later change of this field neither opens nor closes the cluster.
+    /// The backup of a standby always gives a standby. Default: `false`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub standby: bool,
 }
 
 /// Location of a snapshot file.

@@ -27,10 +27,13 @@ pub enum ConditionType {
     /// The failure of one node or zone would stop the cluster. This does not change `Ready`. A cluster with one member
     /// does not have this condition.
     Colocated,
+    /// The cluster refuses its clients because of a live migration. A cluster that was never a standby does not have this
+    /// condition.
+    Standby,
 }
 
 impl ConditionType {
-    pub const ALL: [ConditionType; 8] = [
+    pub const ALL: [ConditionType; 9] = [
         ConditionType::Available,
         ConditionType::Reconciling,
         ConditionType::Stalled,
@@ -39,6 +42,7 @@ impl ConditionType {
         ConditionType::QuorumLost,
         ConditionType::Ready,
         ConditionType::Colocated,
+        ConditionType::Standby,
     ];
 }
 
@@ -53,6 +57,7 @@ impl fmt::Display for ConditionType {
             ConditionType::QuorumLost => "QuorumLost",
             ConditionType::Ready => "Ready",
             ConditionType::Colocated => "Colocated",
+            ConditionType::Standby => "Standby",
         })
     }
 }
@@ -193,6 +198,10 @@ reasons! {
     SameZone,
     /// The members run on several nodes, and not in a single known zone.
     Spread,
+    /// The cluster is a standby, or was one when the operator last reached its leader.
+    Standby,
+    /// The cluster was a standby, and now serves its clients.
+    Opened,
 }
 
 impl fmt::Display for Reason {

@@ -6,6 +6,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::condition::{ConditionType, Reason};
+
 /// State of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -66,11 +68,27 @@ pub struct MainstayClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub members: Vec<MemberStatus>,
-    /// `Available`, `Reconciling`, `Stalled`, `Degraded`, `TLSReady`, `QuorumLost`, `Ready` and `Colocated`. A hibernated or
+    /// `Available`, `Reconciling`, `Stalled`, `Degraded`, `TLSReady`, `QuorumLost`, `Ready`, `Colocated` and `Standby`. A hibernated or
     /// paused cluster is `Ready`, because it matches the spec.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
+}
+
+impl MainstayClusterStatus {
+    /// The condition `Standby`.
+    pub fn standby(&self) -> Option<&Condition> {
+        let kind = ConditionType::Standby.to_string();
+        self.conditions
+            .iter()
+            .find(|condition| condition.type_ == kind)
+    }
+
+    /// A standby counts as one until the operator has seen it open, also while the condition is `Unknown`.
+    pub fn is_standby(&self) -> bool {
+        self.standby()
+            .is_some_and(|condition| condition.reason == Reason::Standby.to_string())
+    }
 }
 
 /// Summary of the state of a cluster.

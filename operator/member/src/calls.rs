@@ -43,6 +43,10 @@ impl Member {
         })
     }
 
+    pub fn into_client(self) -> Client {
+        self.client
+    }
+
     /// The member list. If `linearizable` is true, a quorum confirms the list. Otherwise it is the local list of this member.
     pub async fn members(&self, linearizable: bool) -> Result<MemberList, Error> {
         if linearizable {

@@ -1,5 +1,6 @@
 //! Reads values that only the metrics of a member contain: the certificates in use, the compacted revision, the free
-//! disk space, and the versions. The page `/metrics` has thousands of lines. The operator parses only the few that it needs.
+//! disk space, the versions, and the state of a standby.
+//! The page `/metrics` has thousands of lines. The operator parses only the few that it needs.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -19,6 +20,9 @@ const DISK_FREE: &str = "mainstay_disk_free_bytes ";
 const RELEASE: &str = "mainstay_build_info{version=\"";
 const FORMAT: &str = "mainstay_format_in_use ";
 
+const STANDBY_REVISION: &str = "mainstay_standby_revision{store=\"default\"} ";
+const STANDBY_LAG: &str = "mainstay_standby_lag_seconds{store=\"default\"} ";
+
 /// The values that the operator uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Metrics {
@@ -31,6 +35,9 @@ pub struct Metrics {
     pub release: Option<String>,
     /// The format that the member's data has. Version 0.1 does not report it.
     pub format: Option<u32>,
+    /// `None` unless the default store is a standby.
+    pub standby_revision: Option<i64>,
+    pub standby_lag_seconds: Option<u64>,
 }
 
 /// Size of the file system with the member's data, in bytes.
@@ -84,6 +91,8 @@ fn parse(metrics: &str) -> Metrics {
         disk: disk(),
         release: release.map(str::to_owned),
         format: gauge(metrics, FORMAT).map(|value| value as u32),
+        standby_revision: gauge(metrics, STANDBY_REVISION).map(|value| value as i64),
+        standby_lag_seconds: gauge(metrics, STANDBY_LAG).map(|value| value as u64),
     }
 }
 
@@ -131,6 +140,18 @@ mod tests {
         assert_eq!(found.compacted, 7);
         let (size, free) = (1_000_000_000, 250_000_000);
         assert_eq!(found.disk, Some(Disk { size, free }));
+    }
+
+    #[test]
+    fn only_the_default_store_makes_the_cluster_a_standby() {
+        let of = |store: &str| {
+            let found = parse(&format!(
+                "mainstay_standby_revision{{store=\"{store}\"}} 7\nmainstay_standby_lag_seconds{{store=\"{store}\"}} 2.5\n"
+            ));
+            (found.standby_revision, found.standby_lag_seconds)
+        };
+        assert_eq!(of("default"), (Some(7), Some(2)));
+        assert_eq!(of("default.a"), (None, None));
     }
 
     #[test]

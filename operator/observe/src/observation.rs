@@ -15,7 +15,7 @@ use mainstay_operator_member::maintenance::Status;
 use mainstay_operator_member::{Credentials, Member as Connection};
 use mainstay_operator_plan::observed::{
     Alarm, AlarmKind, Cluster, DataIdentity, Disk, Leaf, LogEnd, Member, MemberStatus, MemberView,
-    Members, Observed, Plane, Probe, RestoreView, Workload,
+    Members, Observed, Plane, Probe, RestoreView, Standby, Workload,
 };
 use mainstay_operator_plan::step::Part;
 
@@ -360,6 +360,12 @@ fn member_status(status: &Status, response: &MemberResponses) -> MemberStatus {
         version: status.version.clone(),
         release: metrics.and_then(|metrics| metrics.release.clone()),
         format: metrics.and_then(|metrics| metrics.format),
+        standby: metrics.and_then(|metrics| {
+            Some(Standby {
+                revision: metrics.standby_revision?,
+                lag_seconds: metrics.standby_lag_seconds,
+            })
+        }),
         leader: status.leader,
         term: status.raft_term,
         applied: status.raft_applied_index,

@@ -13,6 +13,7 @@ use crate::decision::{Decision, activity, step_without_status};
 use crate::observed::{Alarm, AlarmKind, MemberStatus};
 use crate::quota;
 use crate::record::Compaction;
+use crate::standby;
 use crate::step::Step;
 use crate::view::ClusterView;
 
@@ -56,10 +57,11 @@ fn free_space(view: &ClusterView<'_>) -> Option<Decision> {
             at: view.now(),
             revision: status.revision,
         };
-        return activity_for("compacting the history")
+        return activity_for("the store is full")
             .with(view.update_record(|record| record.last_compaction = Some(compaction)));
     };
-    if status.compacted < compaction.revision {
+    // A standby compacts only together with its source.
+    if status.compacted < compaction.revision && !standby::is_standby(view) {
         let revision = compaction.revision;
         return activity_for("compacting the history").with(Step::Compact { revision });
     }

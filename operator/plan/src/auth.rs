@@ -6,6 +6,7 @@ use mainstay_operator_api::status::Phase;
 
 use crate::decision::{Decision, activity, step_without_status};
 use crate::observed::AuthView;
+use crate::standby;
 use crate::step::Step;
 use crate::view::ClusterView;
 
@@ -14,6 +15,10 @@ use crate::view::ClusterView;
 pub const ROOT_SECRET: &str = "rootSecret";
 
 pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
+    // A standby must keep the users of its source, and refuses all changes of them.
+    if standby::is_standby(view) {
+        return None;
+    }
     match (view.observed.auth, is_requested(view)) {
         (AuthView::Disabled, true) => enable(view),
         (AuthView::Enabled, true) => update_password(view),

@@ -17,6 +17,7 @@ use crate::quorum::Quorum;
 use crate::restore;
 use crate::rollout;
 use crate::rotation;
+use crate::standby;
 use crate::status::{first_expiry, generation};
 use crate::view::ClusterView;
 use crate::volume;
@@ -59,6 +60,12 @@ pub(crate) fn all(
         (ConditionType::Ready, ready),
     ];
     let generation = generation(view, decision);
+    let standby = standby::condition(view);
+    rows.extend(
+        standby.map(|(status, reason, message)| {
+            (ConditionType::Standby, state(status, reason, message))
+        }),
+    );
     rows.drain(..)
         .map(|(kind, state)| to_condition(view, kind, state, generation))
         .map(|condition| keep_old_condition_if_no_activity(view, decision, condition))
@@ -383,6 +390,10 @@ fn ready(
         return state("False", tls.reason, tls.message.as_str());
     }
     if let Some(message) = auth::pending(view) {
+        if standby::is_standby(view) {
+            let message = format!("{message}: spec.auth waits until the standby opens");
+            return state("False", Reason::Standby, message);
+        }
         return state("False", Reason::WaitingForMembers, message);
     }
     match activity {

@@ -47,7 +47,9 @@ fn is_warning(kind: &str, status: &str) -> bool {
         ConditionType::Colocated,
     ];
     let is_bad = |kinds: &[ConditionType]| kinds.iter().any(|bad| bad.to_string() == kind);
-    status == "True" && is_bad(&bad_if_true) || status == "Unknown"
+    // `Standby` is also unknown during each restore and hibernation.
+    let is_unknown = status == "Unknown" && kind != ConditionType::Standby.to_string();
+    status == "True" && is_bad(&bad_if_true) || is_unknown
 }
 
 #[cfg(test)]

@@ -9,7 +9,8 @@ use crate::observed::{Alarm, AlarmKind, Observed, PodPhase};
 use crate::record::MemberPhase;
 use crate::view::ClusterView;
 use crate::{
-    deletion, failure, quota, restore_request, restore_space, version, volume, volume_growth,
+    deletion, failure, quota, restore_request, restore_space, standby, version, volume,
+    volume_growth,
 };
 
 /// A problem that needs attention.
@@ -101,6 +102,13 @@ fn damaged_snapshot(view: &ClusterView<'_>) -> Option<Finding> {
     let (ordinal, probe) =
         probes.find(|(_, probe)| probe.cannot_restore() && !probe.lacks_space_to_restore())?;
     let name = view.observed.cluster.member(*ordinal);
+    if probe.knows_no_standbys() {
+        let message = format!(
+            "{name}: this server is too old for spec.bootstrap.restoreFrom.standby. Set spec.version or spec.image to a \
+             newer one; the operator then replaces the pod"
+        );
+        return Some(finding(Reason::RestoreFailed, message));
+    }
     let message = format!(
         "{name}: {}. Replace the file with an undamaged snapshot and delete the pod, or restore another backup",
         probe.reason.as_deref().unwrap_or_default()
@@ -146,6 +154,9 @@ fn full_store(view: &ClusterView<'_>) -> Option<Finding> {
         return Some(finding(Reason::SpaceExhausted, message));
     }
     let advice = match view.observed.spec.recovery.no_space {
+        Repair::Automatic if standby::is_standby(view) => {
+            "a standby keeps the history of its source, so raise spec.quota"
+        }
         Repair::Automatic => {
             "the operator compacts the history; if that does not free enough space, delete keys or raise spec.quota"
         }

@@ -54,6 +54,7 @@ mod rules;
 mod scale;
 #[cfg(test)]
 mod simulated;
+mod standby;
 mod status;
 mod step_results;
 mod storage_class;

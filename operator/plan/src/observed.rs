@@ -240,6 +240,8 @@ pub struct MemberStatus {
     pub release: Option<String>,
     /// The format that its data has. `None` if its metrics cannot be read, and for version 0.1.
     pub format: Option<u32>,
+    /// `None` if the cluster is open, but also if the metrics cannot be read.
+    pub standby: Option<Standby>,
     /// The id of its leader. 0 if it has none.
     pub leader: u64,
     pub term: u64,
@@ -255,6 +257,14 @@ pub struct MemberStatus {
     pub alarms: Vec<Alarm>,
     /// Its index of keys needs more memory than it may use, so it raises NOSPACE.
     pub is_index_full: bool,
+}
+
+/// A cluster that refuses its clients because of a live migration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Standby {
+    pub revision: i64,
+    /// `None` while the member does not know it.
+    pub lag_seconds: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -356,9 +366,15 @@ impl Probe {
         self.has_code(Cause::NoClusterFound) || self.has_code(Cause::MembersDiffer)
     }
 
-    /// The snapshot that the member should restore is missing or damaged.
+    /// The snapshot that the member should restore is missing or damaged, or the server is too old for this restore.
     pub fn cannot_restore(&self) -> bool {
-        self.has_code(Cause::CannotRestore)
+        self.has_code(Cause::CannotRestore) || self.knows_no_standbys()
+    }
+
+    /// The server refuses its intent. Only old releases do that, so the text cannot change.
+    pub fn knows_no_standbys(&self) -> bool {
+        let reason = self.reason.as_deref();
+        reason.is_some_and(|reason| reason.contains("unknown field `standby`"))
     }
 
     /// The volume is too small to hold both the snapshot file and the restored data.

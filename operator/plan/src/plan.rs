@@ -17,6 +17,8 @@ const WAITING: Duration = Duration::from_secs(3);
 /// While members must load new TLS files. They check their files once a second, and no watch tells the operator when they have
 /// loaded the files.
 const ROTATING: Duration = Duration::from_secs(1);
+/// While the cluster is a standby. No watch tells the operator that it has opened, and `spec.auth` waits for that.
+const STANDBY: Duration = Duration::from_secs(5);
 /// While a person must act first.
 const STALLED: Duration = Duration::from_secs(15);
 /// While there is nothing to do. No watch tells the operator about an expiring certificate, a failing member or a full store,
@@ -32,7 +34,10 @@ pub fn plan(observed: &Observed) -> Plan {
     let status = status::build(&view, decision.as_ref());
     let events = event::transitions(observed.status.as_ref(), &status);
     Plan {
-        requeue: requeue(decision.as_ref()),
+        requeue: match &decision {
+            None if status.is_standby() => STANDBY,
+            _ => requeue(decision.as_ref()),
+        },
         step: decision.and_then(|decision| decision.step),
         status,
         events,

@@ -120,6 +120,9 @@ pub struct Bootstrap {
     /// cluster learns that its revision is compacted, and reads everything again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bump_revision: Option<u64>,
+    /// The restore makes a standby, and does not raise the revision. Only the members know whether it has opened since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub standby: bool,
     /// `restoreFrom` of the spec from which `restore` comes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<serde_json::Value>,
@@ -356,8 +359,8 @@ impl Record {
             incarnation: member.incarnation,
             initial_cluster: (mode != Mode::Hold).then(|| initial_cluster.to_owned()),
             snapshot: restores.then(|| snapshot.into()),
-            standby: false,
-            bump_revision: restores
+            standby: restores && self.bootstrap.standby,
+            bump_revision: (restores && !self.bootstrap.standby)
                 .then_some(self.bootstrap.bump_revision.unwrap_or(BUMP_REVISION)),
         }
     }

@@ -11,6 +11,7 @@ use serde_json::Value;
 use crate::decision::{Activity, Decision, activity};
 use crate::observed::{Backup, Probe, RestoreView};
 use crate::record::{Bootstrap, Record};
+use crate::standby;
 use crate::step::Step;
 use crate::view::ClusterView;
 
@@ -47,11 +48,13 @@ pub(crate) fn bootstrap(view: &ClusterView<'_>, backup: &Backup) -> Bootstrap {
         true => revision + 1,
         false => revision_after_restore(revision, view.now().into()),
     };
+    let standby = standby::is_requested(view);
     Bootstrap {
         replicas: 1,
         at: view.now(),
         restore: Some(backup.location.clone()),
-        bump_revision: Some(first.abs_diff(revision)),
+        bump_revision: (!standby).then_some(first.abs_diff(revision)),
+        standby,
         source: source(view),
     }
 }
@@ -73,7 +76,9 @@ pub(crate) fn correct_source(view: &ClusterView<'_>) -> Option<Decision> {
         .old_data
         .as_ref()
         .is_some_and(|old| !old.volumes.is_empty());
-    if record.restoring()? == backup.location || replaces_data || !has_failed(view) {
+    let is_same = record.restoring()? == backup.location
+        && record.bootstrap.standby == standby::is_requested(view);
+    if is_same || replaces_data || !has_failed(view) {
         return None;
     }
     let step = view.update_record(|record| record.bootstrap = bootstrap(view, backup));

@@ -17,7 +17,8 @@ use crate::restore::restoring;
 use crate::step::Step;
 use crate::view::ClusterView;
 use crate::{
-    auth, bootstrap, objects, restore_space, rollout, version, volume, volume_copies, volume_growth,
+    auth, bootstrap, objects, restore_space, rollout, standby, version, volume, volume_copies,
+    volume_growth,
 };
 
 /// The value of the annotation, if it is for this resource and has not been handled.
@@ -50,6 +51,9 @@ fn check<'a>(view: &ClusterView<'a>, request: &str) -> Result<&'a Backup, (Reaso
     }
     if observed.spec.paused || observed.spec.hibernated {
         return refused("the cluster is paused or hibernated");
+    }
+    if let Some(why) = standby::why_data_must_stay(view) {
+        return refused(why);
     }
     let has_foreign_record = observed.record.is_some() && view.record().is_none();
     let has_foreign_objects = observed

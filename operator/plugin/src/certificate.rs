@@ -8,6 +8,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
+use mainstay_client::TlsPem;
 use mainstay_operator_act::tls::leaf_secret;
 use mainstay_operator_api::tls::TlsSource;
 use mainstay_operator_plan::observed::Leaf;
@@ -42,6 +43,21 @@ pub async fn run(target: &Target, cluster: &str, out: &Path) -> Result<()> {
     }
     println!("{}", connect_commands(cluster, &target.namespace, out));
     Ok(())
+}
+
+/// The certificate with which the plugin itself connects. Unlike that for clients, it exists with every `tls.source`.
+pub async fn of_operator(target: &Target, cluster: &str) -> Result<TlsPem> {
+    let name = leaf_secret(cluster, Leaf::Operator);
+    let data = target.get::<Secret>(&name).await?.data.unwrap_or_default();
+    let pem = |key: &str| {
+        let bytes = data.get(key).map(|bytes| bytes.0.clone());
+        bytes.with_context(|| format!("the Secret {name} lacks {key}"))
+    };
+    Ok(TlsPem {
+        trusted_ca: pem("ca.crt")?,
+        certificate: pem("tls.crt")?,
+        key: pem("tls.key")?,
+    })
 }
 
 /// Writes a file that only its owner can read, because it may contain a private key.

@@ -22,6 +22,9 @@ use super::{Target, condition, events};
 /// The number of warning events that are shown.
 const EVENTS_MAX: usize = 5;
 
+const STANDBY_NOTE: &str = "spec.auth, users, roles, key sets and stores wait until `kubectl mainstay migrate switch` opens the cluster.\n  \
+    The lag is unknown or grows while no `mainstay migrate run` runs, and after the data has moved away.";
+
 pub async fn run(target: &Target, name: &str) -> Result<()> {
     let found = resources::check(target, name).await;
     let cluster = target.cluster(name).await;
@@ -161,6 +164,11 @@ fn text(cluster: &MainstayCluster, diagnosis: &Diagnosis) -> String {
     if diagnosis.problems.is_empty() {
         lines.push("\nNothing is wrong.".to_owned());
     }
+    let standby = status.standby().filter(|_| status.is_standby());
+    let rows = standby
+        .iter()
+        .flat_map(|it| [it.message.as_str(), STANDBY_NOTE]);
+    section(&mut lines, "Standby", rows.map(str::to_owned));
     let why = condition(status, ConditionType::Reconciling)
         .map(|condition| format!("{}: {}", condition.reason, condition.message));
     section(
@@ -172,6 +180,7 @@ fn text(cluster: &MainstayCluster, diagnosis: &Diagnosis) -> String {
         .problems
         .iter()
         .map(|(reason, _)| reason.clone())
+        .chain(standby.map(|it| it.reason.clone()))
         .collect();
     let advice = advice::for_reasons(&reasons, cluster, status);
     section(

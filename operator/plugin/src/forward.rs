@@ -66,6 +66,7 @@ async fn listen(
 }
 
 async fn forward(api: &Api<Pod>, pod: &str, port: u16, mut stream: TcpStream) -> Result<()> {
+    stream.set_nodelay(true)?;
     let mut forwarder = api.portforward(pod, &[port]).await?;
     let remote = forwarder.take_stream(port);
     let mut remote = remote.context("the port-forward has no stream")?;

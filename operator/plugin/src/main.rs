@@ -1,11 +1,13 @@
 //! The commands of `kubectl mainstay`: they show clusters and send requests to the operator. They only use the API server: to
-//! request something, they change a resource, and the operator reacts to the change. Start with `doctor.rs`.
+//! request something, they change a resource, and the operator reacts to the change. Only `migrate` also connects to
+//! something else, its source. Start with `doctor.rs`.
 
 mod backup;
 mod certificate;
 mod doctor;
 mod events;
 mod forward;
+mod migrate;
 mod objects;
 mod recover;
 mod report;
@@ -82,6 +84,9 @@ enum Command {
     Restore(backup::Restore),
     /// Recovers a cluster from one survivor after a majority was lost. First shows what will be lost and asks for confirmation.
     Recover(recover::Recover),
+    /// Shows, completes or cancels a live migration into a cluster or one of its stores.
+    #[command(subcommand)]
+    Migrate(Box<migrate::Action>),
     /// Collects objects, events and logs for a support request. The report contains no Secrets.
     Report {
         cluster: String,
@@ -104,9 +109,17 @@ enum Member {
     },
 }
 
-#[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<()> {
-    let options = Options::parse();
+fn main() -> Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let result = runtime.block_on(run(Options::parse()));
+    // After a switch, the lookup of a stopped member's name may never end.
+    runtime.shutdown_background();
+    result
+}
+
+async fn run(options: Options) -> Result<()> {
     let config = config(&options).await?;
     let namespace = options.namespace.clone();
     let namespace = namespace.unwrap_or_else(|| config.default_namespace.clone());
@@ -131,6 +144,7 @@ async fn main() -> Result<()> {
         Command::Backup(arguments) => backup::run(&target, arguments).await,
         Command::Restore(arguments) => backup::restore(&target, arguments).await,
         Command::Recover(arguments) => recover::run(&target, arguments).await,
+        Command::Migrate(action) => Box::pin(migrate::run(&target, action)).await,
         Command::Report {
             cluster,
             out,

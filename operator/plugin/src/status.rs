@@ -17,13 +17,17 @@ fn text(cluster: &MainstayCluster) -> String {
     let phase = status
         .phase
         .map_or("not processed yet".to_owned(), |phase| phase.to_string());
+    let remark = match status.is_standby() {
+        true => ", as a standby that refuses its clients",
+        false => "",
+    };
     let mut lines = vec![
         format!(
             "Cluster:       {}/{}",
             cluster.namespace().unwrap_or_default(),
             cluster.name_any()
         ),
-        format!("Status:        {phase}"),
+        format!("Status:        {phase}{remark}"),
         format!("Ready:         {}", status.ready.unwrap_or_default()),
         format!("Version:       {}", status.version.unwrap_or_default()),
         format!("Leader:        {}", status.leader.unwrap_or_default()),

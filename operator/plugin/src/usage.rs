@@ -3,16 +3,13 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Result, anyhow};
 use clap::Args;
-use k8s_openapi::api::core::v1::Secret;
 use mainstay_operator_act::render::member_host;
-use mainstay_operator_act::tls::leaf_secret;
 use mainstay_operator_member::maintenance::UsageOptions;
 use mainstay_operator_member::{Address, Credentials, Member};
-use mainstay_operator_plan::observed::Leaf;
 
-use super::{Target, forward};
+use super::{Target, certificate, forward};
 
 #[derive(Debug, Args)]
 pub struct Usage {
@@ -39,7 +36,8 @@ pub struct Usage {
 pub async fn run(target: &Target, arguments: &Usage) -> Result<()> {
     let cluster = &arguments.cluster;
     target.cluster(cluster).await?;
-    let credentials = credentials(target, cluster).await?;
+    let pem = certificate::of_operator(target, cluster).await?;
+    let credentials = Credentials::from_pem(&pem.trusted_ca, &pem.certificate, &pem.key)?;
     let mut options = UsageOptions::default();
     options.prefix = arguments.prefix.clone().unwrap_or_default().into();
     options.separator = arguments.separator.clone().into();
@@ -70,18 +68,4 @@ pub async fn run(target: &Target, arguments: &Usage) -> Result<()> {
         return Ok(());
     }
     Err(last_error)
-}
-
-async fn credentials(target: &Target, cluster: &str) -> Result<Credentials> {
-    let name = leaf_secret(cluster, Leaf::Operator);
-    let data = target.get::<Secret>(&name).await?.data.unwrap_or_default();
-    let pem = |key: &str| {
-        data.get(key)
-            .with_context(|| format!("the Secret {name} lacks {key}"))
-    };
-    Ok(Credentials::from_pem(
-        &pem("ca.crt")?.0,
-        &pem("tls.crt")?.0,
-        &pem("tls.key")?.0,
-    )?)
 }

@@ -426,12 +426,20 @@ spec:
                         - at
                         - path
                         type: object
+                      standby:
+                        description: |-
+                          Start a new cluster as a standby for a live migration: it keeps the revisions of the backup, and refuses clients until
+                          `kubectl mainstay migrate switch` opens it. A later change of this field neither opens nor closes the cluster.
+                          The backup of a standby always gives a standby. Default: `false`.
+                        type: boolean
                     type: object
                     x-kubernetes-validations:
                     - message: set exactly one of restoreFrom.backup and restoreFrom.from, or restoreFrom.archive.schedule
                       rule: '[has(self.backup), has(self.from), has(self.archive) && has(self.archive.schedule)].exists_one(given, given)'
                     - message: 'a backup has no archive: name a schedule, or the folder of the archive in restoreFrom.from'
                       rule: '!has(self.backup) || !has(self.archive)'
+                    - message: 'a standby needs the revisions of its source, but a restore from an archive raises them: use a backup'
+                      rule: '!has(self.standby) || !self.standby || !has(self.archive)'
                 type: object
               commonLabels:
                 additionalProperties:
@@ -2232,7 +2240,7 @@ spec:
                 type: string
               conditions:
                 description: |-
-                  `Available`, `Reconciling`, `Stalled`, `Degraded`, `TLSReady`, `QuorumLost`, `Ready` and `Colocated`. A hibernated or
+                  `Available`, `Reconciling`, `Stalled`, `Degraded`, `TLSReady`, `QuorumLost`, `Ready`, `Colocated` and `Standby`. A hibernated or
                   paused cluster is `Ready`, because it matches the spec.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.

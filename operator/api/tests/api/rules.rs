@@ -338,6 +338,16 @@ fn restore_from_can_be_added_corrected_and_removed() {
 }
 
 #[test]
+fn a_standby_cannot_come_from_an_archive() {
+    let create = |source: Value| on_create(json!({ "bootstrap": { "restoreFrom": source } }));
+    let archive = |standby| json!({ "archive": { "schedule": "s" }, "standby": standby });
+    assert_rejected(create(archive(true)), "a standby needs the revisions");
+    for source in [archive(false), json!({ "backup": "b", "standby": true })] {
+        assert_eq!(create(source), Vec::<String>::new());
+    }
+}
+
+#[test]
 fn a_backup_has_one_destination_and_cannot_change() {
     let volume = json!({ "volume": { "claimName": "backups" } });
     let s3 = json!({ "s3": { "bucket": "backups" } });

@@ -28,6 +28,8 @@ pub const LIMIT_TOO_HIGH: &str = "LimitTooHigh";
 pub const STORE_MISSING: &str = "StoreMissing";
 /// The store belongs to an earlier namespace with the same name.
 pub const OTHER_OWNER: &str = "StoreOfOtherOwner";
+/// The store refuses its clients, because it moves or has moved.
+pub const STORE_STANDBY: &str = "StoreStandby";
 /// The store has reached its quota or its memory.
 pub const STORE_FULL: &str = "StoreFull";
 /// All stores together have reached the quota of the cluster.
@@ -48,7 +50,7 @@ pub const DRIFTED: &str = "Drifted";
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::reconciler::sessions::AUTH_DISABLED;
+    use crate::reconciler::sessions::{AUTH_DISABLED, STANDBY};
 
     #[test]
     fn the_readme_explains_every_reason() {
@@ -69,6 +71,8 @@ mod tests {
             LIMIT_TOO_HIGH,
             STORE_MISSING,
             OTHER_OWNER,
+            STANDBY,
+            STORE_STANDBY,
             STORE_FULL,
             CLUSTER_FULL,
             CLUSTER_CORRUPT,

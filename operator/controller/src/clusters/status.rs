@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use mainstay_operator_api::condition::ConditionType;
 use mainstay_operator_api::{MainstayCluster, MainstayClusterStatus};
 
 use super::context::ClusterContext;
@@ -53,5 +54,28 @@ fn without_sizes_and_lags(status: &MainstayClusterStatus) -> MainstayClusterStat
         member.lag = None;
         member.db_size = None;
     }
+    for condition in &mut status.conditions {
+        if condition.type_ == ConditionType::Standby.to_string() {
+            condition.message.clear();
+        }
+    }
     status
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn the_lag_of_a_standby_can_wait_but_its_opening_cannot() {
+        let urgent = |status: &str, message: &str| {
+            let condition = json!({"type": "Standby", "status": status, "message": message,
+                "reason": "Standby", "lastTransitionTime": "2026-01-02T03:04:05Z"});
+            without_sizes_and_lags(&from_value(json!({"conditions": [condition]})).unwrap())
+        };
+        assert_eq!(urgent("True", "lag 1 s"), urgent("True", "lag 2 s"));
+        assert_ne!(urgent("True", ""), urgent("False", ""));
+    }
 }

@@ -31,6 +31,7 @@ const RESPONSE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// count as ready during the hibernation.
 pub const HIBERNATED: &str = "ClusterHibernated";
 pub const AUTH_DISABLED: &str = "AuthDisabled";
+pub const STANDBY: &str = "ClusterStandby";
 const UNAVAILABLE: &str = "ClusterUnavailable";
 
 /// The reason for a resource that needs authentication, while its cluster has none. If the spec enables authentication, the
@@ -151,7 +152,39 @@ impl Sessions {
             sessions: self,
             namespace,
         };
-        let cluster = Arc::new(reader.cluster(cluster).await?);
+        let found = reader.cluster(cluster).await?;
+        if found
+            .status
+            .as_ref()
+            .is_some_and(|status| status.is_standby())
+        {
+            let message = format!("MainstayCluster {cluster} is a standby: waiting until it opens");
+            return Err(SessionError::new(STANDBY, message));
+        }
+        self.connect(reader, found, identity).await
+    }
+
+    /// Like [`Sessions::open`] for the operator, but also for a standby, whose other stores may still serve their tenants.
+    pub async fn open_as_host(
+        &self,
+        namespace: &str,
+        cluster: &str,
+    ) -> Result<Session, SessionError> {
+        let reader = NamespaceReader {
+            sessions: self,
+            namespace,
+        };
+        let cluster = reader.cluster(cluster).await?;
+        self.connect(reader, cluster, &Identity::Operator).await
+    }
+
+    async fn connect(
+        &self,
+        reader: NamespaceReader<'_>,
+        cluster: MainstayCluster,
+        identity: &Identity,
+    ) -> Result<Session, SessionError> {
+        let (namespace, cluster) = (reader.namespace, Arc::new(cluster));
         let root = reader.certificate_of_root(&cluster).await?;
         let credentials = match identity {
             Identity::Operator => root,

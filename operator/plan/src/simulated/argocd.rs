@@ -114,6 +114,8 @@ fn temporary_problems_are_not_shown_as_degraded() {
     let rows = [
         ("True", "Reconciled", "Healthy"),
         ("False", "ClusterUnavailable", "Progressing"),
+        ("False", "ClusterStandby", "Progressing"),
+        ("False", "StoreStandby", "Progressing"),
         ("False", "SecretForeign", "Degraded"),
     ];
     for (status, reason, expected) in rows {

@@ -203,6 +203,7 @@ impl World {
                 version: "3.7.1".to_owned(),
                 release: release.map(str::to_owned),
                 format: reports_format.then_some(self.format),
+                standby: self.standby,
                 leader: raft.leader,
                 term: raft.term,
                 applied,

@@ -23,6 +23,7 @@ mod refused_objects;
 mod replaced_data;
 mod restores;
 mod security;
+mod standbys;
 mod stuck_members;
 mod volumes;
 mod way_back;

@@ -9,7 +9,7 @@ use mainstay_operator_api::{MainstayClusterSpec, MainstayClusterStatus, annotati
 use crate::StepResults;
 use crate::observed::{
     Alarm, AlarmKind, AuthView, Backup, Cluster, LoadedCertificate, Member, Plane, RestoreView,
-    StoredRecord, TlsView, Workload,
+    Standby, StoredRecord, TlsView, Workload,
 };
 use crate::record::Record;
 use crate::simulated::drain::Drain;
@@ -158,6 +158,8 @@ pub struct World {
     pub crashing_versions: BTreeSet<String>,
     /// The format that the data of the members has.
     pub format: u32,
+    /// What the members report. Scenarios set it in place of `migrate`.
+    pub standby: Option<Standby>,
     /// Storage classes that do not exist.
     pub absent_classes: BTreeSet<String>,
     /// Ordinals whose pods are unschedulable.
@@ -231,6 +233,7 @@ impl World {
             missing_images: BTreeSet::new(),
             crashing_versions: BTreeSet::new(),
             format: 1,
+            standby: None,
             absent_classes: BTreeSet::new(),
             unschedulable: BTreeSet::new(),
             reachable: true,

@@ -43,7 +43,14 @@ fn drop_earlier(patch: &mut Value, earlier: &Value) {
 pub async fn request(target: &Target, name: &str, source: &Source) -> Result<()> {
     let api = target.clusters();
     let mut restore_from = serde_json::to_value(&source.restore_from)?;
-    let current = serde_json::to_value(target.cluster(name).await?.spec)?;
+    let current = target.cluster(name).await?;
+    if current.status.is_some_and(|status| status.is_standby()) {
+        bail!(
+            "{name} is a standby, so another copy may serve. Restore into a new cluster, or first run kubectl mainstay \
+             migrate open"
+        );
+    }
+    let current = serde_json::to_value(current.spec)?;
     drop_earlier(&mut restore_from, &current["bootstrap"]["restoreFrom"]);
     let spec =
         json!({"paused": false, "hibernated": false, "bootstrap": {"restoreFrom": restore_from}});

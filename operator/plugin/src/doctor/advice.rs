@@ -66,6 +66,13 @@ const RECOVER: Row = (
 
 const ADVICE: &[(Reason, &[Row])] = &[
     (
+        Reason::Standby,
+        &[(
+            "the state of the migration; with --from-endpoints, also that of the source",
+            "kubectl mainstay -n NAMESPACE migrate status CLUSTER",
+        )],
+    ),
+    (
         Reason::DeletionRefused,
         &[
             (
@@ -330,6 +337,7 @@ mod tests {
 
     /// Reasons for normal states, and for states that end by themselves.
     const NEEDS_NO_ACTION: &[Reason] = &[
+        Reason::Opened,
         Reason::Reconciled,
         Reason::QuorumServes,
         Reason::Bootstrapping,

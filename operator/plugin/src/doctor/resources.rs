@@ -77,11 +77,11 @@ fn section(title: &str, rows: impl Iterator<Item = String>) -> String {
     lines.iter().map(|line| format!("{line}\n")).collect()
 }
 
-/// The reason and message of a store that is full, or whose cluster is.
+/// The reason and message of a store that is full or a standby, or whose cluster is full.
 fn refusal_of_writes(object: &DynamicObject) -> Option<(&str, &str)> {
     let ready = object.data.pointer("/status/conditions/0")?;
     let (reason, message) = (ready["reason"].as_str()?, ready["message"].as_str()?);
-    matches!(reason, "StoreFull" | "ClusterFull").then_some((reason, message))
+    matches!(reason, "StoreFull" | "ClusterFull" | "StoreStandby").then_some((reason, message))
 }
 
 fn is_ignored(object: &DynamicObject) -> bool {

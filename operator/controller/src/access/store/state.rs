@@ -44,7 +44,17 @@ pub fn of(store: &Store, excess: &[&str]) -> ReadyState {
             .chain(&store.alarms)
             .any(|it| it == state)
     };
-    if let Some((_, reason, message)) = REFUSALS.into_iter().find(|(state, ..)| has(state)) {
+    let refusal = REFUSALS.into_iter().find(|(state, ..)| has(state));
+    if store.standby {
+        let limit = refusal.map_or(String::new(), |(state, ..)| {
+            format!(" in the state {state}")
+        });
+        let message = format!(
+            "the store is a standby{limit}: it refuses its clients, because it moves into this cluster or has moved away"
+        );
+        return ReadyState::new(reason::STORE_STANDBY, message);
+    }
+    if let Some((_, reason, message)) = refusal {
         return ReadyState::new(reason, message);
     }
     if excess.is_empty() {
@@ -64,4 +74,20 @@ pub fn quota_used_percent(store: &Store) -> Option<u32> {
         .saturating_mul(100)
         .checked_div(store.settings.quota_bytes)?;
     u32::try_from(percent).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_standby_is_not_ready_and_names_a_reached_limit() {
+        let mut store = Store::default();
+        store.standby = true;
+        assert!(!of(&store, &[]).is_ready());
+        store.reached_limits.push("OVER-MEMORY".to_owned());
+        let state = of(&store, &["quota"]);
+        assert_eq!(state.reason, reason::STORE_STANDBY);
+        assert!(state.message.contains("OVER-MEMORY"));
+    }
 }

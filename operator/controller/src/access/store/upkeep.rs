@@ -19,7 +19,7 @@ use crate::access::error::Error;
 use crate::access::reconciler::{CHECK_INTERVAL, RETRY_INTERVAL};
 use crate::reconciler::context::Context;
 use crate::reconciler::metrics::ObjectName;
-use crate::reconciler::sessions::{HIBERNATED, Identity};
+use crate::reconciler::sessions::HIBERNATED;
 use crate::reconciler::{begin, error_policy, finish, watches};
 
 const KIND: &str = "MainstayClusterStores";
@@ -71,10 +71,7 @@ async fn keep_up(
             record_first_sight(context, &cluster).await?;
         }
     }
-    let session = match sessions
-        .open(namespace, &name.name, &Identity::Operator)
-        .await
-    {
+    let session = match sessions.open_as_host(namespace, &name.name).await {
         Ok(session) if session.auth.enabled => session,
         // The conditions of the cluster and of its stores say why.
         Err(error) if error.reason != HIBERNATED => return Ok(RETRY_INTERVAL),

@@ -89,10 +89,10 @@ fn a_newer_format_closes_the_way_back() {
 fn only_formats_that_the_earlier_version_may_lack_count() {
     let mut world = cluster_of("0.3.0", 3);
     world.spec.version = "0.2.0".to_owned();
-    world.format = 3;
+    world.format = 4;
     assert_steps(&mut world, &[]);
-    assert_refused(&world, "the cluster uses format 3");
-    world.format = 2;
+    assert_refused(&world, "the cluster uses format 4");
+    world.format = 3;
     world.settle();
     assert_runs(&world, "0.2.0");
 }
