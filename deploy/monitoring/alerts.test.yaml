@@ -455,3 +455,23 @@ tests:
           - exp_labels: {severity: warning, namespace: n, cluster: db, store: a, limit: OVER-MEMORY}
             exp_annotations:
               summary: The store a of cluster n/db is in the state OVER-MEMORY.
+  - name: a standby is behind, but not because of one member, and not after it has moved away
+    interval: 1m
+    input_series:
+      - series: mainstay_standby_lag_seconds{job="mainstay", namespace="n", cluster="db", pod="db-0", store="default"}
+        values: 0+60x5
+      - series: mainstay_standby_lag_seconds{job="mainstay", namespace="n", cluster="db", pod="db-0", store="current"}
+        values: 0.2x5
+      - series: mainstay_standby_lag_seconds{job="mainstay", namespace="n", cluster="db", pod="db-1", store="current"}
+        values: 0+60x5
+      - series: mainstay_standby_revision{job="mainstay", namespace="n", cluster="db", pod="db-0", store="moved"}
+        values: 700x5
+    alert_rule_test:
+      - alertname: MainstayStandbyBehind
+        eval_time: 2m
+      - alertname: MainstayStandbyBehind
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: n, cluster: db, store: default}
+            exp_annotations:
+              summary: The standby default of cluster n/db is more than 30 seconds behind its source.

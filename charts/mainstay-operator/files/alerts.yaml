@@ -43,6 +43,13 @@ groups:
           severity: warning
         annotations:
           summary: "The store {{ $labels.store }} of cluster {{ $labels.namespace }}/{{ $labels.cluster }} is in the state {{ $labels.limit }}."
+      - alert: MainstayStandbyBehind
+        expr: min by (namespace, cluster, store) (mainstay_standby_lag_seconds{job="mainstay"}) > 30
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The standby {{ $labels.store }} of cluster {{ $labels.namespace }}/{{ $labels.cluster }} is more than 30 seconds behind its source."
       - alert: MainstaySpaceLow
         expr: etcd_mvcc_db_total_size_in_bytes{job="mainstay"} / etcd_server_quota_backend_bytes{job="mainstay"} > 0.85
         for: 10m
