@@ -3,7 +3,7 @@
 
 mod disasters;
 mod migration;
-mod terminal;
+pub(crate) mod terminal;
 mod under_load;
 
 use anyhow::Result;

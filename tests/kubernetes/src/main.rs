@@ -99,7 +99,7 @@ struct ScopeArguments {
     #[arg(long, group = "scope")]
     core: bool,
     /// Only users, roles and key sets; with --core, both groups of tests run on one node
-    #[arg(long, conflicts_with_all = ["backups", "cert_manager", "long", "platform", "upgrade"])]
+    #[arg(long, conflicts_with_all = ["backups", "cert_manager", "long", "migration", "platform", "upgrade"])]
     access: bool,
     /// Only backups
     #[arg(long, group = "scope")]
@@ -107,6 +107,9 @@ struct ScopeArguments {
     /// Only the sample for cert-manager, with the controllers of cert-manager
     #[arg(long, group = "scope")]
     cert_manager: bool,
+    /// Only the live migration from etcd
+    #[arg(long, group = "scope")]
+    migration: bool,
     /// Only the upgrade of a host from the previous release
     #[arg(long, group = "scope")]
     upgrade: bool,
@@ -129,6 +132,7 @@ impl ScopeArguments {
             (self.access, TestScope::Access),
             (self.backups, TestScope::Backups),
             (self.cert_manager, TestScope::CertManager),
+            (self.migration, TestScope::Migration),
             (self.upgrade, TestScope::Upgrade),
             (self.long, TestScope::Long),
         ];

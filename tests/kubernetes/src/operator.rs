@@ -13,6 +13,7 @@ mod etcdctl;
 mod install;
 pub(crate) mod load;
 mod members;
+mod migration;
 mod plugin;
 mod s3;
 mod same_name;
@@ -64,15 +65,17 @@ pub enum TestScope {
     Core,
     /// The sample for cert-manager, with the controllers of cert-manager.
     CertManager,
+    /// A running etcd moves in.
+    Migration,
     /// A host of the previous release, with an archive, gets this operator and then new members.
     Upgrade,
     /// Users, roles and key sets.
     Access,
     /// Backups, on a cluster with one member.
     Backups,
-    /// All of the above except `Platform`, `CertManager` and `Upgrade`, and more scenarios.
+    /// All of the above except `Platform`, `CertManager`, `Migration` and `Upgrade`, and more scenarios.
     Standard,
-    /// Like `Standard`, with more measurements and all samples, including that for cert-manager.
+    /// Like `Standard`, with more measurements, `Migration`, and all samples, including that for cert-manager.
     Long,
 }
 
@@ -93,6 +96,9 @@ pub fn run(
         next_image.write_temporary()?,
         scenarios::manual::write_archive()?,
     ];
+    if matches!(scope, TestScope::Migration | TestScope::Long) {
+        images.push(migration::etcd::write_archive()?);
+    }
     if scope >= TestScope::Backups {
         images.push(s3::write_archive(&programs.s3_server)?);
     }
@@ -167,9 +173,12 @@ fn add_cases(node: &Stage<Node>, options: &Options, programs: &Programs, scope: 
     if matches!(scope, TestScope::CertManager | TestScope::Long) {
         scenarios::cert_manager(&installed, options.folder.clone(), programs.clone());
     }
+    if matches!(scope, TestScope::Migration | TestScope::Long) {
+        migration::add_cases(&installed);
+    }
     if !matches!(
         scope,
-        TestScope::Access | TestScope::CertManager | TestScope::Upgrade
+        TestScope::Access | TestScope::CertManager | TestScope::Migration | TestScope::Upgrade
     ) {
         let cluster = installed.map(|kubectl| Cluster::new(kubectl, "db"));
         let volumes = options.folder.volumes();

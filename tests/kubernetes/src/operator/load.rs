@@ -74,7 +74,7 @@ impl Load {
         let recorder = Arc::new(Recorder::default());
         let (stop, _) = watch::channel(false);
         let (stop_collector, _) = watch::channel(false);
-        let collector = Collector::spawn(service.connect()?, stop_collector.subscribe());
+        let collector = Collector::spawn(vec![service.connect()?], stop_collector.subscribe());
         let config = LoadConfig {
             clients: CLIENTS,
             pause: 20,
