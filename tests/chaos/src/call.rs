@@ -8,6 +8,9 @@ use tonic::{Code, Status};
 
 use crate::{connection::Connection, convert};
 
+const STANDBY_REFUSAL: &str = "there is no connection available";
+const FENCE_REFUSAL: &str = "etcdserver: corrupt cluster";
+
 /// Sends the request once and waits at most `timeout` for the response.
 pub async fn execute(connection: &Connection, request: &Request, timeout: Duration) -> Outcome {
     let response = async {
@@ -84,7 +87,7 @@ async fn send_other(connection: &Connection, request: &Request) -> Answer {
     }
 }
 
-/// Two kinds of errors prove that the request had no effect: a refused connection, and a status code that
+/// Two kinds of errors prove that the request had no effect: a refused connection, and a status that
 /// means a rejection. The server can reject a request before the Raft proposal, or while it applies the log
 /// entry. After any other error the outcome is unknown.
 fn classify(status: &Status) -> Outcome {
@@ -99,6 +102,8 @@ fn classify(status: &Status) -> Outcome {
         | Code::PermissionDenied
         | Code::Unauthenticated
         | Code::Unimplemented) => format!("{code:?}"),
+        Code::Unavailable if message == STANDBY_REFUSAL => "Standby".to_owned(),
+        Code::DataLoss if message == FENCE_REFUSAL => "Fenced".to_owned(),
         _ if is_connection_refused(status) => "ConnectionRefused".to_owned(),
         code => {
             let message = format!("{code:?}: {message}");

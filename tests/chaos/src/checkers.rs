@@ -20,7 +20,7 @@ pub struct Check {
 /// run.
 #[must_use]
 pub fn run(history: &History) -> Vec<Check> {
-    run_with_notes(history, &mut Tally::default())
+    run_with_notes(history, &mut Tally::quiet())
 }
 
 fn run_with_notes(history: &History, tally: &mut Tally) -> Vec<Check> {

@@ -2,9 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_model::{Operation, Outcome, Request};
+use anyhow::bail;
+use mainstay_model::{Operation, Outcome, Request, Response};
+use tokio::time::Instant;
 
-use crate::{call, connection::Connection, recorder::Recorder};
+use crate::{call, cluster::HEAL_TIMEOUT, connection::Connection, recorder::Recorder};
 
 /// A client waits this long after an error. Without the pause it would send thousands of requests per
 /// second to a dead member and fill the history with errors.
@@ -46,6 +48,31 @@ impl Client {
             tokio::time::sleep(PAUSE_AFTER_ERROR).await;
         }
         outcome
+    }
+
+    /// Sends requests until one succeeds, and records each. `request` gets a value that no other put has.
+    ///
+    /// # Errors
+    /// If none succeeds within [`HEAL_TIMEOUT`].
+    pub async fn insist(
+        &mut self,
+        mut request: impl FnMut(&str) -> Request,
+    ) -> anyhow::Result<Response> {
+        let deadline = Instant::now() + HEAL_TIMEOUT;
+        loop {
+            let request = request(&self.next_value());
+            match self.call(request.clone()).await {
+                Outcome::Ok(response) => return Ok(response),
+                last if Instant::now() > deadline => bail!("{request:?} never succeeds: {last:?}"),
+                _ => {}
+            }
+        }
+    }
+
+    /// A unique value for the next request.
+    #[must_use]
+    pub fn next_value(&self) -> String {
+        format!("c{}-{}", self.id, self.turn)
     }
 
     /// Like [`Client::call`], but without the pause after an error.

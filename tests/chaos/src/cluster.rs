@@ -221,13 +221,15 @@ impl Cluster {
     /// # Errors
     /// Unless [`Setup::has_certificates`] is set.
     pub fn act_as(&mut self, name: &str) -> anyhow::Result<()> {
-        let certificates = self
-            .certificates
-            .as_ref()
-            .context("the cluster has no TLS")?;
+        let certificates = self.certificates().context("the cluster has no TLS")?;
         self.identity = Some(certificates.identity(name)?);
         self.probes = self.connect()?;
         Ok(())
+    }
+
+    #[must_use]
+    pub fn certificates(&self) -> Option<&Certificates> {
+        self.certificates.as_ref()
     }
 
     fn free_port(&mut self) -> anyhow::Result<u16> {

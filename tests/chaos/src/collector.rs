@@ -27,10 +27,11 @@ pub struct Collector {
 }
 
 impl Collector {
+    /// In a migration there is a connection to one member of each cluster. They take turns when the stream ends.
     #[must_use]
-    pub fn spawn(connection: Connection, stop: watch::Receiver<bool>) -> Collector {
+    pub fn spawn(connections: Vec<Connection>, stop: watch::Receiver<bool>) -> Collector {
         let last_revision = Arc::new(AtomicI64::new(1));
-        let task = tokio::spawn(collect(connection, Arc::clone(&last_revision), stop));
+        let task = tokio::spawn(collect(connections, Arc::clone(&last_revision), stop));
         Collector {
             last_revision,
             task,
@@ -51,22 +52,23 @@ impl Collector {
 }
 
 async fn collect(
-    connection: Connection,
+    connections: Vec<Connection>,
     last_revision: Arc<AtomicI64>,
     mut stop: watch::Receiver<bool>,
 ) -> MemberLog {
     let mut log = MemberLog {
-        member: connection.member,
+        member: connections[0].member,
         label: "live".to_owned(),
         from: 2,
         through: 1,
         events: Vec::new(),
     };
-    while !*stop.borrow() {
+    let mut turns = connections.iter().cycle();
+    while let Some(connection) = turns.next().filter(|_| !*stop.borrow()) {
         tokio::select! {
             // The stream breaks when the member dies. Events arrive in complete revisions, so the
             // next stream continues after the last revision received.
-            _ = follow(&connection, &mut log, &last_revision) => {}
+            _ = follow(connection, &mut log, &last_revision) => {}
             _ = stop.changed() => {}
         }
         if !*stop.borrow() {

@@ -31,7 +31,7 @@ pub struct Flags {
     /// Size of the data (snapshot)
     #[arg(long, default_value_t = 200)]
     pub megabytes: u64,
-    /// Ten times as many clients for ten times as long (abuse, unauthenticated); more cases and more data (disks)
+    /// Ten times as many clients for ten times as long (abuse, unauthenticated); more cases and more data (disks); each kill in each move (migrate)
     #[arg(long)]
     pub long: bool,
     /// Send a heartbeat every 10 ms, and fail after 50 ms without one; needs an idle machine (abuse, unauthenticated)
@@ -43,7 +43,7 @@ pub struct Flags {
     /// How many schedules run; their seeds count up from --seed (half)
     #[arg(long, default_value_t = 3)]
     pub seeds: u64,
-    /// How many clusters run at the same time (patterns, half, disks, files, names)
+    /// How many clusters run at the same time (patterns, half, disks, files, names; at most 2 in migrate)
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=24))]
     pub jobs: u32,
     /// all, three, five, one-way, named, a name such as chained, or broken links such as '3:AB,C>A'; can be repeated (patterns)
@@ -142,9 +142,10 @@ impl Options {
             bin: server::dev_build()?,
             planted_bin: PathBuf::new(),
         };
+        let needs_planted = suites.contains(&"planted") || suites.contains(&"migrate");
         options.planted_bin = match env::var_os("MAINSTAY_PLANTED_BIN") {
             Some(program) => program.into(),
-            None if suites.contains(&"planted") && !options.is_etcd() => server::planted_build()?,
+            None if needs_planted && !options.is_etcd() => server::planted_build()?,
             None => options.bin.clone(),
         };
         if !options.bin.is_file() {

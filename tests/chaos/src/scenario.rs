@@ -9,6 +9,7 @@ pub mod files;
 pub mod half;
 pub mod malformed;
 pub mod members;
+pub mod migrate;
 pub mod names;
 pub mod patterns;
 pub mod planted;
@@ -44,6 +45,11 @@ pub const SUITES: &[Suite] = &[
         name: "stores",
         about: "the same with three stores, each with its own history; the first store after a rolling upgrade",
         cases: stores::cases,
+    },
+    Suite {
+        name: "migrate",
+        about: "clients use both clusters of a live migration, while the command and the leaders are killed",
+        cases: migrate::cases,
     },
     Suite {
         name: "patterns",

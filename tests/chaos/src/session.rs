@@ -23,10 +23,12 @@ use crate::{
     client::Client,
     cluster::{Cluster, HEAL_TIMEOUT, Setup},
     collector::{self, Collector},
+    connection::Connection,
     lease_load, load,
     load::{LoadConfig, SharedLeases},
     options::Options,
     recorder::Recorder,
+    route::Routes,
     tally::Tally,
     watch_load,
 };
@@ -62,6 +64,8 @@ pub struct Session {
     pub recorder: Arc<Recorder>,
     pub directory: PathBuf,
     config: LoadConfig,
+    /// `None` if the clients use only `cluster`.
+    routes: Option<Routes>,
     excused_rules: Vec<Rule>,
     collectors: Vec<Collector>,
     tasks: Vec<JoinHandle<()>>,
@@ -114,6 +118,22 @@ impl Session {
         config: LoadConfig,
         random: &mut StdRng,
     ) -> anyhow::Result<Session> {
+        Session::with_routes(cluster, None, options, directory, recorder, config, random)
+    }
+
+    /// Like [`Session::on`]. With routes, the clients use two clusters, and [`Session::cluster`] must be the one that serves at the end.
+    ///
+    /// # Errors
+    /// See [`Cluster::connect`].
+    pub fn with_routes(
+        cluster: Cluster,
+        routes: Option<Routes>,
+        options: &Options,
+        directory: PathBuf,
+        recorder: Recorder,
+        config: LoadConfig,
+        random: &mut StdRng,
+    ) -> anyhow::Result<Session> {
         let (stop_load, _) = watch::channel(false);
         let (stop_collectors, _) = watch::channel(false);
         let mut session = Session {
@@ -121,15 +141,17 @@ impl Session {
             recorder: Arc::new(recorder),
             directory,
             config,
+            routes,
             excused_rules: options.excused_rules(),
             collectors: Vec::new(),
             tasks: Vec::new(),
             stop_load,
             stop_collectors,
         };
-        for connection in session.cluster.connect()? {
+        for member in 0..session.cluster.members.len() {
+            let connections = session.connect(Some(member))?;
             let stop = session.stop_collectors.subscribe();
-            session.collectors.push(Collector::spawn(connection, stop));
+            session.collectors.push(Collector::spawn(connections, stop));
         }
         session.start_load(random.random())?;
         Ok(session)
@@ -140,12 +162,27 @@ impl Session {
     /// # Errors
     /// See [`Cluster::connect`].
     pub fn client(&self, id: u32, member: Option<usize>) -> anyhow::Result<Client> {
-        let mut connections = self.cluster.connect()?;
-        if let Some(member) = member {
-            connections = vec![connections.swap_remove(member)];
-        }
+        let connections = self.connect(member)?;
         let (recorder, timeout) = (Arc::clone(&self.recorder), self.config.timeout);
         Ok(Client::new(id, recorder, connections, timeout))
+    }
+
+    fn connect(&self, member: Option<usize>) -> anyhow::Result<Vec<Connection>> {
+        match (&self.routes, member) {
+            (Some(routes), _) => routes.connect(member),
+            (None, Some(member)) => Ok(vec![self.cluster.connect()?.swap_remove(member)]),
+            (None, None) => self.cluster.connect(),
+        }
+    }
+
+    /// The last revision that all collectors have.
+    #[must_use]
+    pub fn collected_revision(&self) -> i64 {
+        let revisions = self.collectors.iter().map(Collector::last_revision);
+        revisions
+            .map(|one| one.load(Ordering::Relaxed))
+            .min()
+            .unwrap_or(0)
     }
 
     /// Starts a task. [`Session::finish`] waits for it.
@@ -169,7 +206,7 @@ impl Session {
             }
         }
         for id in FIRST_WATCHER..FIRST_WATCHER + config.watchers {
-            let (connections, stop) = (self.cluster.connect()?, self.stop_load.subscribe());
+            let (connections, stop) = (self.connect(None)?, self.stop_load.subscribe());
             let recorder = Arc::clone(&self.recorder);
             self.spawn(watch_load::run(id, connections, recorder, seed, stop));
         }

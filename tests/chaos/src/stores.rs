@@ -4,7 +4,10 @@ use std::{
     io,
     net::{IpAddr, Ipv4Addr},
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use hyper_util::rt::TokioIo;
@@ -28,7 +31,10 @@ pub struct Certificates {
 
 /// The certificate of a client.
 #[derive(Clone, Debug)]
-pub struct Identity(Arc<ClientConfig>);
+pub struct Identity {
+    config: Arc<ClientConfig>,
+    is_withheld: Arc<AtomicBool>,
+}
 
 impl Certificates {
     /// # Errors
@@ -66,7 +72,30 @@ impl Certificates {
             .with_root_certificates(roots)
             .with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(key.as_bytes())?)?;
         config.alpn_protocols = vec![b"h2".to_vec()];
-        Ok(Identity(Arc::new(config)))
+        Ok(Identity {
+            config: Arc::new(config),
+            is_withheld: Arc::default(),
+        })
+    }
+
+    /// Writes a certificate of root. Returns the flags with which a command uses it, without their dashes.
+    ///
+    /// # Errors
+    /// If the files cannot be written.
+    pub fn root_flags(&self, directory: &Path) -> anyhow::Result<Vec<String>> {
+        let leaf = Leaf {
+            common_name: ROOT.to_owned(),
+            ..Leaf::default()
+        };
+        let files = self.authority.write(directory, ROOT, &leaf)?;
+        let flags = [
+            ("cacert", &self.ca),
+            ("cert", &files.cert),
+            ("key", &files.key),
+        ];
+        Ok(flags
+            .map(|(name, path)| format!("{name}={}", path.display()))
+            .into())
     }
 }
 
@@ -77,13 +106,23 @@ impl std::fmt::Debug for Certificates {
 }
 
 impl Identity {
+    /// While the certificate is withheld, its clients cannot connect. Before its store exists, it would select the default store.
+    pub fn set_withheld(&self, is_withheld: bool) {
+        self.is_withheld.store(is_withheld, Ordering::Relaxed);
+    }
+
     /// A channel to a port on loopback. Its first request connects.
     #[must_use]
     pub fn channel(&self, endpoint: &Endpoint, port: u16) -> Channel {
-        let connector = TlsConnector::from(self.0.clone());
+        let connector = TlsConnector::from(self.config.clone());
+        let is_withheld = self.is_withheld.clone();
         endpoint.connect_with_connector_lazy(tower::service_fn(move |_| {
             let connector = connector.clone();
+            let is_withheld = is_withheld.load(Ordering::Relaxed);
             async move {
+                if is_withheld {
+                    return Err(io::ErrorKind::ConnectionRefused.into());
+                }
                 let address = IpAddr::from(Ipv4Addr::LOCALHOST);
                 let stream = TcpStream::connect((address, port)).await?;
                 stream.set_nodelay(true)?;
