@@ -166,6 +166,7 @@ errors! {
     // After this text, etcd's Go client repeats even a write, at its next endpoint.
     Standby => Unavailable, "there is no connection available";
     StandbyDiverged => FailedPrecondition, "mainstay: the events do not continue the history of the standby";
+    OtherStore => FailedPrecondition, "mainstay: another store has this name now";
     StoreSwitching => FailedPrecondition, "mainstay: the store is in a switch; end that with `migrate switch`, `cancel` or `open`";
     InvalidStandbyState => InvalidArgument, "mainstay: the state of a standby needs a known phase and a new version";
     DamagedBackup => InvalidArgument, "mainstay: the leases, users or alarms of the backup are damaged";

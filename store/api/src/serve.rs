@@ -1,5 +1,7 @@
 //! Serves connections: HTTP/2 for gRPC, HTTP/1 for the rest, and websockets.
 
+mod rotation;
+
 use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -13,9 +15,11 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use mainstay_transport::{RemoteAddress, Slot, host_network};
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::Notify;
 use tokio::time::sleep;
 use tracing::Instrument;
 
+use self::rotation::SentAway;
 use crate::context::Context;
 use crate::dispatch::{self, header_bytes};
 use crate::gateway::UpgradeTask;
@@ -39,6 +43,7 @@ pub struct Api {
     client_limiter: Arc<CpuLimiter>,
     /// The same at the metrics URLs.
     metrics_limiter: Arc<CpuLimiter>,
+    sent_away: Arc<SentAway>,
 }
 
 /// What the listener knows about a connection.
@@ -85,6 +90,7 @@ impl Api {
             context,
             client_limiter: CpuLimiter::new(),
             metrics_limiter: CpuLimiter::new(),
+            sent_away: Arc::default(),
         }
     }
 
@@ -149,6 +155,18 @@ impl Api {
     where
         I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
+        let address = info.remote.ip();
+        if listener != Listener::Metrics {
+            self.sent_away.hold(&context, address).await;
+        }
+        let leave = Arc::new(Notify::new());
+        let (left, of_store) = (leave.clone(), context.clone());
+        let stop = async {
+            tokio::select! {
+                () = stop => {}
+                () = left.notified() => self.sent_away.add(&of_store, address),
+            }
+        };
         let connection = ConnectionState::of_client(context.budget.clone(), info.remote);
         if info
             .certificate_name
@@ -176,6 +194,9 @@ impl Api {
             WriteBuffer::new(io, buffering.clone(), &context.budget.waiting_buffers);
         let service = service_fn(move |mut request: Request<Incoming>| {
             let (context, connection, task) = (context.clone(), state.clone(), task.clone());
+            if rotation::must_leave(&context, &request) {
+                leave.notify_one();
+            }
             info.add_to(request.extensions_mut());
             let slot = info.slot.as_ref().filter(|slot| !slot.is_active()).cloned();
             let buffering = (request.version() == Version::HTTP_2).then(|| buffering.clone());

@@ -85,7 +85,7 @@ impl BatchContext<'_> {
                     &mut context,
                     self.members,
                     self.tenant,
-                    &|bytes| self.space.allows(quota, bytes),
+                    &|bytes| self.space.allows_standby(quota, bytes),
                     &body,
                 )
             })

@@ -100,7 +100,7 @@ fn format_of(store: u64, body: &Body) -> Format {
     match body {
         Body::Replay(_) => Format::Standbys,
         Body::StoreChange(request) => match request.change {
-            Some(Change::SetStandby(_)) => Format::Standbys,
+            Some(Change::SetStandby(_) | Change::DeleteStandby(_)) => Format::Standbys,
             Some(Change::FinishRestore(finish)) if finish.standby => Format::Standbys,
             _ => Format::Stores,
         },

@@ -33,6 +33,11 @@ impl Quota {
         Quota { bytes }
     }
 
+    /// A standby leaves the last tenth of a cluster to the stores that serve.
+    pub fn for_standbys(self) -> i64 {
+        self.bytes.map_or(i64::MAX, |quota| quota / 10 * 9)
+    }
+
     pub fn allows(self, bytes: i64) -> bool {
         self.bytes.is_none_or(|quota| bytes < quota)
     }
@@ -62,11 +67,15 @@ impl Space {
         }
     }
 
-    /// Whether a store of this size is below both quotas.
-    pub(crate) fn allows(self, of_cluster: Quota, bytes: i64) -> bool {
-        !self.is_cluster_full
-            && of_cluster.allows(bytes.saturating_add(self.bytes_of_others))
-            && self.own_quota.is_none_or(|quota| quota.allows(bytes))
+    /// Whether a standby of this size can grow.
+    pub(crate) fn allows_standby(self, of_cluster: Quota, bytes: i64) -> bool {
+        let total = bytes.saturating_add(self.bytes_of_others);
+        match self.own_quota {
+            Some(own) => {
+                own.allows(bytes) && !self.is_cluster_full && total < of_cluster.for_standbys()
+            }
+            None => of_cluster.allows(total),
+        }
     }
 
     /// Refuses a command that an active alarm forbids or that would exceed the quota. If the command

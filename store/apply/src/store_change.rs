@@ -43,6 +43,14 @@ impl Applier {
                 self.check_not_switching(*ids.first().ok_or(StoreRefusal::NotFound)?)?;
                 (None, ids)
             }
+            Change::DeleteStandby(id) => {
+                let found = self
+                    .tenants
+                    .get(*id)
+                    .filter(|tenant| tenant.is_standby() && !tenant.is_default());
+                self.check_not_switching(found.ok_or(StoreRefusal::Changed)?.id)?;
+                (None, vec![*id])
+            }
             Change::BeginRestore(settings) => {
                 let row = self.new_row(settings, command.proposer.max(1))?;
                 (Some(row), self.loading_as(&settings.name))
@@ -87,6 +95,8 @@ impl Applier {
         restored_by: u64,
     ) -> Result<StoreRow, StoreRefusal> {
         self.tenants.check_new(settings)?;
+        // The switch of a whole cluster would leave the store behind.
+        self.check_not_switching(DEFAULT_STORE)?;
         Ok(StoreRow {
             id: self.writers.last_id + 1,
             settings: Some(settings.clone()),

@@ -39,7 +39,7 @@ pub enum Failure {
 }
 
 const TEXTS: [(&str, Failure); 11] = [
-    ("need a newer release", Failure::Unavailable),
+    ("standbys need a", Failure::Unavailable),
     ("too many requests", Failure::Unavailable),
     ("database space exceeded", Failure::Full),
     ("exceed its memory", Failure::Full),

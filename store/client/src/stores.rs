@@ -197,11 +197,22 @@ impl Stores {
 
     /// Deletes the store with all its data.
     pub async fn delete(&self, name: &str) -> Result<(), Error> {
+        self.send_delete(name, false).await
+    }
+
+    /// Like [`Stores::delete`], but fails unless the store is a standby.
+    pub async fn delete_standby(&self, name: &str) -> Result<(), Error> {
+        // An older release would ignore the condition, and fails here.
+        crate::migration::check(&self.client, &admin::CheckRequest::default()).await?;
+        self.send_delete(name, true).await
+    }
+
+    async fn send_delete(&self, name: &str, only_standby: bool) -> Result<(), Error> {
         let send = |channel| {
             let name = name.to_owned();
             async move {
                 Stub::new(channel)
-                    .delete(admin::DeleteStoreRequest { name })
+                    .delete(admin::DeleteStoreRequest { name, only_standby })
                     .await
             }
         };

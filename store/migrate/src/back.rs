@@ -1,4 +1,4 @@
-//! `migrate back` and `migrate open`: close or open a store without a look at another cluster.
+//! Closes, opens or deletes a store without a look at another cluster.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use mainstay_client::maintenance::Snapshot;
@@ -8,7 +8,7 @@ use mainstay_proto::admin::{ExportClosedRequest, standby_state::Phase};
 use crate::Target;
 use crate::copy::BACKUP_SILENCE;
 use crate::report::say;
-use crate::store::{changed, new_state};
+use crate::store::{DEFAULT, changed, new_state};
 
 const MAY_BE_CLOSED: &str = "the store may be closed; run `migrate back` again, or `migrate open`";
 
@@ -100,4 +100,25 @@ pub async fn open(target: &Target, force: bool) -> Result<()> {
         "the standby has opened at revision {revision}"
     ));
     Ok(())
+}
+
+/// Deletes a standby. A repeated command must not delete a copy that serves again.
+pub async fn delete(target: &Target, during_switch: bool) -> Result<()> {
+    let store = target.find().await?.filter(|store| store.name != DEFAULT);
+    let store =
+        store.with_context(|| format!("there is no store {:?} to delete", target.name()))?;
+    let state = store.view().await?.state;
+    ensure!(
+        state.is_standby(),
+        "the store {} is no standby: it serves its clients",
+        store.name
+    );
+    if state.is_switching() {
+        ensure!(
+            during_switch,
+            "the store is in a switch, so it may have the only copy of the last writes; finish or cancel the switch, or add --during-switch if another copy serves"
+        );
+        store.set(state, changed(state, Phase::Following)).await?;
+    }
+    Ok(store.client.stores().delete_standby(&store.name).await?)
 }

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use mainstay_client::migration::Failure;
-use mainstay_proto::admin::standby_state::Phase;
+use mainstay_proto::admin::{StandbyState, standby_state::Phase};
 
 use crate::fence::Fence;
 use crate::report::{failure, say};
@@ -10,6 +10,9 @@ use crate::source::Source;
 use crate::store::{Store, changed};
 use crate::{SourceFlags, Target};
 
+const HAS_SERVED: &str = "the target has served clients, so the source may lack writes and must stay as it is; go back with a switch in the other direction, or with `migrate back`";
+const STILL_FENCED: &str =
+    "the standby will not open, but the source may still be fenced, and must run for a cancel";
 const TARGET_LOST: &str = "cannot make sure that the standby stays closed. If it is lost for good and has never opened, run `etcdctl alarm disarm` at etcd, or `migrate open` at a Mainstay source";
 
 pub async fn cancel(from: &SourceFlags, target: &Target) -> Result<()> {
@@ -19,36 +22,75 @@ pub async fn cancel(from: &SourceFlags, target: &Target) -> Result<()> {
         Failure::Unavailable => error.context(TARGET_LOST),
         _ => error,
     })?;
-    // A running switch must stop even if the source does not answer.
-    let number = hold(&standby).await?;
-    let lift = async {
-        let source = Source::connect(from, target).await?;
-        let fence = Fence::read(&source, number).await?;
-        // A new switch may have begun before the fence was read.
-        hold(&standby).await?;
-        fence.lift().await?;
-        anyhow::Ok(fence.was_raised())
+    let first = standby.view().await?.state;
+    ensure!(first.follows(), HAS_SERVED);
+    let source = match Source::connect(from, target).await {
+        Ok(source) => source,
+        Err(error) if failure(&error) == Failure::Unavailable => {
+            // A running switch must stop even if the source does not answer.
+            hold(&standby, first).await?;
+            return Err(error.context(STILL_FENCED));
+        }
+        Err(error) => return Err(error),
     };
-    match lift.await.context(
-        "the standby will not open, but the source may still be fenced, and must run for a cancel",
-    )? {
+    ensure!(
+        [0, source.identity()].contains(&first.source),
+        "the standby follows another cluster or store; check the --from- flags"
+    );
+    let mut was_raised = false;
+    let mut number = first.fence;
+    loop {
+        let fence = Fence::read(&source, number).await?;
+        let held = hold(
+            &standby,
+            StandbyState {
+                source: source.identity(),
+                fence: number,
+                ..first
+            },
+        )
+        .await?;
+        if std::mem::replace(&mut number, held.fence) != held.fence {
+            continue;
+        }
+        was_raised |= fence.was_raised();
+        let release = async {
+            fence.lift().await?;
+            standby.set(held, changed(held, Phase::Following)).await?;
+            // A switch that has fenced meanwhile leaves its fence to this command.
+            anyhow::Ok(!Fence::read(&source, number).await?.was_raised())
+        };
+        match release.await {
+            Ok(true) => break,
+            Err(error) if failure(&error) != Failure::Changed => {
+                return Err(error.context(STILL_FENCED));
+            }
+            Ok(false) | Err(_) => {}
+        }
+    }
+    match was_raised {
         true => say("cancelled: the fence is lifted, and the standby stays closed"),
         false => say("the source was not fenced, and the standby stays closed"),
     }
     Ok(())
 }
 
-/// Gives the standby a new version, so that no running switch can open it. Returns the number of its fence.
-async fn hold(standby: &Store) -> Result<u64> {
+/// Gives the standby a new version, so that no running switch can open it. Fails if it has opened since it had the state
+/// `first`, even if it is a standby again.
+async fn hold(standby: &Store, first: StandbyState) -> Result<StandbyState> {
     loop {
         let state = standby.view().await?.state;
-        ensure!(
-            state.follows(),
-            "the target has served clients, so the source may lack writes and must stay as it is; go back with a switch in the other direction, or with `migrate back`"
-        );
-        match standby.set(state, changed(state, Phase::Following)).await {
+        let is_same_move =
+            [0, first.source].contains(&state.source) && [0, state.fence].contains(&first.fence);
+        ensure!(state.follows() && is_same_move, HAS_SERVED);
+        let phase = if state.is_switching() {
+            Phase::Switching
+        } else {
+            Phase::Following
+        };
+        match standby.set(state, changed(state, phase)).await {
             Err(error) if failure(&error) == Failure::Changed => {}
-            held => return held.map(|state| state.fence),
+            held => return held,
         }
     }
 }

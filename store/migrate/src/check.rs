@@ -56,6 +56,9 @@ impl<'a> Findings<'a> {
             blockers: BTreeSet::new(),
             notes: BTreeSet::new(),
         };
+        if findings.members.is_some() {
+            findings.note("during the switch, writes to etcd fail with `corrupt cluster`, and clients must repeat them".to_owned());
+        }
         if has_auth {
             findings
                 .note("tokens are not copied, so clients with a password log in again".to_owned());

@@ -40,7 +40,17 @@ impl Etcd {
             "the source has version {:?}, but a live migration needs etcd 3.5 or later; upgrade it, or use --import-etcd-data",
             status.version
         );
-        client.access().users().await.map_err(explain)?;
+        client
+            .access()
+            .users()
+            .await
+            .map_err(|error| match Failure::of(&error) {
+                Failure::Unavailable => anyhow::Error::new(error).context(format!(
+                    "the member {:x} of etcd still runs, but has no quorum",
+                    status.member_id
+                )),
+                _ => explain(error),
+            })?;
         match client.stores().list().await {
             Ok(stores) if !stores.is_empty() => {
                 bail!("the source has stores, but is too old for standbys; upgrade it")

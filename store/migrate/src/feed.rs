@@ -135,9 +135,25 @@ impl Shared {
                 watch = None;
                 self.read_parts(&last, parts).await?
             } else {
-                let watch = watch.get_or_insert_with(|| self.source.client().feed(last.clone()));
-                watch.next().await.map_err(explain)?
+                match watch
+                    .get_or_insert_with(|| self.source.client().feed(last.clone()))
+                    .next()
+                    .await
+                {
+                    // A new stream repeats the last revision, from which a compaction can have removed events.
+                    Err(FeedError::Diverged(number))
+                        if number == last.number
+                            && !last.events.is_empty()
+                            && retry(|| self.source.compact_revision(1)).await? == number =>
+                    {
+                        last.events.clear();
+                        watch = None;
+                        continue;
+                    }
+                    next => next.map_err(explain)?,
+                }
             };
+            revisions.retain(|revision| revision.number > *self.last.borrow());
             revisions
                 .iter()
                 .try_for_each(|revision| self.spool.lock().push(revision))?;

@@ -126,7 +126,10 @@ impl Follower {
                 Ok(value) => return Ok(value),
                 Err(error) if failure(&error) == Failure::Changed => {
                     let state = retry(|| self.standby.view()).await?.state;
-                    ensure!(state.follows(), "another command has opened the standby");
+                    ensure!(
+                        state.follows() && state.source == self.source.identity(),
+                        "another command has opened the standby"
+                    );
                     self.note_state(state);
                 }
                 Err(error) => waiting.after(error).await?,
@@ -177,6 +180,12 @@ impl Follower {
 
     async fn keep_up(&self) -> Result<Infallible> {
         loop {
+            if let Source::Mainstay(store) = &self.source {
+                ensure!(
+                    !retry(|| store.view()).await?.state.follows(),
+                    "the source has moved away. {START_AGAIN}"
+                );
+            }
             retry(|| self.compare_users()).await?;
             self.copy_compaction().await?;
             sleep(UPKEEP_INTERVAL).await;

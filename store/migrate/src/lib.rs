@@ -25,7 +25,7 @@ mod switch;
 use mainstay_client::Client;
 use mainstay_client::stores::StoreSettings;
 
-pub use back::{back, open};
+pub use back::{back, delete, open};
 pub use cancel::cancel;
 pub use mainstay_connect::SourceFlags;
 pub use run::{check, run};

@@ -104,11 +104,12 @@ impl Store {
             Err(error) if Failure::of(&error) == Failure::NoSuchStore => return Ok(None),
             found => found?,
         };
+        let id = found.store.unwrap_or_default().id;
         Ok(Some(Store {
             client: client.clone(),
-            visitor: client.in_store(name),
+            visitor: client.in_store(&format!("{name}#{id}")),
             name: name.to_owned(),
-            id: found.store.unwrap_or_default().id,
+            id,
             cluster: found.header.unwrap_or_default().cluster_id,
             role,
         }))

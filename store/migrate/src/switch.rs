@@ -76,7 +76,9 @@ pub async fn switch(from: &SourceFlags, target: &Target, options: &SwitchOptions
         .filter(|number| *number != 0)
         .unwrap_or_else(|| rand::random_range(1..u64::MAX));
     let fence = Fence::read(&follower.source, number).await?;
+    let is_etcd = members.is_some();
     let mut switch = Switch {
+        is_whole: from.from_store.is_none() && target.store.is_none(),
         follower: &follower,
         fence,
         members,
@@ -84,7 +86,7 @@ pub async fn switch(from: &SourceFlags, target: &Target, options: &SwitchOptions
         states: vec![before],
         claim: StandbyState {
             fence: number,
-            endpoints,
+            endpoints: if is_etcd { endpoints } else { 0 },
             ..before
         },
     };
@@ -101,6 +103,8 @@ struct Switch<'a> {
     /// `None` if the source is Mainstay.
     members: Option<Members>,
     options: &'a SwitchOptions,
+    /// No store was named.
+    is_whole: bool,
     /// The states that this command has given to the standby. The last one may not have arrived.
     states: Vec<StandbyState>,
 }
@@ -176,6 +180,9 @@ impl Switch<'_> {
             retry(|| follower.compare_users())
         )?;
         if let Fence::Closed { store, .. } = self.fence {
+            if self.is_whole {
+                retry(|| store.ensure_is_only_store("--from-store")).await?;
+            }
             let (source, standby) =
                 tokio::try_join!(retry(|| store.view()), retry(|| follower.standby.view()))?;
             if let Some(reason) = self.options.accepted.of_clients(&source, &standby) {
@@ -193,7 +200,7 @@ impl Switch<'_> {
             && view.state.phase() != Phase::Following
             && !self.states.contains(&view.state)
         {
-            return "Another switch has taken over; see `migrate status`".to_owned();
+            return "Another command has taken over; see `migrate status`".to_owned();
         }
         let (lifted, ()) = tokio::join!(
             timeout(LIFT_TIMEOUT, retry(|| self.fence.lift())),

@@ -5,6 +5,7 @@ mod control_plane;
 mod fence;
 mod following;
 mod hosts;
+mod late;
 mod pages;
 mod refusals;
 mod scene;
@@ -34,9 +35,19 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
             refusals::odd_members,
         ),
         case("mistakes of a host", hosts::mistakes),
+        case("late commands after two moves", late::after_a_chain),
+        case("a source that is replaced or moves away", late::reused_name),
         case("limits of a store", refusals::limits),
         case("members of the previous release", refusals::old_member)
             .needs(release::NEED, release::is_available(release::PREVIOUS)),
+        case(
+            "new streams of a client with a password",
+            following::streams_with_a_password,
+        ),
+        case(
+            "a compacted last revision",
+            following::compacted_last_revision,
+        ),
         case("a full standby", following::full),
         case("a member that was away", following::member_away),
     ];

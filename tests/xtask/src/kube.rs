@@ -138,14 +138,23 @@ fn start_node(
     }
     let mut peer_names = peers::NODE.to_vec();
     if command == "operator"
-        && !["--core", "--cert-manager", "--platform", "--upgrade"]
-            .into_iter()
-            .any(has_word)
+        && ![
+            "--core",
+            "--cert-manager",
+            "--migration",
+            "--platform",
+            "--upgrade",
+        ]
+        .into_iter()
+        .any(has_word)
     {
         peer_names.extend(peers::S3);
     }
     if command == "operator" && (has_word("--cert-manager") || has_word("--long")) {
         peer_names.extend(peers::CERT_MANAGER);
+    }
+    if command == "operator" && (has_word("--migration") || has_word("--long")) {
+        peer_names.push("etcdutl");
     }
     let mut program = program(command)?;
     program.args(flags).args(archives);

@@ -15,7 +15,8 @@ use crate::logins::credentials::Credentials;
 use crate::metadata::RequestMetadata;
 use crate::rights::{Rpc, Scope};
 
-/// With this header, root of the default store reads another store, or frees its space.
+/// With this header, root of the default store reads another store, or frees its space. It has the name of the store,
+/// and may have `#` and its id after that.
 pub const STORE_HEADER: HeaderName = HeaderName::from_static("mainstay-store");
 
 impl Context {
@@ -79,7 +80,14 @@ impl Context {
         let name = headers
             .get(STORE_HEADER)
             .and_then(|name| name.to_str().ok());
-        let tenant = self.find_store(name.unwrap_or_default()).await?;
+        let (name, id) = match name.unwrap_or_default().split_once('#') {
+            Some((name, id)) => (name, Some(id)),
+            None => (name.unwrap_or_default(), None),
+        };
+        let tenant = self.find_store(name).await?;
+        if id.is_some_and(|id| id.parse() != Ok(tenant.id)) {
+            return Err(Error::OtherStore.into());
+        }
         self.ensure_auth_unchanged(permit)?;
         Ok(self.visiting(tenant))
     }

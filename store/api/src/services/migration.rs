@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use mainstay_apply::{Tenant, limit};
+use mainstay_apply::{Quota, Tenant, limit};
 use mainstay_mvcc::{Format, work};
 use mainstay_proto::admin::{
     CheckRequest, CheckResponse, DescribeRequest, DescribeResponse, ExportClosedRequest,
@@ -82,6 +82,10 @@ pub async fn check(context: Arc<Context>, request: CheckRequest) -> Result<Check
             .map_err(Error::from)?;
     }
     let (size, quota) = context.size_and_quota();
+    let room = match settings {
+        Some(_) => Quota::new(quota).for_standbys(),
+        None => i64::try_from(limit(quota)).unwrap_or(i64::MAX),
+    };
     let hashes = request.password_hashes.iter();
     Ok(CheckResponse {
         header: Some(context.header()),
@@ -89,7 +93,7 @@ pub async fn check(context: Arc<Context>, request: CheckRequest) -> Result<Check
         is_costly: hashes
             .map(|hash| context.logins.is_too_costly_for_stores(hash))
             .collect(),
-        free_bytes: i64::try_from(limit(quota)).unwrap_or(i64::MAX) - size,
+        free_bytes: room - size,
         max_request_bytes: context.limits.request_bytes as u64,
         max_txn_ops: context.limits.txn_ops as u64,
     })

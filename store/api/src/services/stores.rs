@@ -13,6 +13,7 @@ use mainstay_proto::admin::{
 };
 use mainstay_proto::entry::{StoreChange, StoreRow, command::Body, store_change::Change};
 use mainstay_proto::etcdserverpb::{AlarmRequest, AlarmType, alarm_request::AlarmAction};
+use mainstay_raft::FormatError;
 use tonic::Status;
 
 pub use self::restore::{cancel_abandoned_restores, cancel_interrupted_restores, restore};
@@ -82,10 +83,19 @@ pub async fn delete(
         name: request.name,
         ..StoreSettings::default()
     }))?;
-    respond(
-        &context,
-        propose(&context, &metadata, Change::Delete(settings.name)).await?,
-    )
+    let change = if request.only_standby {
+        context.admin_barrier().await?;
+        let tenant = context.find_store(&settings.name).await?;
+        Change::DeleteStandby(
+            tenant
+                .is_standby()
+                .then_some(tenant.id)
+                .ok_or(Error::StoreChanged)?,
+        )
+    } else {
+        Change::Delete(settings.name)
+    };
+    respond(&context, propose(&context, &metadata, change).await?)
 }
 
 pub async fn list(
@@ -146,9 +156,11 @@ pub async fn require_format(context: &Context, format: Format) -> Result<(), Sta
             .attributes(error.member())
             .unwrap_or_default()
             .name;
-        Status::failed_precondition(format!(
-            "mainstay: {feature} need a newer release on {name:?}: {error}"
-        ))
+        let need = match error {
+            FormatError::TooOld { .. } => "a newer release on",
+            FormatError::Unknown { .. } => "an answer from",
+        };
+        Status::failed_precondition(format!("mainstay: {feature} need {need} {name:?}: {error}"))
     })
 }
 

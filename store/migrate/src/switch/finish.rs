@@ -38,7 +38,12 @@ pub async fn finish_earlier(
     if state.is_standby() || state.fence == 0 {
         return Ok(false);
     }
-    let Ok(source) = timeout(LOOK_TIMEOUT, retry(|| Source::connect(from, target))).await else {
+    let connected = match state.endpoints {
+        // The source was Mainstay, which a switch does not stop.
+        0 => Ok(Source::connect(from, target).await),
+        _ => timeout(LOOK_TIMEOUT, retry(|| Source::connect(from, target))).await,
+    };
+    let Ok(source) = connected else {
         ensure!(
             endpoints.is_none_or(|endpoints| endpoints == state.endpoints),
             "the source does not answer, and the target serves after a switch with other --from-endpoints"

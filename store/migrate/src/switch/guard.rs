@@ -8,6 +8,7 @@ use futures::{StreamExt, stream::FuturesUnordered};
 use mainstay_client::Client;
 use mainstay_client::migration::etcd as calls;
 use mainstay_proto::admin::StandbyState;
+use mainstay_proto::etcdserverpb::ResponseHeader;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::LOOK_TIMEOUT;
@@ -22,6 +23,8 @@ const STATE_INTERVAL: Duration = Duration::from_millis(10);
 /// Each member tests the fence. etcd logs a warning for each test.
 const FENCE_INTERVAL: Duration = Duration::from_millis(100);
 const LIFTED: &str = "somebody has lifted the fence";
+
+type State = Result<Option<(ResponseHeader, u64)>, mainstay_client::Error>;
 
 /// The revision that the standby must have.
 pub fn expected(revision: i64) -> i64 {
@@ -91,6 +94,20 @@ async fn watch_etcd(
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         ticks
     });
+    let check = |state: State| match state {
+        Ok(Some((header, users))) if header.cluster_id == etcd.status.cluster_id => {
+            ensure_final(header.revision, revision)?;
+            follower.ensure_same_users(Some(users))
+        }
+        Ok(None) => follower.ensure_same_users(None),
+        Err(error) if error.is_denied() => bail!("the users of the source have changed: {error}"),
+        Ok(Some(_)) | Err(_) => Ok(()),
+    };
+    let mut without_pause = FuturesUnordered::from_iter(
+        members
+            .iter()
+            .map(|member| ask_without_pause(member, &check)),
+    );
     let mut turns = members.iter().cycle();
     let mut states = FuturesUnordered::new();
     let mut fences = FuturesUnordered::new();
@@ -99,15 +116,23 @@ async fn watch_etcd(
             _ = state_ticks.tick() => states.extend(turns.next().map(calls::users_version)),
             _ = fence_ticks.tick() => fences.extend(members.iter().map(calls::is_fenced)),
             Some(is_fenced) = fences.next() => ensure!(!matches!(is_fenced, Ok(false)), LIFTED),
-            Some(state) = states.next() => match state {
-                Ok(Some((header, users))) if header.cluster_id == etcd.status.cluster_id => {
-                    ensure_final(header.revision, revision)?;
-                    follower.ensure_same_users(Some(users))?;
-                }
-                Ok(None) => follower.ensure_same_users(None)?,
-                Err(error) if error.is_denied() => bail!("the users of the source have changed: {error}"),
-                Ok(Some(_)) | Err(_) => {}
-            },
+            Some(state) = states.next() => check(state)?,
+            Some(Err(breach)) = without_pause.next() => return Err(breach),
+        }
+    }
+}
+
+/// A change of users is lost if etcd stops before a later call is answered, so one call is always on its way.
+async fn ask_without_pause(
+    member: &Client,
+    check: &impl Fn(State) -> Result<()>,
+) -> Result<Infallible> {
+    loop {
+        let state = calls::users_version(member).await;
+        let has_failed = state.is_err();
+        check(state)?;
+        if has_failed {
+            sleep(STATE_INTERVAL).await;
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 use tokio::sync::oneshot;
@@ -21,7 +21,17 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 pub async fn stop(command: Option<&str>, members: Option<&mut Members>) -> Result<()> {
     match command {
         _ if Fault::OpenWhileEtcdRuns.is_planted() => return Ok(()),
-        Some(command) => run(command).await?,
+        Some(command) => {
+            if let Err(error) = run(command).await {
+                let Some(members) = members else {
+                    return Err(error);
+                };
+                bail!(
+                    "{error:#}, and etcd still runs at {:?}; both commands need its quorum, so start the stopped members first",
+                    members.running().await
+                );
+            }
+        }
         None if members.is_some() => {
             ask("Stop each member of etcd for good. Then type", "stopped").await?
         }

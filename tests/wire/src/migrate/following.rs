@@ -70,8 +70,11 @@ pub async fn backlog(options: &Options, etcd: &Path) -> Result<()> {
 }
 
 pub async fn full(options: &Options) -> Result<()> {
-    let scene = Scene::of_host(options, &options.peers, &etcd_plan(&options.peers, 1)).await?;
+    let mut scene = Scene::of_host(options, &options.peers, &etcd_plan(&options.peers, 1)).await?;
     let source = plain_client(&scene.source)?;
+    scene.target.kill_all()?;
+    scene.target.members[0].set_flags(["--quota-backend-bytes=3000000".to_owned()]);
+    scene.target.start_all().await?;
     let mut follower = scene
         .start("move run --store a --client a --quota 1MB", READY)
         .await?;
@@ -85,7 +88,16 @@ pub async fn full(options: &Options) -> Result<()> {
     scene
         .run("mainstay store update a --quota 10MB $TO")
         .await?;
-    follower.wait_for("revision 9, 0 behind").await
+    follower.wait_for("revision 9, 0 behind").await?;
+    drop(follower);
+
+    for number in 8..20 {
+        source.put(number.to_string(), vec![0; 200_000]).await?;
+    }
+    scene
+        .start("move run --store a", "database space exceeded")
+        .await?;
+    scene.run("new put neighbour writes").await.map(drop)
 }
 
 /// The member misses the opening, and then the closing.
@@ -118,4 +130,38 @@ pub async fn member_away(options: &Options) -> Result<()> {
         "a member that was away serves a closed store"
     );
     Ok(())
+}
+
+/// etcd's Go client logs in before each stream.
+pub async fn streams_with_a_password(options: &Options) -> Result<()> {
+    let mut scene = Scene::of_cluster(options, &options.peers, 3).await?;
+    scene.run("old put a first; old user add root:secret; old user grant-role root root; old auth enable").await?;
+    scene.logins = [Some("--user=root:secret"); 2];
+    scene.make_standby().await?;
+    let both = format!("old --endpoints {}", scene.target.endpoints());
+    scene
+        .start(&format!("{both} watch a --rev 1"), "first")
+        .await?;
+    let lease = scene.run("old lease grant 600 | cut -d ' ' -f 2").await?;
+    scene
+        .start(&format!("{both} lease keep-alive {lease}"), "TTL(600)")
+        .await
+        .map(drop)
+}
+
+/// The compaction removes the put, so the restarted etcd has other events for its last revision.
+pub async fn compacted_last_revision(options: &Options) -> Result<()> {
+    let mut scene = Scene::of_cluster(options, &options.peers, 1).await?;
+    scene.run("old put a 2").await?;
+    scene.make_standby().await?;
+    let mut follower = scene.start("move run", READY).await?;
+    scene
+        .run(r"printf '\nput y 3\ndel x --from-key\n\n\n' | old txn")
+        .await?;
+    follower.wait_for("revision 3, 0 behind").await?;
+    scene.run("old compact --physical 3").await?;
+    scene.source.kill_all()?;
+    scene.source.start_all().await?;
+    scene.run("old put a 4").await?;
+    follower.wait_for("revision 4, 0 behind").await
 }

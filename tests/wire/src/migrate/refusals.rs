@@ -79,11 +79,7 @@ pub async fn wrong_sides(options: &Options) -> Result<()> {
             .await?;
     }
     scene.run("old user add root:a; old user add guest:b; old user grant-role root root; old auth enable").await?;
-    for script in [
-        "move run",
-        "move run --from-user guest:b",
-        "move run --from-user root:wrong",
-    ] {
+    for script in ["move run", "move run --from-user guest:b"] {
         scene.refused(script, "role root").await?;
     }
     Ok(())

@@ -67,6 +67,12 @@ pub enum Action {
         /// Deletes the store even if it has keys.
         #[arg(long)]
         with_data: bool,
+        /// Deletes the store with its keys, but only if it is a standby.
+        #[arg(long)]
+        standby: bool,
+        /// Deletes the standby although its switch has not ended. Make sure that another copy serves.
+        #[arg(long, requires = "standby")]
+        during_switch: bool,
     },
     /// Saves one store as a backup in etcd's format.
     Backup {
@@ -130,7 +136,26 @@ async fn call(action: Action) -> Result<String> {
                 false,
             )
         }
-        Action::Delete { target, with_data } => {
+        Action::Delete {
+            target,
+            standby: true,
+            during_switch,
+            ..
+        } => {
+            let client = target.server.client()?;
+            mainstay_migrate::delete(
+                &mainstay_migrate::Target {
+                    client,
+                    store: Some(target.name.clone()),
+                },
+                during_switch,
+            )
+            .await?;
+            format!("deleted the store {}\n", target.name)
+        }
+        Action::Delete {
+            target, with_data, ..
+        } => {
             let (stores, name) = (target.stores()?, &target.name);
             let keys = stores.get(name).await?.map_or(0, |store| store.keys);
             ensure!(

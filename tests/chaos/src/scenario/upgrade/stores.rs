@@ -50,7 +50,12 @@ async fn create(cluster: &mut Cluster, settings: StoreSettings) -> anyhow::Resul
 
 async fn delete(cluster: &Cluster, name: &str) -> anyhow::Result<()> {
     let name = name.to_owned();
-    admin(cluster).delete(DeleteStoreRequest { name }).await?;
+    admin(cluster)
+        .delete(DeleteStoreRequest {
+            name,
+            only_standby: false,
+        })
+        .await?;
     Ok(())
 }
 

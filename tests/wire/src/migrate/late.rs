@@ -1,0 +1,115 @@
+//! Commands that come late, or name another move.
+
+use anyhow::Result;
+
+use super::hosts::two_hosts;
+use super::scene::{OPENED, READY, Running, Scene, client_of};
+use crate::options::Options;
+
+async fn signal(scene: &Scene, command: &Running, name: &str) -> Result<()> {
+    scene
+        .run(&format!("kill -{name} {}", command.process.child.id()))
+        .await
+        .map(drop)
+}
+
+/// The store moves on to `third`, in the first cluster.
+pub async fn after_a_chain(options: &Options) -> Result<()> {
+    const ONWARDS: &str = "$FROM_NEW $TO_OLD --from-store team-a --store third";
+    let scene = two_hosts(options, 1).await?;
+    let mut second = scene
+        .start(
+            "move run --store second --from-store team-a --client second",
+            READY,
+        )
+        .await?;
+    let mut stalled = scene.start("move run --store team-a", READY).await?;
+    signal(&scene, &stalled, "STOP").await?;
+    scene
+        .refused(
+            "move switch --store team-a --stop-command false",
+            "stop command",
+        )
+        .await?;
+    scene
+        .refused(
+            "move cancel --store team-a --from-store b",
+            "follows another",
+        )
+        .await?;
+    scene
+        .refused(
+            "move switch --store second --from-store team-a",
+            "closed for another move",
+        )
+        .await?;
+    // Like a switch that ends before it has retired the old copy.
+    scene
+        .run("mainstay migrate open --store team-a --force $TO")
+        .await?;
+    scene
+        .refused("mainstay store delete team-a --standby $TO", "no standby")
+        .await?;
+    scene
+        .start(
+            &format!("mainstay migrate run {ONWARDS} --client third"),
+            READY,
+        )
+        .await?;
+    scene
+        .expect(
+            &format!("mainstay migrate switch {ONWARDS} --accept-other-clients"),
+            OPENED,
+        )
+        .await?;
+
+    signal(&scene, &stalled, "CONT").await?;
+    stalled.wait_for("has opened the standby").await?;
+    scene
+        .refused("move cancel --store team-a", "follows another")
+        .await?;
+    scene
+        .refused(
+            "mainstay store delete team-a --standby $TO_OLD",
+            "--during-switch",
+        )
+        .await?;
+    scene
+        .run("mainstay store delete team-a --standby --during-switch $TO_OLD")
+        .await?;
+    second.wait_for("Error").await
+}
+
+pub async fn reused_name(options: &Options) -> Result<()> {
+    let mut scene = two_hosts(options, 1).await?;
+    let mut stalled = scene.start("move run --store b", READY).await?;
+    signal(&scene, &stalled, "STOP").await?;
+    scene
+        .run("mainstay store delete b $TO_OLD; mainstay store create b --client other $TO_OLD")
+        .await?;
+    client_of(&mut scene.source, "other")?
+        .put("secret", "of another customer")
+        .await?;
+    signal(&scene, &stalled, "CONT").await?;
+    stalled.wait_for("Error").await?;
+    scene
+        .expect("move status --store b", "target: standby, revision 1")
+        .await?;
+
+    let mut second = scene
+        .start(
+            "move run --store second --from-store c --client second",
+            READY,
+        )
+        .await?;
+    scene.start("move run --store c", READY).await?;
+    scene.expect("move switch --store c", OPENED).await?;
+    second.wait_for("has moved away").await?;
+    if options.flags.long {
+        scene.source.kill_all()?;
+        scene
+            .refused("move switch --store c --from-store team-a", "the source")
+            .await?;
+    }
+    Ok(())
+}
