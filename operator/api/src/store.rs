@@ -47,7 +47,7 @@ const ALL_NAMESPACES: &str = "*";
     validation = name_length(LABEL_MAX)
 )]
 #[x_kube(validation = Rule::new("self.cluster == oldSelf.cluster && has(self.clusterNamespace) == has(oldSelf.clusterNamespace) && (!has(self.clusterNamespace) || self.clusterNamespace == oldSelf.clusterNamespace)")
-    .message("cluster and clusterNamespace cannot be changed: create another MainstayStore, and restore a backup into it"))]
+    .message("cluster and clusterNamespace cannot be changed: keep this resource, create another one, and move the data into it"))]
 #[x_kube(validation = Rule::new("!has(self.clusterNamespace) || !has(self.clients)")
     .message("only a store in the namespace of its cluster can have clients: it would take the connections of everybody with these names"))]
 #[serde(rename_all = "camelCase")]

@@ -374,6 +374,7 @@ fn ready(
     if let Some(pause) = pause
         && degraded.status == "False"
         && tls.reason != expired
+        && !standby::is_standby(view)
     {
         return state("True", pause.reason, pause.message.as_str());
     }
@@ -402,6 +403,12 @@ fn ready(
         }
         _ => match volume::resizing_message(view) {
             Some(message) => state("False", Reason::Resizing, message),
+            // GitOps must not yet move the clients, or prune the source.
+            None if standby::is_standby(view) => state(
+                "False",
+                Reason::Standby,
+                "the cluster refuses its clients until the switch",
+            ),
             None => state("True", Reason::Reconciled, "the cluster matches its spec"),
         },
     }

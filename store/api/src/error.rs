@@ -167,7 +167,7 @@ errors! {
     Standby => Unavailable, "there is no connection available";
     StandbyDiverged => FailedPrecondition, "mainstay: the events do not continue the history of the standby";
     OtherStore => FailedPrecondition, "mainstay: another store has this name now";
-    StoreSwitching => FailedPrecondition, "mainstay: the store is in a switch; end that with `migrate switch`, `cancel` or `open`";
+    StoreSwitching => FailedPrecondition, "mainstay: the store is in a switch; end that with `migrate switch`, `cancel` or `open`, or see `store delete --help`";
     InvalidStandbyState => InvalidArgument, "mainstay: the state of a standby needs a known phase and a new version";
     DamagedBackup => InvalidArgument, "mainstay: the leases, users or alarms of the backup are damaged";
     NoSpaceForBackup => ResourceExhausted, "mainstay: the disk of this member has no space for the backup";

@@ -36,7 +36,7 @@ fn the_last_entry_wakes_all_waiters() {
     let tenants = Arc::new(Tenants::new(
         Tenant::new(store, &TenantOptions::default()),
         [],
-        false,
+        mainstay_mvcc::Format::First,
     ));
     explore(move || {
         let applied_state = AppliedState::new(tenants.clone());

@@ -96,7 +96,9 @@ impl Applier {
     ) -> Result<StoreRow, StoreRefusal> {
         self.tenants.check_new(settings)?;
         // The switch of a whole cluster would leave the store behind.
-        self.check_not_switching(DEFAULT_STORE)?;
+        if self.tenants.default.standby().fence != 0 {
+            self.check_not_switching(DEFAULT_STORE)?;
+        }
         Ok(StoreRow {
             id: self.writers.last_id + 1,
             settings: Some(settings.clone()),

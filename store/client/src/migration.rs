@@ -75,16 +75,11 @@ impl Failure {
 
 pub async fn describe(
     client: &Client,
-    store: &str,
-    with_leases: bool,
+    request: &DescribeRequest,
 ) -> Result<DescribeResponse, Error> {
     let send = |channel| async move {
         let mut stub = Stub::new(channel).max_decoding_message_size(usize::MAX);
-        stub.describe(DescribeRequest {
-            store: store.to_owned(),
-            with_leases,
-        })
-        .await
+        stub.describe(request.clone()).await
     };
     client.call("Describe", CallKind::Read, send).await
 }

@@ -19,7 +19,10 @@ pub async fn back(target: &Target, save: impl AsyncFnOnce(Snapshot) -> Result<()
     let view = store.view().await?;
     match view.state.phase() {
         Phase::Serving => {}
-        Phase::Closed if view.state.fence == 0 => {}
+        Phase::Closed if view.state.fence == 0 => say(format_args!(
+            "note: the store was closed earlier, at revision {}; if etcd has served since, this backup lacks its writes",
+            view.store.revision
+        )),
         _ => bail!(
             "the store is a standby, so another copy may have later writes; see `migrate status`"
         ),
@@ -90,7 +93,8 @@ pub async fn open(target: &Target, force: bool) -> Result<()> {
         force,
         "the standby has revision {revision}. {risk}. Then add --force"
     );
-    let serving = if view.state.follows() {
+    // The number of the fence tells later commands that the source has nothing more.
+    let serving = if view.state.phase() == Phase::Complete {
         changed(view.state, Phase::Serving)
     } else {
         new_state(Phase::Serving, 0)

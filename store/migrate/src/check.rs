@@ -19,7 +19,7 @@ use crate::fence::Fence;
 use crate::report::{Waiting, say};
 use crate::source::Source;
 use crate::store::{SOURCE, Store, TARGET, View};
-use crate::{Target, compare};
+use crate::{Target, compare, users};
 
 pub struct Findings<'a> {
     pub source: &'a Source,
@@ -194,7 +194,16 @@ impl<'a> Findings<'a> {
             _ => self.of_source(view.state.fence).await?,
         }
         self.report()?;
-        compare::origin(self.source, standby, view).await
+        compare::origin(self.source, standby, view).await?;
+        // Under a fence, clients wait, and an earlier command has compared them.
+        if !view.state.follows()
+            || !Fence::read(self.source, view.state.fence)
+                .await?
+                .was_raised()
+        {
+            users::compare(self.source, standby).await?;
+        }
+        Ok(())
     }
 
     /// Whether the standby could serve the clients of the source now.
@@ -210,6 +219,10 @@ impl<'a> Findings<'a> {
             calls::check(&store.client, &CheckRequest::default())
                 .await
                 .context(SOURCE)?;
+        }
+        if let (Source::Etcd(etcd), true) = (self.source, self.has_auth) {
+            let users = etcd.client.access().users().await.context(SOURCE)?;
+            self.blockers.extend(accepted.of_users(&users, view));
         }
         let free_bytes = self.ask_target(CheckRequest::default()).await?.free_bytes;
         self.of_standby_limits(view, free_bytes).await

@@ -9,7 +9,7 @@ use mainstay_client::migration::{Failure, etcd as calls};
 use mainstay_client::{Builder, Client, Error};
 use mainstay_connect::Server;
 
-pub use self::members::Members;
+pub use self::members::{Members, Roster};
 use crate::store::SOURCE;
 
 /// Earlier versions cannot say whether their users have changed.

@@ -21,6 +21,7 @@ mod spool;
 mod status;
 mod store;
 mod switch;
+mod users;
 
 use mainstay_client::Client;
 use mainstay_client::stores::StoreSettings;

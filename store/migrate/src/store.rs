@@ -7,7 +7,8 @@ use fnv::FnvHasher;
 use mainstay_client::Client;
 use mainstay_client::migration::{self as calls, Failure};
 use mainstay_proto::admin::{
-    DescribeResponse, ReplayRequest, SetStandbyRequest, StandbyState, standby_state::Phase,
+    DescribeRequest, DescribeResponse, ReplayRequest, SetStandbyRequest, StandbyState, Users,
+    standby_state::Phase,
 };
 
 use crate::Target;
@@ -100,7 +101,15 @@ impl Store {
         name: &str,
         role: &'static str,
     ) -> Result<Option<Store>, mainstay_client::Error> {
-        let found = match calls::describe(client, name, false).await {
+        let found = match calls::describe(
+            client,
+            &DescribeRequest {
+                store: name.to_owned(),
+                ..DescribeRequest::default()
+            },
+        )
+        .await
+        {
             Err(error) if Failure::of(&error) == Failure::NoSuchStore => return Ok(None),
             found => found?,
         };
@@ -116,17 +125,39 @@ impl Store {
     }
 
     pub async fn view(&self) -> Result<View> {
-        self.describe(false).await
+        self.describe(DescribeRequest::default()).await
     }
 
     pub async fn view_with_leases(&self) -> Result<View> {
-        self.describe(true).await
+        self.describe(DescribeRequest {
+            with_leases: true,
+            ..DescribeRequest::default()
+        })
+        .await
     }
 
-    async fn describe(&self, with_leases: bool) -> Result<View> {
-        let mut details = calls::describe(&self.client, &self.name, with_leases)
-            .await
-            .context(self.role)?;
+    pub async fn users(&self) -> Result<Users> {
+        let view = self
+            .describe(DescribeRequest {
+                with_users: true,
+                ..DescribeRequest::default()
+            })
+            .await?;
+        view.details
+            .users
+            .context("a member has not told its users")
+    }
+
+    async fn describe(&self, parts: DescribeRequest) -> Result<View> {
+        let mut details = calls::describe(
+            &self.client,
+            &DescribeRequest {
+                store: self.name.clone(),
+                ..parts
+            },
+        )
+        .await
+        .context(self.role)?;
         let store = details.store.take().unwrap_or_default();
         ensure!(
             (details.header.unwrap_or_default().cluster_id, store.id) == (self.cluster, self.id),

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Error, Result, anyhow, bail, ensure};
 use clap::Args;
+use futures::future::try_join;
 use mainstay_client::migration::Failure;
 use mainstay_proto::admin::{StandbyState, standby_state::Phase};
 use tokio::time::{Instant, timeout};
@@ -179,6 +180,11 @@ impl Switch<'_> {
             follower.copy_compaction(),
             retry(|| follower.compare_users())
         )?;
+        if let (Fence::Alarm { etcd, .. }, Some(members)) = (&self.fence, &self.members) {
+            members
+                .roster
+                .ensure_has(&etcd.client.cluster().members().await?)?;
+        }
         if let Fence::Closed { store, .. } = self.fence {
             if self.is_whole {
                 retry(|| store.ensure_is_only_store("--from-store")).await?;
@@ -239,9 +245,9 @@ impl Switch<'_> {
         let clients = self
             .members
             .as_ref()
-            .map_or(Vec::new(), |members| members.clients.clone());
+            .map(|members| (members.clients.clone(), members.roster.clone()));
         let stopped = stop::stop(self.options.stop_command.as_deref(), self.members.as_mut());
-        match guard::beside(self.follower, &self.fence, &clients, revision, stopped).await {
+        match guard::beside(self.follower, &self.fence, clients, revision, stopped).await {
             Ok(stopped) => stopped.context(STILL_FENCED)?,
             Err(breach) => {
                 self.step_back(Phase::Switching).await;
@@ -249,6 +255,17 @@ impl Switch<'_> {
                     "the standby stays closed: {breach:#}. First start what was stopped of the source, and run `migrate cancel`"
                 );
             }
+        }
+
+        if let Fence::Closed { store, .. } = self.fence
+            && let Ok(Ok((source, standby))) = timeout(
+                LOOK_TIMEOUT,
+                try_join(store.view(), self.follower.standby.view()),
+            )
+            .await
+            && let Some(reason) = self.options.accepted.of_clients(&source, &standby)
+        {
+            bail!("{STILL_FENCED}: {reason}");
         }
 
         say("step 5 of 5: opening the standby");

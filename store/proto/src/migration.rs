@@ -22,11 +22,10 @@ impl StandbyState {
 
     /// Whether the other copy may not serve either.
     pub fn is_switching(&self) -> bool {
-        self.fence != 0
-            && matches!(
-                self.phase(),
-                Phase::Switching | Phase::Complete | Phase::Closed
-            )
+        matches!(
+            self.phase(),
+            Phase::Switching | Phase::Complete | Phase::Closed
+        )
     }
 
     /// Whether the store takes the changes of a source.

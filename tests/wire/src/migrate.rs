@@ -37,6 +37,7 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         case("mistakes of a host", hosts::mistakes),
         case("late commands after two moves", late::after_a_chain),
         case("a source that is replaced or moves away", late::reused_name),
+        case("a switch after a forced open", late::after_a_forced_open),
         case("limits of a store", refusals::limits),
         case("members of the previous release", refusals::old_member)
             .needs(release::NEED, release::is_available(release::PREVIOUS)),
@@ -68,6 +69,11 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
                 following::backlog,
             ),
             with_etcd(version, "auth enable at any time", fence::auth_enable),
+            with_etcd(
+                version,
+                "changes that no revision shows",
+                fence::hidden_changes,
+            ),
             with_etcd(version, "alarms during a switch", fence::alarms),
             with_etcd(version, "an etcd that ends slowly", fence::slow_end),
         ]);

@@ -140,7 +140,7 @@ spec:
             - cluster
             type: object
             x-kubernetes-validations:
-            - message: 'cluster and clusterNamespace cannot be changed: create another MainstayStore, and restore a backup into it'
+            - message: 'cluster and clusterNamespace cannot be changed: keep this resource, create another one, and move the data into it'
               rule: self.cluster == oldSelf.cluster && has(self.clusterNamespace) == has(oldSelf.clusterNamespace) && (!has(self.clusterNamespace) || self.clusterNamespace == oldSelf.clusterNamespace)
             - message: 'only a store in the namespace of its cluster can have clients: it would take the connections of everybody with these names'
               rule: '!has(self.clusterNamespace) || !has(self.clients)'

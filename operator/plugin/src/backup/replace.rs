@@ -21,7 +21,7 @@ const BEGIN_TIMEOUT: Duration = Duration::from_secs(60);
 pub fn confirm(name: &str, source: &Source) -> Result<()> {
     println!(
         "The operator stops {name}, verifies {}, and then deletes the volumes of {name}.\nAll data that the backup does not \
-         contain is lost.",
+         contain is lost. A store that has moved away since would serve here again, and the backup of a standby gives a standby.",
         source.description
     );
     if !recover::ask_for_confirmation(name)? {

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use mainstay_apply::{Quota, Tenant, limit};
-use mainstay_mvcc::{Format, work};
+use mainstay_mvcc::{Format, Store, work};
 use mainstay_proto::admin::{
     CheckRequest, CheckResponse, DescribeRequest, DescribeResponse, ExportClosedRequest,
     GrantedLease, MigrationResponse, ReplayRequest, SetStandbyRequest, Users, standby_state::Phase,
 };
 use mainstay_proto::entry::{Replay, command::Body, store_change::Change};
-use mainstay_snapshot::Content;
+use mainstay_snapshot::{Auth, Content};
 use tonic::Status;
 
 use super::{snapshot, stores};
@@ -40,7 +40,12 @@ pub async fn describe(
             .scan_for(Payer::Work, move |_| Ok(of_store.granted()))
             .await?;
     }
+    let users = match request.with_users {
+        true => Some(context.visiting(tenant.clone()).scan(read_users).await?),
+        false => None,
+    };
     Ok(DescribeResponse {
+        users,
         header: Some(context.header()),
         state: Some(state),
         compact_revision: tenant.store().compact_revision(),
@@ -52,6 +57,25 @@ pub async fn describe(
             .collect(),
         lag_milliseconds: lag(&tenant).map_or(-1, |lag| lag.as_millis() as i64),
         argon2_users: registry.user_names_by_hash(b"$argon2"),
+    })
+}
+
+fn read_users(store: &Store) -> Result<Users, Status> {
+    let read = Auth::from_store(&store.freeze().map_err(Error::from)?);
+    let Auth {
+        enabled,
+        revision,
+        users,
+        roles,
+    } = read.map_err(|error| {
+        tracing::error!(%error, "cannot read the users for a migration");
+        Error::Internal
+    })?;
+    Ok(Users {
+        enabled,
+        revision,
+        users,
+        roles,
     })
 }
 

@@ -2,10 +2,12 @@
 
 use bytes::Bytes;
 use mainstay_proto::admin::Users;
+use mainstay_proto::authpb::Permission;
 use mainstay_proto::etcdserverpb::auth_client::AuthClient;
 use mainstay_proto::etcdserverpb::lease_client::LeaseClient;
 use mainstay_proto::etcdserverpb::{
-    AuthStatusRequest, LeaseLeasesRequest, LeaseRevokeRequest, RangeRequest, ResponseHeader,
+    AuthRoleGetRequest, AuthStatusRequest, LeaseLeasesRequest, LeaseRevokeRequest, RangeRequest,
+    ResponseHeader,
 };
 use tonic::{Code, Response, Status};
 
@@ -61,6 +63,18 @@ pub async fn users_version(client: &Client) -> Result<Option<(ResponseHeader, u6
         }
     };
     client.call("AuthStatus", CallKind::Read, send).await
+}
+
+/// The permissions of a role, as they are stored.
+pub async fn permissions(client: &Client, role: &str) -> Result<Vec<Permission>, Error> {
+    let send = |channel| async move {
+        let mut stub = AuthClient::new(channel).max_decoding_message_size(usize::MAX);
+        stub.role_get(AuthRoleGetRequest {
+            role: role.to_owned(),
+        })
+        .await
+    };
+    Ok(client.call("RoleGet", CallKind::Read, send).await?.perm)
 }
 
 /// The ids of all leases. A member lists what it has applied, so the same member does a linearizable read first.

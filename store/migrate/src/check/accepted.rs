@@ -15,6 +15,9 @@ pub struct Accepted {
     /// Switches although the two stores have different clients.
     #[arg(long)]
     accept_other_clients: bool,
+    /// Switches although etcd has authentication, and no client of the store is one of its users.
+    #[arg(long)]
+    accept_password_clients: bool,
 }
 
 pub fn unreachable(members: &Members) -> Option<String> {
@@ -46,6 +49,16 @@ fn clients(view: &View) -> Option<BTreeSet<&String>> {
 impl Accepted {
     pub fn of_members(self, members: &Members) -> Option<String> {
         unreachable(members).filter(|_| !self.accept_unreachable_members)
+    }
+
+    /// Not even the host can add a user to a store that has authentication.
+    pub fn of_users(self, users: &[String], standby: &View) -> Option<String> {
+        let clients = clients(standby).filter(|clients| {
+            !self.accept_password_clients && !users.iter().any(|user| clients.contains(user))
+        })?;
+        Some(format!(
+            "none of the clients {clients:?} is a user of the source, so all need a password; if they have one, give `migrate switch` the flag --accept-password-clients"
+        ))
     }
 
     /// The settings are copied only once, and a client may have lost its access since.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use futures::future::join_all;
 use mainstay_client::Client;
+use mainstay_client::cluster::{Member, MemberList};
 use mainstay_client::migration::Presence;
 
 use super::{Etcd, VERSION_MIN, series};
@@ -15,12 +16,33 @@ const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub struct Members {
     urls: Vec<Url>,
+    pub roster: Roster,
     /// One for each voter that answers.
     pub clients: Vec<Client>,
     /// The other voters, each with the reason.
     pub unreachable: Vec<String>,
     /// On etcd 3.5, the first alarm NOSPACE lifts the fence.
     pub may_have_3_5: bool,
+}
+
+/// The members that a switch knows. The fence does not keep others from joining.
+#[derive(Clone)]
+pub struct Roster(MemberList);
+
+impl Roster {
+    pub fn ensure_has(&self, list: &MemberList) -> Result<()> {
+        let is_known = |member: &Member| {
+            self.0
+                .members
+                .iter()
+                .any(|known| (known.id, known.is_learner) == (member.id, member.is_learner))
+        };
+        ensure!(
+            list.cluster_id != self.0.cluster_id || list.members.iter().all(is_known),
+            "etcd has got a new member during the switch"
+        );
+        Ok(())
+    }
 }
 
 struct Url {
@@ -96,6 +118,7 @@ impl Etcd {
                 .is_ok_and(|status| series(status) > Some(VERSION_MIN))
         });
         Ok(Members {
+            roster: Roster(list.clone()),
             may_have_3_5: !are_newer || !unreachable.is_empty(),
             urls,
             clients,

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use futures::{StreamExt, stream::FuturesUnordered};
 use mainstay_client::Client;
 use mainstay_client::migration::etcd as calls;
@@ -12,7 +12,7 @@ use mainstay_proto::etcdserverpb::ResponseHeader;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::LOOK_TIMEOUT;
-use crate::etcd::Etcd;
+use crate::etcd::{Etcd, Roster};
 use crate::fence::Fence;
 use crate::follower::Follower;
 use crate::planted::Fault;
@@ -39,7 +39,7 @@ pub fn expected(revision: i64) -> i64 {
 pub async fn beside<T>(
     follower: &Follower,
     fence: &Fence<'_>,
-    members: &[Client],
+    members: Option<(Vec<Client>, Roster)>,
     revision: i64,
     work: impl Future<Output = T>,
 ) -> Result<T> {
@@ -86,9 +86,10 @@ fn ensure_final(seen: i64, revision: i64) -> Result<()> {
 async fn watch_etcd(
     follower: &Follower,
     etcd: &Etcd,
-    members: &[Client],
+    members: Option<(Vec<Client>, Roster)>,
     revision: i64,
 ) -> Result<Infallible> {
+    let (members, roster) = members.context("the members of etcd are unknown")?;
     let [mut state_ticks, mut fence_ticks] = [STATE_INTERVAL, FENCE_INTERVAL].map(|period| {
         let mut ticks = interval(period);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -110,11 +111,16 @@ async fn watch_etcd(
     );
     let mut turns = members.iter().cycle();
     let mut states = FuturesUnordered::new();
+    let mut lists = FuturesUnordered::new();
     let mut fences = FuturesUnordered::new();
     loop {
         tokio::select! {
             _ = state_ticks.tick() => states.extend(turns.next().map(calls::users_version)),
-            _ = fence_ticks.tick() => fences.extend(members.iter().map(calls::is_fenced)),
+            _ = fence_ticks.tick() => {
+                fences.extend(members.iter().map(calls::is_fenced));
+                lists.extend(members.iter().map(async |member| member.cluster().members_serializable().await));
+            }
+            Some(list) = lists.next() => list.map_or(Ok(()), |list| roster.ensure_has(&list))?,
             Some(is_fenced) = fences.next() => ensure!(!matches!(is_fenced, Ok(false)), LIFTED),
             Some(state) = states.next() => check(state)?,
             Some(Err(breach)) = without_pause.next() => return Err(breach),

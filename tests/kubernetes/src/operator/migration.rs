@@ -69,11 +69,6 @@ impl Move {
             let sample = paths::read(&format!("deploy/samples/{name}"))?;
             write(name, sample.replace("registry.invalid/mainstay", image))?;
         }
-        // The stop command runs in its own shell, so the context must have the namespace.
-        let mut config: Value =
-            serde_json::from_str(&kubectl.output("config view --raw --flatten --minify -o=json")?)?;
-        config["contexts"][0]["context"]["namespace"] = NAMESPACE.into();
-        write("kubeconfig", config.to_string())?;
         let etcd_url = etcd::create(&cluster.kubectl, folder.path())?;
         Ok(Move {
             cluster,
@@ -87,7 +82,7 @@ impl Move {
         let [switch, _] = section(PAGE, "Switch")?;
         let from = switch.lines().next().context("the page sets no FROM")?;
         let script = format!(
-            r#"export KUBECONFIG=$PWD/kubeconfig; ETCD={}; {from}
+            r#"AT_ETCD=--namespace={NAMESPACE}; ETCD={}; {from}
             old() {{ etcdctl --endpoints="$ETCD" --cacert=ca.crt --cert=tls.crt --key=tls.key "$@"; }}
             {}"#,
             self.etcd_url,
@@ -178,8 +173,12 @@ impl Move {
     fn move_store(&self) -> Result<()> {
         let store = format!("--store={TENANT}.a");
         self.start_etcd()?;
-        let flags = format!(r"s/^\( *- \)run$/&\n\1{store}\n\1--client=moving:{TENANT}.a/");
-        self.run(&format!("sed '{flags}' migrate.yaml | kubectl apply -f -"))?;
+        let flags = format!(r"s/^\( *- \)run$/&\n\1{store}\n\1--client='$CLIENT'/");
+        let [name] = section(PAGE, "Into one store")?;
+        let name = name.replace("team-a", TENANT).replace("control-plane", "a");
+        self.run(&format!(
+            "{name}sed '{flags}' migrate.yaml | kubectl apply -f -"
+        ))?;
         self.wait_log("behind, lag")?;
 
         let tenant = Cluster::in_namespace(&self.cluster.kubectl, TENANT, "db");
@@ -188,10 +187,6 @@ impl Move {
             .kubectl
             .apply(&[custom_resource("MainstayStore", "a", &spec)])?;
         let wait = |reason| wait_reason(&tenant.kubectl, "mainstaystore a", reason);
-        wait("StoreOfOtherOwner")?;
-        self.run(&format!(
-            "kubectl annotate msc db mainstay.dev/hand-over-stores=$(date -u +%FT%TZ)/{TENANT}"
-        ))?;
         wait("StoreStandby")?;
         let etcdctl = Etcdctl::for_address(&tenant, "a", self.cluster.client_address()?)?;
 

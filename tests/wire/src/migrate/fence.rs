@@ -4,8 +4,9 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use mainstay_client::maintenance::{Alarm, AlarmKind};
+use mainstay_harness::ports::free_port;
 
-use super::scene::{OPENED, READY, Scene, plain_client};
+use super::scene::{MEMBER_FLAGS, OPENED, READY, Scene, plain_client};
 use crate::options::Options;
 use crate::stores::hosting::expect_content;
 
@@ -158,5 +159,54 @@ pub async fn slow_end(options: &Options, etcd: &Path) -> Result<()> {
         !is_answered,
         "etcd answers a renewal after the standby has opened"
     );
+    Ok(())
+}
+
+/// Neither the revision nor the auth revision shows these changes.
+pub async fn hidden_changes(options: &Options, etcd: &Path) -> Result<()> {
+    let mut scene = Scene::of_cluster(options, etcd, 1).await?;
+    scene.run("old user add eve --no-password; old role add app; old role grant-permission app read a; old snapshot save early.db").await?;
+    scene
+        .run("old role grant-permission app write b --prefix")
+        .await?;
+    scene.make_standby().await?;
+    let restore = async |file| {
+        scene.run(&format!("mainstay snapshot restore {file} --standby --data-dir {file}.data | grep -o 'of cluster.*'")).await
+    };
+    ensure!(
+        restore("early.db").await? != restore("etcd.db").await?,
+        "members of two backups would form one cluster"
+    );
+    let add = format!(
+        "old member add late --learner --peer-urls http://127.0.0.1:{}",
+        free_port()?
+    );
+    scene
+        .refused(
+            &format!("move switch --stop-command '{add}; {HANG}'"),
+            "a new member",
+        )
+        .await?;
+
+    for change in [
+        "user delete eve",
+        "user grant-role eve app",
+        "role grant-permission app read b --prefix",
+    ] {
+        scene.source.kill_all()?;
+        scene
+            .restore(
+                &scene.source,
+                &format!("etcdutl snapshot restore early.db {MEMBER_FLAGS}"),
+            )
+            .await?;
+        scene.source.start_all().await?;
+        scene
+            .refused(
+                &format!("old {change}; move switch --stop-command false"),
+                "have changed",
+            )
+            .await?;
+    }
     Ok(())
 }

@@ -235,6 +235,14 @@ pub async fn mistakes(options: &Options) -> Result<()> {
             "stop command",
         ),
         (
+            "move switch --store team-a --stop-command 'mainstay store update team-a --client late $TO_OLD'",
+            "--accept-other-clients",
+        ),
+        (
+            "mainstay migrate back c.db --store c $TO_OLD; mainstay store delete c --standby $TO_OLD",
+            "--during-switch",
+        ),
+        (
             "mainstay store delete team-a --with-data $TO",
             "in a switch",
         ),
@@ -246,7 +254,10 @@ pub async fn mistakes(options: &Options) -> Result<()> {
         scene.refused(script, text).await?;
     }
     scene
-        .expect("mainstay store list $TO_OLD", "switching")
+        .expect(
+            "mainstay store update team-a --client successor $TO_OLD",
+            "switching",
+        )
         .await?;
     scene.expect("move switch --store team-a", OPENED).await?;
     let old_copy = client_of(&mut scene.source, "successor")?

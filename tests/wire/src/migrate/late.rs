@@ -1,10 +1,15 @@
 //! Commands that come late, or name another move.
 
 use anyhow::Result;
+use mainstay_client::migration::{describe, set_standby};
+use mainstay_proto::admin::{
+    DescribeRequest, SetStandbyRequest, StandbyState, standby_state::Phase,
+};
 
 use super::hosts::two_hosts;
 use super::scene::{OPENED, READY, Running, Scene, client_of};
 use crate::options::Options;
+use crate::stores::hosting::ROOT;
 
 async fn signal(scene: &Scene, command: &Running, name: &str) -> Result<()> {
     scene
@@ -112,4 +117,51 @@ pub async fn reused_name(options: &Options) -> Result<()> {
             .await?;
     }
     Ok(())
+}
+
+/// The switch ends after its fence, and the standby lacks the last write.
+pub async fn after_a_forced_open(options: &Options) -> Result<()> {
+    let mut scene = two_hosts(options, 1).await?;
+    scene.start("move run --store b", READY).await?;
+    client_of(&mut scene.source, "b")?
+        .put("last", "write")
+        .await?;
+    for (cluster, phase) in [
+        (&mut scene.target, Phase::Switching),
+        (&mut scene.source, Phase::Closed),
+    ] {
+        let root = client_of(cluster, ROOT)?;
+        let found = describe(
+            &root,
+            &DescribeRequest {
+                store: "b".to_owned(),
+                ..Default::default()
+            },
+        )
+        .await?;
+        let old = found.state.unwrap_or_default();
+        let state = Some(StandbyState {
+            phase: phase.into(),
+            version: 1,
+            fence: 1,
+            ..old
+        });
+        set_standby(
+            &root,
+            SetStandbyRequest {
+                store: found.store.unwrap_or_default().id,
+                version: old.version,
+                state,
+                revision: 0,
+            },
+        )
+        .await?;
+    }
+    scene
+        .run("mainstay migrate open --store b --force $TO")
+        .await?;
+    scene.refused("move switch --store b", "no standby").await?;
+    scene
+        .expect("move status --store b", "source: fenced, revision 2")
+        .await
 }

@@ -79,6 +79,15 @@ pub async fn store(options: &Options, etcd: &Path) -> Result<()> {
 
     scene.start(&run, READY).await?;
     scene
+        .refused(
+            &format!("mainstay store update team-a --client stranger $TO\n{switch}"),
+            "--accept-password-clients",
+        )
+        .await?;
+    scene
+        .run("mainstay store update team-a --client team-a $TO")
+        .await?;
+    scene
         .refused(&[FAILING_STOP, &switch].concat(), "migrate cancel")
         .await?;
     scene.run(&cancel).await?;

@@ -148,7 +148,7 @@ impl Claimant<'_> {
         let evidence = self.evidence(store);
         if !HandOver::of(self.cluster, now).is_some_and(|it| it.covers(tenant, evidence)) {
             let message = format!(
-                "the store {} belongs to an earlier namespace with this name, or a migration has created it. The owner of the \
+                "the store {} belongs to an earlier namespace with this name. The owner of the \
                  cluster can delete it, or hand it over with the annotation {}={}",
                 store.name,
                 annotation::HAND_OVER_STORES,

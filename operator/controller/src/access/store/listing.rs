@@ -60,6 +60,13 @@ impl PendingDeletion {
         cluster.annotations().iter().filter_map(parse).collect()
     }
 
+    /// A store cannot be deleted during a switch, which must not stop the reconciles of the others.
+    pub fn must_wait(&self, listing: &Listing<'_>) -> bool {
+        listing
+            .get(&self.store)
+            .is_some_and(|store| store.switching)
+    }
+
     /// The store must still be that of the deleted namespace, and the host must not have decided otherwise since.
     fn applies_to(&self, store: &StoreSettings, cluster: &MainstayCluster) -> bool {
         let hand_over = HandOver::of(cluster, Timestamp::now());
@@ -97,7 +104,10 @@ impl<'a> Listing<'a> {
         listing.revoke().await?;
         for pending in PendingDeletion::all(&session.cluster) {
             let store = listing.get(&pending.store);
-            if store.is_some_and(|store| pending.applies_to(&store.settings, &session.cluster)) {
+            if store.is_some_and(|store| {
+                !pending.must_wait(&listing)
+                    && pending.applies_to(&store.settings, &session.cluster)
+            }) {
                 listing.delete(&pending.store).await?;
             }
         }

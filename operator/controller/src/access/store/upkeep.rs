@@ -81,8 +81,10 @@ async fn keep_up(
         return Ok(CHECK_INTERVAL);
     };
     record_owners(context, &mut listing, &session.cluster).await?;
+    let mut done = PendingDeletion::all(&session.cluster);
+    done.retain(|pending| !pending.must_wait(&listing));
     drop(listing);
-    for pending in PendingDeletion::all(&session.cluster) {
+    for pending in done {
         annotate(
             &clusters,
             &session.cluster.name_any(),

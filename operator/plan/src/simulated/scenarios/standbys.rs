@@ -55,7 +55,7 @@ fn only_the_first_restore_asks_for_a_standby() {
     world.settle();
     world.lose_volume(0);
     world.settle();
-    assert_ready(&world);
+    assert_eq!(world.condition("Ready"), "False Standby");
     assert!(!first_intent(&world).standby);
     assert!(world.message("Standby").ends_with("revision 7, lag 3 s"));
 }
@@ -84,9 +84,9 @@ fn the_condition_follows_the_leader_and_unknown_is_not_open() {
 
 #[test]
 fn authentication_waits_until_the_standby_opens() {
-    for (of_source, ready, step) in [
-        (AuthView::Disabled, "False Standby", Step::EnableAuth),
-        (AuthView::Enabled, "True Reconciled", Step::SetRootPassword),
+    for (of_source, step) in [
+        (AuthView::Disabled, Step::EnableAuth),
+        (AuthView::Enabled, Step::SetRootPassword),
     ] {
         let mut world = new_standby();
         world.settle();
@@ -95,7 +95,7 @@ fn authentication_waits_until_the_standby_opens() {
         world.spec.replicas = 5;
         world.settle();
         assert_eq!(world.active_members().len(), 5);
-        assert_eq!(world.condition("Ready"), ready);
+        assert_eq!(world.condition("Ready"), "False Standby");
         world.standby = None;
         assert_eq!(world.reconcile().step, Some(step));
     }

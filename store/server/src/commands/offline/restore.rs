@@ -1,6 +1,7 @@
 //! `mainstay snapshot restore`: creates a data directory from a backup, like etcdutl.
 
-use std::path::PathBuf;
+use std::io::{Read, Seek, SeekFrom};
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, bail};
@@ -32,7 +33,7 @@ pub struct Arguments {
     #[arg(long, value_name = "REVISION", requires = "mark_compacted")]
     raise_stores_to: Option<i64>,
     /// The cluster refuses its clients, and `mainstay migrate` makes it follow the source of the backup.
-    #[arg(long, conflicts_with_all = ["bump_revision", "mark_compacted"])]
+    #[arg(long, conflicts_with_all = ["bump_revision", "mark_compacted", "skip_hash_check"])]
     standby: bool,
 }
 
@@ -63,8 +64,8 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         dir.add_to_cluster_id(imported.stores_hash);
     }
     if imported.is_standby {
-        // A member that was restored without the flag, or from an earlier backup of the running source, must stay out.
-        dir.add_to_cluster_id(imported.revision as u32 | 1 << 31);
+        // A member that was restored without the flag, or from another backup of the running source, must stay out.
+        dir.add_to_cluster_id(end_of_checksum(&arguments.file)? | 1);
     }
     report(&dir, &imported);
     if imported.stores > 0 && arguments.mark_compacted && stores_min.is_none() {
@@ -75,6 +76,13 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         );
     }
     dir.finish()
+}
+
+fn end_of_checksum(path: &Path) -> Result<u32> {
+    let (mut file, mut end) = (open(path)?, [0; 4]);
+    file.seek(SeekFrom::End(-4))?;
+    file.read_exact(&mut end)?;
+    Ok(u32::from_be_bytes(end))
 }
 
 /// Prints what was imported.
