@@ -73,6 +73,20 @@ impl Failure {
     }
 }
 
+/// During an upgrade, only some members know this service.
+async fn at_a_new_member<T, F: Future<Output = Result<T, Error>>>(
+    client: &Client,
+    call: impl Fn() -> F,
+) -> Result<T, Error> {
+    for _ in 1..client.calls().members() {
+        match call().await {
+            Err(error) if error.is_unimplemented() => client.calls().skip_current(),
+            answered => return answered,
+        }
+    }
+    call().await
+}
+
 pub async fn describe(
     client: &Client,
     request: &DescribeRequest,
@@ -81,12 +95,12 @@ pub async fn describe(
         let mut stub = Stub::new(channel).max_decoding_message_size(usize::MAX);
         stub.describe(request.clone()).await
     };
-    client.call("Describe", CallKind::Read, send).await
+    at_a_new_member(client, || client.call("Describe", CallKind::Read, send)).await
 }
 
 pub async fn check(client: &Client, request: &CheckRequest) -> Result<CheckResponse, Error> {
     let send = |channel| async move { Stub::new(channel).check(request.clone()).await };
-    client.call("Check", CallKind::Read, send).await
+    at_a_new_member(client, || client.call("Check", CallKind::Read, send)).await
 }
 
 /// The member ignores a repeated request, so this call is retried like a read. After an error it may have been applied.

@@ -12,6 +12,7 @@ mod etcd;
 mod feed;
 mod fence;
 mod follower;
+mod hashes;
 mod leases;
 mod planted;
 mod report;

@@ -16,7 +16,7 @@ use crate::report::{failure, retry, say};
 use crate::source::Source;
 use crate::store::{DEFAULT, Store};
 use crate::switch::finish_earlier;
-use crate::{Limits, Scratch, SourceFlags, Target, compare};
+use crate::{Limits, Scratch, SourceFlags, Target, hashes};
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 const OPEN_CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -154,7 +154,7 @@ async fn wait_until_open(standby: &Store) -> Result<()> {
 
 async fn report_lag(follower: &Follower) -> Result<Infallible> {
     let verify = async {
-        compare::hashes(follower, &[]).await?;
+        hashes::compare(follower).await?;
         say("ready for `migrate switch`");
         std::future::pending().await
     };

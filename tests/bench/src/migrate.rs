@@ -46,7 +46,7 @@ const ROWS: [Data; 3] = [
         name: "2 GB",
         bytes: 2e9,
         leases: 0.0,
-        seconds: 30,
+        seconds: 105,
     },
     Data {
         name: "50,000 leases",

@@ -52,17 +52,34 @@ pub async fn users_version(client: &Client) -> Result<Option<(ResponseHeader, u6
                     Users::version(status.auth_revision, status.enabled),
                 ))
             })),
-            Err(status)
-                if USERS_CHANGED_TEXTS
-                    .iter()
-                    .any(|text| status.message().contains(text)) =>
-            {
-                Ok(Response::new(None))
-            }
+            Err(status) if shows_other_users(&status) => Ok(Response::new(None)),
             Err(status) => Err(status),
         }
     };
     client.call("AuthStatus", CallKind::Read, send).await
+}
+
+/// Whether a member refuses credentials that have worked. Unlike [`users_version`], it answers without a write to its log.
+pub async fn is_denied(client: &Client) -> Result<bool, Error> {
+    let send = |channel| async move {
+        let range = RangeRequest {
+            key: Bytes::from_static(b"\0"),
+            count_only: true,
+            serializable: true,
+            ..RangeRequest::default()
+        };
+        match client.kv(channel).range(range).await {
+            Err(status) if shows_other_users(&status) => Ok(Response::new(true)),
+            read => read.map(|_| Response::new(false)),
+        }
+    };
+    client.call("Range", CallKind::Read, send).await
+}
+
+fn shows_other_users(status: &Status) -> bool {
+    USERS_CHANGED_TEXTS
+        .iter()
+        .any(|text| status.message().contains(text))
 }
 
 /// The permissions of a role, as they are stored.

@@ -109,6 +109,7 @@ async fn watch_etcd(
             .iter()
             .map(|member| ask_without_pause(member, &check)),
     );
+    let mut denials = FuturesUnordered::from_iter(members.iter().map(until_denied));
     let mut turns = members.iter().cycle();
     let mut states = FuturesUnordered::new();
     let mut lists = FuturesUnordered::new();
@@ -123,6 +124,7 @@ async fn watch_etcd(
             Some(list) = lists.next() => list.map_or(Ok(()), |list| roster.ensure_has(&list))?,
             Some(is_fenced) = fences.next() => ensure!(!matches!(is_fenced, Ok(false)), LIFTED),
             Some(state) = states.next() => check(state)?,
+            Some(()) = denials.next() => follower.ensure_same_users(None)?,
             Some(Err(breach)) = without_pause.next() => return Err(breach),
         }
     }
@@ -139,6 +141,17 @@ async fn ask_without_pause(
         check(state)?;
         if has_failed {
             sleep(STATE_INTERVAL).await;
+        }
+    }
+}
+
+/// Sees `auth enable` sooner, unless the command has a certificate of root.
+async fn until_denied(member: &Client) {
+    loop {
+        match calls::is_denied(member).await {
+            Ok(true) => return,
+            Ok(false) => {}
+            Err(_) => sleep(STATE_INTERVAL).await,
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::follower::Follower;
 use crate::leases::Ttls;
 use crate::source::Source;
 use crate::store::{Store, View};
-use crate::{SourceFlags, Target, compare};
+use crate::{SourceFlags, Target, hashes};
 
 const LAG_MAX: Duration = Duration::from_secs(1);
 
@@ -57,14 +57,10 @@ pub async fn prepare(
         .beside(async {
             if !is_resumed {
                 reduce_lag(&follower).await?;
-                compare::hashes(
-                    &follower,
-                    findings
-                        .members
-                        .as_ref()
-                        .map_or(&[], |members| &members.clients),
-                )
-                .await?;
+                match &findings.members {
+                    Some(members) => hashes::compare_each(&follower, &members.clients).await?,
+                    None => hashes::compare(&follower).await?,
+                }
                 follower.copy_leases(Ttls::All).await?;
             }
             let mut members = None;

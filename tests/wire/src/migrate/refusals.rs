@@ -167,7 +167,7 @@ pub async fn odd_members(options: &Options) -> Result<()> {
             .await?;
     }
     for (first, text) in [
-        ("stale", "the members of the source have"),
+        ("stale", "a member of the source has"),
         ("good", "stop command has failed"),
     ] {
         scene.source =
