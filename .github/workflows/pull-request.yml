@@ -18,4 +18,5 @@ jobs:
     permissions:
       contents: read
     with:
-      command: cargo xtask test --no-skip
+      command: cargo xtask test --full --no-skip
+      parts: "[1, 2, 3, 4, 5, 6]"

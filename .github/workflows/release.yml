@@ -1,4 +1,4 @@
-# Publishes a release when a tag such as v0.2.0 is pushed: images for amd64 and arm64 (server, operator, and the server
+# Publishes a release when a tag such as v0.3.0 is pushed: images for amd64 and arm64 (server, operator, and the server
 # for kubeadm), the charts, archives of the programs, their software bills of materials (SBOMs), and checksums.
 #
 # The owner of the repository must set the following in Settings > Secrets and variables > Actions:
@@ -35,7 +35,8 @@ jobs:
     permissions:
       contents: read
     with:
-      command: cargo xtask test --no-skip
+      command: cargo xtask test --full --no-skip
+      parts: "[1, 2, 3, 4, 5, 6]"
 
   build:
     needs: settings

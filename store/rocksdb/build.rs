@@ -1,8 +1,8 @@
-//! Compiles RocksDB once for all builds on this machine.
+//! Compiles RocksDB once for all optimised builds on this machine, and once for the others.
 //!
 //! `librocksdb-sys` can compile RocksDB too. But it calls the compiler for each of the 340 files, and the compiler spends
 //! most of its time on the headers that all files share. This script passes groups of files to the compiler, which is much
-//! faster. It keeps the library in the cache of `cargo xtask`, for all profiles, target folders and checkouts.
+//! faster. It keeps the library in the cache of `cargo xtask`, for all target folders and checkouts.
 //!
 //! `.cargo/config.toml` sets `ROCKSDB_LIB_DIR`. With it, `librocksdb-sys` compiles nothing, and only tells the linker to use
 //! the libraries `rocksdb` and `stdc++`. This script tells the linker where they are, and in which order it needs them.
@@ -100,11 +100,15 @@ fn main() -> Result<()> {
 /// The options with which `librocksdb-sys` compiles RocksDB, without the include folders. Compare them with its `build.rs`
 /// before you change its version.
 ///
-/// The optimisation level is the one of RocksDB's own build. It does not depend on the profile, so that all profiles can use
-/// the same library.
+/// All optimised profiles share one library, with the level of RocksDB's own build. Without optimisation, the library
+/// compiles in half the time.
 fn compiler_options() -> Build {
+    let level = match env::var("OPT_LEVEL").as_deref() {
+        Ok("0") => 0,
+        _ => 2,
+    };
     let mut build = Build::new();
-    build.cpp(true).std("c++20").opt_level(2).debug(false);
+    build.cpp(true).std("c++20").opt_level(level).debug(false);
     build.warnings(false).flag("-include").flag("cstdint");
     for (name, value) in DEFINITIONS {
         build.define(name, *value);

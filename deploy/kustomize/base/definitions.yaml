@@ -7,7 +7,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:
@@ -511,7 +511,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:
@@ -1091,7 +1091,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:
@@ -3300,7 +3300,7 @@ spec:
                 - message: tls.renewBeforeDays must be at most half of tls.certificateDays
                   rule: self.renewBeforeDays * 2 <= self.certificateDays
               version:
-                default: 0.2.0
+                default: 0.3.0
                 description: 'Version of the server, which is the tag of its image. Default: the version of the operator.'
                 maxLength: 128
                 minLength: 1
@@ -3551,7 +3551,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:
@@ -3985,7 +3985,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:
@@ -4183,7 +4183,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:
@@ -4461,7 +4461,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:

@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 automountServiceAccountToken: false
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -22,7 +22,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 rules:
 - apiGroups:
   - mainstay.dev
@@ -289,7 +289,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 rules:
 - apiGroups:
   - ''
@@ -320,7 +320,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
 rules:
@@ -355,7 +355,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
     rbac.authorization.k8s.io/aggregate-to-view: 'true'
@@ -393,7 +393,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -412,7 +412,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -432,7 +432,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 rules:
 - apiGroups:
   - coordination.k8s.io
@@ -460,7 +460,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -480,7 +480,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   type: ClusterIP
   selector:
@@ -503,7 +503,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   replicas: 1
   strategy:
@@ -523,7 +523,7 @@ spec:
         app.kubernetes.io/instance: mainstay-operator
         app.kubernetes.io/component: operator
         app.kubernetes.io/part-of: mainstay
-        app.kubernetes.io/version: 0.2.0
+        app.kubernetes.io/version: 0.3.0
     spec:
       serviceAccountName: mainstay-operator
       automountServiceAccountToken: true
@@ -548,7 +548,7 @@ spec:
                   app.kubernetes.io/component: operator
       containers:
       - name: operator
-        image: registry.invalid/mainstay-operator:0.2.0
+        image: registry.invalid/mainstay-operator:0.3.0
         imagePullPolicy: IfNotPresent
         args:
         - --listen=[::]:8080
@@ -561,7 +561,7 @@ spec:
         - name: SERVER_REPOSITORY
           value: registry.invalid/mainstay
         - name: OPERATOR_IMAGE
-          value: registry.invalid/mainstay-operator:0.2.0
+          value: registry.invalid/mainstay-operator:0.3.0
         ports:
         - name: http
           containerPort: 8080
@@ -607,7 +607,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -652,7 +652,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -689,7 +689,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -722,7 +722,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -758,7 +758,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -785,7 +785,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   failurePolicy: Ignore
   paramKind:
@@ -815,7 +815,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -845,7 +845,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   failurePolicy: Ignore
   paramKind:
@@ -878,7 +878,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   policyName: mainstay-operator-mainstayclusters
   validationActions:
@@ -893,7 +893,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   policyName: mainstay-operator-mainstaybackups
   validationActions:
@@ -908,7 +908,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   policyName: mainstay-operator-mainstayusers
   validationActions:
@@ -923,7 +923,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   policyName: mainstay-operator-mainstaykeysets
   validationActions:
@@ -938,7 +938,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   policyName: mainstay-operator-deletion
   validationActions:
@@ -953,7 +953,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   policyName: mainstay-operator-namespace-deletion
   paramRef:
@@ -971,7 +971,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   policyName: mainstay-operator-claim-deletion
   validationActions:
@@ -986,7 +986,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   policyName: mainstay-operator-member-claim-deletion
   paramRef:

@@ -42,6 +42,6 @@ pub mod volume;
 pub mod watch_load;
 
 /// Runs the scenarios that the command line selects.
-pub fn run() -> mainstay_harness::suite::Conclusion {
+pub fn run() -> std::process::ExitCode {
     mainstay_harness::suite::run(scenario::SUITES, options::Options::prepare)
 }

@@ -1,7 +1,7 @@
-//! `mainstay-chaos`: the test `chaos` as a program, for `cargo xtask test`.
+//! `mainstay-chaos`: injects faults into real clusters. The scenarios are in the library.
 
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    mainstay_harness::suite::exit_code(&mainstay_chaos::run())
+    mainstay_chaos::run()
 }

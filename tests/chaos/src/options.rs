@@ -9,7 +9,10 @@ use std::{
 use anyhow::bail;
 use clap::Args;
 use mainstay_model::Rule;
-use xtask::{server, setup};
+use xtask::{
+    server, setup,
+    tools::{self, Tool},
+};
 
 use crate::{disk, links::Break, pattern::Selection, volume};
 
@@ -132,7 +135,7 @@ impl Options {
         }
         println!("seed {seed}");
         if env::var_os("MAINSTAY_BIN").is_none() {
-            setup::check_tools()?;
+            setup::install_missing(&[tools::SERVER, &[Tool::Mkfs]].concat())?;
         }
         let mut options = Options {
             seed,

@@ -7,6 +7,7 @@ pub mod disks;
 pub mod faults;
 pub mod files;
 pub mod half;
+pub mod leaders;
 pub mod malformed;
 pub mod members;
 pub mod migrate;
@@ -36,6 +37,11 @@ pub type Case = suite::Case<Options>;
 type Suite = suite::Suite<Flags, Options>;
 
 pub const SUITES: &[Suite] = &[
+    Suite {
+        name: "leaders",
+        about: "the leader is killed three times under load; then the history is checked",
+        cases: |_| vec![scenario("killed leaders", leaders::run)],
+    },
     Suite {
         name: "run",
         about: "members are killed and paused and lose power under load; then the history is checked",

@@ -35,9 +35,9 @@ mod value_sets;
 mod values;
 mod workflows;
 
-use mainstay_harness::suite::{self, Conclusion};
+use mainstay_harness::suite;
 
 /// Runs the test cases that the command line selects.
-pub fn run() -> Conclusion {
+pub fn run() -> std::process::ExitCode {
     suite::run(suites::SUITES, suites::prepare)
 }

@@ -1,7 +1,7 @@
-//! `mainstay-charts`: the program that `cargo xtask` runs. It has the same test cases as `tests/charts.rs`.
+//! `mainstay-charts`: tests the charts and the resources. The cases are in the library.
 
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    mainstay_harness::suite::exit_code(&mainstay_charts::run())
+    mainstay_charts::run()
 }

@@ -46,19 +46,10 @@ MainstayKeySet/resting:
 
 type Resources = BTreeMap<String, [Value; 3]>;
 
-pub fn check_first(server: &Kubernetes) -> Result<()> {
-    check(server, 0)
-}
-
-pub fn check_second(server: &Kubernetes) -> Result<()> {
-    check(server, 1)
-}
-
-pub fn check_third(server: &Kubernetes) -> Result<()> {
-    check(server, 2)
-}
-
-fn check(server: &Kubernetes, release: usize) -> Result<()> {
+/// `RELEASE_INDEX` is an index into [`RELEASES`].
+pub fn check<const RELEASE_INDEX: usize>(server: &Kubernetes) -> Result<()> {
+    let release = RELEASE_INDEX;
+    let version = release::version(RELEASES[release])?;
     let resources: Resources = serde_yaml::from_str(RESOURCES)?;
     let folder = tempfile::tempdir()?;
     let source = folder.path().join("source");
@@ -81,7 +72,7 @@ fn check(server: &Kubernetes, release: usize) -> Result<()> {
         operator.wait("the API server uses the new CRDs", || {
             server.validate(SAMPLES, &probe).is_ok()
         })?;
-        check_meaning(server, operator)?;
+        check_meaning(server, operator, &version)?;
         if release == 0 {
             check_notes(operator)?;
         }
@@ -95,7 +86,7 @@ fn check(server: &Kubernetes, release: usize) -> Result<()> {
         check_forbidden_changes(server, &resources)?;
         server.apply(SAMPLES, &spelled(&resources, 1))?;
         check_forbidden_changes(server, &resources)?;
-        check_meaning(server, operator)?;
+        check_meaning(server, operator, &version)?;
         server.apply(SAMPLES, &spelled(&resources, release))?;
         delete_all(server, operator)
     })
@@ -143,7 +134,7 @@ fn store_what_is_refused_now(server: &Kubernetes) -> Result<()> {
     server.apply(SAMPLES, &resources)
 }
 
-fn check_meaning(server: &Kubernetes, operator: &mut Operator<'_>) -> Result<()> {
+fn check_meaning(server: &Kubernetes, operator: &mut Operator<'_>, version: &str) -> Result<()> {
     let has_conditions = |object: &Value| object["status"]["conditions"].is_array();
     operator.wait_object((SAMPLES, "mainstay"), "all have a status", |list| {
         list["items"]
@@ -162,7 +153,7 @@ fn check_meaning(server: &Kubernetes, operator: &mut Operator<'_>) -> Result<()>
     ensure!(
         image
             .as_str()
-            .is_some_and(|image| image.ends_with(":0.1.0")),
+            .is_some_and(|image| image.ends_with(&format!(":{version}"))),
         "the members have the image {image}"
     );
     let set = operator.wait_object((SAMPLES, "statefulset/restored"), "exists", |_| true)?;

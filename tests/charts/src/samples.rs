@@ -1,11 +1,9 @@
 //! Tests of the samples, and of how kubectl shows and scales Mainstay's resources.
 
-use std::process::Command;
-
 use anyhow::{Context, Result, bail};
-use mainstay_harness::{command, manual};
+use mainstay_harness::manual;
 use serde_json::{Value, json};
-use xtask::paths;
+use xtask::{go, paths};
 
 use crate::kubernetes::Kubernetes;
 use crate::{manifest, programs};
@@ -34,13 +32,9 @@ pub const SAMPLES: &str = "samples";
 /// Installs the CRDs of cert-manager and of the Prometheus operator.
 pub fn install_third_party_crds(server: &Kubernetes) -> Result<()> {
     for (module, folder, files) in THIRD_PARTY_CRDS {
-        let mut command = Command::new("go");
-        command.args(["mod", "download", "-json", module]);
-        command.current_dir(paths::checkout()?.join("tests/peers/definitions"));
-        let download: Value = serde_json::from_str(&command::output(&mut command)?)?;
-        let root = manifest::text(&download, "Dir")?;
+        let root = go::definitions(module)?;
         for file in *files {
-            let path = format!("{root}/{folder}/{file}.yaml");
+            let path = format!("{}/{folder}/{file}.yaml", root.display());
             server.kubectl(&["apply", "--server-side", "-f", &path])?;
         }
     }

@@ -200,10 +200,11 @@ const MISTAKES: &[(&str, Step)] = &[
 ];
 
 /// The cases of the suite `releases`. Each has its own API server.
-const RELEASES: &[(&str, Step)] = &[
-    (release::RELEASES[0], releases::check_first),
-    (release::RELEASES[1], releases::check_second),
-    (release::RELEASES[2], releases::check_third),
+const RELEASES: [(&str, Step); release::RELEASES.len()] = [
+    (release::RELEASES[0], releases::check::<0>),
+    (release::RELEASES[1], releases::check::<1>),
+    (release::RELEASES[2], releases::check::<2>),
+    (release::RELEASES[3], releases::check::<3>),
 ];
 
 /// The cases of the suite `platforms`.

@@ -1,5 +1,7 @@
 //! Reads the examples in the pages of the manual, so that tests can run them.
 
+pub mod shown;
+
 /// The code blocks of this language, in their order. Blocks in lists lose their indentation.
 pub fn blocks(page: &str, language: &str) -> Vec<String> {
     let (mut blocks, mut lines) = (Vec::new(), page.lines());

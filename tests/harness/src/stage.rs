@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use parking_lot::Mutex;
 
 use crate::suite::{self, Conclusion, Skipped};
@@ -25,6 +25,12 @@ pub struct Stage<T> {
 struct List {
     only: Vec<String>,
     cases: RefCell<Vec<suite::Case<()>>>,
+}
+
+impl List {
+    fn selects(&self, name: &str) -> bool {
+        self.only.is_empty() || self.only.iter().any(|text| name.contains(text))
+    }
 }
 
 type Derive<T> = Box<dyn FnOnce(&T) + Send>;
@@ -65,8 +71,14 @@ fn collect(only: &[String], add: impl FnOnce(&Stage<()>)) -> Vec<suite::Case<()>
         is_selected: true,
     };
     add(&first);
+    let cases = first.list.cases.take();
+    if !cases.iter().any(|case| first.list.selects(&case.name)) {
+        return vec![suite::Case::new("--only", |()| {
+            bail!("no test is selected")
+        })];
+    }
     first.slot.lock().fill(());
-    first.list.cases.take()
+    cases
 }
 
 impl<T: Send + 'static> Stage<T> {
@@ -76,8 +88,7 @@ impl<T: Send + 'static> Stage<T> {
         name: &str,
         run: impl FnOnce(&mut T) -> Result<U> + Send + 'static,
     ) -> Stage<U> {
-        let only = &self.list.only;
-        if only.is_empty() || only.iter().any(|text| name.contains(text)) {
+        if self.list.selects(name) {
             self.step(name, run)
         } else {
             self.next(false)
@@ -171,6 +182,11 @@ mod tests {
 
     #[test]
     fn a_step_is_left_out_only_with_the_case_that_it_needs() {
-        assert_eq!(outcomes(&["other".to_owned()]), ["ok", "got 2"]);
+        assert_eq!(outcomes(&["one".to_owned()]), ["ok", "got 2"]);
+    }
+
+    #[test]
+    fn a_text_that_selects_nothing_is_an_error() {
+        assert_eq!(outcomes(&["other".to_owned()]), ["no test is selected"]);
     }
 }

@@ -1,8 +1,6 @@
 //! Runs suites of slow test cases like ordinary Rust tests, with filters, `--list` and `--exact`.
 //!
-//! A test program has two targets with the same content: `cargo test` runs the one in `tests/`, and
-//! `cargo xtask test` runs the one in `src/main.rs`. Without a filter, each target only lists its suites. If it
-//! ran all cases, `cargo test --workspace` would take hours.
+//! All cases of a program would take hours, so it needs a filter. It fails if the command line selects no case.
 
 use std::fmt;
 use std::io::Write;
@@ -10,12 +8,15 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Instant;
 
-use anyhow::Result;
+use anyhow::{Context, Result, ensure};
 use clap::{Args, Parser};
 pub use libtest_mimic::Conclusion;
 use libtest_mimic::{Arguments, Completion, Trial};
 
 use crate::interrupt;
+
+/// The exit code if this machine can run none of the selected cases.
+pub const ALL_SKIPPED: u8 = 77;
 
 /// A group of test cases. `F` has the flags of the command line. `P` has the programs and settings that
 /// the cases use.
@@ -30,9 +31,11 @@ type Run<P> = Box<dyn FnOnce(&P) -> Result<()> + Send>;
 
 /// A test case. Its name is unique in its suite.
 pub struct Case<P> {
-    name: String,
+    pub(crate) name: String,
     /// Something that the case needs but this machine does not have. If it is `Some`, the case is skipped.
     missing: Option<&'static str>,
+    /// See [`Case::of_older_release`].
+    is_of_older_release: bool,
     /// The case also runs after an interrupt.
     pub(crate) cleans_up: bool,
     pub(crate) run: Run<P>,
@@ -58,9 +61,18 @@ impl<P> Case<P> {
         Case {
             name: name.into(),
             missing: None,
+            is_of_older_release: false,
             cleans_up: false,
             run: Box::new(run),
         }
+    }
+
+    /// The case runs a server from before the previous release, whose build takes long. So only `--older-releases`
+    /// selects it.
+    #[must_use]
+    pub fn of_older_release(mut self) -> Case<P> {
+        self.is_of_older_release = true;
+        self
     }
 
     /// Skips the case unless `exists` is true. `need` is what the case needs, for example `root`.
@@ -75,62 +87,82 @@ impl<P> Case<P> {
 
 /// The command line: the arguments of every Rust test, and the flags of the test program.
 #[derive(Parser)]
-#[command(after_help = "Without a FILTER, the program only lists its suites.")]
+#[command(after_help = "Without a FILTER, the program lists its suites and fails.")]
 struct CommandLine<F: Args> {
     #[command(flatten)]
     test: Arguments,
+    /// Select the cases that run a server from before the previous release, instead of the others
+    #[arg(long)]
+    older_releases: bool,
     #[command(flatten)]
     flags: F,
 }
 
 /// Runs the cases that the command line selects, one after another. The function `prepare` gets the names of
-/// the suites that contain these cases. It finds or builds the programs that the cases need. If `prepare` fails,
-/// the test program exits.
+/// the suites that contain these cases. It finds or builds the programs that the cases need.
 ///
 /// After an interrupt, no further case starts, but the program still drops what the cases share: processes,
 /// mounts and temporary folders.
 pub fn run<F: Args, P: Send + Sync + 'static>(
     suites: &[Suite<F, P>],
     prepare: impl FnOnce(F, &[&str]) -> Result<P>,
-) -> Conclusion {
-    let CommandLine { mut test, flags } = CommandLine::<F>::parse();
+) -> ExitCode {
+    run_selected(CommandLine::parse(), suites, prepare).unwrap_or_else(|error| {
+        eprintln!("{error:#}");
+        ExitCode::FAILURE
+    })
+}
+
+fn run_selected<F: Args, P: Send + Sync + 'static>(
+    line: CommandLine<F>,
+    suites: &[Suite<F, P>],
+    prepare: impl FnOnce(F, &[&str]) -> Result<P>,
+) -> Result<ExitCode> {
+    let CommandLine {
+        mut test,
+        older_releases,
+        flags,
+    } = line;
     // Each case starts several servers, and some cases measure time.
     test.test_threads = Some(1);
-    if test.filter.is_none() && !test.list {
+    if test.filter.is_none() && !test.list && !older_releases {
         print_suites(suites);
-        return libtest_mimic::run(&test, Vec::new());
+        return Ok(ExitCode::FAILURE);
     }
-    let (mut selected, mut suite_names, mut filtered_out) = (Vec::new(), Vec::new(), 0);
+    let mut selected = Vec::new();
+    let mut suite_names = Vec::new();
     for suite in suites {
         for mut case in (suite.cases)(&flags) {
             case.name = format!("{}::{}", suite.name, case.name);
-            if is_selected(&test, suites, suite.name, &case.name) {
+            if case.is_of_older_release == older_releases
+                && is_selected(&test, suites, suite.name, &case.name)
+            {
                 suite_names.push(suite.name);
                 selected.push(case);
-            } else {
-                filtered_out += 1;
             }
         }
     }
     suite_names.dedup();
+    // Otherwise `cargo xtask test` would not notice that a suite was renamed.
+    ensure!(
+        !selected.is_empty(),
+        "no test is selected; see `--list`, and `--list --older-releases`"
+    );
     if test.list {
         let trial = |case: Case<P>| Trial::test(case.name, || Ok(()));
-        return libtest_mimic::run(&test, selected.into_iter().map(trial).collect());
+        return Ok(
+            libtest_mimic::run(&test, selected.into_iter().map(trial).collect()).exit_code(),
+        );
     }
-    if selected.is_empty() {
-        let mut conclusion = libtest_mimic::run(&test, Vec::new());
-        conclusion.num_filtered_out = filtered_out;
-        return conclusion;
-    }
-    let programs = match interrupt::listen().and_then(|()| prepare(flags, &suite_names)) {
-        Ok(programs) => Arc::new(programs),
-        Err(error) => {
-            eprintln!("cannot prepare the tests: {error:#}");
-            std::process::exit(1);
-        }
-    };
+    interrupt::listen()?;
+    let programs = Arc::new(prepare(flags, &suite_names).context("cannot prepare the tests")?);
     let trial = |case| trial(case, Arc::clone(&programs));
-    libtest_mimic::run(&test, selected.into_iter().map(trial).collect())
+    let conclusion = libtest_mimic::run(&test, selected.into_iter().map(trial).collect());
+    if conclusion.num_passed + conclusion.num_failed == 0 {
+        eprintln!("no test has run");
+        return Ok(ExitCode::from(ALL_SKIPPED));
+    }
+    Ok(conclusion.exit_code())
 }
 
 /// Runs these cases one after another, for a program that has its own command line.
@@ -143,26 +175,12 @@ pub(crate) fn run_cases(cases: Vec<Case<()>>) -> Conclusion {
     libtest_mimic::run(&test, cases.into_iter().map(trial).collect())
 }
 
-/// The exit code of a test program. Unlike in `cargo test`, a filter that selects nothing is an error:
-/// otherwise `cargo xtask test` would not notice that a suite was renamed.
-pub fn exit_code(conclusion: &Conclusion) -> ExitCode {
-    let case_count = conclusion.num_passed + conclusion.num_failed + conclusion.num_ignored;
-    if case_count == 0 && conclusion.num_filtered_out > 0 {
-        eprintln!("no test has this name");
-        return ExitCode::FAILURE;
-    }
-    conclusion.exit_code()
-}
-
 /// Whether the filter of the command line selects `case`. The filter is the name of a suite, or a part of the
 /// name of a case.
 fn is_selected<F, P>(test: &Arguments, suites: &[Suite<F, P>], suite: &str, case: &str) -> bool {
-    match &test.filter {
-        None => true,
-        Some(filter) if test.exact => case == filter,
-        Some(filter) if suites.iter().any(|suite| suite.name == filter) => suite == filter,
-        Some(filter) => case.contains(filter.as_str()),
-    }
+    let is_other_suite =
+        |other: &Suite<F, P>| other.name != suite && test.filter.as_deref() == Some(other.name);
+    !suites.iter().any(is_other_suite) && !test.is_filtered_out(&Trial::test(case, || Ok(())))
 }
 
 fn trial<P: Send + Sync + 'static>(case: Case<P>, programs: Arc<P>) -> Trial {
@@ -171,6 +189,7 @@ fn trial<P: Send + Sync + 'static>(case: Case<P>, programs: Arc<P>) -> Trial {
         missing,
         cleans_up,
         run,
+        ..
     } = case;
     if let Some(need) = missing {
         println!("skipped, needs {need}: {name}");
@@ -203,5 +222,56 @@ fn print_suites<F, P>(suites: &[Suite<F, P>]) {
     );
     for suite in suites {
         println!("  {:<14} {}", suite.name, suite.about);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Args)]
+    struct NoFlags {}
+
+    fn passes(arguments: &str) -> bool {
+        let suites = [Suite::<NoFlags, ()> {
+            name: "one",
+            about: "",
+            cases: |_| {
+                vec![
+                    Case::new("plain", |()| Ok(())),
+                    Case::new("mounts", |()| Ok(())).needs("root", false),
+                    Case::new("pinned", |()| Ok(())).of_older_release(),
+                ]
+            },
+        }];
+        let line = format!("program --logfile /dev/null {arguments}");
+        let outcome = run_selected(
+            CommandLine::parse_from(line.split_whitespace()),
+            &suites,
+            |_, _| Ok(()),
+        );
+        outcome.is_ok_and(|code| code == ExitCode::SUCCESS)
+    }
+
+    #[test]
+    fn a_program_that_runs_no_case_fails() {
+        for arguments in [
+            "one",
+            "plain",
+            "--older-releases",
+            "pinned --older-releases",
+        ] {
+            assert!(passes(arguments), "{arguments}");
+        }
+        for arguments in [
+            "",
+            "typo",
+            "one --skip one",
+            "mounts",
+            "pinned",
+            "plain --older-releases",
+        ] {
+            assert!(!passes(arguments), "{arguments}");
+        }
     }
 }

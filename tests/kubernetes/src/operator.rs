@@ -37,7 +37,7 @@ pub use scenarios::Platform;
 
 /// The version to which scenarios update the members. Only the number is new: the image of this version
 /// contains the current server program.
-const NEXT_VERSION: &str = "0.2.1";
+const NEXT_VERSION: &str = "0.3.1";
 
 /// Programs and files that the tests need in addition to a node.
 #[derive(Clone, Debug)]
@@ -61,13 +61,13 @@ pub enum TestScope {
     /// `Core` and `Access`, on one node.
     CoreAndAccess,
     /// The basic operations of clusters: create, scale, replace a failed leader, update, recover, restore, delete. Every change of
-    /// the project must pass these tests, and `cargo xtask test` runs them.
+    /// the project must pass these tests, and `cargo xtask test --full` runs them.
     Core,
     /// The sample for cert-manager, with the controllers of cert-manager.
     CertManager,
     /// A running etcd moves in.
     Migration,
-    /// A host of the previous release, with an archive, gets this operator and then new members.
+    /// A host of 0.1, with an archive, gets this operator and then new members.
     Upgrade,
     /// Users, roles and key sets.
     Access,
@@ -103,10 +103,14 @@ pub fn run(
         images.push(s3::write_archive(&programs.s3_server)?);
     }
     if scope == TestScope::Upgrade {
-        for name in ["mainstay", "mainstay-operator"] {
-            let program = release::program(release::PREVIOUS, name)?;
+        for (commit, name) in [
+            (release::BEFORE_STANDBYS, "mainstay"),
+            (release::BEFORE_STANDBYS, "mainstay-operator"),
+            (release::PREVIOUS, "mainstay"),
+        ] {
+            let program = release::program(commit, name)?;
             images.push(
-                image::program(name, release::PREVIOUS_VERSION, &program)?.write_temporary()?,
+                image::program(name, &release::version(commit)?, &program)?.write_temporary()?,
             );
         }
     }
@@ -155,7 +159,7 @@ fn add_cases(node: &Stage<Node>, options: &Options, programs: &Programs, scope: 
             platform.prepare(&node.kubectl)?;
         }
         match scope {
-            TestScope::Upgrade => to_install.install_previous()?,
+            TestScope::Upgrade => to_install.install_older()?,
             _ => to_install.install()?,
         }
         Ok(node.kubectl.clone())

@@ -18,7 +18,7 @@ const PLANTED_SEEDS: u64 = 200;
 
 #[derive(clap::Args)]
 pub struct Options {
-    #[arg(long, default_value_t = 100)]
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
     #[arg(long, default_value_t = 1)]
     start_seed: u64,

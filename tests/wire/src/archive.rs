@@ -11,7 +11,7 @@ mod sources;
 mod tenants;
 
 use anyhow::{Result, ensure};
-use xtask::release;
+use xtask::release::{self, BEFORE_STANDBYS, PREVIOUS};
 
 use crate::case::{Case, case};
 use crate::network::Network;
@@ -36,11 +36,13 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         case("a deleted namespace", kubernetes::undo_namespace_deletion),
         case("damaged and foreign files", damage::files),
         case("a store that is created again", tenants::name_used_again),
-        case(
-            "a name that is used again at the upgrade",
-            tenants::name_used_across_formats,
-        )
-        .needs(release::NEED, release::is_available(release::PREVIOUS)),
+        release::with_server(
+            BEFORE_STANDBYS,
+            case(
+                "a name that is used again at the upgrade",
+                tenants::name_used_across_formats,
+            ),
+        ),
         case(
             "a tenant at its limits, and a new key",
             tenants::limits_and_keys,
@@ -49,12 +51,14 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         case("a member that is behind", sources::slow_member).needs("root", Network::is_possible()),
         case("a changed password in etcd", sources::changed_password),
         case("a long way behind etcd", sources::catch_up),
-        case(
-            "an archive of the previous release goes on",
-            sources::upgrade,
-        )
-        .needs(release::NEED, release::is_available(release::PREVIOUS)),
     ];
+    for (name, commit) in [
+        ("an archive of the previous release goes on", PREVIOUS),
+        ("an archive of format 1 goes on", BEFORE_STANDBYS),
+    ] {
+        let steps = async move |options: &Options| sources::upgrade(options, commit).await;
+        cases.push(release::with_server(commit, case(name, steps)));
+    }
     // Not with `needs`: the short form would report a skip, which `--no-skip` forbids.
     if flags.long {
         cases.push(case("etcd 3.4", sources::oldest_etcd));

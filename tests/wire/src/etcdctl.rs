@@ -58,7 +58,9 @@ pub fn cases(flags: &Flags) -> Vec<case::Case> {
     }
     let mut cases = cases.into_cases();
     cases.push(case("make-mirror", mirror::run));
-    cases.push(case("check perf", perf::run).needs("--long", flags.long));
+    if flags.long {
+        cases.push(case("check perf", perf::run));
+    }
     cases
 }
 

@@ -178,6 +178,6 @@ pub const SUITES: &[Suite] = &[
 ];
 
 /// Runs the cases that the command line selects.
-pub fn run() -> suite::Conclusion {
+pub fn run() -> std::process::ExitCode {
     suite::run(SUITES, Options::prepare)
 }

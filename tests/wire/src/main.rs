@@ -1,7 +1,7 @@
-//! `mainstay-wire`: the test `wire` as a program, for `cargo xtask test`.
+//! `mainstay-wire`: compares Mainstay with etcd. The cases are in the library.
 
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    mainstay_harness::suite::exit_code(&mainstay_wire::run())
+    mainstay_wire::run()
 }

@@ -4,7 +4,6 @@
 mod computer;
 mod examples;
 mod machines;
-mod shown;
 mod terminal;
 
 use anyhow::{Result, ensure};
@@ -20,8 +19,10 @@ const ARCHIVE_SETTINGS: &str = "ARCHIVE=archive CERTS=certs/clients/root\n";
 pub fn cases(_flags: &Flags) -> Vec<Case> {
     let mut cases = examples::cases();
     cases.extend([
-        case("three members with TLS, an upgrade, a restore", operate)
-            .needs(release::NEED, release::is_available(release::PREVIOUS)),
+        release::with_server(
+            release::PREVIOUS,
+            case("three members with TLS, an upgrade, a restore", operate),
+        ),
         case("a migration from etcd, and back", migrate),
     ]);
     cases

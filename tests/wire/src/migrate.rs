@@ -39,8 +39,10 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         case("a source that is replaced or moves away", late::reused_name),
         case("a switch after a forced open", late::after_a_forced_open),
         case("limits of a store", refusals::limits),
-        case("members of the previous release", refusals::old_member)
-            .needs(release::NEED, release::is_available(release::PREVIOUS)),
+        release::with_server(
+            release::BEFORE_STANDBYS,
+            case("members of the previous release", refusals::old_member),
+        ),
         case(
             "new streams of a client with a password",
             following::streams_with_a_password,

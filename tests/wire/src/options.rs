@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use clap::Args;
+use xtask::tools::{self, Tool};
 use xtask::{clients, peers, server, setup};
 
 /// The flags of the command line, besides those of every Rust test.
@@ -89,7 +90,8 @@ impl Options {
         let env_path = |name: &str| env::var_os(name).map(PathBuf::from);
         let needs = |names: &[&str]| suites.iter().any(|suite| names.contains(suite));
         if env_path("MAINSTAY_BIN").is_none() || env_path("MAINSTAY_PEERS").is_none() {
-            setup::check_tools()?;
+            let more = [Tool::Go, Tool::Ip, Tool::Jq, Tool::Openssl];
+            setup::install_missing(&[tools::SERVER, &more].concat())?;
         }
         let peers = match env_path("MAINSTAY_PEERS") {
             Some(folder) => folder,
@@ -98,7 +100,7 @@ impl Options {
         };
         let clients = match env_path("MAINSTAY_CLIENTS") {
             None if needs(&["clients"]) => {
-                clients::check_tools()?;
+                setup::install_missing(tools::CLIENTS)?;
                 clients::ensure(&[])?
             }
             None if needs(&["installations"]) => clients::ensure(&["go"])?,

@@ -70,10 +70,12 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         format!("search for costly requests, seed {seed}"),
         async move |options: &Options| search::run(options, seed).await,
     ));
-    let mixed = async move |options: &Options| mixed::run(options, seed).await;
-    cases.push(
-        case("members of the previous release", mixed)
-            .needs(release::NEED, release::is_available(release::PREVIOUS)),
-    );
+    for (name, commit) in [
+        ("members of the previous release", release::PREVIOUS),
+        ("members with peer protocol 1", release::BEFORE_STANDBYS),
+    ] {
+        let steps = async move |options: &Options| mixed::run(options, commit, seed).await;
+        cases.push(release::with_server(commit, case(name, steps)));
+    }
     cases
 }

@@ -4,13 +4,14 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::Result;
+use xtask::tools::{self, Tool};
 use xtask::{paths, peers, server, setup, tasks};
 
 /// Builds etcd and Mainstay and passes all arguments to `mainstay-bench`.
 ///
 /// If `MAINSTAY_BIN` is set, that server is measured instead of a fresh release build.
 pub fn run(arguments: &[String]) -> Result<()> {
-    setup::check_tools()?;
+    setup::install_missing(&[tools::SERVER, &[Tool::Go, Tool::Openssl, Tool::Protoc]].concat())?;
     let folder = peers::ensure(peers::ETCD)?;
     let program = match std::env::var_os("MAINSTAY_BIN") {
         Some(program) => PathBuf::from(program),

@@ -7,15 +7,12 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use crate::cache::{self, replace_link};
-use crate::setup::{self, Tool, output_of, runs};
-use crate::{paths, tasks};
+use crate::{go, paths, tasks};
 
 /// The client programs of one language.
 struct Client {
     /// The folder below `tests/wire/clients`.
     name: &'static str,
-    /// Tools that install and run the programs.
-    tools: &'static [Tool],
     /// The commands that install the programs. They run in this order, in a copy of the folder. Their words
     /// are separated by spaces.
     commands: &'static [&'static str],
@@ -24,17 +21,10 @@ struct Client {
 const CLIENTS: &[Client] = &[
     Client {
         name: "go",
-        // `cargo xtask setup` already checks for Go, because the peers are built with it.
-        tools: &[],
         commands: &["go build -trimpath -o clients ."],
     },
     Client {
         name: "python",
-        tools: &[Tool::new(
-            "Python 3.11 or newer with venv",
-            "python3-venv",
-            has_python,
-        )],
         commands: &[
             "python3 -m venv venv",
             "venv/bin/python -m pip install --quiet --no-input --disable-pip-version-check \
@@ -43,37 +33,17 @@ const CLIENTS: &[Client] = &[
     },
     Client {
         name: "java",
-        tools: &[
-            Tool::new("a JDK of Java 17 or newer", "default-jdk-headless", || {
-                runs("javac --release 17 --version")
-            }),
-            Tool::new("maven", "maven", || runs("mvn --version")),
-        ],
         commands: &["mvn --quiet --batch-mode compile"],
     },
     Client {
         name: "node",
-        tools: &[
-            Tool::new("node", "nodejs", || runs("node --version")),
-            Tool::new("npm", "npm", || runs("npm --version")),
-        ],
         commands: &["npm ci --ignore-scripts --no-audit --no-fund"],
     },
     Client {
         name: "curl",
-        tools: &[
-            Tool::new("curl", "curl", || runs("curl --version")),
-            Tool::new("jq", "jq", || runs("jq --version")),
-        ],
         commands: &[],
     },
 ];
-
-/// Checks the tools of all clients. If the user is root, installs the missing tools. Otherwise returns an
-/// error that lists the missing tools.
-pub fn check_tools() -> Result<()> {
-    setup::install_missing(CLIENTS.iter().flat_map(|client| client.tools).collect())
-}
 
 /// The folder that [`ensure`] fills.
 pub fn folder() -> Result<PathBuf> {
@@ -152,9 +122,10 @@ fn run_command(client: &str, line: &str, folder: &Path) -> Result<()> {
     let mut words = line.split(' ');
     let program = words.next().context("an empty command")?;
     // A name with a slash is a path inside the folder; other programs are found by PATH.
-    let mut command = match program.contains('/') {
-        true => Command::new(folder.join(program)),
-        false => Command::new(program),
+    let mut command = match program {
+        "go" => go::command()?,
+        _ if program.contains('/') => Command::new(folder.join(program)),
+        _ => Command::new(program),
     };
     command.args(words).current_dir(folder);
     let what = format!("the {client} client");
@@ -195,12 +166,6 @@ fn hash_of(folder: &Path, files: &[PathBuf]) -> Result<String> {
         bytes.extend(name.bytes().chain([0]).chain(content).chain([0]));
     }
     Ok(cache::hash(&bytes))
-}
-
-/// Also checks `ensurepip`, because `venv` needs it. On Debian it is in a separate package.
-fn has_python() -> bool {
-    let check = "import ensurepip, sys; sys.exit(sys.version_info < (3, 11))";
-    output_of("python3", &["-c", check]).is_some()
 }
 
 #[cfg(test)]

@@ -6,7 +6,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use crate::{cache, paths, setup, tasks};
+use crate::tools::Tool;
+use crate::{cache, paths, tasks};
 
 /// Each package with its version, and the programs that we take from it.
 pub const PACKAGES: &[(&str, &[&str])] = &[
@@ -46,7 +47,7 @@ pub fn install(package: &str, program: &str) -> Result<Option<PathBuf>> {
     let mark = folder.join("complete");
     let _lock = cache::lock("conda")?;
     if !mark.exists() {
-        if !setup::runs("micromamba --version") {
+        if !Tool::Micromamba.is_installed() {
             return Ok(None);
         }
         if folder.exists() {

@@ -10,6 +10,7 @@ use anyhow::{Context, Result, bail};
 use mainstay_harness::background::Background;
 use mainstay_harness::cluster::{Cluster, ClusterConfig};
 use mainstay_harness::{command, interrupt, process};
+use xtask::tools::{self, Tool};
 use xtask::{paths, peers, server, setup};
 
 /// The members must serve clients within this time.
@@ -21,7 +22,7 @@ const REPLICAS: [&str; 2] = ["one", "two"];
 
 pub fn run(workers: usize) -> Result<()> {
     interrupt::listen()?;
-    setup::check_tools()?;
+    setup::install_missing(&[tools::SERVER, &[Tool::Go]].concat())?;
     let etcdctl = peers::ensure(peers::ETCD)?.join("etcdctl");
     let program = server::dev_build()?;
     let fleet = server::test_program("mainstay-fleet")?;

@@ -11,7 +11,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 use clap::Subcommand;
 use mainstay_harness::command;
-use xtask::{images, paths, peers, server, setup, tasks};
+use xtask::{images, paths, peers, server, setup, tasks, tools};
 
 use crate::{deb, image};
 
@@ -93,7 +93,7 @@ fn folder() -> Result<PathBuf> {
 
 /// Compiles the named programs, or all, and copies them to `dist/<architecture>`.
 pub fn build(architecture: &str, names: &[String]) -> Result<()> {
-    setup::check_server_tools()?;
+    setup::install_missing(tools::SERVER)?;
     let row = ARCHITECTURES.iter().find(|row| row.0 == architecture);
     let (_, target, compiler) = row.context("unknown architecture")?;
     tasks::check_names("program", names, &PROGRAMS.map(|(name, _)| name))?;
@@ -117,7 +117,7 @@ fn compile(name: &str, package: &str, target: &str, compiler: &str) -> Result<()
     command.args(["--package", package, "--bin", name]);
     if target != paths::TARGET {
         let linker = format!("{compiler}-gcc");
-        if setup::output_of(&linker, &["--version"]).is_none() {
+        if tools::output_of(&linker, &["--version"]).is_none() {
             bail!(
                 "{linker} is missing; on Debian: apt-get install gcc-{compiler} g++-{compiler}, then \
                  rustup target add {target}"

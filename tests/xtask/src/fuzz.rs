@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
-use xtask::{paths, setup, tasks};
+use xtask::{builds, paths, setup, tasks, tools};
 
 const PROGRAM: &str = "mainstay-fuzz";
 
@@ -20,7 +20,7 @@ pub struct Options {
 
 pub fn run(options: &Options) -> Result<()> {
     let program = build()?;
-    let names = setup::output_of(&program.to_string_lossy(), &[]);
+    let names = tools::output_of(&program.to_string_lossy(), &[]);
     let names = names.with_context(|| format!("{PROGRAM} does not list its targets"))?;
     let mut names: Vec<&str> = names.lines().collect();
     tasks::check_names("target", &options.targets, &names)?;
@@ -44,7 +44,7 @@ pub fn run(options: &Options) -> Result<()> {
 
 fn build() -> Result<PathBuf> {
     // libFuzzer needs only the C++ compiler that RocksDB needs too.
-    setup::check_server_tools()?;
+    setup::install_missing(tools::SERVER)?;
     let wrapper = paths::checkout()?.join("tests/fuzz/rustc-wrapper.sh");
     let mut cargo = paths::cargo(&[
         "build",
@@ -54,7 +54,11 @@ fn build() -> Result<PathBuf> {
         "--bin",
         PROGRAM,
     ])?;
-    cargo.args(["--features", "mainstay-fuzz/libfuzzer"]);
+    cargo.args([
+        "--features",
+        "mainstay-fuzz/libfuzzer",
+        builds::SHARED_FEATURES,
+    ]);
     tasks::run_command(cargo.env("RUSTC_WORKSPACE_WRAPPER", wrapper))?;
     paths::built("debug", PROGRAM)
 }

@@ -10,17 +10,12 @@ use anyhow::{Context, Result, ensure};
 use mainstay_harness::cluster::{Cluster, ClusterConfig};
 use mainstay_harness::command;
 use mainstay_harness::ports::free_port;
-use xtask::setup::{self, Tool, runs};
-use xtask::{paths, release, server, tasks};
+use xtask::tools::{self, Tool};
+use xtask::{paths, release, server, setup, tasks};
 
 use crate::{deb, dist};
 
-const TOOLS: [Tool; 2] = [
-    Tool::new("dpkg-deb", "dpkg", || runs("dpkg-deb --version")),
-    Tool::new("systemd-analyze", "systemd", || {
-        runs("systemd-analyze --version")
-    }),
-];
+pub const TOOLS: &[Tool] = &[Tool::Dpkg, Tool::Systemd];
 const START_LIMIT: Duration = Duration::from_secs(60);
 
 #[derive(clap::Args)]
@@ -34,7 +29,7 @@ pub struct Options {
 }
 
 pub fn run(options: &Options) -> Result<()> {
-    setup::install_missing(TOOLS.iter().collect())?;
+    setup::install_missing(&[tools::SERVER, TOOLS].concat())?;
     let folder = env::temp_dir().join(format!("mainstay-installed-{}", std::process::id()));
     fs::create_dir(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     let mut outcome = from_packages(&folder);

@@ -8,29 +8,10 @@ use std::process::Command;
 use anyhow::{Result, bail};
 use clap::Subcommand;
 use mainstay_harness::interrupt;
-use xtask::setup::{self, Tool, runs};
-use xtask::{peers, server, tasks};
+use xtask::tools::{self, Tool};
+use xtask::{peers, server, setup, tasks};
 
 use crate::{dist, image};
-
-/// System tools that a node needs in addition to the peers. `cargo xtask setup` does not check them,
-/// because most tasks work without them.
-const TOOLS: &[Tool] = &[
-    Tool::new("containerd", "containerd", || runs("containerd -v")),
-    Tool::new("runc", "runc", || runs("runc --version")),
-    Tool::new("ip", "iproute2", || runs("ip -V")),
-    Tool::new("iptables", "iptables", || runs("iptables --version")),
-    Tool::new("CNI plugins", "containernetworking-plugins", || {
-        Path::new("/usr/lib/cni/bridge").exists()
-    }),
-    Tool::new("curl", "curl", || runs("curl --version")),
-    Tool::new("busybox", "busybox-static", || runs("busybox --list")),
-];
-
-/// An emulator. With it, pods can run the arm64 build of the server on a machine with another architecture.
-const QEMU: Tool = Tool::new("QEMU", "qemu-user-static", || {
-    runs("qemu-aarch64-static --version")
-});
 
 #[derive(Subcommand)]
 pub enum Task {
@@ -67,6 +48,10 @@ pub fn run(task: &Task) -> Result<()> {
         Task::Load { image } => load(image),
         Task::Test { kubernetes, flags } => test(kubernetes.as_deref(), flags),
     }
+}
+
+fn install_tools() -> Result<()> {
+    setup::install_missing(&[tools::SERVER, tools::NODE, &[Tool::Go]].concat())
 }
 
 /// Loads an image into the running node: `image` is the name of one of our images or an archive.
@@ -111,7 +96,7 @@ fn test_page(
     if kubernetes.is_some() {
         bail!("the test {page} runs only with the usual version of Kubernetes");
     }
-    setup::install_missing(TOOLS.iter().collect())?;
+    install_tools()?;
     let mut program = program(page)?;
     program
         .args(archive)
@@ -127,13 +112,13 @@ fn start_node(
     flags: &[String],
     images: &[&str],
 ) -> Result<()> {
-    setup::install_missing(TOOLS.iter().collect())?;
+    install_tools()?;
     let archives = image::ensure(images)?;
     // `--flag value` and `--flag=value` are the same.
     let words = || flags.iter().flat_map(|flag| flag.split('='));
     let has_word = |wanted: &str| words().any(|word| word == wanted);
     if has_word("--platform") && has_word("arm64") {
-        setup::install_missing(vec![&QEMU])?;
+        setup::install_missing(&[Tool::Qemu])?;
         dist::build("arm64", &["mainstay".to_owned()])?;
     }
     let mut peer_names = peers::NODE.to_vec();

@@ -2,9 +2,11 @@
 //!
 //! This crate must not depend on a crate of `store/`. Read next: `paths.rs`.
 
+pub mod builds;
 pub mod cache;
 pub mod clients;
 pub mod conda;
+pub mod go;
 pub mod images;
 pub mod paths;
 pub mod peers;
@@ -13,3 +15,4 @@ pub mod release;
 pub mod server;
 pub mod setup;
 pub mod tasks;
+pub mod tools;

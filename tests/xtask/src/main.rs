@@ -26,7 +26,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use xtask::{clients, peers, server, setup};
+use xtask::{clients, peers, server, setup, tools};
 
 /// Development tasks of this repository
 #[derive(Parser)]
@@ -47,7 +47,7 @@ enum Task {
     },
     /// Check the format, and run the lints and the unit tests; needs neither Go nor root
     Check,
-    /// Run all checks that a change must pass
+    /// Run the tests; without a flag, only those that need no more than `up`
     Test(test::Options),
     /// A step of a suite
     #[command(subcommand, hide = true)]
@@ -90,8 +90,8 @@ enum Task {
     Tidy,
     /// Generate the operator's CRDs in crds/
     Crds,
-    /// Check the tools that the build and the tests need; if run as root, install missing ones
-    Setup,
+    /// Check the tools of `test --full`, or of another tier; if run as root, install missing ones
+    Setup(test::TierFlags),
 }
 
 /// Arguments that another program parses.
@@ -150,7 +150,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Image(options) => image::run(&options),
         Task::Dist(task) => dist::run(&task),
         Task::Clients(options) => {
-            clients::check_tools()?;
+            setup::install_missing(tools::CLIENTS)?;
             options.build(clients::ensure)
         }
         Task::Server { planted, release } => {
@@ -164,11 +164,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         }
         Task::Tidy => tidy::run(),
         Task::Crds => crds::run(),
-        Task::Setup => {
-            setup::check_tools()?;
-            println!("setup: all tools are installed");
-            Ok(())
-        }
+        Task::Setup(flags) => test::install_tools(&flags),
     }
 }
 

@@ -1,74 +1,93 @@
 //! `cargo xtask old-programs`: compiles the examples and the demo of each release, unchanged, against
-//! today's client library. They are in a crate outside of the workspace, like a user's program.
+//! today's client library. It gives the compiler the libraries of the quick build, so no dependency is compiled again.
 
+use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use mainstay_harness::command;
+use serde_json::Value;
 use xtask::release::{self, RELEASES};
-use xtask::{paths, tasks};
+use xtask::{builds, paths, tasks};
+
+use crate::step::artifacts;
 
 const EXAMPLES: &str = "store/client/examples";
 const DEMO: &str = "tests/demo/src";
 
-const DEPENDENCIES: &str = r#"
-anyhow = "1"
-clap = { version = "4", default-features = false, features = ["std", "derive", "help", "usage"] }
-futures = "0.3"
-jiff = { version = "0.2", default-features = false, features = ["std", "serde", "tz-system"] }
-serde = { version = "1", features = ["derive"] }
-serde_json = "1"
-tokio = { version = "1", features = ["full"] }
-tracing-subscriber = { version = "0.3", features = ["env-filter"] }
-"#;
+/// The crates that the programs may use.
+const DEPENDENCIES: [&str; 9] = [
+    "mainstay_client",
+    "anyhow",
+    "clap",
+    "futures",
+    "jiff",
+    "serde",
+    "serde_json",
+    "tokio",
+    "tracing_subscriber",
+];
 
 pub fn run() -> Result<()> {
-    let (checkout, folder) = (paths::checkout()?, paths::cache()?.join("old-programs"));
-    let library = checkout.join("store/client");
-    let mut manifest = format!(
-        "[workspace]\n[package]\nname = \"old-programs\"\nedition = \"2024\"\n\
-         [dependencies]\nmainstay-client = {{ path = {library:?} }}{DEPENDENCIES}"
-    );
+    let libraries = library_flags()?;
+    let folder = paths::cache()?.join("old-programs");
+    let mut programs: Vec<PathBuf> = Vec::new();
     for commit in RELEASES {
         let source = folder.join(commit);
         release::extract(commit, &[EXAMPLES, DEMO], &source)?;
-        manifest += &program(commit, "demo", &source.join(DEMO).join("main.rs"));
+        programs.push(source.join(DEMO).join("main.rs"));
         for entry in fs::read_dir(source.join(EXAMPLES))? {
-            let path = entry?.path();
-            let name = path.file_stem().context("an example has no name")?;
-            manifest += &program(commit, &name.to_string_lossy(), &path);
+            programs.push(entry?.path());
         }
     }
-    fs::write(folder.join("Cargo.toml"), &manifest)?;
-    // New versions of other crates must not make this test fail.
-    for file in ["Cargo.lock", "rust-toolchain.toml"] {
-        fs::copy(checkout.join(file), folder.join(file))?;
+    for program in &programs {
+        let mut rustc = Command::new("rustc");
+        rustc.args(["--edition=2024", "--emit=metadata", "--error-format=short"]);
+        rustc
+            .arg(program)
+            .arg("--out-dir")
+            .arg(&folder)
+            .args(&libraries);
+        tasks::run_command(rustc.current_dir(paths::checkout()?))?;
     }
-    let cargo = |arguments: &[&str]| -> Result<Command> {
-        let mut cargo = paths::cargo(arguments)?;
-        cargo
-            .current_dir(&folder)
-            .env("CARGO_TARGET_DIR", folder.join("target"));
-        Ok(cargo)
-    };
-    tasks::run_command(&mut cargo(&[
-        "check",
-        "--bins",
-        "--message-format",
-        "short",
-    ])?)?;
-    let features = command::output(&mut cargo(&["tree", "--format", "{p} {f}"])?)?;
+    let tree = [
+        "tree",
+        "--package=mainstay-client",
+        "--edges=no-dev",
+        "--format={f}",
+    ];
     ensure!(
-        !features.contains("test-util"),
+        !command::output(&mut paths::cargo(&tree)?)?.contains("test-util"),
         "a user of the library gets tokio's test-util"
     );
-    let count = manifest.matches("[[bin]]").count();
-    println!("{count} programs of {} compile", RELEASES.join(", "));
+    println!(
+        "{} programs of {} compile",
+        programs.len(),
+        RELEASES.join(", ")
+    );
     Ok(())
 }
 
-fn program(commit: &str, name: &str, path: &Path) -> String {
-    format!("[[bin]]\nname = \"{name}-{commit}\"\npath = {path:?}\n")
+/// Builds today's demo, and returns the flags with which the compiler finds its libraries.
+fn library_flags() -> Result<BTreeSet<String>> {
+    let messages = artifacts::build(builds::quick("build --workspace --bin mainstay-fleet")?)?;
+    let libraries = paths::built("debug", "deps")?;
+    let macros = paths::target()?.join("debug/deps");
+    let mut flags = BTreeSet::from(
+        [&libraries, &macros].map(|folder| format!("-Ldependency={}", folder.display())),
+    );
+    for line in messages.lines() {
+        let message: Value = serde_json::from_str(line)?;
+        if let Some(name) = message["target"]["name"].as_str()
+            && let Some(file) = message["filenames"][0].as_str()
+            && DEPENDENCIES.contains(&name)
+            // Build scripts have their own copies of some crates.
+            && Path::new(file).iter().any(|part| part == paths::TARGET)
+        {
+            flags.insert(format!("--extern={name}={file}"));
+        }
+    }
+    Ok(flags)
 }

@@ -10,7 +10,7 @@ use std::time::Instant;
 use anyhow::{Context, Result};
 
 use crate::cache::{self, replace_link};
-use crate::{conda, paths, setup, tasks};
+use crate::{conda, go, paths, tasks};
 
 /// The usual Kubernetes. The modules `kubernetes-<version>` pin the oldest and the newest supported version.
 const KUBERNETES: &str = "kubernetes";
@@ -229,7 +229,7 @@ fn build_version(product: &str, version: &str, name: &str) -> Result<PathBuf> {
 /// Runs Go on the files of the benchmarks' client. With the options of the peers, Go takes the libraries from its cache.
 pub fn go_on_bench_client(arguments: &[&OsStr]) -> Result<Command> {
     let tests = paths::checkout()?.join("tests");
-    let mut go = Command::new("go");
+    let mut go = go::command()?;
     go.current_dir(tests.join("peers/etcd"))
         .env("CGO_ENABLED", "0");
     go.args(arguments)
@@ -259,12 +259,11 @@ fn hash_of(sources: &Path, names: &[&str]) -> Result<String> {
 
 /// Builds a program of the Go module in the folder `module`, and puts it into `folder`.
 fn build(name: &str, package: &str, module: &Path, folder: &Path) -> Result<()> {
-    setup::check_go()?;
     let begin = Instant::now();
     let partial_path = folder.join(format!("{name}.partial-{}", std::process::id()));
     fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
     eprintln!("peers: building {name}");
-    let mut command = Command::new("go");
+    let mut command = go::command()?;
     command
         .args([
             "build",

@@ -6,18 +6,41 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
+use mainstay_harness::command;
+use mainstay_harness::suite::Case;
 
-use crate::{paths, progress};
+use crate::{builds, paths, progress};
 
-/// The commits of all releases, the oldest first. These three have the version 0.1.
-pub const RELEASES: [&str; 3] = ["1f09a4c6", BEFORE_STORES, "6f1d977b"];
+/// The commits of all releases, the oldest first.
+pub const RELEASES: [&str; 4] = ["1f09a4c6", BEFORE_STORES, BEFORE_STANDBYS, "97f8afc5"];
 /// The last release that knows only format 1.
 pub const BEFORE_STORES: &str = "2bc161a1";
+/// The last release without format 3, and with version 1 of archives and of the peer protocol.
+pub const BEFORE_STANDBYS: &str = "6f1d977b";
 /// The commit of the previous release.
 pub const PREVIOUS: &str = RELEASES[RELEASES.len() - 1];
-pub const PREVIOUS_VERSION: &str = "0.1.0";
 /// What a test lacks if a release is not [available](is_available).
 pub const NEED: &str = "git history";
+
+/// Marks a case that runs the server of this commit.
+pub fn with_server<P>(commit: &str, case: Case<P>) -> Case<P> {
+    let case = case.needs(NEED, is_available(commit));
+    if commit == PREVIOUS {
+        case
+    } else {
+        case.of_older_release()
+    }
+}
+
+/// The version that a release reports.
+pub fn version(commit: &str) -> Result<String> {
+    let manifest = command::output(git()?.args(["show", &format!("{commit}:Cargo.toml")]))?;
+    let mut lines = manifest.lines();
+    let version = lines.find_map(|line| line.strip_prefix("version = \"")?.strip_suffix('"'));
+    Ok(version
+        .with_context(|| format!("{commit} has no version"))?
+        .to_owned())
+}
 
 /// Whether git can read this commit. A source archive or a shallow clone lacks it.
 pub fn is_available(commit: &str) -> bool {
@@ -92,9 +115,16 @@ pub fn extract(commit: &str, paths: &[&str], source: &Path) -> Result<()> {
 fn build(commit: &str, program: &str, source: &Path) -> Result<PathBuf> {
     eprintln!("building {program} {commit}; this is needed only once");
     let name = format!("{program}-{commit}");
-    edit(&source.join("Cargo.toml"), "version", |version| {
-        format!("{version}+{commit}")
-    })?;
+    let workspace = source.join("Cargo.toml");
+    let line = format!("\nversion = \"{}", version(commit)?);
+    let manifest = fs::read_to_string(&workspace)?;
+    fs::write(
+        &workspace,
+        manifest.replacen(&line, &format!("{line}+{commit}"), 1),
+    )?;
+    // The name of a compiled RocksDB depends on this script.
+    let script = "store/rocksdb/build.rs";
+    fs::write(source.join(script), paths::read(script)?)?;
     let folder = if program == "mainstay" {
         "store/server"
     } else {
@@ -111,23 +141,8 @@ fn build(commit: &str, program: &str, source: &Path) -> Result<PathBuf> {
     };
     fs::write(&path, renamed)?;
     // With `--workspace`, the dependencies have the same features as in our own builds.
-    let mut cargo = paths::cargo(&["build", "--workspace", "--profile", "test", "--bin", &name])?;
+    let mut cargo = builds::optimised(&format!("build --workspace --profile=test --bin {name}"))?;
     let status = progress::run(cargo.current_dir(source), &paths::cache()?)?;
     ensure!(status.success(), "the build of {name} exited with {status}");
     paths::built("debug", &name)
-}
-
-/// Changes the value in the first line of a manifest that sets `key`.
-fn edit(manifest: &Path, key: &str, change: impl Fn(&str) -> String) -> Result<()> {
-    let text = fs::read_to_string(manifest)?;
-    let prefix = format!("\n{key} = \"");
-    let parts = text
-        .split_once(&prefix)
-        .and_then(|(before, rest)| Some((before, rest.split_once('"')?)));
-    let (before, (value, after)) =
-        parts.with_context(|| format!("{} has no {key}", manifest.display()))?;
-    Ok(fs::write(
-        manifest,
-        format!("{before}{prefix}{}\"{after}", change(value)),
-    )?)
 }

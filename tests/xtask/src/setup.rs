@@ -1,135 +1,61 @@
-//! `cargo xtask setup`: checks and installs the tools that the build and the tests need in addition to Rust.
-//!
-//! To build the server:
-//!
-//! - libclang and a C++ compiler: RocksDB and its bindings
-//! - make: jemalloc
-//!
-//! To build and run the tests, also:
-//!
-//! - protoc: the Rust etcd client that the tests use; our own crates do not need it
-//! - openssl: keys for the API server in tests
-//! - Lua: tests of the health checks for Argo CD
-//! - Go: etcd, Kubernetes and the other programs of `peers.rs`
+//! Installs the tools of `tools.rs`, and those that cargo builds.
 
-use std::env;
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result, bail};
-use mainstay_harness::command;
+use anyhow::{Context, Result, ensure};
 
+use crate::tools::{Source, Tool};
 use crate::{cache, conda, paths, tasks};
 
 /// The version of cargo-deny that is built where conda-forge's is not available.
 const CARGO_DENY: &str = "0.20.2";
 const CARGO_CYCLONEDX: &str = "0.5.10";
-/// The oldest Go version that we accept. Since this version, Go downloads a newer toolchain if a module requires it.
-const OLDEST_GO: (u32, u32) = (1, 21);
 
-/// A tool that must be installed on this machine.
-pub struct Tool {
-    name: &'static str,
-    /// The Debian package.
-    package: &'static str,
-    is_installed: fn() -> bool,
-}
-
-impl Tool {
-    pub const fn new(
-        name: &'static str,
-        package: &'static str,
-        is_installed: fn() -> bool,
-    ) -> Tool {
-        Tool {
-            name,
-            package,
-            is_installed,
+/// Installs missing tools if the user is root on Debian. Otherwise the error has one command that installs all of them.
+pub fn install_missing(tools: &[Tool]) -> Result<()> {
+    let mut missing = BTreeSet::from_iter(tools.iter().copied());
+    missing.retain(|tool| !tool.is_installed());
+    let packages = packages_of(&missing);
+    if !packages.is_empty() && is_root() && Path::new("/usr/bin/apt-get").exists() {
+        eprintln!("setup: installing {}", packages.join(" "));
+        // Suites run side by side, and apt-get fails while another one runs.
+        let _lock = cache::lock("apt")?;
+        for arguments in [vec!["update"], [vec!["install", "-y"], packages].concat()] {
+            let mut command = Command::new("apt-get");
+            command.args(arguments).stdout(Stdio::null());
+            tasks::run_command(command.env("DEBIAN_FRONTEND", "noninteractive"))?;
         }
+        missing.retain(|tool| !tool.is_installed());
     }
-}
-
-/// The tools to build the server.
-const SERVER_TOOLS: &[Tool] = &[
-    Tool::new("libclang", "libclang-dev", has_libclang),
-    Tool::new("a C++ compiler", "g++", has_compiler),
-    Tool::new("make", "make", || runs("make --version")),
-];
-
-/// More tools, for the tests of single crates.
-const UNIT_TEST_TOOLS: &[Tool] = &[
-    Tool::new("git", "git", || runs("git --version")),
-    Tool::new("openssl", "openssl", || runs("openssl version")),
-    Tool::new("protoc", "protobuf-compiler", has_protoc),
-];
-
-/// More tools, for the other suites.
-const TEST_TOOLS: &[Tool] = &[
-    Tool::new("mkfs.ext4", "e2fsprogs", has_mkfs),
-    Tool::new("ip", "iproute2", || !is_root() || runs("ip -V")),
-    Tool::new("lua5.1", "lua5.1", || runs("lua5.1 -v")),
-];
-
-/// Checks the tools to build the server; see [`install_missing`].
-pub fn check_server_tools() -> Result<()> {
-    install_missing(SERVER_TOOLS.iter().collect())
-}
-
-/// Checks the tools for the tests of single crates; see [`install_missing`].
-pub fn check_unit_test_tools() -> Result<()> {
-    install_missing(SERVER_TOOLS.iter().chain(UNIT_TEST_TOOLS).collect())
-}
-
-/// Checks all tools; see [`install_missing`].
-pub fn check_tools() -> Result<()> {
-    check_go()?;
-    install_missing(
-        SERVER_TOOLS
-            .iter()
-            .chain(UNIT_TEST_TOOLS)
-            .chain(TEST_TOOLS)
-            .collect(),
-    )
-}
-
-/// Checks that Go is installed. [`install_missing`] cannot install it, because the package of Debian 12 is too old.
-pub fn check_go() -> Result<()> {
-    if !has_go() {
-        bail!("missing: Go 1.21 or newer on the PATH (Debian 12: golang-1.22-go of its backports)");
-    }
+    ensure!(missing.is_empty(), "{}", advice(&missing));
     Ok(())
 }
 
-/// Installs missing tools if the user is root on Debian. For other users, the error names the command
-/// to type.
-pub fn install_missing(tools: Vec<&Tool>) -> Result<()> {
-    let is_missing = |tool: &&&Tool| !(tool.is_installed)();
-    let missing: Vec<&Tool> = tools.iter().filter(is_missing).copied().collect();
-    if missing.is_empty() {
-        return Ok(());
-    }
-    let names: Vec<&str> = missing.iter().map(|tool| tool.name).collect();
-    let names = names.join(", ");
-    let packages: Vec<&str> = missing.iter().map(|tool| tool.package).collect();
-    if !is_root() || !Path::new("/usr/bin/apt-get").exists() {
-        let packages = packages.join(" ");
-        bail!("missing: {names}; run: sudo apt-get install -y {packages}");
-    }
-    println!("setup: installing {names}");
-    // Suites run side by side, and apt-get fails while another one runs.
-    let _lock = cache::lock("apt")?;
-    for arguments in [vec!["update"], [vec!["install", "-y"], packages].concat()] {
-        let mut command = Command::new("apt-get");
-        command.args(arguments).stdout(Stdio::null());
-        tasks::run_command(command.env("DEBIAN_FRONTEND", "noninteractive"))?;
-    }
-    match missing.iter().find(is_missing) {
-        Some(Tool { name, package, .. }) => {
-            bail!("{name} is still missing after {package} was installed")
+fn packages_of(tools: &BTreeSet<Tool>) -> Vec<&'static str> {
+    let package = |tool: &Tool| match tool.source() {
+        Source::Debian { package } => Some(package),
+        Source::Other { .. } => None,
+    };
+    tools.iter().filter_map(package).collect()
+}
+
+fn advice(missing: &BTreeSet<Tool>) -> String {
+    let mut lines = vec!["tools are missing".to_owned()];
+    for tool in missing {
+        if let Source::Other { advice } = tool.source() {
+            lines.push(advice.to_owned());
         }
-        None => Ok(()),
     }
+    let packages = packages_of(missing).join(" ");
+    if !packages.is_empty() {
+        lines.push(format!(
+            "on Debian, run:\n  sudo apt-get update && sudo apt-get install -y {packages}"
+        ));
+    }
+    lines.join("; ")
 }
 
 /// The path of the pinned cargo-deny.
@@ -176,95 +102,15 @@ pub fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
-/// Searches `LIBCLANG_PATH` and the library folders of Debian, Fedora and Arch, as bindgen does.
-fn has_libclang() -> bool {
-    let usual_folders = [
-        "/usr/lib",
-        "/usr/lib64",
-        "/usr/local/lib",
-        "/usr/lib/x86_64-linux-gnu",
-    ];
-    let mut folders = Vec::from(usual_folders.map(PathBuf::from));
-    folders.extend(env::var_os("LIBCLANG_PATH").map(PathBuf::from));
-    for entry in fs::read_dir("/usr/lib").into_iter().flatten().flatten() {
-        if entry.file_name().to_string_lossy().starts_with("llvm-") {
-            folders.push(entry.path().join("lib"));
-        }
-    }
-    folders.iter().any(|folder| {
-        let mut entries = fs::read_dir(folder).into_iter().flatten().flatten();
-        entries.any(|entry| is_libclang(&entry.file_name().to_string_lossy()))
-    })
-}
-
-/// Matches names such as `libclang.so.1` and `libclang-14.so`, but not `libclang-cpp`: that library
-/// lacks the C functions that bindgen calls.
-fn is_libclang(name: &str) -> bool {
-    let versioned = name.starts_with("libclang-") && !name.starts_with("libclang-cpp");
-    (name.starts_with("libclang.so") || versioned) && name.contains(".so")
-}
-
-fn has_compiler() -> bool {
-    let compiler = env::var("CXX").unwrap_or_else(|_| "c++".into());
-    output_of(&compiler, &["--version"]).is_some()
-}
-
-/// The tests of power cuts and full disks create file systems with `mkfs`. Only root can run these tests, so other users
-/// do not need `mkfs`.
-fn has_mkfs() -> bool {
-    let paths = ["/sbin/mkfs.ext4", "/usr/sbin/mkfs.ext4"];
-    !is_root() || paths.iter().any(|path| Path::new(path).exists())
-}
-
-fn has_protoc() -> bool {
-    let protoc = env::var("PROTOC").unwrap_or_else(|_| "protoc".into());
-    output_of(&protoc, &["--version"]).is_some()
-}
-
-fn has_go() -> bool {
-    output_of("go", &["env", "GOVERSION"]).is_some_and(|version| is_new_enough(&version))
-}
-
-/// Whether a version such as `go1.26.8` is at least `OLDEST_GO`. A development version has no number and is accepted.
-fn is_new_enough(version: &str) -> bool {
-    let Some(numbers) = version.trim().strip_prefix("go") else {
-        return true;
-    };
-    let mut numbers = numbers
-        .split('.')
-        .map(|number| number.parse::<u32>().unwrap_or(0));
-    (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) >= OLDEST_GO
-}
-
-/// Whether a command succeeds. Its words are separated by spaces.
-pub fn runs(command: &str) -> bool {
-    let words: Vec<&str> = command.split(' ').collect();
-    output_of(words[0], &words[1..]).is_some()
-}
-
-/// The output of a program, or `None` if it does not exist or fails.
-pub fn output_of(program: &str, arguments: &[&str]) -> Option<String> {
-    command::output(Command::new(program).args(arguments)).ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn libclang_cpp_does_not_count_as_libclang() {
-        for name in ["libclang.so", "libclang.so.1", "libclang-14.so.14.0.6"] {
-            assert!(is_libclang(name), "{name}");
-        }
-        for name in ["libclang-cpp.so.14", "libclangAST.a", "libclang-14.a"] {
-            assert!(!is_libclang(name), "{name}");
-        }
-    }
-
-    #[test]
-    fn old_go_versions_are_rejected() {
-        assert!(!is_new_enough("go1.19.8\n"));
-        assert!(is_new_enough("go1.21.0"));
-        assert!(is_new_enough("devel +abc"));
+    fn one_command_installs_all_missing_packages() {
+        let text = advice(&[Tool::Systemd, Tool::Micromamba, Tool::Go, Tool::Jq].into());
+        assert!(text.ends_with("install -y golang-go jq systemd"), "{text}");
+        assert!(text.contains("install micromamba"), "{text}");
+        assert!(!advice(&[Tool::Micromamba].into()).contains("apt-get"));
     }
 }

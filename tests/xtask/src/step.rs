@@ -1,26 +1,35 @@
 //! `cargo xtask step`: the steps of suites that are more than one command.
 
-mod artifacts;
+pub mod artifacts;
 mod crate_tests;
 mod go_lint;
 pub mod programs;
+mod readme;
 
 use std::process::Command;
 
 use anyhow::Result;
 use clap::Subcommand;
-use xtask::{release, setup, tasks};
+use xtask::{builds, release, setup, tasks};
 
 #[derive(Subcommand)]
 pub enum Task {
     /// Build the programs that the suites run
-    Programs,
-    /// Build the tests of all crates
-    BuildTests,
+    Programs { programs: programs::Programs },
+    /// Build the tests of these crates
+    BuildTests { crates: crate_tests::Crates },
     /// Run the tests that `build-tests` has built
     RunTests { kind: crate_tests::Kind },
-    /// Build the servers of the releases that the tests upgrade from
-    OldServers,
+    /// Run the examples in the doc comments
+    DocTests,
+    /// Send the README's requests to the members of `cargo xtask up`
+    Readme,
+    /// Build the server of the previous release
+    OldServer,
+    /// Build the servers before that release, for the cases that are pinned to one
+    OlderServers,
+    /// Lint all crates and their tests
+    Clippy,
     /// Check the Go client of the benchmarks
     GoLint,
     /// Run these checks of cargo-deny
@@ -29,16 +38,20 @@ pub enum Task {
 
 pub fn run(task: &Task) -> Result<()> {
     match task {
-        Task::Programs => programs::build(),
-        Task::BuildTests => crate_tests::build(),
+        Task::Programs { programs } => programs::build(*programs),
+        Task::BuildTests { crates } => crate_tests::build(*crates),
         Task::RunTests { kind } => crate_tests::run(*kind),
-        Task::OldServers => {
-            for commit in [release::PREVIOUS, release::BEFORE_STORES] {
-                if release::is_available(commit) {
-                    println!("{}", release::server(commit)?.display());
-                }
-            }
-            Ok(())
+        Task::DocTests => {
+            tasks::run_command(&mut builds::quick("test --locked --workspace --doc")?)
+        }
+        Task::Readme => readme::run(),
+        Task::OldServer => build_servers(&[release::PREVIOUS]),
+        Task::OlderServers => build_servers(&[release::BEFORE_STORES, release::BEFORE_STANDBYS]),
+        Task::Clippy => {
+            // The features are those of a release. With this profile, the build scripts optimise no RocksDB.
+            let mut clippy =
+                builds::optimised("clippy --locked --workspace --all-targets --profile=test")?;
+            tasks::run_command(clippy.args(["--", "-D", "warnings"]))
         }
         Task::GoLint => go_lint::run(),
         Task::Deny { checks } => {
@@ -46,4 +59,14 @@ pub fn run(task: &Task) -> Result<()> {
             tasks::run_command(deny.args(["--workspace", "check"]).args(checks))
         }
     }
+}
+
+fn build_servers(commits: &[&str]) -> Result<()> {
+    for commit in commits
+        .iter()
+        .filter(|commit| release::is_available(commit))
+    {
+        println!("{}", release::server(commit)?.display());
+    }
+    Ok(())
 }

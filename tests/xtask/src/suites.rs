@@ -4,21 +4,26 @@ mod table;
 
 use std::time::Duration;
 
-pub use table::SUITES;
+use xtask::tools::{self, Tool};
+
+pub use self::table::SUITES;
+use crate::step::programs::Programs;
 
 /// The long form of a suite has this many times its time limit.
 const LONG_FACTOR: u32 = 6;
 
-/// The suite that builds the server and the test programs.
-pub const PROGRAMS: &str = "programs";
+/// The suites of `cargo xtask check`.
+pub const CHECK: [&str; 4] = ["fmt", "clippy", "unit", "tools"];
 
 /// The first command that runs a suite. Each command also runs the suites of those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Tier {
-    /// `cargo xtask check`. Needs neither Go nor root.
-    Check,
-    /// `cargo xtask test`.
+    /// `cargo xtask test`. Needs only what `cargo xtask up` needs.
     Test,
+    /// `.ci/run`. Up to this tier, all suites use the quick build.
+    Ci,
+    /// `cargo xtask test --full`.
+    Full,
     /// `cargo xtask test --all`.
     All,
     /// Only `--only`, or a suite that needs it.
@@ -51,7 +56,7 @@ pub struct Suite {
     /// The time limit, chosen for a machine with two cores.
     pub time_limit: Duration,
     /// Commands that run one after another. The first word of each is `cargo`, `xtask`, or a test program of the
-    /// workspace, which the suite [`PROGRAMS`] builds.
+    /// workspace.
     steps: &'static str,
     /// Replaces `steps` in `cargo xtask test --all`.
     long_steps: Option<&'static str>,
@@ -59,6 +64,10 @@ pub struct Suite {
     needs: &'static str,
     /// What the long form needs in addition.
     long_needs: &'static str,
+    /// The tools that its own steps need, besides those of `cargo xtask up`.
+    tools: &'static [Tool],
+    /// The tools that the long form needs in addition.
+    long_tools: &'static [Tool],
     is_long: bool,
     /// The CPU time that is reserved for it, in percent of one core. A suite that mostly waits has a small load.
     pub load: u32,
@@ -85,17 +94,37 @@ impl Suite {
             .needs
             .split_whitespace()
             .chain(long_needs.split_whitespace());
-        self.runs_programs()
-            .then_some(PROGRAMS)
+        self.programs()
+            .map(Programs::suite)
             .into_iter()
             .chain(names)
     }
 
-    /// Whether it runs programs that the suite [`PROGRAMS`] builds.
-    pub fn runs_programs(&self) -> bool {
-        let prefixes = ["mainstay-", "xtask kube", "xtask installed"];
+    /// The programs of the workspace that it runs.
+    pub fn programs(&self) -> Option<Programs> {
+        let prefixes = [
+            "mainstay-",
+            "xtask kube",
+            "xtask installed",
+            "xtask step readme",
+        ];
         let runs = |step: &str| prefixes.iter().any(|prefix| step.starts_with(prefix));
-        self.steps().any(runs)
+        self.steps().any(runs).then_some(match self.tier {
+            Tier::Test if !self.is_long => Programs::Core,
+            Tier::Ci if !self.is_long => Programs::Quick,
+            _ => Programs::Optimised,
+        })
+    }
+
+    pub fn tools(&self) -> Vec<Tool> {
+        let of_long_form = if self.is_long { self.long_tools } else { &[] };
+        let of_resource = match self.resource {
+            Some(Resource::Cargo) => tools::SERVER,
+            Some(Resource::Go) => &[Tool::Go],
+            Some(Resource::Node) => tools::NODE,
+            None => &[],
+        };
+        [self.tools, of_long_form, of_resource].concat()
     }
 
     /// Whether no other suite may run at the same time.
@@ -127,8 +156,13 @@ impl Suite {
         self
     }
 
-    const fn tier(mut self, tier: Tier) -> Suite {
-        self.tier = tier;
+    const fn with(mut self, tools: &'static [Tool]) -> Suite {
+        self.tools = tools;
+        self
+    }
+
+    const fn long_with(mut self, tools: &'static [Tool]) -> Suite {
+        self.long_tools = tools;
         self
     }
 
@@ -157,7 +191,13 @@ impl Suite {
     }
 }
 
-const fn suite(name: &'static str, minutes: u64, load: u32, steps: &'static str) -> Suite {
+const fn suite(
+    tier: Tier,
+    name: &'static str,
+    minutes: u64,
+    load: u32,
+    steps: &'static str,
+) -> Suite {
     Suite {
         name,
         time_limit: Duration::from_secs(60 * minutes),
@@ -165,6 +205,8 @@ const fn suite(name: &'static str, minutes: u64, load: u32, steps: &'static str)
         long_steps: None,
         needs: "",
         long_needs: "",
+        tools: &[],
+        long_tools: &[],
         is_long: false,
         load,
         resource: None,
@@ -172,26 +214,35 @@ const fn suite(name: &'static str, minutes: u64, load: u32, steps: &'static str)
         is_demanding: false,
         requirement: None,
         root_part: None,
-        tier: Tier::Test,
+        tier,
     }
 }
 
 /// A suite that runs alone in `cargo xtask test --all`.
-const fn demanding(name: &'static str, minutes: u64, load: u32, steps: &'static str) -> Suite {
+const fn demanding(
+    tier: Tier,
+    name: &'static str,
+    minutes: u64,
+    load: u32,
+    steps: &'static str,
+) -> Suite {
     Suite {
         is_demanding: true,
-        ..suite(name, minutes, load, steps)
+        ..suite(tier, name, minutes, load, steps)
     }
 }
 
 /// A suite that compiles in the background. With an empty cache it waits long for CPU time.
-const fn compiler(name: &'static str, load: u32, steps: &'static str) -> Suite {
-    suite(name, 75, load, steps).background()
+const fn compiler(tier: Tier, name: &'static str, load: u32, steps: &'static str) -> Suite {
+    suite(tier, name, 75, load, steps).background()
 }
 
 /// A suite that installs or builds programs for other suites.
 const fn peers(name: &'static str, steps: &'static str) -> Suite {
-    compiler(name, 0, steps)
-        .uses(Resource::Go)
-        .tier(Tier::ByName)
+    compiler(Tier::ByName, name, 0, steps).uses(Resource::Go)
+}
+
+/// A suite that builds programs of the workspace for other suites.
+const fn programs(programs: Programs, steps: &'static str) -> Suite {
+    suite(Tier::ByName, programs.suite(), 75, 0, steps).uses(Resource::Cargo)
 }

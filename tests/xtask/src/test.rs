@@ -1,5 +1,6 @@
 //! `cargo xtask check` and `cargo xtask test`: run the suites of `suites.rs` side by side, each within its time limit.
 
+mod part;
 mod plan;
 mod record;
 mod report;
@@ -11,32 +12,62 @@ use std::sync::mpsc::channel;
 use std::time::Instant;
 use std::{fs, thread};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use mainstay_harness::interrupt;
-use xtask::setup::{self, Tool};
-use xtask::{cache, paths};
+use xtask::{cache, paths, setup};
 
+use self::part::Part;
 use self::plan::Plan;
 use self::record::Record;
 use self::report::Row;
 use self::schedule::{Outcome, Schedule};
-use crate::suites::Tier;
+use crate::suites::{CHECK, Tier};
 
 /// More suites at once would run out of ports.
 const MOST_CORES: usize = 6;
-/// A case of the long forms slows a disk down with it.
-const STRACE: Tool = Tool::new("strace", "strace", || setup::runs("strace -V"));
+
+#[derive(clap::Args)]
+#[group(id = "tier", multiple = false)]
+pub struct TierFlags {
+    /// The suites of `.ci/run`: also the lints, the comparisons with etcd, and planted faults
+    #[arg(long)]
+    ci: bool,
+    /// All that a change must pass: also upgrades, the manual, more faults, and the operator on a real node
+    #[arg(long)]
+    full: bool,
+    /// Every suite, in its long form; takes hours
+    #[arg(long)]
+    all: bool,
+}
+
+impl TierFlags {
+    fn tier(&self) -> Option<Tier> {
+        let flags = [
+            (self.ci, Tier::Ci),
+            (self.full, Tier::Full),
+            (self.all, Tier::All),
+        ];
+        flags
+            .into_iter()
+            .find_map(|(is_set, tier)| is_set.then_some(tier))
+    }
+}
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// Run every suite, in its long form; takes hours
-    #[arg(long)]
-    all: bool,
+    #[command(flatten)]
+    tier: TierFlags,
+    /// Leave out the suites of the tiers before this one
+    #[arg(long, requires = "tier", conflicts_with = "only")]
+    rest: bool,
+    /// Run only one of several parts of about the same length, such as 2/6
+    #[arg(long, value_name = "NUMBER/COUNT")]
+    part: Option<Part>,
     /// Run only these suites, and the builds that they need
     #[arg(long, value_delimiter = ',', value_name = "NAME,...")]
     only: Vec<String>,
     /// Run only the suites that did not pass in the last run, in the same form
-    #[arg(long, conflicts_with_all = ["all", "only"])]
+    #[arg(long, conflicts_with_all = ["tier", "only", "part", "rest"])]
     failed: bool,
     /// Fail if a test is skipped, for example without root or without the git history
     #[arg(long)]
@@ -45,7 +76,16 @@ pub struct Options {
 
 pub fn check() -> Result<()> {
     let _lock = cache::lock("test")?;
-    execute(&Plan::new(Tier::Check, &[], plan::is_met)?, false)
+    let names = CHECK.map(str::to_owned);
+    execute(&Plan::new(Tier::Test, &names, plan::is_met)?, false)
+}
+
+/// `cargo xtask setup`.
+pub fn install_tools(flags: &TierFlags) -> Result<()> {
+    let plan = Plan::new(flags.tier().unwrap_or(Tier::Full), &[], plan::is_met)?;
+    setup::install_missing(&plan.tools())?;
+    println!("setup: all tools are installed");
+    Ok(())
 }
 
 pub fn run(options: &Options) -> Result<()> {
@@ -59,8 +99,19 @@ pub fn run(options: &Options) -> Result<()> {
         }
         Plan::new(last_run.tier, &last_run.open, plan::is_met)?
     } else {
-        let tier = if options.all { Tier::All } else { Tier::Test };
-        Plan::new(tier, &options.only, plan::is_met)?
+        let tier = options.tier.tier().unwrap_or(Tier::Test);
+        let mut chosen = plan::choose(tier, &options.only)?;
+        if options.rest {
+            chosen.retain(|suite| suite.tier == tier);
+        }
+        if let Some(part) = options.part {
+            chosen = part.of(chosen);
+            ensure!(
+                !chosen.is_empty(),
+                "this part has no suite; use fewer parts"
+            );
+        }
+        Plan::of(tier, &chosen, plan::is_met)
     };
     execute(&plan, options.no_skip)
 }
@@ -73,7 +124,9 @@ fn folder() -> Result<PathBuf> {
 }
 
 fn execute(plan: &Plan, no_skip: bool) -> Result<()> {
-    if no_skip && let Some((suite, requirement)) = plan.skipped.first() {
+    if (no_skip || plan.suites.is_empty())
+        && let Some((suite, requirement)) = plan.skipped.first()
+    {
         bail!(
             "the suite {} needs {}",
             suite.name,
@@ -90,14 +143,7 @@ fn execute(plan: &Plan, no_skip: bool) -> Result<()> {
     }
     record.write(&folder)?;
     interrupt::listen()?;
-    if plan.needs_test_tools() {
-        setup::check_tools()?;
-    } else {
-        setup::check_unit_test_tools()?;
-    }
-    if plan.tier == Tier::All {
-        setup::install_missing(vec![&STRACE])?;
-    }
+    setup::install_missing(&plan.tools())?;
     let begin = Instant::now();
     let rows = run_suites(plan, &mut record, &folder, no_skip)?;
     report::print(plan, &rows, begin.elapsed(), no_skip)

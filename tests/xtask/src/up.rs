@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use mainstay_harness::cluster::{Cluster, ClusterConfig};
 use mainstay_harness::{interrupt, process};
-use xtask::{paths, peers, server, setup};
+use xtask::{paths, peers, server, setup, tools};
 
 pub use self::stores::Certificates;
 use crate::status;
@@ -42,7 +42,7 @@ pub struct Options {
 
 pub fn run(options: &Options) -> Result<()> {
     interrupt::listen()?;
-    setup::check_server_tools()?;
+    setup::install_missing(tools::SERVER)?;
     let etcdctl = find_etcdctl(options.etcdctl)?;
     let program = server::quick_build()?;
 
@@ -123,7 +123,7 @@ fn ports(options: &Options) -> Result<Vec<(u16, u16)>> {
 /// Looks for an installed `etcdctl`, then for one that `cargo xtask peers` has built. If neither exists and `may_build`
 /// is true, builds `etcdctl`.
 fn find_etcdctl(may_build: bool) -> Result<Option<PathBuf>> {
-    if setup::output_of("etcdctl", &["version"]).is_some() {
+    if tools::output_of("etcdctl", &["version"]).is_some() {
         return Ok(Some("etcdctl".into()));
     }
     let built = paths::peers()?.join("etcdctl");

@@ -1,7 +1,6 @@
 //! Runs the health scripts of `deploy/argocd` as Argo CD does: with the resource in the Lua variable `obj`.
 
 use std::collections::BTreeMap;
-use std::process::Command;
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -38,16 +37,11 @@ pub fn health<K: Resource<DynamicType = ()>>(generation: i64, status: &impl Seri
     });
     let script = &scripts()[kind.as_ref()];
     let program = format!(
-        "obj = {}\nlocal found = (function()\n{script}\nend)()\nio.write(found.status, '\\n', found.message)",
+        "obj = {}\nlocal found = (function()\n{script}\nend)()\nreturn found.status, found.message",
         to_lua(&object)
     );
-    let output = Command::new("lua5.1").args(["-e", &program]).output();
-    let output = output.expect("`cargo xtask setup` installs lua5.1");
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{errors}");
-    let text = String::from_utf8(output.stdout).unwrap();
-    let (status, _) = text.split_once('\n').unwrap();
-    status.to_owned()
+    let (status, _message): (String, String) = mlua::Lua::new().load(program).eval().unwrap();
+    status
 }
 
 /// Converts JSON to a Lua expression. Lua sees a null field as missing, and so do the scripts in Argo CD.

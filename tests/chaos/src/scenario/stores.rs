@@ -29,8 +29,10 @@ const MIN_RESPONSES_PER_SECOND: u64 = 3;
 pub fn cases(_: &Flags) -> Vec<Case> {
     vec![
         scenario("faults under load", with_faults),
-        scenario("first store after an upgrade", upgrade)
-            .needs(release::NEED, release::is_available(release::BEFORE_STORES)),
+        release::with_server(
+            release::BEFORE_STORES,
+            scenario("first store after an upgrade", upgrade),
+        ),
     ]
 }
 

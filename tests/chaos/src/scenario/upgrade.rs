@@ -4,6 +4,7 @@
 mod archive;
 mod content;
 mod frozen;
+mod standbys;
 mod stores;
 
 use std::{path::Path, time::Duration};
@@ -46,11 +47,16 @@ pub fn cases(_: &Flags) -> Vec<Case> {
             release::PREVIOUS,
             Some("a"),
         ),
+        (
+            "rolling upgrade from peer protocol 1 and the way back",
+            release::BEFORE_STANDBYS,
+            Some("a"),
+        ),
     ] {
         let steps = async move |options: &Options, tally: &mut Tally| {
             rolling(commit, store, options, tally).await
         };
-        cases.push(scenario(name, steps).needs(release::NEED, release::is_available(commit)));
+        cases.push(release::with_server(commit, scenario(name, steps)));
     }
     cases
 }
@@ -154,7 +160,7 @@ async fn restart(session: &mut Session, index: usize, program: &Path) -> anyhow:
     wait_for_writes(session).await
 }
 
-async fn wait_for_writes(session: &Session) -> anyhow::Result<()> {
+pub(super) async fn wait_for_writes(session: &Session) -> anyhow::Result<()> {
     let goal = session.recorder.revision() + REVISIONS;
     let has_grown = async || Ok(session.recorder.revision() >= goal);
     wait_async("the clients write", LIMIT, sleep, has_grown).await?;

@@ -188,7 +188,7 @@ fn mark(host: &Cluster, value: &str) -> Result<Timestamp> {
     Ok(wait_output(value, LIMIT, archive_a_time, |_| true)?.parse()?)
 }
 
-/// The operator of the previous release runs. `new` is the chart of this one.
+/// The operator of 0.1 runs. `new` is the chart of this one.
 pub fn upgrade(kubectl: &Kubectl, new: &Release) -> Result<()> {
     let folder = tempfile::tempdir()?;
     let host = create(kubectl, "old-host", folder.path())?;
@@ -217,8 +217,11 @@ pub fn upgrade(kubectl: &Kubectl, new: &Release) -> Result<()> {
     wait_archiver(false)?;
     phases.push(("new operator", mark(&host, "new operator")?));
 
-    host.patch(&json!({"version": version}))?;
-    host.wait_ready(3)?;
+    // The operator changes a cluster by one minor version at a time.
+    for next in [&xtask::release::version(xtask::release::PREVIOUS)?, version] {
+        host.patch(&json!({"version": next}))?;
+        host.wait_ready(3)?;
+    }
     wait_archiver(true)?;
     phases.push(("all new", mark(&host, "all new")?));
     host.kubectl.run(&format!("{IN_ARCHIVER} verify"))?;

@@ -42,10 +42,10 @@ impl Release {
         self.wait_for_new_kinds()
     }
 
-    /// Like [`Release::install`], with the chart of the previous release.
-    pub fn install_previous(&self) -> Result<()> {
+    /// Like [`Release::install`], with the chart of 0.1.
+    pub fn install_older(&self) -> Result<()> {
         let folder = tempfile::tempdir()?;
-        release::extract(release::PREVIOUS, &["charts"], folder.path())?;
+        release::extract(release::BEFORE_STANDBYS, &["charts"], folder.path())?;
         let chart = folder.path().join("charts/mainstay-operator");
         Self {
             chart,

@@ -196,14 +196,24 @@ fn no_test_is_in_a_target_whose_tests_are_turned_off() -> Result<()> {
             let mut lines = section.lines();
             let program = lines.find_map(|line| line.strip_prefix("path = "));
             let program = program.unwrap_or("src/main.rs").trim_matches('"');
-            let target = format!("{folder}{}", if is_library { "src/" } else { program });
+            let main = format!("{folder}{program}");
+            let has_modules = sources
+                .iter()
+                .any(|file| file.path == main && file.text.contains("\nmod "));
+            let target = format!(
+                "{folder}{}",
+                if is_library || has_modules {
+                    "src/"
+                } else {
+                    program
+                }
+            );
             for Source { path, text } in
                 sources.iter().filter(|file| file.path.starts_with(&target))
             {
                 let has_tests = text.contains("#[test]") || text.contains("#[tokio::test");
-                let may_have_tests = has_tests || !is_library && text.contains("\nmod ");
                 assert!(
-                    !may_have_tests,
+                    !has_tests,
                     "{path}: remove `test = false` from {}",
                     manifest.path
                 );

@@ -174,8 +174,8 @@ pub async fn oldest_etcd(options: &Options) -> Result<()> {
 }
 
 /// Members first, then the archiver. Each phase can be restored afterwards.
-pub async fn upgrade(options: &Options) -> Result<()> {
-    let old = release::server(release::PREVIOUS)?;
+pub async fn upgrade(options: &Options, commit: &str) -> Result<()> {
+    let old = release::server(commit)?;
     let plan = Plan {
         binary: old.clone(),
         ..hosting::plan(options, 1)

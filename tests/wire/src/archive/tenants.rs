@@ -111,10 +111,10 @@ pub async fn limits_and_keys(options: &Options) -> Result<()> {
     expect_content(&restored.client("full")?, "k=second").await
 }
 
-/// The archiver of the previous release sees the end of the store `b`, and only the new one sees the next `b`.
+/// The archiver of format 1 sees the end of the store `b`, and only the new one sees the next `b`.
 pub async fn name_used_across_formats(options: &Options) -> Result<()> {
     let mut fixture = Fixture::host(options, &hosting::plan(options, 1), &["a", "b"]).await?;
-    let mut run = Command::new(release::server(release::PREVIOUS)?);
+    let mut run = Command::new(release::server(release::BEFORE_STANDBYS)?);
     run.arg("archive");
     let old = fixture.archiver_of(run).await?;
     for store in ["a", "b"] {

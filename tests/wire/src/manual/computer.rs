@@ -13,15 +13,10 @@ use anyhow::{Context, Result, ensure};
 use mainstay_harness::command;
 use tempfile::TempDir;
 use xtask::server;
-use xtask::setup::{self, Tool, runs};
 
 use crate::command::ETCDCTL_TIMEOUTS;
 use crate::options::Options;
 
-const TOOLS: [Tool; 2] = [
-    Tool::new("curl", "curl", || runs("curl --version")),
-    Tool::new("jq", "jq", || runs("jq --version")),
-];
 const CARGO: &str = include_str!("cargo.sh");
 /// Keeps the network until its input is closed.
 const HOLD_NETWORK: &str = "PATH=$PATH:/usr/sbin:/sbin ip link set lo up && echo ready && exec cat";
@@ -45,7 +40,6 @@ fn new_network() -> Command {
 impl Computer {
     /// The computer has bash, cargo and these programs.
     pub fn new(options: &Options, programs: &[&str]) -> Result<Computer> {
-        setup::install_missing(TOOLS.iter().collect())?;
         let dir = tempfile::tempdir()?;
         fs::create_dir(dir.path().join("home"))?;
         install(options, programs, dir.path())?;

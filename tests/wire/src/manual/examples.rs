@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use anyhow::{Context, Result, bail, ensure};
+use mainstay_harness::manual::shown::{Step, steps};
 use xtask::paths;
 
 use super::computer::{self, Computer};
-use super::shown::{Step, steps};
 use super::terminal::Terminal;
 use crate::case::Case;
 use crate::options::Options;

@@ -7,12 +7,12 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use mainstay_harness::manual::shown::matches;
 use mainstay_harness::process::{kill_group, wait_uninterrupted, wait_until};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::NamedTempFile;
 
 use super::computer::Computer;
-use super::shown::matches;
 
 const LIMIT: Duration = Duration::from_secs(120);
 /// The shell prints this after each script, followed by the number of commands that have failed.

@@ -133,7 +133,7 @@ pub async fn old_member(options: &Options) -> Result<()> {
         scene.target.members[2].program = program;
         scene.target.start_all().await
     };
-    replace(&mut scene, release::server(release::PREVIOUS)?).await?;
+    replace(&mut scene, release::server(release::BEFORE_STANDBYS)?).await?;
     scene
         .refused(
             "mainstay migrate back b.db --store b $TO",
@@ -147,10 +147,10 @@ pub async fn old_member(options: &Options) -> Result<()> {
     follower.wait_for(READY).await?;
 
     scene.target.wait_ready().await?;
-    let downgraded = replace(&mut scene, release::server(release::PREVIOUS)?).await;
+    let downgraded = replace(&mut scene, release::server(release::BEFORE_STANDBYS)?).await;
     ensure!(
         downgraded.is_err_and(|error| error.to_string().contains("a newer release wrote")),
-        "the previous release starts with a standby"
+        "a release without standbys starts with one"
     );
     Ok(())
 }

@@ -1,17 +1,11 @@
-//! Runs a build of the whole workspace, and finds the executables that cargo reports.
+//! Runs a build, and finds the executables that cargo reports.
 
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use mainstay_harness::command::describe;
 use serde_json::Value;
-use xtask::paths;
-
-/// The options of the build that is not optimised. The tests of the crates and most programs share its libraries.
-/// Its server is the one with planted faults, which therefore needs no build of its own.
-pub const UNOPTIMISED: &str =
-    "--profile test --features mainstay-server/planted-faults,mainstay-simulation/planted-faults";
 
 /// A program, an example or a test program.
 pub struct Executable {
@@ -35,14 +29,9 @@ pub enum Target {
     Test,
 }
 
-/// Runs cargo and returns its messages. The words of `arguments` are separated by spaces.
-pub fn build(arguments: &str) -> Result<String> {
-    let mut cargo = paths::cargo(&Vec::from_iter(arguments.split(' ')))?;
-    cargo.args([
-        "--locked",
-        "--workspace",
-        "--message-format=json-render-diagnostics",
-    ]);
+/// Runs cargo and returns its messages.
+pub fn build(mut cargo: Command) -> Result<String> {
+    cargo.args(["--locked", "--message-format=json-render-diagnostics"]);
     let output = cargo.stderr(Stdio::inherit()).output();
     let output = output.context("cannot run cargo")?;
     ensure!(

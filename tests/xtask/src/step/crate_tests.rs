@@ -5,21 +5,38 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use xtask::paths;
+use mainstay_harness::command;
+use xtask::{builds, paths};
 
-use super::artifacts::{self, Executable, Target, UNOPTIMISED};
+use super::artifacts::{self, Executable, Target};
+
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Crates {
+    /// Those of `store` and `operator`
+    Product,
+    /// Also those of `tests`
+    Workspace,
+}
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Kind {
-    /// The tests in `src`, and the rules of the repository
+    /// The product's tests in `src`
     Unit,
-    /// The other tests in the folders `tests`
+    /// The product's tests in the folders `tests`
     Integration,
+    /// The tests of the crates in `tests`, with the rules of the repository
+    Tools,
 }
 
 impl Kind {
     fn of(program: &Executable) -> Kind {
-        if program.target == Target::Test && program.name != "tidy" {
+        if program
+            .package
+            .parent()
+            .is_some_and(|folder| folder.ends_with("tests"))
+        {
+            Kind::Tools
+        } else if program.target == Target::Test {
             Kind::Integration
         } else {
             Kind::Unit
@@ -28,19 +45,28 @@ impl Kind {
 }
 
 /// The file with cargo's messages of the last [`build`].
-fn messages_file() -> Result<PathBuf> {
-    Ok(paths::target()?.join("test-programs.json"))
+fn messages_file(crates: Crates) -> Result<PathBuf> {
+    Ok(paths::target()?.join(match crates {
+        Crates::Product => "product-tests.json",
+        Crates::Workspace => "workspace-tests.json",
+    }))
 }
 
-pub fn build() -> Result<()> {
-    let messages = artifacts::build(&format!("test --no-run {UNOPTIMISED}"))?;
-    let file = messages_file()?;
+pub fn build(crates: Crates) -> Result<()> {
+    let messages = artifacts::build(builds::quick(match crates {
+        Crates::Product => "test --no-run --tests",
+        Crates::Workspace => "test --no-run --tests --workspace",
+    })?)?;
+    let file = messages_file(crates)?;
     fs::write(&file, messages).with_context(|| format!("cannot write {}", file.display()))
 }
 
 /// Runs all test programs of this kind, also after one has failed.
 pub fn run(kind: Kind) -> Result<()> {
-    let file = messages_file()?;
+    let file = messages_file(match kind {
+        Kind::Unit | Kind::Integration => Crates::Product,
+        Kind::Tools => Crates::Workspace,
+    })?;
     let messages =
         fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
     let mut programs = artifacts::parse(&messages)?;
@@ -51,6 +77,11 @@ pub fn run(kind: Kind) -> Result<()> {
     for program in programs {
         let name = format!("{} in {}", program.name, program.package.display());
         println!("Running {name}");
+        if !command::output(Command::new(&program.path).arg("--list"))?.contains(": test\n") {
+            println!("{name} has no test; set `test = false` for it in Cargo.toml");
+            failed.push(name);
+            continue;
+        }
         let status = Command::new(&program.path)
             .current_dir(&program.package)
             .env("CARGO_MANIFEST_DIR", &program.package)

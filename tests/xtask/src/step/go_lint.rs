@@ -5,12 +5,12 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use mainstay_harness::command;
-use xtask::{paths, peers, tasks};
+use xtask::{go, paths, peers, tasks};
 
 pub fn run() -> Result<()> {
     let tests = paths::checkout()?.join("tests");
     let root = command::output(
-        Command::new("go")
+        go::command()?
             .current_dir(tests.join("peers/etcd"))
             .args(["env", "GOROOT"]),
     )?;

@@ -3,11 +3,12 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context, Result};
-use xtask::paths;
+use xtask::{builds, paths};
 
-use super::artifacts::{self, Target, UNOPTIMISED};
+use super::artifacts::{self, Target};
 
 pub const SERVER: &str = "mainstay";
 pub const PLANTED_SERVER: &str = "mainstay-planted";
@@ -15,30 +16,62 @@ const SIMULATION: &str = "mainstay-simulation";
 const PLANTED_SIMULATION: &str = "mainstay-simulation-planted";
 pub const EXAMPLES: &str = "examples";
 
-/// The server, the programs that put load on it, and the simulation. Only their speed matters.
-const OPTIMISED: &str =
-    "--bin mainstay --bin mainstay-chaos --bin mainstay-bench --bin mainstay-simulation";
+/// The server, the program that puts load on it, and the simulation.
+const CORE: &str =
+    "build --workspace --bin mainstay --bin mainstay-chaos --bin mainstay-simulation";
 
-pub fn folder() -> Result<PathBuf> {
-    Ok(paths::target()?.join("programs"))
+/// A set of programs. Each has a folder of its own.
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Programs {
+    /// The server, `mainstay-chaos` and the simulation, from the quick build
+    Core,
+    /// All programs and examples, from the quick build
+    Quick,
+    /// The same, but those are optimised whose speed matters
+    Optimised,
 }
 
-pub fn build() -> Result<()> {
-    let folder = folder()?;
+impl Programs {
+    /// The suite that builds them.
+    pub const fn suite(self) -> &'static str {
+        match self {
+            Programs::Core => "core-programs",
+            Programs::Quick => "quick-programs",
+            Programs::Optimised => "programs",
+        }
+    }
+
+    pub fn folder(self) -> Result<PathBuf> {
+        Ok(paths::target()?.join(self.suite()))
+    }
+}
+
+pub fn build(programs: Programs) -> Result<()> {
+    let folder = programs.folder()?;
     if folder.exists() {
         fs::remove_dir_all(&folder)
             .with_context(|| format!("cannot remove {}", folder.display()))?;
     }
     fs::create_dir_all(folder.join(EXAMPLES))
         .with_context(|| format!("cannot create {}", folder.display()))?;
-    build_into(&folder, &format!("--bins --examples {UNOPTIMISED}"))?;
-    fs::rename(folder.join(SERVER), folder.join(PLANTED_SERVER))?;
-    fs::rename(folder.join(SIMULATION), folder.join(PLANTED_SIMULATION))?;
-    build_into(&folder, OPTIMISED)
+    let arguments = match programs {
+        Programs::Core => CORE,
+        Programs::Quick | Programs::Optimised => "build --workspace --bins --examples",
+    };
+    build_into(&folder, builds::quick(arguments)?)?;
+    fs::hard_link(folder.join(SERVER), folder.join(PLANTED_SERVER))?;
+    fs::hard_link(folder.join(SIMULATION), folder.join(PLANTED_SIMULATION))?;
+    if programs == Programs::Optimised {
+        build_into(
+            &folder,
+            builds::optimised(&format!("{CORE} --bin mainstay-bench"))?,
+        )?;
+    }
+    Ok(())
 }
 
-fn build_into(folder: &Path, options: &str) -> Result<()> {
-    for program in artifacts::parse(&artifacts::build(&format!("build {options}"))?)? {
+fn build_into(folder: &Path, cargo: Command) -> Result<()> {
+    for program in artifacts::parse(&artifacts::build(cargo)?)? {
         let link = match program.target {
             Target::Example => folder.join(EXAMPLES).join(&program.name),
             Target::Source | Target::Test => folder.join(&program.name),

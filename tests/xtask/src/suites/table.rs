@@ -1,170 +1,192 @@
 //! All suites. A suite starts when those that it needs have passed and its load fits; of several, the one that
 //! stands first. So the builds come first, and then the suites that take longest.
 //!
+//! The first column is the tier: the first command that runs the suite.
 //! The two numbers are the time limit in minutes, and the load in percent of one core. To choose a load, divide
 //! the column `cpu` by the column `seconds` after `cargo xtask test --only NAME`. The pods of the node are not in that
 //! column. Loads that are too small slow the run down: idle members and nodes use CPU time for as long as they wait.
 
+use xtask::tools::CLIENTS;
+use xtask::tools::Tool::{Git, Ip, Jq, Micromamba, Mkfs, Openssl, Perf, Protoc, Strace};
+
+use super::Programs::{Core, Optimised, Quick};
 use super::Requirement::{History, Root};
 use super::Resource::Cargo;
-use super::Tier::{All, ByName, Check};
-use super::{PROGRAMS, Suite, compiler, demanding, peers, suite};
+use super::Tier::{All, ByName, Ci, Full, Test};
+use super::{Suite, compiler, demanding, peers, programs, suite};
+use crate::installed;
 
 #[rustfmt::skip]
 pub const SUITES: &[Suite] = &[
-    suite("fmt", 3, 0, "cargo fmt --all --check -- --color never").tier(Check),
+    suite(Ci, "fmt", 3, 0, "cargo fmt --all --check -- --color never"),
     // The first build also compiles RocksDB and all other dependencies.
-    suite(PROGRAMS, 75, 0, "xtask step programs").uses(Cargo),
-    compiler("build", 100, "xtask step build-tests").uses(Cargo).tier(Check),
-    compiler("old-servers", 100, "xtask step old-servers").uses(Cargo).tier(ByName),
-    compiler("clippy", 0, "cargo clippy --locked --workspace --all-targets -- -D warnings").uses(Cargo).tier(Check),
-    // The options are those of the suite `build`.
-    compiler("doc", 0, "cargo test --locked --workspace --doc \
-        --features mainstay-server/planted-faults,mainstay-simulation/planted-faults").uses(Cargo),
-    // Releases build each program alone. Its dependencies then lack the features that only other crates enable.
-    compiler("alone", 0, "cargo check --locked --package mainstay-server && \
+    programs(Core, "xtask step programs core"),
+    programs(Quick, "xtask step programs quick").with(&[Protoc]),
+    programs(Optimised, "xtask step programs optimised").with(&[Protoc]),
+    compiler(ByName, "build", 100, "xtask step build-tests product").uses(Cargo),
+    compiler(ByName, "build-tools", 0, "xtask step build-tests workspace").uses(Cargo).with(&[Protoc]),
+    compiler(ByName, "old-servers", 100, "xtask step old-server").uses(Cargo).with(&[Git]),
+    compiler(ByName, "older-servers", 100, "xtask step older-servers").uses(Cargo).with(&[Git]),
+    compiler(Ci, "clippy", 0, "xtask step clippy").uses(Cargo).with(&[Protoc]),
+    compiler(Ci, "doc", 0, "xtask step doc-tests").uses(Cargo).with(&[Protoc]),
+    compiler(Ci, "old-programs", 0, "xtask old-programs").uses(Cargo).requires(History),
+    // Releases build each program alone, and users the client. Their dependencies then lack the features that only other crates enable.
+    compiler(Full, "alone", 0, "cargo check --locked --package mainstay-server && cargo check --locked --package mainstay-client && \
         cargo check --locked --package mainstay-operator && cargo check --locked --package kubectl-mainstay").uses(Cargo),
-    compiler("old-programs", 0, "xtask old-programs").requires(History),
-    compiler("deny", 0, "xtask step deny licenses bans sources"),
+    compiler(Ci, "deny", 0, "xtask step deny licenses bans sources"),
     // Downloads a database with git, which not every machine can.
-    compiler("advisories", 0, "xtask step deny advisories").tier(ByName),
+    compiler(ByName, "advisories", 0, "xtask step deny advisories").with(&[Git]),
 
     peers("etcd", "xtask peers etcd etcdctl etcdutl benchmark"),
-    peers("api-server", "xtask peers kube-apiserver kubectl"),
+    peers("api-server", "xtask peers kube-apiserver kubectl").with(&[Openssl]),
     peers("node-peers", "xtask peers kube-controller-manager kube-scheduler kubelet kube-proxy coredns helm"),
     peers("helm", "xtask peers helm"),
     peers("s3", "xtask peers versitygw kube-controller-manager"),
     peers("linters", "xtask peers promtool actionlint"),
-    peers("other-clients", "xtask clients"),
-    compiler("go-lint", 0, "xtask step go-lint").after("etcd"),
+    peers("other-clients", "xtask clients").with(CLIENTS),
+    compiler(Ci, "go-lint", 0, "xtask step go-lint").after("etcd"),
 
-    demanding("operator", 45, 100, "xtask kube test operator --core --access")
-        .long("xtask kube test operator --long && xtask kube test operator --upgrade")
+    demanding(Full, "operator", 45, 100, "xtask kube test operator --core --access")
+        .long("xtask kube test operator --long")
         .after("etcd api-server node-peers")
         .on_node(),
-    suite("unit", 25, 120, "xtask step run-tests unit").after("build").tier(Check),
-    suite("tests", 25, 120, "xtask step run-tests integration").after("build"),
-    suite("charts", 25, 90, "mainstay-charts lint && mainstay-charts api-server")
+    suite(Test, "unit", 25, 100, "xtask step run-tests unit").after("build"),
+    suite(Test, "tests", 25, 60, "xtask step run-tests integration").after("build"),
+    // It uses the cores while the tests of the crates wait.
+    suite(Test, "stories", 30, 40, "mainstay-simulation stories && mainstay-simulation search --seeds 3 --jobs 1").after("build"),
+    suite(Test, "leaders", 10, 80, "mainstay-chaos leaders"),
+    suite(Test, "frozen", 10, 60, "mainstay-chaos upgrade --skip rolling"),
+    suite(Test, "readme", 5, 20, "xtask step readme"),
+    suite(Ci, "tools", 15, 100, "xtask step run-tests tools").after("build-tools").with(&[Git]),
+    suite(Full, "charts", 25, 90, "mainstay-charts lint && mainstay-charts api-server")
         .long("mainstay-charts lint && mainstay-charts api-server && mainstay-charts platforms")
         .after("etcd api-server helm linters"),
-    suite("script", 15, 35, "mainstay-wire script")
+    suite(Ci, "script", 15, 35, "mainstay-wire script")
         .long("mainstay-wire script --long && mainstay-wire script::cluster --tls")
         .after("etcd"),
-    demanding("planted", 25, 100, "mainstay-chaos planted").root_part("power cuts"),
-    suite("simulation", 20, 100, "mainstay-simulation stories && mainstay-simulation search --seeds 25 --jobs 1")
+    demanding(Ci, "planted", 25, 100, "mainstay-chaos planted").root_part("power cuts").with(&[Mkfs]),
+    suite(Full, "simulation", 20, 100, "mainstay-simulation stories && mainstay-simulation search --seeds 25 --jobs 1")
         .long("mainstay-simulation stories && mainstay-simulation search --new --seeds 5000 && mainstay-simulation-planted planted"),
-    suite("client", 15, 45, "mainstay-wire client --skip etcd --skip reflector --skip fleet")
+    suite(Full, "client", 15, 45, "mainstay-wire client --skip etcd --skip reflector --skip fleet")
         .long("mainstay-wire client --long")
         .after("etcd")
         .long_after("api-server")
-        .root_part("disconnected members"),
-    suite("installations", 20, 60, "mainstay-wire installations::etcd")
+        .root_part("disconnected members")
+        .with(&[Ip]),
+    suite(Full, "installations", 20, 60, "mainstay-wire installations::etcd")
         .long("mainstay-wire installations --long")
         .after("etcd")
         .long_after("other-clients")
-        .root_part("volumes of other owners, full disks"),
-    suite("backup-resources", 20, 50, "mainstay-charts backups").after("etcd api-server helm"),
-    suite("resources", 25, 100, "mainstay-charts mistakes && mainstay-charts releases").after("etcd api-server helm"),
-    suite("upgrade", 20, 100, "mainstay-chaos upgrade").after("old-servers"),
-    suite("manual", 15, 40, "mainstay-wire manual").after("etcd old-servers"),
-    suite("backup", 20, 80, "mainstay-wire snapshot")
+        .root_part("volumes of other owners, full disks")
+        .with(&[Openssl])
+        .long_with(&[Ip, Micromamba, Strace]),
+    suite(Full, "backup-resources", 20, 50, "mainstay-charts backups").after("etcd api-server helm"),
+    suite(Full, "resources", 25, 100, "mainstay-charts mistakes && mainstay-charts releases").after("etcd api-server helm"),
+    suite(Full, "upgrade", 20, 100, "mainstay-chaos upgrade").after("old-servers"),
+    suite(All, "older-releases", 30, 100, "mainstay-chaos --older-releases && mainstay-wire --older-releases")
+        .after("etcd older-servers")
+        .requires(History),
+    suite(Full, "manual", 15, 40, "mainstay-wire manual").after("etcd old-servers").with(&[Ip, Jq]),
+    suite(Ci, "backup", 20, 80, "mainstay-wire snapshot")
         .long("mainstay-wire snapshot --long")
         .after("etcd")
         .root_part("a volume that grows"),
-    suite("archive", 20, 50, "mainstay-wire archive")
+    suite(Full, "archive", 20, 50, "mainstay-wire archive")
         .long("mainstay-wire archive --long")
         .after("etcd api-server s3 old-servers")
-        .root_part("a slow link"),
-    suite("migrate", 20, 70, "mainstay-wire migrate").long("mainstay-wire migrate --long").after("etcd api-server old-servers"),
-    suite("member", 15, 50, "mainstay-wire member").long("mainstay-wire member --long").after("etcd").root_part("SRV records"),
-    demanding("auth", 15, 50, "mainstay-wire auth")
+        .root_part("a slow link")
+        .with(&[Ip])
+        .long_with(&[Micromamba]),
+    suite(Full, "migrate", 20, 70, "mainstay-wire migrate").long("mainstay-wire migrate --long").after("etcd api-server"),
+    suite(Ci, "member", 15, 50, "mainstay-wire member").long("mainstay-wire member --long").after("etcd").root_part("SRV records"),
+    demanding(Ci, "auth", 15, 50, "mainstay-wire auth")
         .long("mainstay-wire auth --long --timed && mainstay-wire auth --tls --timed")
         .after("etcd"),
-    suite("json", 7, 40, "mainstay-wire json && mainstay-wire json --tls").after("etcd").tier(All),
-    suite("clients", 5, 60, "mainstay-wire clients --plain && mainstay-wire clients").after("etcd other-clients").tier(All),
-    suite("apiserver", 10, 80, "mainstay-wire apiserver --tls --objects 1000")
+    suite(Ci, "json", 7, 40, "mainstay-wire json && mainstay-wire json --tls").after("etcd"),
+    suite(All, "clients", 5, 60, "mainstay-wire clients --plain && mainstay-wire clients").after("etcd other-clients"),
+    suite(Ci, "apiserver", 10, 80, "mainstay-wire apiserver --tls --objects 1000")
         .long("mainstay-wire apiserver && mainstay-wire apiserver --tls")
         .after("etcd api-server"),
-    suite("stores", 15, 80, "mainstay-wire stores --seeds 2").long("mainstay-wire stores --seeds 30").after("etcd api-server old-servers"),
-    suite("diff", 15, 50, "mainstay-wire diff --seeds 8")
+    suite(Full, "stores", 15, 80, "mainstay-wire stores --seeds 2").long("mainstay-wire stores --seeds 30").after("etcd api-server old-servers"),
+    suite(Ci, "diff", 15, 50, "mainstay-wire diff --seeds 8")
         .long("mainstay-wire diff --seeds 100 && mainstay-wire diff --tls --seeds 20 --start-seed 101")
         .after("etcd"),
-    suite("etcdctl", 5, 40, "mainstay-wire etcdctl").long("mainstay-wire etcdctl --long").after("etcd").tier(All),
-    suite("habits", 5, 40, "mainstay-wire habits").after("etcd"),
-    suite("http", 5, 30, "mainstay-wire http").after("etcd"),
-    demanding("bootstrap", 5, 30, "mainstay-chaos bootstrap").long("mainstay-chaos bootstrap --timed"),
-    suite("disk-full", 8, 100, "mainstay-chaos disk-full").requires(Root),
-    suite("go-client", 4, 100, "mainstay-wire go-client").after("etcd").tier(All),
-    suite("installed", 30, 60, "xtask installed").long("xtask installed --from-git"),
-    suite("tls", 5, 40, "mainstay-wire tls").after("etcd"),
-    suite("malformed", 5, 40, "mainstay-chaos malformed"),
-    suite("lock", 7, 40, "mainstay-wire lock").long("mainstay-wire lock && mainstay-wire lock --tls").after("etcd"),
-    suite("observe", 4, 20, "mainstay-wire observe").after("etcd").tier(All),
-    suite("rust-client", 3, 20, "mainstay-wire rust-client").after("etcd").tier(All),
+    suite(Ci, "etcdctl", 5, 40, "mainstay-wire etcdctl").long("mainstay-wire etcdctl --long").after("etcd"),
+    suite(Ci, "habits", 5, 40, "mainstay-wire habits").after("etcd"),
+    suite(Ci, "http", 5, 30, "mainstay-wire http").after("etcd"),
+    demanding(Ci, "bootstrap", 5, 30, "mainstay-chaos bootstrap").long("mainstay-chaos bootstrap --timed"),
+    suite(Ci, "disk-full", 8, 100, "mainstay-chaos disk-full").requires(Root).with(&[Mkfs]),
+    suite(All, "go-client", 4, 100, "mainstay-wire go-client").after("etcd"),
+    suite(Full, "installed", 30, 60, "xtask installed").long("xtask installed --from-git").with(installed::TOOLS),
+    suite(Ci, "tls", 5, 40, "mainstay-wire tls").after("etcd"),
+    suite(Ci, "malformed", 5, 40, "mainstay-chaos malformed"),
+    suite(Ci, "lock", 7, 40, "mainstay-wire lock").long("mainstay-wire lock && mainstay-wire lock --tls").after("etcd"),
+    suite(All, "observe", 4, 20, "mainstay-wire observe").after("etcd"),
+    suite(All, "rust-client", 3, 20, "mainstay-wire rust-client").after("etcd"),
 
-    demanding("chaos", 10, 90, "mainstay-chaos run --seconds 45")
+    demanding(Ci, "chaos", 10, 90, "mainstay-chaos run --seconds 45")
         .long("mainstay-chaos run --seconds 300 --timed && mainstay-chaos run --seconds 120 --members 5 --timed")
-        .root_part("power cuts"),
-    demanding("store-faults", 12, 90, "mainstay-chaos stores --seconds 20")
+        .root_part("power cuts")
+        .with(&[Mkfs]),
+    demanding(Full, "store-faults", 12, 90, "mainstay-chaos stores --seconds 20")
         .long("mainstay-chaos stores --seconds 300 --timed")
-        .after("old-servers"),
-    demanding("migration-faults", 15, 150, "mainstay-chaos migrate").long("mainstay-chaos migrate --long").after("etcd"),
-    demanding("patterns", 12, 100, "mainstay-chaos patterns --break cut --jobs 3")
+        .with(&[Mkfs]),
+    demanding(Full, "migration-faults", 15, 150, "mainstay-chaos migrate").long("mainstay-chaos migrate --long").after("etcd"),
+    demanding(Full, "patterns", 12, 100, "mainstay-chaos patterns --break cut --jobs 3")
         .long("mainstay-chaos patterns --pattern all --break cut --jobs 3 --timed && \
             mainstay-chaos patterns --break black-hole --break slow --break lossy --jobs 3 --timed"),
-    demanding("disks", 12, 170, "mainstay-chaos disks --skip slow").long("mainstay-chaos disks --long --timed").requires(Root),
-    demanding("half", 12, 170, "mainstay-chaos half --seconds 20 --seed 1 --seeds 4 --jobs 4")
+    demanding(Full, "disks", 12, 170, "mainstay-chaos disks --skip slow").long("mainstay-chaos disks --long --timed").requires(Root),
+    demanding(Full, "half", 12, 170, "mainstay-chaos half --seconds 20 --seed 1 --seeds 4 --jobs 4")
         .long("mainstay-chaos half --seconds 20 --seeds 200 --jobs 4 --timed")
-        .root_part("faults of disks and name servers"),
-    demanding("files", 12, 100, "mainstay-chaos files --jobs 3"),
-    demanding("names", 6, 60, "mainstay-chaos names").long("mainstay-chaos names --timed").requires(Root),
-    demanding("members", 12, 100, "mainstay-chaos members --skip without").long("mainstay-chaos members --timed"),
-    demanding("replace", 10, 80, "mainstay-chaos replace --rounds 6").long("mainstay-chaos replace --rounds 6 --timed"),
-    demanding("quorum", 12, 170, "mainstay-chaos quorum --seconds 10").long("mainstay-chaos quorum --timed"),
-    demanding("unauthenticated", 6, 200, "mainstay-chaos unauthenticated").tier(All),
-    demanding("abuse", 10, 200, "mainstay-chaos abuse").tier(All),
-    demanding("snapshot", 12, 120, "mainstay-chaos snapshot --megabytes 32").long("mainstay-chaos snapshot"),
+        .root_part("faults of disks and name servers")
+        .with(&[Mkfs]),
+    demanding(Ci, "files", 12, 100, "mainstay-chaos files --jobs 3"),
+    demanding(Full, "names", 6, 60, "mainstay-chaos names").long("mainstay-chaos names --timed").requires(Root),
+    demanding(Full, "members", 12, 100, "mainstay-chaos members --skip without").long("mainstay-chaos members --timed"),
+    demanding(Full, "replace", 10, 80, "mainstay-chaos replace --rounds 6").long("mainstay-chaos replace --rounds 6 --timed"),
+    demanding(Full, "quorum", 12, 170, "mainstay-chaos quorum --seconds 10").long("mainstay-chaos quorum --timed"),
+    demanding(All, "unauthenticated", 6, 200, "mainstay-chaos unauthenticated"),
+    demanding(All, "abuse", 10, 200, "mainstay-chaos abuse"),
+    demanding(Full, "snapshot", 12, 120, "mainstay-chaos snapshot --megabytes 32").long("mainstay-chaos snapshot"),
     // A store of 200 MB whose members need snapshots after 3,000 entries.
-    demanding("large", 15, 170, "mainstay-bench large --alone --gigabytes 0.2 --seconds 5 --restore --soak-seconds 30 \
+    demanding(Full, "large", 15, 170, "mainstay-bench large --alone --gigabytes 0.2 --seconds 5 --restore --soak-seconds 30 \
         --soak-rate 200 --link-megabytes 10 --flag --snapshot-catchup-entries=3000 --flag --snapshot-count=100 \
         --flag --memory-bytes=134217728 --flag --election-timeout=3000")
         .long("mainstay-bench large --alone --gigabytes 0.2 --seconds 5 --restore --soak-seconds 30 \
             --soak-rate 200 --link-megabytes 10 --flag --snapshot-catchup-entries=3000 --flag --snapshot-count=100 \
             --flag --memory-bytes=134217728 --flag --election-timeout=3000 --timed")
         .after("etcd"),
-    demanding("kubernetes-load", 20, 200, "mainstay-bench kubernetes --alone --rounds 1 --scale 0.05 && \
+    demanding(All, "kubernetes-load", 20, 200, "mainstay-bench kubernetes --alone --rounds 1 --scale 0.05 && \
         mainstay-bench kubernetes --memory-mib 256")
         .after("etcd api-server")
         .requires(Root)
-        .tier(All),
-    demanding("node", 10, 100, "xtask kube test && xtask kube test --datastore mainstay")
+        .with(&[Perf]),
+    // The first run also builds the old operator.
+    demanding(All, "older-operator", 45, 100, "xtask kube test operator --upgrade")
+        .after("etcd api-server node-peers old-servers older-servers")
+        .on_node(),
+    demanding(All, "node", 10, 100, "xtask kube test && xtask kube test --datastore mainstay")
         .after("etcd api-server node-peers")
-        .on_node()
-        .tier(All),
-    demanding("plain-chart", 15, 100, "xtask kube test chart --long")
+        .on_node(),
+    demanding(All, "plain-chart", 15, 100, "xtask kube test chart --long")
         .after("etcd api-server node-peers")
-        .on_node()
-        .tier(All),
-    demanding("kubernetes-pages", 20, 100, "xtask kube test kubeadm && xtask kube test quick-start")
+        .on_node(),
+    demanding(All, "kubernetes-pages", 20, 100, "xtask kube test kubeadm && xtask kube test quick-start")
         .after("etcd api-server node-peers")
-        .on_node()
-        .tier(All),
+        .on_node(),
     // The first run of the next two also builds their version of Kubernetes.
-    demanding("oldest-kubernetes", 40, 100, "mainstay-charts api-server --kubernetes 1.31 && \
+    demanding(All, "oldest-kubernetes", 40, 100, "mainstay-charts api-server --kubernetes 1.31 && \
         mainstay-charts mistakes --kubernetes 1.31")
-        .after("etcd api-server helm linters")
-        .tier(All),
-    demanding("newest-kubernetes", 60, 100, "xtask kube test --kubernetes 1.37 --datastore mainstay && \
+        .after("etcd api-server helm linters"),
+    demanding(All, "newest-kubernetes", 60, 100, "xtask kube test --kubernetes 1.37 --datastore mainstay && \
         xtask kube test --kubernetes 1.37 operator --core --datastore mainstay")
         .after("etcd api-server node-peers")
-        .on_node()
-        .tier(All),
+        .on_node(),
     // `--platform arm64` is left out, because it needs a second build of RocksDB and the server.
-    demanding("platforms", 10, 100, "xtask kube test operator --platform ipv6 && \
+    demanding(All, "platforms", 10, 100, "xtask kube test operator --platform ipv6 && \
         xtask kube test operator --platform dual-stack && \
         xtask kube test operator --platform openshift")
         .after("etcd api-server node-peers")
-        .on_node()
-        .tier(All),
-    demanding("fuzz", 30, 200, "xtask fuzz --seconds 60").uses(Cargo).tier(All),
+        .on_node(),
+    demanding(All, "fuzz", 30, 200, "xtask fuzz --seconds 60").uses(Cargo),
 ];

@@ -2,9 +2,10 @@
 
 use anyhow::Result;
 use xtask::release::{self, RELEASES};
+use xtask::tools::Tool;
 use xtask::{setup, tasks};
 
-use crate::suites::{Requirement, Resource, SUITES, Suite, Tier};
+use crate::suites::{Requirement, SUITES, Suite, Tier};
 
 pub struct Plan {
     pub tier: Tier,
@@ -24,31 +25,45 @@ pub fn is_met(requirement: Requirement) -> bool {
     }
 }
 
+/// All suites, in the form that they have in a run of this tier.
+fn forms(tier: Tier) -> impl DoubleEndedIterator<Item = Suite> {
+    SUITES.iter().map(move |suite| match tier {
+        Tier::All => suite.long_form(),
+        _ => *suite,
+    })
+}
+
+/// The suites in `only`, or all suites of the tier if `only` is empty.
+pub fn choose(tier: Tier, only: &[String]) -> Result<Vec<Suite>> {
+    let names: Vec<&str> = SUITES.iter().map(|suite| suite.name).collect();
+    tasks::check_names("suite", only, &names)?;
+    let is_chosen = |suite: &Suite| match only {
+        [] => suite.tier <= tier,
+        _ => only.iter().any(|name| name == suite.name),
+    };
+    Ok(forms(tier).filter(is_chosen).collect())
+}
+
 impl Plan {
-    /// Chooses the suites in `only`, or all suites of the tier if `only` is empty. Adds the suites that they need. So no
-    /// old programs are tested.
+    /// The plan for the suites of [`choose`].
     pub fn new(tier: Tier, only: &[String], is_met: impl Fn(Requirement) -> bool) -> Result<Plan> {
-        let names: Vec<&str> = SUITES.iter().map(|suite| suite.name).collect();
-        tasks::check_names("suite", only, &names)?;
+        Ok(Plan::of(tier, &choose(tier, only)?, is_met))
+    }
+
+    /// Adds the suites that the chosen ones need. So no old programs are tested.
+    pub fn of(tier: Tier, chosen: &[Suite], is_met: impl Fn(Requirement) -> bool) -> Plan {
+        let mut needed = Vec::from_iter(chosen.iter().map(|suite| suite.name));
         let mut plan = Plan {
             tier,
-            is_whole: only.is_empty() && tier >= Tier::Test,
+            is_whole: SUITES
+                .iter()
+                .all(|suite| suite.tier > Tier::Full || needed.contains(&suite.name)),
             suites: Vec::new(),
             skipped: Vec::new(),
         };
-        let mut needed: Vec<&str> = Vec::new();
         // A suite needs only suites that stand before it.
-        for suite in SUITES.iter().rev() {
-            let suite = if tier == Tier::All {
-                suite.long_form()
-            } else {
-                *suite
-            };
-            let is_chosen = match only {
-                [] => suite.tier <= tier,
-                _ => only.iter().any(|name| name == suite.name),
-            };
-            if !is_chosen && !needed.contains(&suite.name) {
+        for suite in forms(tier).rev() {
+            if !needed.contains(&suite.name) {
                 continue;
             }
             match suite.requirement {
@@ -59,13 +74,11 @@ impl Plan {
                 }
             }
         }
-        Ok(plan)
+        plan
     }
 
-    /// Whether it needs Go and the other tools that the tests of single crates do not need.
-    pub fn needs_test_tools(&self) -> bool {
-        let needs = |suite: &Suite| suite.runs_programs() || suite.resource == Some(Resource::Go);
-        self.suites.iter().any(needs)
+    pub fn tools(&self) -> Vec<Tool> {
+        self.suites.iter().flat_map(Suite::tools).collect()
     }
 }
 
@@ -88,9 +101,10 @@ mod tests {
     fn programs_are_built_before_the_first_suite_that_runs_them() {
         for (only, expected) in [
             ("fmt,clippy", "fmt,clippy"),
-            ("fmt,diff,http", "fmt,programs,etcd,diff,http"),
-            ("planted", "programs,planted"),
-            ("programs,diff", "programs,etcd,diff"),
+            ("fmt,diff,http", "fmt,quick-programs,etcd,diff,http"),
+            ("planted", "quick-programs,planted"),
+            ("quick-programs,diff", "quick-programs,etcd,diff"),
+            ("leaders", "core-programs,leaders"),
             ("unit", "build,unit"),
             ("installed", "programs,installed"),
         ] {
@@ -100,9 +114,54 @@ mod tests {
 
     #[test]
     fn check_needs_neither_peers_nor_root() {
-        let plan = plan(Tier::Check, "", |_| false);
-        assert!(plan.skipped.is_empty() && !plan.needs_test_tools());
+        let plan = plan(Tier::Test, &crate::suites::CHECK.join(","), |_| false);
+        assert!(plan.skipped.is_empty() && !plan.tools().contains(&Tool::Go));
         assert!(plan.suites.iter().all(|suite| suite.root_part.is_none()));
+    }
+
+    #[test]
+    fn the_first_tier_needs_only_what_up_needs() {
+        let plan = plan(Tier::Test, "", |_| false);
+        assert!(plan.skipped.is_empty());
+        assert!(plan.suites.iter().all(|suite| suite.root_part.is_none()));
+        assert!(
+            plan.tools()
+                .iter()
+                .all(|tool| xtask::tools::SERVER.contains(tool))
+        );
+    }
+
+    #[test]
+    fn each_costly_build_begins_in_its_tier() {
+        let has = |tier, name| {
+            plan(tier, "", |_| true)
+                .suites
+                .iter()
+                .any(|suite| suite.name == name)
+        };
+        for (name, without, with) in [
+            ("quick-programs", Tier::Test, Tier::Ci),
+            ("programs", Tier::Ci, Tier::Full),
+            ("old-servers", Tier::Ci, Tier::Full),
+            ("older-servers", Tier::Full, Tier::All),
+        ] {
+            assert!(!has(without, name) && has(with, name), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_plan_has_the_tools_of_its_suites_and_of_their_builds() {
+        let tools = plan(Tier::Test, "manual,installed,operator", |_| false).tools();
+        for tool in [
+            Tool::Jq,
+            Tool::Systemd,
+            Tool::Go,
+            Tool::Protoc,
+            Tool::Libclang,
+        ] {
+            assert!(tools.contains(&tool), "{tool:?}");
+        }
+        assert!(!tools.contains(&Tool::Containerd), "the node is skipped");
     }
 
     #[test]
@@ -117,7 +176,7 @@ mod tests {
 
     #[test]
     fn only_the_long_forms_install_the_clients_of_other_languages() {
-        assert!(!names(&plan(Tier::Test, "", |_| true)).contains("other-clients"));
+        assert!(!names(&plan(Tier::Full, "", |_| true)).contains("other-clients"));
         assert!(names(&plan(Tier::All, "installations", |_| true)).contains("other-clients"));
     }
 

@@ -85,8 +85,8 @@ mod tests {
     #[test]
     fn a_suite_starts_when_its_own_peers_are_ready() {
         let mut schedule = schedule(Tier::Test, &["bootstrap", "http", "apiserver"], 2);
-        assert_eq!(start_all(&mut schedule), ["programs", "etcd"]);
-        schedule.end("programs", Outcome::Passed);
+        assert_eq!(start_all(&mut schedule), ["quick-programs", "etcd"]);
+        schedule.end("quick-programs", Outcome::Passed);
         assert_eq!(start_all(&mut schedule), ["bootstrap"]);
         schedule.end("etcd", Outcome::Passed);
         assert_eq!(start_all(&mut schedule), ["api-server", "http"]);
@@ -95,8 +95,8 @@ mod tests {
     #[test]
     fn a_failed_build_stops_only_the_suites_that_need_it() {
         let mut schedule = schedule(Tier::Test, &["bootstrap", "clippy"], 2);
-        assert_eq!(start_all(&mut schedule), ["programs"]);
-        schedule.end("programs", Outcome::Failed);
+        assert_eq!(start_all(&mut schedule), ["quick-programs"]);
+        schedule.end("quick-programs", Outcome::Failed);
         assert_eq!(start_all(&mut schedule), ["clippy"]);
         schedule.end("clippy", Outcome::Passed);
         assert!(start_all(&mut schedule).is_empty() && !schedule.is_running());
@@ -106,7 +106,9 @@ mod tests {
     fn every_suite_runs_and_none_overloads_the_machine_or_shares_a_resource() {
         for (tier, cores) in [
             (Tier::Test, 1),
-            (Tier::Test, 2),
+            (Tier::Ci, 2),
+            (Tier::Full, 1),
+            (Tier::Full, 2),
             (Tier::All, 2),
             (Tier::All, 6),
         ] {

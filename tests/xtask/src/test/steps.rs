@@ -9,12 +9,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use mainstay_harness::background::last_lines;
 use mainstay_harness::command::describe;
+use mainstay_harness::suite::ALL_SKIPPED;
 use mainstay_harness::{interrupt, process};
 use xtask::{clients, paths, peers};
 
 use super::report::Row;
 use super::schedule::Outcome;
-use crate::step::programs;
+use crate::step::programs::{self, Programs};
 use crate::suites::Suite;
 
 /// How long a step may clean up after SIGTERM: the chaos tests unmount disks, and the tests on Kubernetes
@@ -95,7 +96,9 @@ fn run_step(
         if let Some(time) = process::final_cpu_time(&child)? {
             *cpu += time;
             let status = child.wait()?;
-            ensure!(status.success(), "{status}");
+            // The report names the skipped cases, and `--no-skip` fails for them.
+            let is_skipped = status.code() == Some(ALL_SKIPPED.into());
+            ensure!(status.success() || is_skipped, "{status}");
             return Ok(());
         }
         let timed_out = Instant::now() > deadline;
@@ -126,19 +129,22 @@ fn stop_group(child: &mut Child) -> Result<()> {
 
 /// The command of a step. Its environment says where the programs are that other suites have built.
 fn command_of(suite: &Suite, step: &str) -> Result<Command> {
-    let programs = programs::folder()?;
+    let programs = suite.programs().map(Programs::folder).transpose()?;
     let mut words = step.split(' ');
     let program = match words.next().context("an empty step")? {
         "cargo" => paths::cargo_program(),
         // A build may replace the file of this program while it runs. This path still leads to the old one.
         "xtask" => format!("/proc/{}/exe", std::process::id()).into(),
-        program => programs.join(program),
+        program => programs
+            .as_ref()
+            .context("an unknown program")?
+            .join(program),
     };
     let mut command = Command::new("nice");
     command.arg(if suite.is_background { "-n19" } else { "-n0" });
     command.arg(program).args(words);
     paths::prepare_for_cargo(&mut command)?;
-    if suite.runs_programs() {
+    if let Some(programs) = programs {
         command
             .env("MAINSTAY_PEERS", peers::folder()?)
             .env("MAINSTAY_CLIENTS", clients::folder()?)

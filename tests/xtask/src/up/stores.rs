@@ -7,16 +7,9 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use mainstay_harness::command;
-use xtask::setup::{self, Tool};
+use xtask::setup;
+use xtask::tools::Tool;
 
-const TOOLS: &[Tool] = &[
-    Tool::new("openssl", "openssl", || {
-        setup::output_of("openssl", &["version"]).is_some()
-    }),
-    Tool::new("curl", "curl", || {
-        setup::output_of("curl", &["--version"]).is_some()
-    }),
-];
 const ROOT: &str = "root";
 
 /// The folder with the certificates.
@@ -25,7 +18,7 @@ pub struct Certificates(PathBuf);
 impl Certificates {
     /// Makes the certificates of the CA, the members and root, unless they exist.
     pub fn open(folder: &Path) -> Result<Certificates> {
-        setup::install_missing(TOOLS.iter().collect())?;
+        setup::install_missing(&[Tool::Openssl, Tool::Curl])?;
         let certificates = Certificates(folder.join("certs"));
         fs::create_dir_all(&certificates.0)?;
         for name in ["ca", "member", ROOT] {

@@ -90,7 +90,8 @@ pub async fn freeze(name: &str, options: &Options, tally: &mut Tally) -> anyhow:
     let mut description = String::new();
     write!(description, "{HEADING}{revision}\n{earlier}")?;
     write!(description, "{HEADING}newest\n{newest}")?;
-    frozen::pack(name, &archive, ".", &description)?;
+    frozen::save_description(name, &description)?;
+    frozen::pack(name, &archive, ".")?;
     fs::remove_dir_all(&archive)?;
     // The release itself must pass the test.
     open(name, options, tally).await

@@ -11,12 +11,12 @@ use std::{
 use anyhow::{Context, ensure};
 use mainstay_harness::{member::Member, process::wait_async};
 use tokio::time::sleep;
-use xtask::paths;
+use xtask::{paths, release::RELEASES};
 
 use super::{
     LIMIT, archive,
     content::{self, History},
-    stores,
+    standbys, stores,
 };
 use crate::{
     cluster::{Cluster, Setup},
@@ -25,12 +25,10 @@ use crate::{
     tally::Tally,
 };
 
-/// Each has a data directory without stores.
-const RELEASES: [&str; 3] = ["1f09a4c6", "2bc161a1", "6f1d977b"];
-/// The releases from this index on also have a data directory with stores, and an archive.
+/// Each release has a data directory without stores. From this index on, each also has one with stores, and an archive.
 const FIRST_WITH_STORES: usize = 2;
 const FOLDER: &str = "tests/chaos/data";
-/// Set this variable to the name of a release to write its files, with the server in `MAINSTAY_BIN`.
+/// Set this variable to the commit of a release to write its files, with the server in `MAINSTAY_BIN`.
 const FREEZE: &str = "MAINSTAY_FREEZE";
 
 /// What a release has frozen.
@@ -186,8 +184,8 @@ async fn freeze(name: &str, options: &Options, tally: &mut Tally) -> anyhow::Res
     content::write_first_part(cluster.probe(0)).await?;
     flush(&mut cluster.members[0]).await?;
     content::write_second_part(cluster.probe(0)).await?;
-    let description = describe(&mut cluster).await?;
-    let packed = pack_member(name, &mut cluster.members[0], &description);
+    save_description(name, &describe(&mut cluster).await?)?;
+    let packed = pack_member(name, &mut cluster.members[0]);
     tally.outcome("the data directory is packed", packed);
     Ok(())
 }
@@ -196,12 +194,14 @@ async fn freeze_stores(name: &str, options: &Options, tally: &mut Tally) -> anyh
     let mut cluster = prepare_with_stores(options, &options.directory)?;
     start_member(&mut cluster.members[0]).await?;
     stores::write_first_part(&mut cluster).await?;
+    standbys::write(&mut cluster, "early").await?;
     flush(&mut cluster.members[0]).await?;
     stores::write_second_part(&mut cluster).await?;
-    let description = describe_stores(&mut cluster).await?;
-    let packed = pack_member(name, &mut cluster.members[0], &description);
+    let packed = pack_member(name, &mut cluster.members[0]);
     tally.outcome("the data directory is packed", packed);
-    Ok(())
+    // A description writes the state of each standby again, which the frozen log must not have.
+    start_member(&mut cluster.members[0]).await?;
+    save_description(name, &describe_stores(&mut cluster).await?)
 }
 
 /// A member flushes its store when it stops.
@@ -211,18 +211,21 @@ async fn flush(member: &mut Member) -> anyhow::Result<()> {
 }
 
 /// Kills the member, so that the writes since the last flush are only in the log.
-fn pack_member(name: &str, member: &mut Member, description: &str) -> anyhow::Result<()> {
+fn pack_member(name: &str, member: &mut Member) -> anyhow::Result<()> {
     member.kill()?;
     for segment in fs::read_dir(member.data().join("member/wal"))? {
         make_sparse(&segment?.path())?;
     }
-    pack(name, &member.data(), "member", description)
+    pack(name, &member.data(), "member")
 }
 
-/// Writes the two files of this name: one with `entry` of `directory`, and one with the description.
-pub fn pack(name: &str, directory: &Path, entry: &str, description: &str) -> anyhow::Result<()> {
+pub fn save_description(name: &str, description: &str) -> anyhow::Result<()> {
+    Ok(fs::write(files(name)?.with_extension("txt"), description)?)
+}
+
+/// Writes `entry` of `directory` into the file of this name.
+pub fn pack(name: &str, directory: &Path, entry: &str) -> anyhow::Result<()> {
     let files = files(name)?;
-    fs::write(files.with_extension("txt"), description)?;
     // RocksDB's LOG has the paths of this machine.
     let flags = [
         "--create",

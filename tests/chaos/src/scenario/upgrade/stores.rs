@@ -12,14 +12,17 @@ use mainstay_proto::{
 };
 use tonic::transport::Channel;
 
-use super::content::{self, History, Login};
+use super::{
+    content::{self, History, Login},
+    standbys,
+};
 use crate::{cluster::Cluster, connection::Connection, convert, stores::ROOT};
 
 /// The only store with authentication, besides the default store.
 const WITH_USERS: &str = "users";
 
 /// The settings of a store whose client has the name of the store.
-fn settings(name: &str) -> StoreSettings {
+pub fn settings(name: &str) -> StoreSettings {
     StoreSettings {
         name: name.to_owned(),
         clients: vec![name.to_owned()],
@@ -28,7 +31,7 @@ fn settings(name: &str) -> StoreSettings {
 }
 
 /// A connection to the store that this common name selects.
-fn connect(cluster: &mut Cluster, client: &str) -> anyhow::Result<Connection> {
+pub fn connect(cluster: &mut Cluster, client: &str) -> anyhow::Result<Connection> {
     cluster.act_as(client)?;
     let connection = cluster.probe(0).clone();
     cluster.act_as(ROOT)?;
@@ -39,7 +42,7 @@ fn admin(cluster: &Cluster) -> StoresClient<Channel> {
     StoresClient::new(cluster.probe(0).channel())
 }
 
-async fn create(cluster: &mut Cluster, settings: StoreSettings) -> anyhow::Result<Connection> {
+pub async fn create(cluster: &mut Cluster, settings: StoreSettings) -> anyhow::Result<Connection> {
     let store = connect(cluster, &settings.name)?;
     let settings = Some(settings);
     admin(cluster)
@@ -100,7 +103,7 @@ pub async fn write_first_part(cluster: &mut Cluster) -> anyhow::Result<()> {
     delete(cluster, "deleted-early").await
 }
 
-/// Writes more keys and leases, creates a store, changes its settings, and deletes another store.
+/// Writes more keys and leases, creates a store, changes its settings, adds standbys, and deletes another store.
 pub async fn write_second_part(cluster: &mut Cluster) -> anyhow::Result<()> {
     content::write_keys(&connect(cluster, "limits")?, "second", 3).await?;
     put(&connect(cluster, WITH_USERS)?, "second/changed").await?;
@@ -114,6 +117,7 @@ pub async fn write_second_part(cluster: &mut Cluster) -> anyhow::Result<()> {
         version: 0,
     };
     admin(cluster).update(update).await?;
+    standbys::write(cluster, "late").await?;
     delete(cluster, "deleted-late").await
 }
 
@@ -144,6 +148,9 @@ pub async fn describe(cluster: &mut Cluster, history: History) -> anyhow::Result
             "store {}: clients {:?}, limits {limits:?}, retention {} s",
             settings.name, settings.clients, settings.retention_seconds
         )?;
+        if standbys::describe(cluster, &settings.name, history, &mut out).await? {
+            continue;
+        }
         let connection = connect(cluster, &settings.name)?;
         let login = match settings.name == WITH_USERS {
             true => Login::new(&connection, ROOT).await?,

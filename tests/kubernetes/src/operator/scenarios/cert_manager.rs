@@ -3,15 +3,13 @@
 
 mod trust;
 
-use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Instant;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use mainstay_harness::command;
 use mainstay_harness::stage::{Case, Stage};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{certificates, check_clients, samples};
 use crate::folder::Folder;
@@ -47,7 +45,7 @@ pub fn add_cases(installed: &Stage<Kubectl>, folder: Folder, programs: Programs)
     let started = installed.case("sample for cert-manager", move |kubectl| {
         let cluster = Cluster::in_namespace(kubectl, samples::NAMESPACE, "issued");
         kubectl.apply(&[restricted_namespace(samples::NAMESPACE)])?;
-        install_crds(kubectl, &programs.checkout)?;
+        install_crds(kubectl)?;
         let flag = format!("--kubeconfig={}", folder.kubeconfig().display());
         let controllers = Program::new("cert-manager", &programs.cert_manager);
         let controllers = node::spawn(&folder, controllers.arguments(&flag))?;
@@ -143,16 +141,14 @@ fn renew(kubectl: &Kubectl, certificates: &[&str]) -> Result<()> {
     Ok(())
 }
 
-fn install_crds(kubectl: &Kubectl, checkout: &Path) -> Result<()> {
+fn install_crds(kubectl: &Kubectl) -> Result<()> {
     // `tests/peers/definitions` pins the same version as `tests/peers/cert-manager`.
-    let mut command = Command::new("go");
-    command.args(["mod", "download", "-json", MODULE]);
-    command.current_dir(checkout.join("tests/peers/definitions"));
-    let module: Value = serde_json::from_str(&command::output(&mut command)?)?;
-    let folder = module["Dir"].as_str();
-    let folder = folder.context("the output of go mod download has no Dir")?;
+    let folder = xtask::go::definitions(MODULE)?;
     for name in CRDS {
-        let path = format!("{folder}/deploy/crds/cert-manager.io_{name}.yaml");
+        let path = format!(
+            "{}/deploy/crds/cert-manager.io_{name}.yaml",
+            folder.display()
+        );
         kubectl.run(&format!("apply --server-side -f {path}"))?;
         let crd = format!("crd/{name}.cert-manager.io");
         let wait = format!("wait --for=condition=Established --timeout=240s {crd}");
