@@ -1,5 +1,7 @@
 //! Generates the manual's page of flags from the same table as `--help`.
 
+use std::collections::BTreeMap;
+
 use clap::Command;
 
 use super::help::{RULES, description};
@@ -16,19 +18,26 @@ fn page() -> String {
     }
     let mut program = crate::commands::definitions();
     program.build();
+    let mut described = BTreeMap::new();
     program
         .get_subcommands()
-        .for_each(|command| add_command(&mut page, command));
+        .for_each(|command| add_command(&mut page, command, &mut described));
     page
 }
 
-fn add_command(page: &mut String, command: &Command) {
+/// `described` has each row of the page, with the first command that has it. Later commands refer to that one.
+fn add_command<'a>(
+    page: &mut String,
+    command: &'a Command,
+    described: &mut BTreeMap<String, &'a str>,
+) {
     let name = command.get_bin_name().unwrap();
     let about = command.get_long_about().or(command.get_about()).unwrap();
     let arguments = command
         .get_arguments()
         .filter(|argument| argument.get_id() != "help");
     let mut rows = String::new();
+    let mut shared: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for argument in arguments {
         let defaults = argument.get_default_values().iter();
         let defaults = Vec::from_iter(defaults.map(|value| value.to_str().unwrap()));
@@ -42,15 +51,26 @@ fn add_command(page: &mut String, command: &Command) {
                 help += &format!(" One of: {}.", choices.join(", "));
             }
         }
-        rows += &row(&argument.to_string(), &defaults.join(","), &help);
+        let row = row(&argument.to_string(), &defaults.join(","), &help);
+        let first = *described.entry(row.clone()).or_insert(name);
+        match argument.get_long() {
+            Some(flag) if first != name => {
+                shared.entry(first).or_default().push(format!("`--{flag}`"))
+            }
+            _ => rows += &row,
+        }
     }
     *page += &format!("\n## `{name}`\n\n{}\n", sentence(&about.to_string()));
     if !rows.is_empty() {
         *page += &format!("\n| argument | default | meaning |\n|---|---|---|\n{rows}");
     }
+    for (first, flags) in shared {
+        let anchor = first.replace(' ', "-");
+        *page += &format!("\nAs for [`{first}`](#{anchor}): {}.\n", flags.join(", "));
+    }
     command
         .get_subcommands()
-        .for_each(|command| add_command(page, command));
+        .for_each(|command| add_command(page, command, described));
 }
 
 /// clap removes the last full stop of a short description.
