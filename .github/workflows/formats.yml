@@ -5,13 +5,10 @@ on:
   pull_request:
     paths:
       - docs/internals/*format*.md
-      - store/apply/src/rows*
-      - store/archive/src/**
-      - store/mvcc/src/format*
-      - store/mvcc/src/format/**
-      - store/proto/proto/mainstay/**
-      - store/raft/src/**
-      - store/wal/src/**
+      # Most crates of the store encode something that another release reads.
+      - store/**
+      - "!store/client/**"
+      - "!store/**/*.md"
   workflow_dispatch:
 
 permissions: {}

@@ -23,4 +23,5 @@ runs:
       uses: actions/cache/restore@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
       with:
         path: ${{ env.MAINSTAY_CACHE }}
-        key: test-${{ hashFiles('Cargo.*', 'rust-toolchain.toml', '.cargo/config.toml', 'store/rocksdb/build.rs', 'tests/peers/*/*', 'tests/xtask/src/builds.rs', 'tests/xtask/src/conda.rs', 'tests/xtask/src/release.rs') }}
+        restore-keys: test-${{ hashFiles('rust-toolchain.toml') }}-
+        key: test-${{ hashFiles('rust-toolchain.toml') }}-${{ hashFiles('Cargo.*', '.cargo/config.toml', 'store/rocksdb/build.rs', 'tests/peers/*/*', 'tests/xtask/src/builds.rs', 'tests/xtask/src/conda.rs', 'tests/xtask/src/release.rs') }}

@@ -41,7 +41,10 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         case("limits of a store", refusals::limits),
         release::with_server(
             release::BEFORE_STANDBYS,
-            case("members of the previous release", refusals::old_member),
+            case(
+                "members of a release without standbys",
+                refusals::old_member,
+            ),
         ),
         case(
             "new streams of a client with a password",

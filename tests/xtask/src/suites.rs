@@ -20,7 +20,7 @@ pub const CHECK: [&str; 4] = ["fmt", "clippy", "unit", "tools"];
 pub enum Tier {
     /// `cargo xtask test`. Needs only what `cargo xtask up` needs.
     Test,
-    /// `.ci/run`. Up to this tier, all suites use the quick build.
+    /// `.ci/run`. Up to this tier, a run uses the quick build.
     Ci,
     /// `cargo xtask test --full`.
     Full,
@@ -68,7 +68,8 @@ pub struct Suite {
     tools: &'static [Tool],
     /// The tools that the long form needs in addition.
     long_tools: &'static [Tool],
-    is_long: bool,
+    /// The tier of the run. It decides on the form and on the build.
+    run: Tier,
     /// The CPU time that is reserved for it, in percent of one core. A suite that mostly waits has a small load.
     pub load: u32,
     pub resource: Option<Resource>,
@@ -76,7 +77,7 @@ pub struct Suite {
     pub is_background: bool,
     /// Its long form measures time, or needs all cores.
     is_demanding: bool,
-    pub requirement: Option<Requirement>,
+    requirement: Option<Requirement>,
     /// The part that only root can run.
     pub root_part: Option<&'static str>,
     pub tier: Tier,
@@ -89,7 +90,7 @@ impl Suite {
 
     /// The suites that must pass before this one starts.
     pub fn needs(&self) -> impl Iterator<Item = &'static str> + use<> {
-        let long_needs = if self.is_long { self.long_needs } else { "" };
+        let long_needs = if self.is_long() { self.long_needs } else { "" };
         let names = self
             .needs
             .split_whitespace()
@@ -109,15 +110,22 @@ impl Suite {
             "xtask step readme",
         ];
         let runs = |step: &str| prefixes.iter().any(|prefix| step.starts_with(prefix));
-        self.steps().any(runs).then_some(match self.tier {
-            Tier::Test if !self.is_long => Programs::Core,
-            Tier::Ci if !self.is_long => Programs::Quick,
-            _ => Programs::Optimised,
-        })
+        self.steps()
+            .any(runs)
+            .then_some(match self.tier.max(self.run) {
+                Tier::Test => Programs::Core,
+                Tier::Ci => Programs::Quick,
+                _ => Programs::Optimised,
+            })
+    }
+
+    pub fn requirements(&self) -> impl Iterator<Item = Requirement> {
+        let of_node = (self.resource == Some(Resource::Node)).then_some(Requirement::Root);
+        of_node.into_iter().chain(self.requirement)
     }
 
     pub fn tools(&self) -> Vec<Tool> {
-        let of_long_form = if self.is_long { self.long_tools } else { &[] };
+        let of_long_form = if self.is_long() { self.long_tools } else { &[] };
         let of_resource = match self.resource {
             Some(Resource::Cargo) => tools::SERVER,
             Some(Resource::Go) => &[Tool::Go],
@@ -129,12 +137,19 @@ impl Suite {
 
     /// Whether no other suite may run at the same time.
     pub fn runs_alone(&self) -> bool {
-        self.is_long && self.is_demanding
+        self.is_long() && self.is_demanding
     }
 
-    pub fn long_form(mut self) -> Suite {
-        self.is_long = true;
-        if let Some(steps) = self.long_steps {
+    fn is_long(&self) -> bool {
+        self.run == Tier::All
+    }
+
+    /// The form that it has in a run of this tier.
+    pub fn in_run(mut self, tier: Tier) -> Suite {
+        self.run = tier;
+        if self.is_long()
+            && let Some(steps) = self.long_steps
+        {
             self.steps = steps;
             self.time_limit *= LONG_FACTOR;
         }
@@ -187,7 +202,7 @@ impl Suite {
     }
 
     const fn on_node(self) -> Suite {
-        self.uses(Resource::Node).requires(Requirement::Root)
+        self.uses(Resource::Node)
     }
 }
 
@@ -207,7 +222,7 @@ const fn suite(
         long_needs: "",
         tools: &[],
         long_tools: &[],
-        is_long: false,
+        run: Tier::Test,
         load,
         resource: None,
         is_background: false,

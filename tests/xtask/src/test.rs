@@ -70,7 +70,7 @@ pub struct Options {
     #[arg(long, conflicts_with_all = ["tier", "only", "part", "rest"])]
     failed: bool,
     /// Fail if a test is skipped, for example without root or without the git history
-    #[arg(long)]
+    #[arg(long, overrides_with = "no_skip")]
     no_skip: bool,
 }
 
@@ -133,6 +133,8 @@ fn execute(plan: &Plan, no_skip: bool) -> Result<()> {
             report::describe(*requirement)
         );
     }
+    // A run that is refused here leaves the record alone.
+    setup::install_missing(&plan.tools())?;
     let folder = folder()?;
     let mut record = Record::of(plan);
     // Without an earlier record, there is nothing to keep.
@@ -143,7 +145,6 @@ fn execute(plan: &Plan, no_skip: bool) -> Result<()> {
     }
     record.write(&folder)?;
     interrupt::listen()?;
-    setup::install_missing(&plan.tools())?;
     let begin = Instant::now();
     let rows = run_suites(plan, &mut record, &folder, no_skip)?;
     report::print(plan, &rows, begin.elapsed(), no_skip)

@@ -3,6 +3,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use mainstay_harness::command::remove_etcd_variables;
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
@@ -55,8 +56,11 @@ impl Etcdctl {
 
     /// Sends SIGINT, as Ctrl-C does, and returns the exit code.
     async fn interrupt(mut self) -> Result<Option<i32>> {
-        let pid = self.child.id().context("etcdctl has exited")?.to_string();
-        Command::new("kill").args(["-INT", &pid]).status().await?;
+        let pid = self
+            .child
+            .id()
+            .and_then(|id| Pid::from_raw(id.try_into().ok()?));
+        kill_process(pid.context("etcdctl has exited")?, Signal::INT)?;
         self.exit_code().await
     }
 

@@ -164,6 +164,7 @@ pub const SUITES: &[Suite] = &[
     // The first run also builds the old operator.
     demanding(All, "older-operator", 45, 100, "xtask kube test operator --upgrade")
         .after("etcd api-server node-peers old-servers older-servers")
+        .requires(History)
         .on_node(),
     demanding(All, "node", 10, 100, "xtask kube test && xtask kube test --datastore mainstay")
         .after("etcd api-server node-peers")

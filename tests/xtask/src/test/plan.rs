@@ -9,7 +9,7 @@ use crate::suites::{Requirement, SUITES, Suite, Tier};
 
 pub struct Plan {
     pub tier: Tier,
-    /// Whether it has all suites that a change must pass.
+    /// Whether it has all suites of its tier.
     pub is_whole: bool,
     /// The suites to run and those that they need, in the order of the table.
     pub suites: Vec<Suite>,
@@ -27,10 +27,7 @@ pub fn is_met(requirement: Requirement) -> bool {
 
 /// All suites, in the form that they have in a run of this tier.
 fn forms(tier: Tier) -> impl DoubleEndedIterator<Item = Suite> {
-    SUITES.iter().map(move |suite| match tier {
-        Tier::All => suite.long_form(),
-        _ => *suite,
-    })
+    SUITES.iter().map(move |suite| suite.in_run(tier))
 }
 
 /// The suites in `only`, or all suites of the tier if `only` is empty.
@@ -57,7 +54,7 @@ impl Plan {
             tier,
             is_whole: SUITES
                 .iter()
-                .all(|suite| suite.tier > Tier::Full || needed.contains(&suite.name)),
+                .all(|suite| suite.tier > tier || needed.contains(&suite.name)),
             suites: Vec::new(),
             skipped: Vec::new(),
         };
@@ -66,9 +63,9 @@ impl Plan {
             if !needed.contains(&suite.name) {
                 continue;
             }
-            match suite.requirement {
-                Some(missing) if !is_met(missing) => plan.skipped.insert(0, (suite, missing)),
-                _ => {
+            match suite.requirements().find(|needed| !is_met(*needed)) {
+                Some(missing) => plan.skipped.insert(0, (suite, missing)),
+                None => {
                     needed.extend(suite.needs());
                     plan.suites.insert(0, suite);
                 }
@@ -165,6 +162,14 @@ mod tests {
     }
 
     #[test]
+    fn a_full_run_tests_the_optimised_programs() {
+        assert_eq!(
+            names(&plan(Tier::Full, "leaders,chaos", |_| true)),
+            "programs,leaders,chaos"
+        );
+    }
+
+    #[test]
     fn all_runs_the_long_forms() {
         let steps = |tier| {
             let half = plan(tier, "half", |_| true).suites.pop().unwrap();
@@ -206,9 +211,9 @@ mod tests {
     #[test]
     fn a_suite_needs_only_earlier_suites_that_are_never_skipped() {
         for (index, suite) in SUITES.iter().enumerate() {
-            for name in suite.long_form().needs() {
+            for name in suite.in_run(Tier::All).needs() {
                 let needed = SUITES[..index].iter().find(|other| other.name == name);
-                let can_run = needed.is_some_and(|needed| needed.requirement.is_none());
+                let can_run = needed.is_some_and(|needed| needed.requirements().count() == 0);
                 assert!(can_run, "{} needs {name}", suite.name);
             }
         }

@@ -12,6 +12,7 @@ use crate::suites::{SUITES, Tier};
 
 const FILE: &str = "last-run";
 /// The first line of the file says which form the suites had. Each further line is the name of a suite.
+const QUICK: &str = "short forms, quick build";
 const SHORT: &str = "short forms";
 const LONG: &str = "long forms";
 
@@ -54,7 +55,8 @@ impl Record {
         };
         let mut lines = text.lines();
         let tier = match lines.next() {
-            Some(SHORT) => Tier::Test,
+            Some(QUICK) => Tier::Test,
+            Some(SHORT) => Tier::Full,
             Some(LONG) => Tier::All,
             _ => bail!("{} is damaged; run `cargo xtask test`", path.display()),
         };
@@ -63,7 +65,11 @@ impl Record {
     }
 
     pub fn write(&self, folder: &Path) -> Result<()> {
-        let form = if self.tier == Tier::All { LONG } else { SHORT };
+        let form = match self.tier {
+            Tier::All => LONG,
+            Tier::Full => SHORT,
+            _ => QUICK,
+        };
         let path = folder.join(FILE);
         let temporary = path.with_extension("new");
         fs::write(&temporary, format!("{form}\n{}", self.open.join("\n")))
@@ -95,7 +101,7 @@ mod tests {
         assert!(error.contains("no earlier run"), "{error}");
 
         let only = ["half".to_owned(), "disks".to_owned()];
-        for tier in [Tier::Test, Tier::All] {
+        for tier in [Tier::Test, Tier::Full, Tier::All] {
             let mut record = Record::of(&Plan::new(tier, &only, |_| false)?);
             assert_eq!(record.open, ["programs", "half", "disks"]);
             for open in [3, 1, 0] {
