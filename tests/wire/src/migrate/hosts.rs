@@ -9,13 +9,13 @@ use mainstay_client::Client;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::scene::{CLOSED, MEMBER_FLAGS, OPENED, READY, Scene, client_of};
+use super::scene::{CLOSED, MEMBER_FLAGS, OPENED, READY, Scene, client_of, client_without_retries};
 use crate::manual::page;
 use crate::options::Options;
 use crate::stores::hosting::{self, Hosting, expect_content, expect_error};
 
 /// A client repeats a call at a standby until its deadline.
-pub const BRIEF: Duration = Duration::from_secs(2);
+const BRIEF: Duration = Duration::from_secs(2);
 const WRITE_PAUSE: Duration = Duration::from_millis(10);
 const STORE: &str = "team-a";
 
@@ -116,7 +116,9 @@ pub async fn there_and_back(options: &Options) -> Result<()> {
         restore_both(&mut scene, name).await?;
         ensure!(copies[serving].get("key-").prefix().await?.count > 10);
         copies[serving].put("after", "restore").await?;
-        expect_error(copies[1 - serving].get("after").within(BRIEF).await, CLOSED)?;
+        let clusters = [&mut scene.source, &mut scene.target];
+        let standby = client_without_retries(clusters[1 - serving], STORE).await?;
+        expect_error(standby.get("after").await, CLOSED)?;
     }
     Ok(())
 }
@@ -260,9 +262,9 @@ pub async fn mistakes(options: &Options) -> Result<()> {
         )
         .await?;
     scene.expect("move switch --store team-a", OPENED).await?;
-    let old_copy = client_of(&mut scene.source, "successor")?
-        .maintenance()
-        .within(BRIEF);
+    let old_copy = client_without_retries(&mut scene.source, "successor")
+        .await?
+        .maintenance();
     expect_error(old_copy.snapshot().await.map(drop), CLOSED)?;
     scene
         .run("mainstay store delete team-a $TO_OLD")

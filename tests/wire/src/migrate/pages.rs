@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 
-use super::scene::{CLOSED, OPENED, READY, Scene, client_of, etcd_plan};
+use super::scene::{CLOSED, OPENED, READY, Scene, client_of, client_without_retries, etcd_plan};
 use crate::cluster::Cluster;
 use crate::manual::page;
 use crate::options::Options;
@@ -95,10 +95,8 @@ pub async fn store(options: &Options, etcd: &Path) -> Result<()> {
     let mut follower = scene.start(&run, READY).await?;
     scene.run("old put a 3").await?;
     let tenant = client_of(&mut scene.target, "team-a")?;
-    expect_error(
-        tenant.put("a", "early").within(super::hosts::BRIEF).await,
-        CLOSED,
-    )?;
+    let early = client_without_retries(&mut scene.target, "team-a").await?;
+    expect_error(early.put("a", "early").await, CLOSED)?;
     scene.expect(&switch, "opened at revision 3").await?;
     follower.wait_for(OPENED).await?;
     tenant.put("b", "4").await?;

@@ -61,6 +61,14 @@ pub fn client_of(cluster: &mut Cluster, name: &str) -> Result<Client> {
     Ok(client)
 }
 
+/// Like [`client_of`], for calls that a standby must refuse. A client with retries would repeat them until its deadline, and
+/// would report a timeout if the last attempt is still under way.
+pub async fn client_without_retries(cluster: &mut Cluster, name: &str) -> Result<Client> {
+    let client = hosting::builder(cluster, name)?.connect_to_first().await?;
+    hosting::client(cluster, ROOT)?;
+    Ok(client)
+}
+
 impl Scene {
     /// `etcd` is the folder with `etcdutl`.
     pub fn new(options: &Options, etcd: &Path, source: Cluster, target: Cluster) -> Result<Scene> {

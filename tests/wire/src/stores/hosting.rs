@@ -1,7 +1,7 @@
 //! A cluster that can have stores, and the commands of its administrator.
 
 use anyhow::{Context, Result, ensure};
-use mainstay_client::{Client, TlsFiles};
+use mainstay_client::{Builder, Client, TlsFiles};
 use tokio::process::Command;
 
 use crate::certificates::Certificates;
@@ -107,6 +107,10 @@ fn certificates(cluster: &mut Cluster) -> Result<&mut Certificates> {
 }
 
 pub fn client(cluster: &mut Cluster, name: &str) -> Result<Client> {
+    Ok(builder(cluster, name)?.build()?)
+}
+
+pub fn builder(cluster: &mut Cluster, name: &str) -> Result<Builder> {
     let urls = cluster.endpoints();
     let certificates = certificates(cluster)?;
     certificates.select(name)?;
@@ -121,8 +125,7 @@ pub fn client(cluster: &mut Cluster, name: &str) -> Result<Client> {
     Ok(Client::builder()
         .endpoints(urls.split(','))
         .tls(files)
-        .deadline(command::LIMIT / 10)
-        .build()?)
+        .deadline(command::LIMIT / 10))
 }
 
 pub async fn enable_auth(client: &Client, password: &str) -> Result<()> {
