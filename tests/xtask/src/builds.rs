@@ -8,15 +8,13 @@ use crate::paths;
 
 /// Features of dependencies that only some tests enable. Without this list, the programs and the tests would each have
 /// their own build of these crates, and of all that depend on them.
-pub const SHARED_FEATURES: &str =
+const SHARED_FEATURES: &str =
     "--features=kube/cel,parking_lot/arc_lock,tokio/test-util,tonic/default";
 
 /// The build of `cargo xtask up`, of the tests of the crates, and of `.ci/run`. It is hardly optimised, and leaves out
 /// jemalloc, which takes more than a minute to compile. It can plant faults, so these need no build of their own.
-///
-/// The words of `arguments` are separated by spaces.
 pub fn quick(arguments: &str) -> Result<Command> {
-    let mut cargo = optimised(arguments)?;
+    let mut cargo = with_shared_features(arguments)?;
     cargo.args([
         "--profile=test",
         "--no-default-features",
@@ -27,6 +25,11 @@ pub fn quick(arguments: &str) -> Result<Command> {
 
 /// The build for load and for images: the profile `dev`.
 pub fn optimised(arguments: &str) -> Result<Command> {
+    with_shared_features(arguments)
+}
+
+/// A cargo command that reuses the compiled dependencies. The words of `arguments` are separated by spaces.
+pub fn with_shared_features(arguments: &str) -> Result<Command> {
     let mut cargo = paths::cargo(&Vec::from_iter(arguments.split(' ')))?;
     cargo.arg(SHARED_FEATURES);
     Ok(cargo)

@@ -29,6 +29,17 @@ pub const PACKAGES: &[(&str, &[&str])] = &[
     ("cargo-deny=0.19.0", &["cargo-deny"]),
 ];
 
+/// The packages with the API server of other versions of Kubernetes.
+const API_SERVERS: &[(&str, &str)] = &[("1.31", "kubernetes-server=1.31.4")];
+
+/// Like [`ensure`], for the API server of a version such as `1.31`.
+pub fn ensure_api_server(version: &str) -> Result<Option<PathBuf>> {
+    match API_SERVERS.iter().find(|(known, _)| *known == version) {
+        Some((_, package)) => install(package, "kube-apiserver"),
+        None => Ok(None),
+    }
+}
+
 /// Returns the path of a program, and installs it if necessary. Returns `None` if the caller must build the program:
 /// conda-forge does not have it, or `micromamba` is missing or fails.
 pub fn ensure(program: &str) -> Result<Option<PathBuf>> {

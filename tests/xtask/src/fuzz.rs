@@ -46,19 +46,9 @@ fn build() -> Result<PathBuf> {
     // libFuzzer needs only the C++ compiler that RocksDB needs too.
     setup::install_missing(tools::SERVER)?;
     let wrapper = paths::checkout()?.join("tests/fuzz/rustc-wrapper.sh");
-    let mut cargo = paths::cargo(&[
-        "build",
-        "--workspace",
-        "--profile",
-        "test",
-        "--bin",
-        PROGRAM,
-    ])?;
-    cargo.args([
-        "--features",
-        "mainstay-fuzz/libfuzzer",
-        builds::SHARED_FEATURES,
-    ]);
+    let mut cargo = builds::with_shared_features(&format!(
+        "build --workspace --profile=test --bin {PROGRAM} --features=mainstay-fuzz/libfuzzer"
+    ))?;
     tasks::run_command(cargo.env("RUSTC_WORKSPACE_WRAPPER", wrapper))?;
     paths::built("debug", PROGRAM)
 }

@@ -194,6 +194,9 @@ pub fn ensure_with_kubernetes(version: &str, names: &[&str]) -> Result<PathBuf> 
 
 /// Returns the API server of another version of Kubernetes, and builds it if necessary.
 pub fn ensure_api_server(version: &str) -> Result<PathBuf> {
+    if let Some(ready_made) = conda::ensure_api_server(version)? {
+        return Ok(ready_made);
+    }
     Ok(build_version(KUBERNETES, version, "kube-apiserver")?.join("kube-apiserver"))
 }
 

@@ -141,7 +141,8 @@ fn build(commit: &str, program: &str, source: &Path) -> Result<PathBuf> {
     };
     fs::write(&path, renamed)?;
     // With `--workspace`, the dependencies have the same features as in our own builds.
-    let mut cargo = builds::optimised(&format!("build --workspace --profile=test --bin {name}"))?;
+    let mut cargo =
+        builds::with_shared_features(&format!("build --workspace --profile=test --bin {name}"))?;
     let status = progress::run(cargo.current_dir(source), &paths::cache()?)?;
     ensure!(status.success(), "the build of {name} exited with {status}");
     paths::built("debug", &name)

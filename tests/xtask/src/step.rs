@@ -49,8 +49,9 @@ pub fn run(task: &Task) -> Result<()> {
         Task::OlderServers => build_servers(&[release::BEFORE_STORES, release::BEFORE_STANDBYS]),
         Task::Clippy => {
             // The features are those of a release. With this profile, the build scripts optimise no RocksDB.
-            let mut clippy =
-                builds::optimised("clippy --locked --workspace --all-targets --profile=test")?;
+            let mut clippy = builds::with_shared_features(
+                "clippy --locked --workspace --all-targets --profile=test",
+            )?;
             tasks::run_command(clippy.args(["--", "-D", "warnings"]))
         }
         Task::GoLint => go_lint::run(),
