@@ -15,9 +15,9 @@ use crate::certificate::Certificate;
 use crate::chain::ChainVerifier;
 use crate::error::Error;
 use crate::policy::TlsPolicy;
-use crate::signatures;
 use crate::tls_files::FileContents;
 use crate::trust_store::{Purpose, TrustStore};
+use crate::{host_name, signatures};
 
 /// Verifies the chain, then checks that the certificate contains an allowed name.
 #[derive(Debug)]
@@ -83,12 +83,10 @@ impl ClientVerifier {
                 .and_then(|certificate| certificate.common_name)
                 .is_some_and(|name| self.common_names.contains(&name));
         let has_hostname = self.hostnames.is_empty()
-            || rustls::server::ParsedCertificate::try_from(end_entity).is_ok_and(|parsed| {
-                let contains = |name: &ServerName<'_>| {
-                    rustls::client::verify_server_name(&parsed, name).is_ok()
-                };
-                self.hostnames.iter().any(contains)
-            });
+            || self
+                .hostnames
+                .iter()
+                .any(|name| host_name::verify(end_entity, name).is_ok());
         has_common_name && has_hostname
     }
 }

@@ -1,9 +1,10 @@
 //! TLS handshakes of outgoing connections.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
-use rustls::ClientConfig;
 use rustls::pki_types::{ServerName, UnixTime};
+use rustls::{ClientConfig, ClientConnection, Connection, ServerConnection};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -27,15 +28,36 @@ impl Tls {
         S: AsyncRead + AsyncWrite + Unpin,
     {
         let changes = self.watch();
-        let Some(config) = self.current().client.clone() else {
-            return Err(HandshakeError::Other(
-                "no trusted CA file is given to verify servers".to_owned(),
-            ));
-        };
-        let (stream, name) = perform_handshake(config, stream, host).await?;
+        let (stream, name) = perform_handshake(self.client_config()?, stream, host).await?;
         let chain = peer_chain(stream.get_ref().1);
         let monitor = CertificateMonitor::new(self.clone(), chain, Some(name), changes);
         Ok(VerifiedStream::new(stream, monitor))
+    }
+
+    /// Runs both sides of a handshake in memory, as if a member with the same files connected to `host`.
+    pub fn connect_to_self(&self, host: &str) -> Result<(), HandshakeError> {
+        let refusal = |error| HandshakeError::from_tls(&error);
+        let failure = |error| HandshakeError::from_io(&error);
+        let client = ClientConnection::new(self.client_config()?, server_name(host)?);
+        let server = ServerConnection::new(self.current().server.clone());
+        let mut sender = Connection::from(client.map_err(refusal)?);
+        let mut receiver = Connection::from(server.map_err(refusal)?);
+        while sender.wants_write() || receiver.wants_write() {
+            let mut bytes = VecDeque::new();
+            sender.write_tls(&mut bytes).map_err(failure)?;
+            while !bytes.is_empty() {
+                receiver.read_tls(&mut bytes).map_err(failure)?;
+                receiver.process_new_packets().map_err(refusal)?;
+            }
+            std::mem::swap(&mut sender, &mut receiver);
+        }
+        Ok(())
+    }
+
+    fn client_config(&self) -> Result<Arc<ClientConfig>, HandshakeError> {
+        self.current().client.clone().ok_or_else(|| {
+            HandshakeError::Other("no trusted CA file is given to verify servers".to_owned())
+        })
     }
 
     /// True if a listener would accept the server of this connection as a client. `None` is a connection without TLS.
@@ -63,12 +85,16 @@ pub(crate) async fn perform_handshake<S>(
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    let name = ServerName::try_from(host.to_owned())
-        .map_err(|_| HandshakeError::Other(format!("{host:?} is not a host name")))?;
+    let name = server_name(host)?;
     let handshake = TlsConnector::from(config).connect(name.clone(), stream);
     match timeout(HANDSHAKE_TIMEOUT, handshake).await {
         Ok(Ok(stream)) => Ok((stream, name)),
         Ok(Err(error)) => Err(HandshakeError::from_io(&error)),
         Err(_) => Err(HandshakeError::Timeout),
     }
+}
+
+fn server_name(host: &str) -> Result<ServerName<'static>, HandshakeError> {
+    ServerName::try_from(host.to_owned())
+        .map_err(|_| HandshakeError::Other(format!("{host:?} is not a host name")))
 }

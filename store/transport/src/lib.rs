@@ -21,6 +21,7 @@ mod error;
 #[doc(hidden)]
 pub mod fuzzing;
 mod handshake_limiter;
+mod host_name;
 mod host_url;
 pub mod issue;
 mod listen_socket;

@@ -3,17 +3,16 @@
 
 use std::sync::Arc;
 
+use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
-use rustls::{DigitallySignedStruct, Error as TlsError, SignatureScheme};
+use rustls::{CertificateError, DigitallySignedStruct, Error as TlsError, SignatureScheme};
 
 use crate::chain::ChainVerifier;
 use crate::error::Error;
-use crate::signatures;
 use crate::trust_store::{Purpose, TrustStore};
+use crate::{host_name, signatures};
 
 /// Verifies the certificate of a server.
 #[derive(Debug)]
@@ -70,9 +69,21 @@ impl ServerCertVerifier for ServerVerifier {
     ) -> Result<ServerCertVerified, TlsError> {
         if let Rule::Trusted(chain) = &self.rule {
             chain.verify(end_entity, intermediates, now, |webpki, allowed| {
-                webpki.verify_server_cert(end_entity, allowed, server_name, ocsp_response, now)
+                match webpki.verify_server_cert(
+                    end_entity,
+                    allowed,
+                    server_name,
+                    ocsp_response,
+                    now,
+                ) {
+                    // It compares the name last, so the chain is valid.
+                    Err(TlsError::InvalidCertificate(
+                        CertificateError::NotValidForNameContext { .. },
+                    )) => Ok(()),
+                    result => result.map(drop),
+                }
             })?;
-            verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
+            host_name::verify(end_entity, server_name)?;
         }
         Ok(ServerCertVerified::assertion())
     }

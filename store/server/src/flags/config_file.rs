@@ -129,11 +129,50 @@ fn read_section(values: &mut Values, section: &[String], map: &Map) -> Result<()
             }
             _ if keys::is_section(&path) => Err("is not a mapping".to_owned()),
             (_, Some(flag)) => set(values, &path, flag, value),
-            (_, None) => skip_unknown(values, &path, value),
+            (_, None) => match keys::successor(&path) {
+                Some(new_key) => read_old_key(values, &path, new_key, value, map),
+                None => skip_unknown(values, &path, value),
+            },
         };
         result.map_err(|reason| format!("{name}: {reason}"))?;
     }
     Ok(())
+}
+
+/// etcd ignores these keys. A switch that is on counts, so that the member has the protection that the file asks for.
+fn read_old_key(
+    values: &mut Values,
+    path: &[String],
+    new_key: &str,
+    value: &Node,
+    section: &Map,
+) -> Result<(), String> {
+    let name = path.join(".");
+    let has_new_key = section
+        .entries
+        .iter()
+        .any(|(key, value)| key.eq_ignore_ascii_case(new_key) && !value.is_empty());
+    if has_new_key || value.is_empty() {
+        values.warnings.push(format!(
+            "--{FLAG}: {name} is an old key and is ignored; {new_key} counts"
+        ));
+        return Ok(());
+    }
+    let mut new_path = path.to_vec();
+    new_path.pop();
+    new_path.push(new_key.to_owned());
+    match keys::flag(&new_path) {
+        Some(flag) if flag.kind == Kind::Bool => {
+            values.warnings.push(format!(
+                "--{FLAG}: {name} is an old key; rename it to {new_key}"
+            ));
+            set(values, &new_path, flag, value)
+        }
+        // A trusted CA would lock out the clients without a certificate, which etcd has served.
+        _ => Err(format!(
+            "etcd ignores this old key since 3.4; remove it, or rename it to {new_key} to require certificates"
+        )),
+    }
 }
 
 fn skip_unknown(values: &mut Values, path: &[String], value: &Node) -> Result<(), String> {

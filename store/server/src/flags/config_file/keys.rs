@@ -114,6 +114,24 @@ const SECTIONS: &[Section] = &[
     ),
 ];
 
+/// Keys that etcd's sample file had up to 3.3: the section, the old key, and today's.
+const OLD_KEYS: [[&str; 3]; 3] = [
+    ["client-transport-security", "ca-file", "trusted-ca-file"],
+    ["peer-transport-security", "ca-file", "trusted-ca-file"],
+    [
+        "peer-transport-security",
+        "peer-client-cert-auth",
+        "client-cert-auth",
+    ],
+];
+
+/// The key that has replaced an old one in its section.
+pub fn successor(path: &[String]) -> Option<&'static str> {
+    OLD_KEYS
+        .into_iter()
+        .find_map(|[section, old, new]| (path == [section, old]).then_some(new))
+}
+
 pub fn is_section(path: &[String]) -> bool {
     SECTIONS
         .iter()

@@ -226,7 +226,7 @@ fn what_a_security_section_cannot_apply_stops_the_start() {
             "security.crl-file",
         ),
         (
-            "peer-transport-security: {peer-client-cert-auth: true}",
+            "peer-transport-security: {peer-trusted-ca-file: f}",
             "remove it",
         ),
         (
@@ -296,5 +296,30 @@ fn the_file_of_the_debian_package_is_valid_with_and_without_its_examples() {
         let settings = crate::flags::tests::settings(&[&flag], &[]).unwrap();
         assert_eq!(settings.initial_cluster.len(), members);
         assert_eq!(settings.log.warnings, [""; 0]);
+    }
+}
+
+#[test]
+fn keys_of_old_samples_cause_a_warning_and_yield_to_the_new_keys() {
+    for (keys, auth, ca) in [
+        ("peer-client-cert-auth: true", "true", ""),
+        ("peer-client-cert-auth: false", "false", ""),
+        (
+            "client-cert-auth: true, peer-client-cert-auth: false",
+            "true",
+            "",
+        ),
+        (
+            "peer-client-cert-auth: false, client-cert-auth: true",
+            "true",
+            "",
+        ),
+        ("ca-file: old, trusted-ca-file: new", "false", "new"),
+    ] {
+        let values =
+            super::read(format!("peer-transport-security: {{{keys}}}").as_bytes()).unwrap();
+        assert_eq!(values.text("peer-client-cert-auth"), auth, "{keys}");
+        assert_eq!(values.text("peer-trusted-ca-file"), ca, "{keys}");
+        assert!(values.warnings[0].contains("is an old key"), "{keys}");
     }
 }
