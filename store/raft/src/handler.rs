@@ -203,6 +203,7 @@ impl Handler {
             cluster,
             members: members.collect(),
             applied_index,
+            first_data: self.peers.dialler().first_data.mark(),
             last_log: last_log.as_ref().map(codec::encode_log_id),
         }
     }

@@ -57,6 +57,7 @@ pub use node::Node;
 pub use node::status::{NodeMetrics, NodeStatus};
 pub use offline::describe;
 pub use offline::imported_log::ImportedLog;
+pub use peer::first_data::FirstData;
 #[doc(hidden)]
 pub use peer::fuzzing;
 pub use peer::handshake::{Dialler, fetch_members};

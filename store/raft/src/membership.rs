@@ -9,6 +9,7 @@ pub mod connectivity;
 pub mod identity;
 pub mod joining;
 pub mod newer_list;
+pub mod own_urls;
 pub mod rules;
 pub mod same_urls;
 pub mod versions;

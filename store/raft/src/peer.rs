@@ -4,6 +4,7 @@
 pub mod client;
 pub mod connection;
 pub mod dial;
+pub mod first_data;
 pub mod frame;
 pub mod fuzzing;
 pub mod handshake;

@@ -6,4 +6,5 @@ pub mod observer;
 pub mod planted;
 pub mod random;
 pub mod removal;
+pub mod small_file;
 pub mod tasks;

@@ -85,6 +85,8 @@ pub enum StartError {
     Apply(std::io::Error),
     #[error("--force-new-cluster: {0}")]
     ForceNew(std::io::Error),
+    #[error(transparent)]
+    FirstData(std::io::Error),
     #[error("raft settings: {0}")]
     Settings(String),
     #[error("cannot start raft: {0}")]
@@ -108,6 +110,16 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
     let has_data = state.last.is_some() || parts.applied_state.applied_index() > 0;
     let has_cluster = settings.joined || has_data || state.vote.is_some();
     let applied = parts.applier.applied();
+    let first_data = parts.dialler.first_data.clone();
+    let last_index = state.last.map_or(0, |last| last.index).max(applied.index());
+    let is_just_restored = first_data.is_just_restored(last_index) && !settings.force_new_cluster;
+    if !has_cluster {
+        first_data.begin_empty().map_err(StartError::FirstData)?;
+    } else if settings.joined && !has_data {
+        first_data.inherit();
+    } else if !is_just_restored {
+        first_data.take_part().map_err(StartError::FirstData)?;
+    }
     if applied.term() > 0 {
         let raised = stored_data::raise_vote(&parts.wal, applied.term(), identity.member).await;
         raised.map_err(StartError::Log)?;
@@ -127,7 +139,11 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
         has_cluster,
     ));
     let tasks = Tasks::default();
-    let handler = consensus.handler(bootstrap_state.clone(), has_cluster, &tasks);
+    let handler = consensus.handler(
+        bootstrap_state.clone(),
+        has_cluster && !is_just_restored,
+        &tasks,
+    );
     let handler = Arc::new(handler);
     let stop = CancellationToken::new();
     let server = Arc::new(PeerServer {
@@ -141,6 +157,7 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
             settings.store.clone(),
             observer,
         ),
+        last_caller: Default::default(),
         stop: stop.clone(),
     });
     consensus.spawn(&settings, &tasks);
@@ -151,20 +168,29 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
     if let Some(network) = simulated_network {
         tasks.spawn("accept peers", accept_simulated(network, server.clone()));
     }
-    if !has_cluster {
-        let bootstrap = Bootstrap {
-            identity,
-            initial: settings.initial.clone(),
-            peers: consensus.peers.clone(),
-            raft: consensus.raft.clone(),
-            handler,
-            bootstrap_state,
-        };
-        tokio::select! {
-            result = bootstrap.run() => result?,
-            failure = tasks.wait_for_failure() => return Err(StartError::Task(failure)),
+    let bootstrap = Bootstrap {
+        identity,
+        initial: settings.initial.clone(),
+        peers: consensus.peers.clone(),
+        raft: consensus.raft.clone(),
+        handler,
+        bootstrap_state,
+    };
+    let take_part = async {
+        if !has_cluster {
+            bootstrap.run().await?;
+        } else if is_just_restored {
+            bootstrap.confirm_restore(&server, settings.joined).await;
+            first_data.take_part().map_err(StartError::FirstData)?;
+            bootstrap.enable_raft();
         }
-    } else if consensus.members.is_only_voter() {
+        Ok::<(), StartError>(())
+    };
+    tokio::select! {
+        result = take_part => result?,
+        failure = tasks.wait_for_failure() => return Err(StartError::Task(failure)),
+    }
+    if has_cluster && consensus.members.is_only_voter() {
         // The only voter can start an election immediately.
         let elect = consensus.raft.trigger().elect(false).await;
         elect.map_err(|error| StartError::Raft(error.to_string()))?;

@@ -1,6 +1,7 @@
 //! Errors of backups, imports and migrations.
 
 use std::io;
+use std::path::Path;
 
 /// Every message is one line, because the offline commands print it and exit.
 #[derive(Debug, thiserror::Error)]
@@ -13,6 +14,12 @@ pub enum Error {
     /// The file is undamaged, but contains data that this version cannot import.
     #[error("the data cannot be imported: {0}")]
     Unsupported(String),
+    /// The files of an etcd member do not tell who its members are.
+    #[error(
+        "cannot tell which members etcd has: {0}. Replace the member in question while etcd runs, or move to a new cluster with \
+         `mainstay snapshot restore` or `mainstay import`"
+    )]
+    UnknownMembers(String),
     #[error(transparent)]
     File(mainstay_bbolt::Error),
     /// The client that requested the backup has disconnected.
@@ -37,6 +44,11 @@ impl From<mainstay_bbolt::Error> for Error {
 }
 
 impl Error {
+    pub(crate) fn unreadable(path: &Path, error: &io::Error) -> Error {
+        let text = format!("cannot read {}: {error}", path.display());
+        io::Error::new(error.kind(), text).into()
+    }
+
     pub(crate) fn damaged(what: impl Into<String>) -> Error {
         Error::Damaged(what.into())
     }

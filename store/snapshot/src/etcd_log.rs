@@ -12,6 +12,7 @@ use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use mainstay_apply::LogPosition;
 use prost::Message;
 
 use crate::Error;
@@ -43,6 +44,8 @@ pub struct LogTail {
     /// Ids of the member and its cluster; 0 if the log does not contain them.
     pub member: u64,
     pub cluster: u64,
+    /// Where the member has taken or received a snapshot, the oldest first. As in etcd, only committed ones count.
+    pub snapshots: Vec<LogPosition>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -111,6 +114,7 @@ pub fn read_log_tail(dir: &Path, after: u64) -> Result<LogTail, Error> {
         }
         Ok(())
     })?;
+    tail.snapshots.retain(|at| at.index <= tail.commit);
     Ok(tail)
 }
 
@@ -143,10 +147,7 @@ fn for_each_record(
                 Err(ReadError::Truncated) => {
                     return Err(Error::damaged(format!("{name} is truncated")));
                 }
-                Err(ReadError::Io(error)) => {
-                    let text = format!("cannot read {name}: {error}");
-                    return Err(io::Error::new(error.kind(), text).into());
-                }
+                Err(ReadError::Io(error)) => return Err(Error::unreadable(path, &error)),
             };
             let record = match record.check(&mut checksum) {
                 Ok(record) => record,
@@ -191,10 +192,11 @@ impl LogTail {
                 (self.member, self.cluster) = (found.member, found.cluster);
             }
             SNAPSHOT => {
-                let found = Snapshot::decode(data).map_err(damaged)?;
-                if found.index == after {
-                    self.term_before = Some(found.term);
+                let Snapshot { index, term } = Snapshot::decode(data).map_err(damaged)?;
+                if index == after {
+                    self.term_before = Some(term);
                 }
+                self.snapshots.push(LogPosition { term, index });
             }
             _ => {}
         }
@@ -205,11 +207,11 @@ impl LogTail {
 /// Removes all entries whose index is at least that of `entry`, because a new leader has overwritten them. Then adds
 /// `entry`, unless its index is at most `after`.
 fn add_entry(entries: &mut Vec<LogEntry>, entry: LogEntry, after: u64) -> Result<(), Error> {
-    let Some(position) = entry.index.checked_sub(after.saturating_add(1)) else {
+    if entry.index <= after {
         entries.clear();
         return Ok(());
-    };
-    let position = usize::try_from(position).unwrap_or(usize::MAX);
+    }
+    let position = usize::try_from(entry.index - after - 1).unwrap_or(usize::MAX);
     if position > entries.len() {
         return Err(Error::Unsupported(format!(
             "its log does not have entry {}, and neither does its database",
@@ -224,7 +226,7 @@ fn add_entry(entries: &mut Vec<LogEntry>, entry: LogEntry, after: u64) -> Result
 /// The log files in order. A gap in their sequence numbers is an error.
 fn files(dir: &Path) -> Result<Vec<PathBuf>, Error> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(dir)? {
+    for entry in fs::read_dir(dir).map_err(|error| Error::unreadable(dir, &error))? {
         let path = entry?.path();
         let name = path.file_name().and_then(|name| name.to_str());
         let Some(stem) = name.and_then(|name| name.strip_suffix(".wal")) else {
@@ -306,7 +308,7 @@ enum ReadError {
 
 impl Records {
     fn open(path: &Path) -> Result<Records, Error> {
-        let file = File::open(path)?;
+        let file = File::open(path).map_err(|error| Error::unreadable(path, &error))?;
         let left = file.metadata()?.len();
         Ok(Records {
             input: BufReader::new(file),

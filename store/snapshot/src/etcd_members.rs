@@ -1,5 +1,8 @@
 //! The members of an etcd cluster: read from a database, and updated by entries of the log.
 
+pub(crate) mod in_use;
+mod v2_store;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -91,8 +94,30 @@ impl Members {
         self.members.is_empty()
     }
 
-    pub(crate) fn contains(&self, id: u64) -> bool {
-        self.members.contains_key(&id)
+    /// Sorted by id.
+    pub(crate) fn list(&self) -> Vec<Member> {
+        self.members.values().cloned().collect()
+    }
+
+    fn has_had(&self, id: u64) -> bool {
+        self.members.contains_key(&id) || self.removed.contains(&id)
+    }
+
+    /// Adds the members of a later list, for [`Members::into_store`]. The converted log does not have their names.
+    pub(crate) fn with_names_of(mut self, later: &Members) -> Members {
+        self.members.extend(later.members.clone());
+        self
+    }
+
+    fn publish(&mut self, published: Member) {
+        if let Some(member) = self.members.get_mut(&published.id) {
+            member.name = published.name;
+            member.client_urls = published.client_urls;
+        }
+    }
+
+    fn may_change_with(entry: &LogEntry) -> bool {
+        entry.kind != 0 || !matches!(v2_store::published(entry), Ok(None))
     }
 
     /// The ids of the members that are not learners.
@@ -123,11 +148,20 @@ impl Members {
     }
 
     /// Applies the membership change of an entry. Returns false if the entry is not a change,
-    /// or if etcd refuses the change at apply.
-    pub(crate) fn change(&mut self, entry: &LogEntry) -> Result<bool, Error> {
+    /// or if etcd refuses the change at apply. `learners_max` gets the id of a new learner.
+    pub(crate) fn change(
+        &mut self,
+        entry: &LogEntry,
+        learners_max: impl Fn(u64) -> usize,
+    ) -> Result<bool, Error> {
         let index = entry.index;
         match entry.kind {
-            0 => return Ok(false),
+            0 => {
+                if let Some(published) = v2_store::published(entry)? {
+                    self.publish(published);
+                }
+                return Ok(false);
+            }
             CONF_CHANGE => {}
             other => {
                 let what = format!("entry {index} of etcd's log has the unknown type {other}");
@@ -156,10 +190,12 @@ impl Members {
             let mut others = self.members.iter().filter(|(other, _)| **other != id);
             others.any(|(_, other)| other.peer_urls.contains(url))
         };
+        let learners = self.members.len() - self.voters().count();
+        let has_room = !member.is_learner || learners < learners_max(id);
         match (change.kind, self.members.get(&id)) {
             (kind::ADD | kind::ADD_LEARNER, Some(old)) if is_promotion && old.is_learner => {}
             (kind::ADD | kind::ADD_LEARNER, None)
-                if !is_promotion && !member.peer_urls.iter().any(is_taken) => {}
+                if !is_promotion && has_room && !member.peer_urls.iter().any(is_taken) => {}
             (kind::UPDATE, Some(_)) if !member.peer_urls.iter().any(is_taken) => {}
             (kind::ADD | kind::ADD_LEARNER | kind::UPDATE, _) => return Ok(false),
             (other, _) => return Err(damaged(format!("unknown change {other} of the membership"))),
@@ -207,7 +243,7 @@ mod tests {
     fn membership_changes_follow_etcds_rules() {
         let mut members = Members::default();
         let mut step = |kind, id, context: &str| {
-            let changed = members.change(&change(kind, id, context)).unwrap();
+            let changed = members.change(&change(kind, id, context), |_| 1).unwrap();
             (changed, voters_and_members(&members))
         };
         let one = r#"{"id":1,"peerURLs":["http://a:1"],"name":"a"}"#;
@@ -217,6 +253,8 @@ mod tests {
         let learner = r#"{"id":2,"peerURLs":["http://b:1"],"isLearner":true}"#;
         let added = step(kind::ADD_LEARNER, 2, learner);
         assert_eq!(added, (true, (vec![1], vec![1, 2])));
+        let second_learner = r#"{"id":3,"peerURLs":["http://c:1"],"isLearner":true}"#;
+        assert!(!step(kind::ADD_LEARNER, 3, second_learner).0);
         let promoted = r#"{"id":2,"peerURLs":null,"isPromote":true}"#;
         assert_eq!(step(kind::ADD, 2, promoted).1, (vec![1, 2], vec![1, 2]));
         assert!(!step(kind::ADD, 2, promoted).0);

@@ -5,17 +5,15 @@
 //! consistent by the normal rules of raft: a member with the longest log wins the election and
 //! sends the missing entries to the others. No entry that was on the disks of a quorum is lost.
 
-use std::fs::File;
-use std::path::Path;
-
 use bytes::Bytes;
-use mainstay_apply::{AppliedPosition, CommittedEntry, EntryPayload, LogPosition, encode};
+use mainstay_apply::{AppliedPosition, CommittedEntry, EntryPayload, encode};
 use mainstay_mvcc::Options;
 
-use crate::etcd_log::{LogEntry, read_log_tail};
-use crate::etcd_members::Members;
-use crate::import::{ImportSummary, load, members, origin};
-use crate::{Error, Origin};
+use crate::etcd_log::LogEntry;
+use crate::etcd_members::{Members, in_use};
+use crate::import::{ImportSummary, load};
+use crate::member::Member;
+use crate::{Error, EtcdFiles, Restoration};
 
 /// The quota in the converted log entries. etcd has already accepted these entries, so no quota applies.
 const NO_QUOTA: i64 = -1;
@@ -35,77 +33,89 @@ pub struct EtcdMigration {
     pub vote: u64,
     /// The last index that the member knew to be committed.
     pub commit: u64,
-    /// The members at the applied position.
-    members: Members,
+    /// The members at the end of its log.
+    pub members: Vec<Member>,
+    /// The names and the removed ids for the store. After a restore there are none: only a member that has run has a name.
+    rows: Option<Members>,
 }
 
 impl EtcdMigration {
-    /// Reads the log and the members. Import the database afterwards with
-    /// [`EtcdMigration::import`].
-    pub fn read(database: &File, log: &Path) -> Result<EtcdMigration, Error> {
-        let Origin { index, term, .. } = origin(database.try_clone()?)?;
-        let tail = read_log_tail(log, index)?;
+    /// Reads the members and converts the log. `learners_max` is etcd's `--max-learners`. Import the database afterwards
+    /// with [`EtcdMigration::import`].
+    pub fn read(files: &EtcdFiles, learners_max: usize) -> Result<EtcdMigration, Error> {
+        let tail = &files.tail;
         if tail.member == 0 || tail.cluster == 0 {
             return Err(Error::Unsupported("its log has no member id".to_owned()));
         }
-        let applied_members = members(database.try_clone()?)?;
-        if applied_members.is_empty() && index > 0 {
+        let applied_members = in_use::read(files)?;
+        if applied_members.is_empty() && files.applied.index > 0 {
             return Err(Error::Unsupported("its database has no members".to_owned()));
         }
-        // Before 3.5 etcd stored the term only in the log.
-        let term = Some(term).filter(|term| *term > 0).or(tail.term_before);
-        let position = LogPosition {
-            term: term.unwrap_or_default(),
-            index,
-        };
         let mut latest_members = applied_members.clone();
         let entries = tail
             .entries
             .iter()
-            .map(|entry| convert(entry, &mut latest_members));
-        let entries = entries.collect::<Result<Vec<_>, _>>()?;
-        if !latest_members.contains(tail.member) {
+            .map(|entry| convert(entry, &mut latest_members, learners_max))
+            .collect::<Result<Vec<_>, _>>()?;
+        let members = latest_members.list();
+        if !members.iter().any(|member| member.id == tail.member) {
             return Err(Error::Unsupported(format!(
                 "member {:x} was removed from its cluster, so its data is out of date",
                 tail.member
             )));
         }
         let membership =
-            (!applied_members.is_empty()).then(|| (position, applied_members.encode()));
+            (!applied_members.is_empty()).then(|| (files.applied, applied_members.encode()));
         Ok(EtcdMigration {
             member: tail.member,
             cluster: tail.cluster,
             applied: AppliedPosition {
-                log: Some(position),
+                log: Some(files.applied),
                 membership,
             },
             entries,
             term: tail.term,
             vote: tail.vote,
             commit: tail.commit,
-            members: applied_members,
+            members,
+            rows: (!files.are_just_restored())
+                .then(|| applied_members.with_names_of(&latest_members)),
         })
     }
 
     /// Creates a new store from the database. The directory in `options` must not exist.
-    pub fn import(&self, database: File, options: &Options) -> Result<ImportSummary, Error> {
-        let members = Some(self.members.clone());
+    pub fn import(&self, files: &EtcdFiles, options: &Options) -> Result<ImportSummary, Error> {
         load(
-            database,
+            files.database.try_clone()?,
             options,
             &self.applied,
-            crate::Restoration::default(),
-            members,
+            Restoration::default(),
+            self.rows.clone(),
             &|_| {},
         )
     }
 }
 
+impl EtcdFiles {
+    /// Whether this member is the only voter at the end of its log.
+    pub fn is_only_voter(&self) -> Result<bool, Error> {
+        let mut members = in_use::read(self)?;
+        for entry in &self.tail.entries {
+            members.change(entry, |_| 1)?;
+        }
+        Ok(members.voters().eq([self.tail.member]))
+    }
+}
+
 /// Converts an entry of etcd into an entry for our log. If the entry is a membership change, also updates `members`.
 /// For the same entry, the conversion must give exactly the same bytes on every member.
-fn convert(entry: &LogEntry, members: &mut Members) -> Result<CommittedEntry, Error> {
+fn convert(
+    entry: &LogEntry,
+    members: &mut Members,
+    learners_max: usize,
+) -> Result<CommittedEntry, Error> {
     let index = entry.index;
-    let payload = if members.change(entry)? {
+    let payload = if members.change(entry, |_| learners_max)? {
         EntryPayload::Membership(members.encode())
     } else {
         match entry.command()? {

@@ -12,6 +12,9 @@ use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
 
 use crate::{Error, etcd_log::LogEntry};
 
+/// etcd's default. A flag could differ between the members.
+const BCRYPT_COST: u32 = 10;
+
 /// Field numbers of etcd's `InternalRaftRequest`.
 mod field {
     pub const V2: u32 = 2;
@@ -47,6 +50,8 @@ mod field {
 /// The header of a request: the user, as verified by the member that received the request.
 #[derive(Clone, PartialEq, Message)]
 struct Header {
+    #[prost(uint64, tag = "1")]
+    id: u64,
     #[prost(string, tag = "2")]
     user: String,
     #[prost(uint64, tag = "3")]
@@ -56,8 +61,7 @@ struct Header {
 impl LogEntry {
     /// Returns the caller and the command, or `None` if the entry changes nothing that is imported.
     ///
-    /// Errors: `Unsupported` for requests that cannot be imported, such as one with a clear-text
-    /// password.
+    /// Errors: `Unsupported` for requests that cannot be imported.
     pub fn command(&self) -> Result<Option<(Caller, Body)>, Error> {
         if self.kind != 0 {
             return Ok(None);
@@ -72,7 +76,7 @@ impl LogEntry {
             field,
             bytes,
         } = found;
-        if let Some(body) = self.auth_command(field, &bytes)? {
+        if let Some(body) = self.auth_command(&header, field, &bytes)? {
             return Ok(Some((caller(header), body)));
         }
         let body = match field {
@@ -111,7 +115,12 @@ impl LogEntry {
     }
 
     /// Converts a change of users or roles; `None` for other requests.
-    fn auth_command(&self, field: u32, bytes: &Bytes) -> Result<Option<Body>, Error> {
+    fn auth_command(
+        &self,
+        header: &Header,
+        field: u32,
+        bytes: &Bytes,
+    ) -> Result<Option<Body>, Error> {
         let index = self.index;
         let damaged = |error| Error::damaged(format!("entry {index} of the log: {error}"));
         let bytes = bytes.clone();
@@ -121,8 +130,11 @@ impl LogEntry {
             field::USER_ADD => {
                 let request = pb::AuthUserAddRequest::decode(bytes).map_err(damaged)?;
                 Body::UserAdd(UserAdd {
-                    password_hash: self
-                        .password_hash(&request.password, &request.hashed_password)?,
+                    password_hash: self.password_hash(
+                        header,
+                        &request.password,
+                        &request.hashed_password,
+                    )?,
                     name: request.name,
                     options: request.options,
                 })
@@ -130,8 +142,11 @@ impl LogEntry {
             field::USER_CHANGE_PASSWORD => {
                 let request = pb::AuthUserChangePasswordRequest::decode(bytes).map_err(damaged)?;
                 Body::UserChangePassword(UserChangePassword {
-                    password_hash: self
-                        .password_hash(&request.password, &request.hashed_password)?,
+                    password_hash: self.password_hash(
+                        header,
+                        &request.password,
+                        &request.hashed_password,
+                    )?,
                     name: request.name,
                 })
             }
@@ -152,15 +167,18 @@ impl LogEntry {
         }))
     }
 
-    /// Decodes the password hash of a request. Before 3.5, etcd hashed passwords at apply, and each
-    /// member used its own salt. Such a log contains the clear-text password instead of the hash, and
-    /// cannot be imported.
-    fn password_hash(&self, clear: &str, hashed: &str) -> Result<Bytes, Error> {
+    /// Decodes the password hash of a request. Before 3.5, the log has the password in clear text. Its salt comes from
+    /// the entry, so that all members get the same command.
+    fn password_hash(&self, header: &Header, clear: &str, hashed: &str) -> Result<Bytes, Error> {
         let index = self.index;
         if !clear.is_empty() && hashed.is_empty() {
-            return Err(Error::Unsupported(format!(
-                "entry {index} of its log has a clear-text password, which etcd before 3.5 wrote"
-            )));
+            let salt = u128::from(header.id) << 64 | u128::from(index);
+            let hash = bcrypt::hash_with_salt(clear, BCRYPT_COST, salt.to_be_bytes()).map_err(
+                |error| {
+                    Error::Unsupported(format!("the password in entry {index} of its log: {error}"))
+                },
+            )?;
+            return Ok(hash.format_for_version(bcrypt::Version::TwoA).into());
         }
         let decoded = STANDARD.decode(hashed).map_err(|error| {
             Error::damaged(format!("entry {index} of the log: password hash: {error}"))
@@ -274,12 +292,18 @@ mod tests {
             (added.name.as_str(), &added.password_hash[..]),
             ("u", &b"hash"[..])
         );
-        assert!(matches!(add("clear", ""), Err(Error::Unsupported(_))));
+        let converted = add("clear", "").unwrap();
+        assert_eq!(converted, add("clear", "").unwrap());
+        let Some((_, Body::UserAdd(added))) = converted else {
+            panic!("expected the addition of a user");
+        };
+        assert!(bcrypt::verify("clear", str::from_utf8(&added.password_hash).unwrap()).unwrap());
         assert!(add("", "no base64!").is_err());
     }
 
     fn pb_header(user: &str, auth_revision: u64) -> Vec<u8> {
         let header = Header {
+            id: 9,
             user: user.into(),
             auth_revision,
         };

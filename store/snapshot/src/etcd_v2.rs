@@ -7,50 +7,33 @@ use std::path::Path;
 
 use bytes::Bytes;
 use prost::Message;
-use serde::Deserialize;
 
 use crate::Error;
 use crate::etcd_log::for_each_entry;
+use crate::etcd_snap::Snap;
 
 /// The keys of clients are below this path. etcd keeps its members below `/0`.
 const KEYS: &str = "/1";
 
-/// A `.snap` file: a checksum and an encoded [`RaftSnapshot`].
 #[derive(Clone, PartialEq, Message)]
-struct SnapFile {
-    #[prost(message, tag = "2")]
-    snapshot: Option<RaftSnapshot>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct RaftSnapshot {
-    /// A [`Tree`] as JSON.
-    #[prost(bytes = "bytes", tag = "1")]
-    data: Bytes,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Tree {
-    root: Node,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Node {
-    path: String,
-    /// `None` for a key.
-    children: Option<std::collections::BTreeMap<String, Node>>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct Request {
+pub(crate) struct Request {
     #[prost(string, tag = "2")]
     method: String,
     #[prost(string, tag = "3")]
-    path: String,
+    pub path: String,
+    #[prost(string, tag = "4")]
+    pub value: String,
     #[prost(bool, tag = "5")]
     is_directory: bool,
+}
+
+impl Request {
+    /// `None` if the entry has no request of the v2 API.
+    pub fn of(entry: Bytes) -> Option<Request> {
+        let direct = Request::decode(entry.clone()).ok();
+        let direct = direct.filter(|request| !request.path.is_empty());
+        direct.or_else(|| Wrapped::decode(entry).ok()?.v2)
+    }
 }
 
 /// etcd's `InternalRaftRequest`. A log has v2 requests with and without it.
@@ -86,17 +69,13 @@ fn keys(snap_dir: &Path, log_dir: &Path) -> Result<BTreeSet<String>, Error> {
         .filter(|path| path.extension().is_some_and(|it| it == "snap"))
         .max();
     if let Some(path) = newest {
-        let damaged = |error: String| Error::damaged(format!("{}: {error}", path.display()));
-        let file = SnapFile::decode(Bytes::from(fs::read(&path)?));
-        let file = file.map_err(|error| damaged(error.to_string()))?;
-        let json = file.snapshot.unwrap_or_default().data;
-        if !json.is_empty() {
-            let tree = serde_json::from_slice::<Tree>(&json);
-            add_keys(
-                &mut keys,
-                tree.map_err(|error| damaged(error.to_string()))?.root,
-            );
-        }
+        let stored = Snap::read(&path)?.keys()?;
+        keys.extend(
+            stored
+                .keys()
+                .filter_map(|path| client_key(path))
+                .map(str::to_owned),
+        );
     }
     // Entries that the file already contains do no harm: the last request for a key decides.
     for_each_entry(log_dir, |entry| {
@@ -111,20 +90,8 @@ fn client_key(path: &str) -> Option<&str> {
     path.strip_prefix(KEYS).filter(|key| key.starts_with('/'))
 }
 
-fn add_keys(keys: &mut BTreeSet<String>, node: Node) {
-    match node.children {
-        Some(children) => children
-            .into_values()
-            .for_each(|child| add_keys(keys, child)),
-        None => keys.extend(client_key(&node.path).map(str::to_owned)),
-    }
-}
-
 fn apply(keys: &mut BTreeSet<String>, entry: Bytes) {
-    let direct = Request::decode(entry.clone()).ok();
-    let direct = direct.filter(|request| !request.path.is_empty());
-    let request = direct.or_else(|| Wrapped::decode(entry).ok()?.v2);
-    let request = request.unwrap_or_default();
+    let request = Request::of(entry).unwrap_or_default();
     let Some(key) = client_key(&request.path) else {
         return;
     };
@@ -157,8 +124,7 @@ mod tests {
                 "0":{{"Path":"/0","Children":{{"version":{{"Path":"/0/version","Children":null}}}}}},
                 "1":{{"Path":"/1","Children":{{{children}}}}}}}}},"CurrentIndex":7}}"#
             );
-            let snapshot = Some(RaftSnapshot { data: json.into() });
-            fs::write(dir.path().join(name), SnapFile { snapshot }.encode_to_vec()).unwrap();
+            fs::write(dir.path().join(name), Snap::file(json)).unwrap();
             v2_warning(dir.path(), dir.path())
         };
         assert_eq!(write("01-01.snap", ""), None);
@@ -188,7 +154,7 @@ mod tests {
             let request = Request {
                 method,
                 path,
-                is_directory: false,
+                ..Request::default()
             };
             let entry = if is_wrapped {
                 Wrapped { v2: Some(request) }.encode_to_vec()

@@ -1,5 +1,6 @@
 //! Creates a new store from a file in etcd's format.
 
+mod digest;
 mod fill;
 mod ids;
 mod meta;
@@ -11,6 +12,7 @@ use mainstay_mvcc::{DEFAULT_STORE, Format, LoadedRows, Loader, Options};
 use mainstay_proto::admin::{StandbyState, StoreSettings};
 use mainstay_proto::entry::StoreRow;
 
+pub use self::digest::Digest;
 use self::fill::Filled;
 use self::meta::Meta;
 use crate::bbolt::{Bucket, Db, Scan};
@@ -34,6 +36,8 @@ pub struct ImportSummary {
     pub stores_hash: u32,
     /// The names of the other stores that are standbys.
     pub standbys: Vec<String>,
+    /// Covers the other stores too.
+    pub digest: Digest,
 }
 
 /// How a restored cluster differs from its backup.
@@ -70,7 +74,25 @@ pub fn origin(file: File) -> Result<Origin, Error> {
     Ok(origin)
 }
 
-/// Reads the members in a file.
+/// The version of the etcd that has last used a file; `None` or lower if that was before 3.6. An older etcd keeps the storage
+/// version of a newer backup, but sets the version of the cluster.
+pub(crate) fn etcd_version(file: File) -> Result<Option<(u64, u64)>, Error> {
+    let db = open(file)?;
+    let mut scan = db.scan();
+    let buckets = scan.buckets()?;
+    let of_storage =
+        Meta::read(&mut scan, find_bucket(&buckets, schema::META)?)?.check_version()?;
+    let mut of_cluster = None;
+    for_each_row(&mut scan, &buckets, schema::CLUSTER, |key, value| {
+        if key == schema::CLUSTER_VERSION {
+            of_cluster = meta::series(&String::from_utf8_lossy(value));
+        }
+        Ok(())
+    })?;
+    Ok(of_storage.min(of_cluster))
+}
+
+/// Reads the bucket `members` of a file.
 pub(crate) fn members(file: File) -> Result<Members, Error> {
     let db = open(file)?;
     let mut scan = db.scan();
@@ -250,6 +272,8 @@ pub(crate) fn load(
         for number in [id.to_be_bytes(), imported.revision.to_be_bytes()] {
             stores_hash = crc32c::crc32c_append(stores_hash, &number);
         }
+        default.digest.add(name.as_bytes());
+        default.digest.add(&imported.digest.0.to_be_bytes());
         if imported.is_standby {
             mark_standby(&mut default.loader, id)?;
             standbys.push(name.clone());

@@ -12,10 +12,12 @@
 mod auth;
 mod changes;
 mod error;
+mod etcd_files;
 mod etcd_log;
 mod etcd_members;
 mod etcd_migration;
 mod etcd_request;
+mod etcd_snap;
 mod etcd_v2;
 mod export;
 mod import;
@@ -29,13 +31,15 @@ use mainstay_bbolt::{revision, schema};
 pub use auth::Auth;
 pub use changes::{changes, has_stamp};
 pub use error::Error;
+pub use etcd_files::EtcdFiles;
 pub use etcd_log::{LogEntry, LogTail, read_log_tail};
 pub use etcd_migration::EtcdMigration;
 pub use etcd_v2::v2_warning;
 pub use export::{Cancel, Content, export, export_stream, export_without_version};
 pub use import::{
-    ImportSummary, Origin, Restoration, RowsOf, auth, import, import_rows, import_with_stores,
-    origin, standbys, stores, voters,
+    Digest, ImportSummary, Origin, Restoration, RowsOf, auth, import, import_rows,
+    import_with_stores, origin, standbys, stores, voters,
 };
 pub use mainstay_bbolt::{self as bbolt, trailer};
+pub use member::Member;
 pub use status::{Status, StoreStatus, status};

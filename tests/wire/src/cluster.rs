@@ -8,6 +8,7 @@ use mainstay_harness::member::{Member, STOP_LIMIT};
 use mainstay_harness::ports::free_port;
 use mainstay_proto::etcdserverpb::RangeRequest;
 use tempfile::TempDir;
+use tokio::process::Command;
 use tonic::Status;
 
 use crate::certificates::Certificates;
@@ -193,6 +194,28 @@ impl Cluster {
     pub async fn start_all(&mut self) -> Result<()> {
         self.members.iter_mut().try_for_each(Member::start)?;
         self.wait_ready().await
+    }
+
+    /// Kills a member and deletes its data. Then runs a restore or an import with the flags of that member.
+    pub async fn fill(&mut self, at: usize, command: &mut Command) -> Result<()> {
+        command.arg(format!(
+            "--initial-cluster={}",
+            cluster::initial_cluster(&self.members)
+        ));
+        let member = &mut self.members[at];
+        member.kill()?;
+        if member.data().exists() {
+            std::fs::remove_dir_all(member.data())?;
+        }
+        command.args([
+            "--name",
+            &member.name,
+            "--initial-advertise-peer-urls",
+            &member.peer_url(),
+        ]);
+        crate::command::output(command.arg("--data-dir").arg(member.data()))
+            .await
+            .map(drop)
     }
 
     /// Connects to a member.

@@ -41,6 +41,7 @@ pub mod normalise;
 pub mod observe;
 pub mod options;
 pub mod outcome;
+pub mod pasts;
 pub mod perform;
 pub mod plain_http;
 pub mod probes;
@@ -52,6 +53,7 @@ pub mod rust_client;
 pub mod script;
 pub mod script_runner;
 pub mod server_pair;
+pub mod slips;
 pub mod snapshot;
 pub mod sort_ties;
 pub mod special_comparisons;
@@ -99,6 +101,16 @@ pub const SUITES: &[Suite] = &[
         name: "installations",
         about: "replacing an etcd installation: data directories, flags, certificates, addresses",
         cases: installations::cases,
+    },
+    Suite {
+        name: "pasts",
+        about: "etcd 3.4 to 3.7 with a random past: restores and imports must give what etcd has shown",
+        cases: pasts::cases,
+    },
+    Suite {
+        name: "slips",
+        about: "mistakes in a restore, and what --check-flags must find before an import",
+        cases: slips::cases,
     },
     Suite {
         name: "habits",

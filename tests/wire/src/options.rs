@@ -23,13 +23,13 @@ pub struct Flags {
     /// Also fail if a login is slow while other clients guess passwords; needs an idle machine (auth)
     #[arg(long)]
     pub timed: bool,
-    /// Number of seeds (diff, json, stores)
+    /// Number of seeds (diff, json, pasts, stores)
     #[arg(long, default_value_t = 20)]
     pub seeds: u64,
-    /// First seed (diff, json)
+    /// First seed (diff, json, pasts)
     #[arg(long, default_value_t = 1)]
     pub start_seed: u64,
-    /// Run only this seed (diff, json)
+    /// Run only this seed (diff, json, pasts)
     #[arg(long, conflicts_with_all = ["seeds", "start_seed"])]
     pub seed: Option<u64>,
     /// Number of operations per seed (diff, json)
@@ -41,6 +41,9 @@ pub struct Flags {
     /// Print what the requests covered (diff, only with at least 15 seeds and 200 operations)
     #[arg(long)]
     pub report: bool,
+    /// Copy the directory of one stopped etcd member and its member list into this folder (pasts)
+    #[arg(long)]
+    pub freeze: Option<PathBuf>,
     /// Run without users and authentication (clients)
     #[arg(long)]
     pub plain: bool,

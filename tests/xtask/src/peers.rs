@@ -202,6 +202,12 @@ pub fn ensure_api_server(version: &str) -> Result<PathBuf> {
 
 /// Returns the folder with `etcd` and `etcdutl` of an older version, and builds them if necessary.
 pub fn ensure_etcd(version: &str) -> Result<PathBuf> {
+    if version == "3.4" {
+        // Go cannot download this version as a module. Its etcdctl does the work of etcdutl.
+        let etcd = conda::install("etcd=3.4.16", "etcd")?.context("etcd 3.4 needs micromamba")?;
+        replace_link(&etcd.with_file_name("etcdutl"), Path::new("etcdctl"))?;
+        return Ok(etcd.with_file_name(""));
+    }
     build_version("etcd", version, "etcd")?;
     build_version("etcd", version, "etcdutl")
 }

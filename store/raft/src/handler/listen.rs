@@ -9,7 +9,7 @@ use mainstay_transport::{
 };
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 
-use super::serve::{Origin, PeerServer, serve};
+use super::serve::{LastCaller, Origin, PeerServer, serve};
 use crate::member_lists::list_members;
 use crate::peer::connection::Connection;
 use crate::peer::simulated::SimulatedNetwork;
@@ -21,6 +21,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const FIRST_BYTES: usize = 4;
 const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(5);
 const GET_MEMBERS: &[u8] = b"GET /members ";
+/// How a member of etcd asks for messages.
+const GET_RAFT: &[u8] = b"GET /raft/";
 const NOT_FOR_CLIENTS: &str =
     "this is a peer URL, only for Mainstay members: clients must use a URL of --listen-client-urls";
 
@@ -145,6 +147,9 @@ async fn answer_client(
             .take(GET_MEMBERS.len() as u64)
             .read_to_end(&mut start)
             .await?;
+    }
+    if start.starts_with(GET_RAFT) {
+        *server.last_caller.lock() = Some(LastCaller::Etcd);
     }
     if start == GET_MEMBERS {
         Socket::send_json(reader, writer, &members_page(server)).await?;

@@ -7,6 +7,7 @@ use bytes::BytesMut;
 use mainstay_proto::peer;
 use mainstay_transport::Slot;
 use openraft::async_runtime::WatchReceiver;
+use parking_lot::Mutex;
 use prost::Message;
 use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, timeout};
@@ -38,7 +39,14 @@ pub struct PeerServer {
     pub advertised_urls: Vec<String>,
     pub handler: Arc<Handler>,
     pub snapshots: Arc<receive::Receiver>,
+    /// Who has last connected, also from another cluster.
+    pub last_caller: Mutex<Option<LastCaller>>,
     pub stop: CancellationToken,
+}
+
+pub enum LastCaller {
+    Mainstay { member: u64, cluster: u64 },
+    Etcd,
 }
 
 impl PeerServer {
@@ -138,6 +146,10 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
     if preamble.kind == ConnectionKind::MemberList {
         return serve_member_list(server, connection).await;
     }
+    *server.last_caller.lock() = Some(LastCaller::Mainstay {
+        member: preamble.from,
+        cluster: preamble.cluster,
+    });
     if preamble.cluster != server.cluster || preamble.to != server.own_id {
         tracing::warn!(
             from,
@@ -147,15 +159,23 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
         );
         return;
     }
-    slot.iter().for_each(Slot::activate);
     *version = response.version;
     let handler = &server.handler;
+    let first_data = &handler.peers.dialler().first_data;
+    let limit = handler.peers.pace().stretch(PREAMBLE_TIMEOUT);
+    let exchanged = timeout(limit, first_data.exchange(&mut connection, preamble.from)).await;
+    if !matches!(exchanged, Ok(Ok(()))) {
+        tracing::debug!(from, ?exchanged, "refused a peer connection");
+        return;
+    }
+    slot.iter().for_each(Slot::activate);
     match preamble.kind {
         ConnectionKind::Control => serve_requests(handler, preamble.from, connection).await,
         ConnectionKind::Append if handler.is_raft_enabled() => {
             serve_appends(handler, connection).await
         }
         ConnectionKind::Snapshot if handler.is_raft_enabled() => {
+            let Connection { reader, writer, .. } = &mut connection;
             let install = |vote, snapshot| receive::install(&handler.raft, vote, snapshot);
             if let Err(error) = server.snapshots.serve(reader, writer, install).await {
                 tracing::warn!(from, %error, "cannot use a received snapshot");

@@ -4,8 +4,8 @@
 //! As in etcd, the member id is a SHA-1 hash of the peer URLs and the cluster token, and the
 //! cluster id is a hash of the member ids. So tools that know this rule compute the same ids.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use mainstay_apply::{AppliedPosition, LogPosition};
@@ -13,6 +13,7 @@ use mainstay_proto::peer;
 use prost::Message;
 use sha1::{Digest, Sha1};
 
+use crate::process::small_file;
 use crate::types::Peer;
 
 const IDENTITY_FILE: &str = "identity";
@@ -194,18 +195,7 @@ pub fn save_removed(dir: &Path) -> Result<(), IdentityError> {
 
 fn write(dir: &Path, name: &str, text: &str) -> Result<(), IdentityError> {
     let path = dir.join(name);
-    let write = || {
-        let temporary = dir.join(format!("{name}.tmp"));
-        let mut file = File::create(&temporary)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&temporary, &path)?;
-        File::open(dir)?.sync_all()
-    };
-    write().map_err(|source| IdentityError::Io {
-        path: path.clone(),
-        source,
-    })
+    small_file::write(&path, text).map_err(|source| IdentityError::Io { path, source })
 }
 
 #[cfg(test)]

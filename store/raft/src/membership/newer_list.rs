@@ -60,7 +60,7 @@ impl NewerList {
                 }
                 let limit = peers.pace().stretch(REQUEST_TIMEOUT);
                 match timeout(limit, fetch_members(peers.dialler(), &url)).await {
-                    Ok(Ok(list)) => self.keep_if_newer(list),
+                    Ok(Ok(list)) => self.keep_if_newer(list, &peers),
                     failure => tracing::debug!(url, ?failure, "cannot fetch the member list"),
                 }
             }
@@ -80,12 +80,17 @@ impl NewerList {
         urls
     }
 
-    fn keep_if_newer(&self, list: peer::MembersResponse) {
+    fn keep_if_newer(&self, list: peer::MembersResponse, peers: &Peers) {
         let Identity { member, cluster } = self.identity;
         let mut fetched = self.fetched.lock();
         if list.cluster == cluster
             && list.applied_index > fetched.applied_index
             && list.members.iter().any(|row| row.id == member)
+            && peers
+                .dialler()
+                .first_data
+                .fits(list.first_data)
+                .is_ok_and(|fits| fits)
         {
             *fetched = list;
         }

@@ -176,14 +176,24 @@ async fn dial_url(target: &Target, url: &str, offer: Preamble) -> io::Result<Con
     let close = target.urls.0.lock().close.clone();
     let (mut connection, response) = negotiate(&target.dialler, url, offer, PROTOCOLS).await?;
     check_member(target, url, &response)?;
+    target
+        .dialler
+        .first_data
+        .exchange(&mut connection, target.to)
+        .await?;
     connection.close_with(close);
     Ok(connection)
 }
 
 async fn use_spare(target: &Target, spare: Connection, offer: Preamble) -> io::Result<Connection> {
     let peer = "the other side of a spare connection";
-    let (connection, response) = exchange_preambles(spare, peer, &offer, PROTOCOLS).await?;
+    let (mut connection, response) = exchange_preambles(spare, peer, &offer, PROTOCOLS).await?;
     check_member(target, peer, &response)?;
+    target
+        .dialler
+        .first_data
+        .exchange(&mut connection, target.to)
+        .await?;
     Ok(connection)
 }
 

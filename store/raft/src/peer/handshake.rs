@@ -14,6 +14,7 @@ use mainstay_transport::{
 use prost::Message;
 
 use super::connection::Connection;
+use super::first_data::FirstData;
 use super::frame::{self, ConnectionKind, MessageKind, Preamble};
 use super::pace::Pace;
 use super::protocol::{PROTOCOLS, Protocols};
@@ -22,11 +23,12 @@ use super::simulated::SimulatedNetwork;
 /// etcd's peer port, for URLs without a port.
 const PEER_PORT: u16 = 2380;
 
-/// Name resolution and TLS for connections to other members.
+/// What this member needs to connect to the others.
 #[derive(Clone)]
 pub struct Dialler {
     pub resolver: Resolver,
     pub tls: Option<Tls>,
+    pub first_data: FirstData,
     pub(crate) pace: Pace,
     /// Replaces the sockets of this member, also those that it accepts.
     pub simulated: Option<Arc<dyn SimulatedNetwork>>,
@@ -37,6 +39,7 @@ impl Dialler {
         Dialler {
             resolver,
             tls,
+            first_data: FirstData::default(),
             pace: Pace::new(election_timeout),
             simulated: None,
         }

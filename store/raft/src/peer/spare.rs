@@ -56,8 +56,8 @@ struct Process {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 enum Refusal {
     #[error(
-        "the process has the peer URLs {0:?}; stop it if it is the old copy of a moved member, and otherwise correct its \
-         --initial-advertise-peer-urls"
+        "the process has the peer URLs {0:?}; stop it if it is the old copy of a moved member, run `etcdctl member \
+         update` if the member has moved there, and otherwise correct its --initial-advertise-peer-urls"
     )]
     OtherUrls(Vec<String>),
     #[error(

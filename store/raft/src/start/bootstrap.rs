@@ -8,6 +8,8 @@
 //! started in that cluster, it joins. Otherwise its data was lost, and it refuses to start, as in etcd: a
 //! member that has forgotten its votes and entries could undo decisions of a quorum.
 
+mod restored;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,6 +23,7 @@ use tokio::time::sleep;
 use crate::handler::{Handler, ProbeResponder};
 use crate::membership::identity::{Identity, InitialCluster};
 use crate::membership::versions::Versions;
+use crate::peer::first_data::ADVICE;
 use crate::peer::frame::MessageKind;
 use crate::peer::peers::Peers;
 use crate::storage::state_machine::Raft;
@@ -46,6 +49,11 @@ pub enum BootstrapError {
          remove it from the cluster and add it again"
     )]
     AlreadyBootstrapped { member: u64 },
+    #[error(
+        "the cluster has already been bootstrapped: member {member:x} has restored or imported data, but the data directory \
+         of this member is empty. Check --data-dir. {ADVICE}"
+    )]
+    OtherData { member: u64 },
     #[error("cannot initialise raft: {0}")]
     Raft(String),
 }
@@ -118,6 +126,9 @@ impl Bootstrap {
                 tracing::info!("the cluster exists already; waiting for its leader");
                 self.enable_raft();
                 return Ok(());
+            }
+            if let Some(member) = self.peers.dialler().first_data.stranger() {
+                return Err(BootstrapError::OtherData { member });
             }
             if members_without_cluster > members.len() / 2 {
                 return self.initialise(members).await;

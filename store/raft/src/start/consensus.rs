@@ -26,6 +26,7 @@ use crate::membership::connectivity::{self, Connectivity};
 use crate::membership::identity::Identity;
 use crate::membership::joining;
 use crate::membership::newer_list::NewerList;
+use crate::membership::own_urls::warn_if_unlisted;
 use crate::node::{Inner, Node};
 use crate::peer::peers::Peers;
 use crate::process::removal::Removal;
@@ -162,7 +163,7 @@ impl Consensus {
     pub fn handler(
         &self,
         probe_responder: Arc<BootstrapState>,
-        has_cluster: bool,
+        is_raft_enabled: bool,
         tasks: &Tasks,
     ) -> Handler {
         Handler {
@@ -180,7 +181,7 @@ impl Consensus {
             probe_responder,
             hasher: self.hasher.clone(),
             changer: self.changer.clone(),
-            raft_enabled: watch::Sender::new(has_cluster),
+            raft_enabled: watch::Sender::new(is_raft_enabled),
         }
     }
 
@@ -218,6 +219,13 @@ impl Consensus {
             applied_state: state.clone(),
             fetched: Default::default(),
         });
+        let check_urls = warn_if_unlisted(
+            settings.advertised_urls.clone(),
+            self.members.clone(),
+            self.leadership.clone(),
+            self.peers.dialler().resolver.clone(),
+        );
+        tasks.spawn("compare the peer URLs", check_urls);
         let fetch_list = list
             .clone()
             .run(self.leadership.clone(), self.peers.clone());

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use mainstay_mvcc::POINTER_FILE;
 
-use super::{MEMBER, STORE, WAL, etcd_guard, parent};
+use super::{MEMBER, STORE, WAL, etcd_guard, new_dir, parent};
 
 /// How many levels of subdirectories are searched. This is enough to find a member that was copied
 /// into a subdirectory, such as `a/b/member/snap/db`.
@@ -62,6 +62,14 @@ pub fn has_member(data_dir: &Path) -> bool {
 /// A joining member gets its data from the cluster, so the search covers only the subdirectory `member` and the log.
 pub fn find(data_dir: &Path, wal_dir: Option<&Path>, joins: bool) -> Option<ForeignData> {
     let member = data_dir.join(MEMBER);
+    let incomplete = data_dir.join(new_dir::INCOMPLETE);
+    if incomplete.exists() {
+        let help = "a restore has not finished there: wait for it, or run it again".to_owned();
+        return Some(ForeignData::Other {
+            found: incomplete,
+            help,
+        });
+    }
     let default_log = member.join(WAL);
     let log = wal_dir.unwrap_or(&default_log);
     let database = member.join(ETCD_SNAP).join(ETCD_DB);

@@ -1,4 +1,6 @@
-//! A new data directory that appears only when it is complete.
+//! The data of a new member, which appears only when it is complete.
+//!
+//! It is built inside the data directory. That may be a mount point, a link, or the only place where the user may write.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::ErrorKind;
@@ -8,51 +10,51 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail};
 use mainstay_apply::AppliedPosition;
 use mainstay_mvcc::Options;
-use mainstay_raft::{Identity, InitialCluster, identity};
-use mainstay_snapshot::{ImportSummary, Restoration};
+use mainstay_raft::{FirstData, Identity, InitialCluster, identity};
+use mainstay_snapshot::{Digest, ImportSummary, Restoration};
+use rustix::fs::{FlockOperation, flock};
 
-use super::{MEMBER, MODE, STORE, etcd_guard, parent, sync, sync_parent};
+use super::{MEMBER, MODE, STORE, etcd_guard, sync, sync_parent};
 use crate::progress;
 
-/// A data directory with a temporary name until it is complete. Dropping this value before
-/// [`NewDir::finish`] deletes the directory.
+/// The name of [`MEMBER`] until it is complete.
+pub const INCOMPLETE: &str = "member.restoring";
+/// Every new ext4 volume has it.
+const LOST_AND_FOUND: &str = "lost+found";
+
+/// Dropping this value before [`NewDir::finish`] deletes what it has created.
 pub struct NewDir {
     target: PathBuf,
-    temporary: PathBuf,
+    has_created_target: bool,
     identity: Identity,
     /// The applied position in the store, which is the same for all members of the new cluster.
     pub applied: AppliedPosition,
     finished: bool,
+    _lock: File,
 }
 
 impl NewDir {
-    /// Creates the temporary directory. Fails if the target exists and is not empty.
+    /// Fails if the target exists and is not empty.
     pub fn of(target: PathBuf, initial: &InitialCluster, name: &str) -> Result<NewDir> {
         let identity = initial.identity(name)?;
         check_unused(&target)?;
-        let temporary = temporary_path(&target)?;
-        // The name contains our process id. So if the directory exists, it is from an earlier process with the same
-        // id and can be deleted. In a container the id is often the same after a restart.
-        match fs::remove_dir_all(&temporary) {
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                return Err(error).with_context(|| temporary.display().to_string());
-            }
-            _ => {}
-        }
+        let has_created_target = !target.exists();
+        create_private(&target)?;
         let dir = NewDir {
-            temporary,
+            _lock: lock_and_clean(&target)?,
             target,
+            has_created_target,
             identity,
             applied: initial.initial_position(),
             finished: false,
         };
-        create_private(&dir.member()).with_context(|| dir.temporary.display().to_string())?;
+        create_private(&dir.member())?;
         Ok(dir)
     }
 
     /// The member's directory in the new data directory.
     pub fn member(&self) -> PathBuf {
-        self.temporary.join(MEMBER)
+        self.target.join(INCOMPLETE)
     }
 
     /// The path for the store, which does not exist yet.
@@ -109,54 +111,83 @@ impl NewDir {
     }
 
     /// Syncs the directory and gives it its final name.
-    pub fn finish(mut self) -> Result<()> {
+    pub fn finish(mut self, digest: Digest) -> Result<()> {
+        FirstData::save_restored(&self.member(), digest.0, self.applied.index())?;
         identity::save(&self.member(), self.identity, false)?;
         etcd_guard::place(&self.member());
         fs::set_permissions(self.store(), fs::Permissions::from_mode(MODE))?;
-        for dir in [self.store(), self.member(), self.temporary.clone()] {
+        for dir in [self.store(), self.member()] {
             sync(&dir)?;
         }
-        // The rename fails if the target exists and is not an empty directory.
-        fs::rename(&self.temporary, &self.target)
+        // The rename fails if a member has started here in the meantime.
+        fs::rename(self.member(), self.target.join(MEMBER))
             .with_context(|| format!("data-dir {}", self.target.display()))?;
         self.finished = true;
-        Ok(sync_parent(&self.target)?)
+        if self.has_created_target {
+            sync_parent(&self.target)?;
+        }
+        sync(&self.target)
     }
 }
 
 impl Drop for NewDir {
     fn drop(&mut self) {
-        if !self.finished
-            && let Err(error) = fs::remove_dir_all(&self.temporary)
+        if self.finished {
+            return;
+        }
+        let removed =
+            fs::remove_dir_all(self.member()).and_then(|()| match self.has_created_target {
+                true => fs::remove_dir(&self.target),
+                false => Ok(()),
+            });
+        if let Err(error) = removed
             && error.kind() != ErrorKind::NotFound
         {
-            eprintln!("cannot delete {}: {error}", self.temporary.display());
+            eprintln!("cannot clean up {}: {error}", self.target.display());
         }
     }
 }
 
-/// A temporary name in the parent directory of `target`. The path `target` may end with a slash.
-fn temporary_path(target: &Path) -> Result<PathBuf> {
-    let Some(name) = target.file_name() else {
-        bail!("data-dir {target:?} must end with a directory name");
-    };
-    let mut name = name.to_owned();
-    name.push(format!(".new-{}", std::process::id()));
-    Ok(parent(target).join(name))
-}
-
-fn check_unused(target: &Path) -> Result<()> {
-    let is_empty = match fs::read_dir(target) {
-        Ok(mut entries) => entries.next().is_none(),
-        Err(error) => error.kind() == ErrorKind::NotFound,
-    };
-    if !is_empty {
-        bail!("data-dir {target:?} not empty or could not be read");
+/// Removes what an interrupted restore has left.
+pub fn remove_incomplete(data_dir: &Path) -> Result<()> {
+    if data_dir.join(INCOMPLETE).exists() {
+        lock_and_clean(data_dir)?;
     }
     Ok(())
 }
 
-fn create_private(dir: &Path) -> std::io::Result<()> {
-    let mut builder = DirBuilder::new();
-    builder.recursive(true).mode(MODE).create(dir)
+fn lock_and_clean(data_dir: &Path) -> Result<File> {
+    let name = || format!("data-dir {data_dir:?}");
+    let lock = File::open(data_dir).with_context(name)?;
+    match flock(&lock, FlockOperation::NonBlockingLockExclusive) {
+        Err(rustix::io::Errno::WOULDBLOCK) => bail!("another restore is filling {}", name()),
+        result => result.with_context(name)?,
+    }
+    match fs::remove_dir_all(data_dir.join(INCOMPLETE)) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(error).with_context(name),
+        _ => Ok(lock),
+    }
+}
+
+fn check_unused(target: &Path) -> Result<()> {
+    let is_no_data = |entry: fs::DirEntry| {
+        [INCOMPLETE, LOST_AND_FOUND]
+            .iter()
+            .any(|name| entry.file_name() == *name)
+    };
+    let is_empty = match fs::read_dir(target) {
+        Ok(mut entries) => entries.all(|entry| entry.is_ok_and(is_no_data)),
+        Err(error) => error.kind() == ErrorKind::NotFound,
+    };
+    if !is_empty {
+        bail!(
+            "data-dir {target:?} not empty or could not be read; move all that it has to another directory"
+        );
+    }
+    Ok(())
+}
+
+fn create_private(dir: &Path) -> Result<()> {
+    let created = DirBuilder::new().recursive(true).mode(MODE).create(dir);
+    created.with_context(|| format!("cannot create {}", dir.display()))
 }

@@ -1,26 +1,33 @@
 //! `--check-flags`: makes the checks of a start that change nothing, and that etcd does not disturb while it runs.
 
+mod certificates;
+
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
+use mainstay_raft::same_urls::{UrlComparison, compare_text};
+use mainstay_snapshot::EtcdMigration;
 use mainstay_transport::ListenAddress;
 use rustix::fs::{Access, access};
 
-use super::bootstrap::takeover::{self, Data};
-use super::{listeners, tls};
+use super::bootstrap::takeover::{self, Data, rehearsal};
+use super::listeners;
 use crate::data_dir::parent;
-use crate::settings::{LogOutput, Settings};
+use crate::settings::{DEFAULT_PEER_URL, LogOutput, Settings};
 
 /// Prints the warnings of a start, and each reason why it would fail. Returns the exit code.
 pub fn report(settings: &Settings) -> i32 {
     for warning in &settings.log.warnings {
         eprintln!("warning: {warning}");
     }
-    let data =
-        use_of_data(settings).map(|what| println!("{}: {what}", settings.data_dir.display()));
-    let errors: Vec<anyhow::Error> = checks(settings)
-        .chain([data])
+    let data = check_data(settings);
+    let etcd = data.as_ref().ok().and_then(Option::as_ref);
+    let certificates = certificates::check(settings, etcd);
+    let errors: Vec<anyhow::Error> = certificates
+        .into_iter()
+        .chain(checks(settings))
+        .chain([data.map(drop)])
         .filter_map(Result::err)
         .collect();
     for error in &errors {
@@ -49,17 +56,17 @@ fn checks(settings: &Settings) -> impl Iterator<Item = Result<()>> {
         .outputs
         .iter()
         .filter_map(|output| match output {
+            LogOutput::File(path) if settings.log.rotation.is_some() && !path.exists() => {
+                Some(can_create_all(parent(path)).context("--log-outputs"))
+            }
             LogOutput::File(path) => Some(can_create(path).context("--log-outputs")),
             _ => None,
         });
-    [
-        tls::check(settings),
-        listeners::check_separate(settings).and_then(|()| are_distinct(settings)),
-    ]
-    .into_iter()
-    .chain(addresses)
-    .chain(dirs.map(|dir| can_create_all(dir)))
-    .chain(logs)
+    [listeners::check_separate(settings).and_then(|()| are_distinct(settings))]
+        .into_iter()
+        .chain(addresses)
+        .chain(dirs.map(|dir| can_create_all(dir)))
+        .chain(logs)
 }
 
 /// etcd may still have the port or the socket, so only the address is tried.
@@ -108,16 +115,60 @@ fn are_distinct(settings: &Settings) -> Result<()> {
     Ok(())
 }
 
-/// What a start would do with the data directory.
-fn use_of_data(settings: &Settings) -> Result<&'static str> {
+/// Prints what a start would do with the data directory. Returns the etcd member that it would import.
+fn check_data(settings: &Settings) -> Result<Option<EtcdMigration>> {
+    let dir = settings.data_dir.display();
     if settings.intent_file.is_some() {
-        return Ok("the intent file decides what happens here");
+        println!("{dir}: the intent file decides what happens here");
+        return Ok(None);
     }
-    Ok(match takeover::find_data(settings, settings.join)? {
-        Data::Own => "the member would continue with its data",
-        Data::OfEtcd => "the data of etcd would be imported",
-        Data::None => "there is NO data here, so the member would be new",
-    })
+    match takeover::find_data(settings, settings.join)? {
+        Data::Own => println!("{dir}: the member would continue with its data"),
+        Data::None => println!("{dir}: there is NO data here, so the member would be new"),
+        Data::OfEtcd => {
+            let etcd = rehearsal::rehearse(settings).context("--import-etcd-data")?;
+            if settings.force_new_cluster && etcd.as_ref().is_none_or(|etcd| etcd.members.len() > 1)
+            {
+                bail!(
+                    "with --force-new-cluster, this member would drop the others and serve alone; remove that flag, unless they are lost"
+                );
+            }
+            println!("{dir}: the data of etcd would be imported");
+            for member in etcd.iter().flat_map(|etcd| &etcd.members) {
+                let role = if member.is_learner {
+                    "learner"
+                } else {
+                    "voter"
+                };
+                println!(
+                    "  {role} {:x} {:?} {:?}",
+                    member.id, member.name, member.peer_urls
+                );
+            }
+            etcd.iter()
+                .for_each(|etcd| warn_of_other_urls(settings, etcd));
+            return Ok(etcd);
+        }
+    }
+    Ok(None)
+}
+
+/// Only the other members can tell whether the listed URLs still lead here.
+fn warn_of_other_urls(settings: &Settings, etcd: &EtcdMigration) {
+    let advertised = &settings.advertised_peer_urls;
+    if let Some(listed) = etcd.members.iter().find(|member| member.id == etcd.member)
+        && etcd.members.len() > 1
+        && advertised != &[DEFAULT_PEER_URL]
+        && compare_text(advertised, &listed.peer_urls) != UrlComparison::Same
+    {
+        eprintln!(
+            "warning: unlike etcd, this member stays out unless the others reach it at {:?}. If it has moved, first run: \
+             etcdctl member update {:x} --peer-urls={}",
+            listed.peer_urls,
+            listed.id,
+            advertised.join(",")
+        );
+    }
 }
 
 fn can_write(path: &Path) -> Result<()> {

@@ -9,7 +9,7 @@ use mainstay_api::{NotReady, RefusalCounters};
 use mainstay_apply::AppliedState;
 use mainstay_intent::{Intent, Mode};
 use mainstay_raft::{
-    Dialler, Identity, Node, REMOVAL_SHUTDOWN_DELAY, Removal, StartError, identity,
+    Dialler, FirstData, Identity, Node, REMOVAL_SHUTDOWN_DELAY, Removal, StartError, identity,
 };
 use mainstay_wal::Wal;
 use tokio::task::spawn_blocking;
@@ -93,11 +93,12 @@ pub async fn run(
         listeners::bind_peers(settings, tls.peer.as_ref(), &peer_limiter)?
     };
     let source = crate::flags::urls::peer_source(settings);
-    let dialler = Dialler::new(
+    let mut dialler = Dialler::new(
         tls.resolver.with_source(source),
         tls.peer.clone(),
         settings.election_timeout,
     );
+    dialler.first_data = FirstData::load(&dir.member)?;
     // `serve_not_ready` never returns: it only answers probes until another branch ends.
     let local_member = tokio::select! {
         local_member = local_member::determine(settings, &dir, &dialler) => local_member,

@@ -17,7 +17,7 @@ use super::listeners::ClientListeners;
 use super::not_ready;
 use super::running::{self, StopReason, WatchedIntent};
 use super::tls::{self, TlsConfigs};
-use crate::data_dir::{DataDir, MEMBER, WAL};
+use crate::data_dir::{DataDir, MEMBER, WAL, new_dir};
 use crate::flags::cluster::Members;
 use crate::logging;
 use crate::process::open_files;
@@ -204,7 +204,9 @@ fn prepare_and_decide(settings: &Settings, intent: &Intent) -> Result<Decision> 
     {
         return Ok(intent.decide_after_loss(incarnation, reason));
     }
-    if let Err(error) = takeover::prepare(settings, intent.mode == Mode::Join) {
+    let prepared = new_dir::remove_incomplete(&settings.data_dir)
+        .and_then(|()| takeover::prepare(settings, intent.mode == Mode::Join));
+    if let Err(error) = prepared {
         return Ok(Decision::Wait(format!("{error:#}")));
     }
     let saved = identity::load(&member)?;

@@ -31,20 +31,25 @@ impl TlsConfigs {
 
 /// Reads the certificate files, so that the member finds errors in them before it writes to its data directory.
 pub fn check(settings: &Settings) -> Result<()> {
-    let resolver = Resolver::system()?;
-    for (side, tls) in [
-        (Side::Client, &settings.client_tls),
-        (Side::Peer, &settings.peer_tls),
-    ] {
-        if let Some(TlsSettings {
-            certificate: TlsCertificate::Files(files),
-            policy,
-        }) = tls
-        {
-            open_side(side, files.clone(), policy.clone(), &resolver)?;
-        }
-    }
+    from_files(settings, Side::Client)?;
+    from_files(settings, Side::Peer)?;
     Ok(())
+}
+
+/// `None` without TLS, and for a certificate that the member creates.
+pub fn from_files(settings: &Settings, side: Side) -> Result<Option<Tls>> {
+    let tls = match side {
+        Side::Client => &settings.client_tls,
+        Side::Peer => &settings.peer_tls,
+    };
+    let Some(TlsSettings {
+        certificate: TlsCertificate::Files(files),
+        policy,
+    }) = tls
+    else {
+        return Ok(None);
+    };
+    open_side(side, files.clone(), policy.clone(), &Resolver::system()?).map(Some)
 }
 
 /// Loads both configurations, and reloads them when their files change.

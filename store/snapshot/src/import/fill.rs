@@ -9,6 +9,7 @@ use mainstay_proto::etcdserverpb::AlarmMember;
 use mainstay_proto::mvccpb::KeyValue;
 use prost::Message;
 
+use super::digest::{Digest, Keys};
 use super::meta::Meta;
 use super::{ImportSummary, find_bucket, for_each_row, read_auth};
 use crate::bbolt::{Bucket, Scan};
@@ -37,6 +38,7 @@ pub(super) struct Filled {
     leases: usize,
     pub has_auth: bool,
     pub is_standby: bool,
+    pub digest: Digest,
     /// The row that raises the revision has the empty key, which the file did not have.
     has_new_marker: bool,
 }
@@ -60,15 +62,17 @@ impl Filled {
         let meta = Meta::read(scan, find_bucket(buckets, schema::META)?)?;
         meta.check_version()?;
         let mut loader = create(meta.compact_revision())?;
+        let mut digest = Digest::default();
         if !as_standby {
-            import_alarms(scan, buckets, &mut loader)?;
+            import_alarms(scan, buckets, &mut loader, &mut digest)?;
         }
         let auth = read_auth(scan, buckets)?;
         let has_auth = auth.enabled;
+        digest.add_auth(&auth);
         auth.into_store(&mut loader)?;
-        let leases = import_leases(scan, buckets, &mut loader)?;
+        let leases = import_leases(scan, buckets, &mut loader, &mut digest)?;
         let keys = find_bucket(buckets, schema::KEY)?;
-        let had_marker = import_keys(scan, keys, &mut loader, progress)?;
+        let had_marker = import_keys(scan, keys, &mut loader, &mut digest, progress)?;
         for (id, key) in loader.leased_keys() {
             if !leases.contains(&id) {
                 let key = key.escape_ascii();
@@ -92,13 +96,22 @@ impl Filled {
             leases: leases.len(),
             has_auth,
             is_standby,
+            digest,
             has_new_marker: raise_by.is_some() && !had_marker,
         })
     }
 
-    pub fn finish(self, applied: &[u8]) -> Result<ImportSummary, Error> {
+    pub fn finish(mut self, applied: &[u8]) -> Result<ImportSummary, Error> {
         let loaded = self.loader.finish(applied, self.finished_compaction)?;
+        for number in [
+            loaded.revision,
+            loaded.compact_revision,
+            self.is_standby.into(),
+        ] {
+            self.digest.add(&number.to_be_bytes());
+        }
         Ok(ImportSummary {
+            digest: self.digest,
             revision: loaded.revision,
             compact_revision: loaded.compact_revision,
             keys: loaded.keys - u64::from(self.has_new_marker),
@@ -113,10 +126,12 @@ fn import_alarms(
     scan: &mut Scan<'_>,
     buckets: &[Bucket],
     loader: &mut Loader,
+    digest: &mut Digest,
 ) -> Result<(), Error> {
     for_each_row(scan, buckets, schema::ALARM, |key, _| {
         let alarm = AlarmMember::decode(key)
             .map_err(|error| Error::damaged(format!("an alarm: {error}")))?;
+        digest.add(key);
         let key = rows::alarm_key(alarm.alarm, alarm.member_id);
         Ok(loader.put_meta(&key, &[])?)
     })
@@ -126,6 +141,7 @@ fn import_leases(
     scan: &mut Scan<'_>,
     buckets: &[Bucket],
     loader: &mut Loader,
+    digest: &mut Digest,
 ) -> Result<HashSet<i64>, Error> {
     let mut ids = HashSet::new();
     for_each_row(scan, buckets, schema::LEASE, |key, value| {
@@ -135,6 +151,7 @@ fn import_leases(
         if lease.id == 0 || key != lease.id.to_be_bytes() || !is_valid_ttl {
             return Err(Error::damaged(format!("lease {:x} is invalid", lease.id)));
         }
+        digest.add(&[key, &lease.ttl.to_be_bytes()].concat());
         let (key, value) = lease_row::encode(lease.id, lease.ttl);
         ids.insert(lease.id);
         Ok(loader.put_meta(&key, &value)?)
@@ -147,19 +164,26 @@ fn import_keys(
     scan: &mut Scan<'_>,
     bucket: &Bucket,
     loader: &mut Loader,
+    digest: &mut Digest,
     progress: &dyn Fn(u64),
 ) -> Result<bool, Error> {
     let mut has_marker = false;
+    let mut keys = Keys::default();
     scan.rows(bucket, |key, value| {
         progress((key.len() + value.len()) as u64);
         let write = decode_write(Revision::read(key)?, value)?;
-        has_marker |= write.kv.key.is_empty();
+        if write.kv.key.is_empty() {
+            has_marker = true;
+        } else {
+            keys.set(&write.kv.key, (!write.delete).then_some(value));
+        }
         loader.write(write).map_err(|error| match error {
             // The file is corrupt, not the new store.
             mainstay_mvcc::Error::Corrupt { what } => Error::Damaged(what),
             error => error.into(),
         })
     })?;
+    digest.add_keys(keys);
     Ok(has_marker)
 }
 

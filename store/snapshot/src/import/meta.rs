@@ -54,24 +54,29 @@ impl Meta {
         self.scheduled_compaction.max(self.finished_compaction)
     }
 
-    /// Refuses storage versions after `schema::VERSION_MAX`. Before 3.6, etcd wrote no version.
-    pub fn check_version(&self) -> Result<(), Error> {
+    /// Major and minor storage version. Refuses those after `schema::VERSION_MAX`. Before 3.6, etcd wrote no version.
+    pub fn check_version(&self) -> Result<Option<(u64, u64)>, Error> {
         let Some(text) = self
             .storage_version
             .as_deref()
             .filter(|text| !text.is_empty())
         else {
-            return Ok(());
+            return Ok(None);
         };
-        let mut parts = text.split('.').map(|part| part.parse::<u64>().ok());
-        match (parts.next().flatten(), parts.next().flatten()) {
-            (Some(major), Some(minor)) if (major, minor) <= schema::VERSION_MAX => Ok(()),
+        match series(text) {
+            Some(version) if version <= schema::VERSION_MAX => Ok(Some(version)),
             _ => Err(Error::Unsupported(format!(
                 "its storage version is {text}, but the newest supported version is {}",
                 schema::VERSION
             ))),
         }
     }
+}
+
+/// The major and the minor number of a version.
+pub(super) fn series(text: &str) -> Option<(u64, u64)> {
+    let mut parts = text.split('.').map(str::parse);
+    Some((parts.next()?.ok()?, parts.next()?.ok()?))
 }
 
 fn decode_number(value: &[u8]) -> Result<u64, Error> {

@@ -4,5 +4,6 @@
 mod changes;
 mod damage;
 mod pages;
+mod pasts;
 mod store;
 mod support;

@@ -122,6 +122,7 @@ pub fn database(keys: u8, value_bytes: usize) -> Buckets {
         ),
         ("authRoles", vec![row("r", &role.encode_to_vec())]),
         ("authUsers", vec![row("u", &user.encode_to_vec())]),
+        ("cluster", vec![row("clusterVersion", b"3.7.0")]),
         ("key", (1..=keys).map(put).collect()),
         ("members", vec![row("1", br#"{"id":1,"peerURLs":["a"]}"#)]),
         ("members_removed", vec![row("9", b"removed")]),

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use mainstay_proto::etcdserverpb as pb;
-use mainstay_snapshot::{EtcdMigration, LogEntry, read_log_tail};
+use mainstay_snapshot::{EtcdFiles, EtcdMigration, LogEntry, read_log_tail};
 use prost::Message;
 use prost::encoding::{bytes, message, uint64};
 
@@ -39,7 +39,8 @@ pub fn run(input: &[u8]) -> bool {
     };
     let indexes = tail.entries.iter().map(|entry| entry.index);
     assert!(indexes.eq((APPLIED + 1..).take(tail.entries.len())));
-    let migration = EtcdMigration::read(&DATABASE, dir.path());
+    let migration = EtcdFiles::open(&DATABASE, dir.path(), dir.path())
+        .and_then(|files| EtcdMigration::read(&files, 1));
     if let Ok(migration) = &migration {
         let converted = migration.entries.iter().map(|new| (new.term, new.index));
         assert!(converted.eq(tail.entries.iter().map(|old| (old.term, old.index))));

@@ -122,7 +122,12 @@ async fn start_with_difference(tools: &Tools, product: Product, flags: &[&str]) 
             DIFFERENT_NAME => &different,
             _ => &usual,
         };
-        tools.restore(product, file, member, &[]).await
+        tools.restore(product, file, member, &[]).await?;
+        if product == Product::Mainstay {
+            // As after a restore by 0.2. With their marks, the members would refuse each other.
+            std::fs::remove_file(member.data_dir.join("member/first-data"))?;
+        }
+        Ok(())
     };
     Cluster::start_prepared(&plan, restore).await
 }

@@ -144,8 +144,11 @@ pub async fn hashes(options: &Options) -> Result<()> {
                 &member.initial_cluster,
             ]);
             command::output(restore.args(["--initial-advertise-peer-urls", &member.peer_url]))
-                .await
-                .map(drop)
+                .await?;
+            // As after a restore by 0.2. With their marks, the members would refuse each other.
+            Ok(std::fs::remove_file(
+                member.data_dir.join("member/first-data"),
+            )?)
         };
         let mut restored =
             Hosting::of(Cluster::start_prepared(&hosting::plan(options, 2), restore).await?)?;

@@ -26,7 +26,16 @@ async fn other_release(listener: TcpListener, versions: Option<peer::Versions>) 
         connections.push(AbortOnDropHandle::new(tokio::spawn(async move {
             let offer = frame::read_preamble(&mut socket).await?;
             let (from, to) = (offer.to, offer.from);
-            frame::write_preamble(&mut socket, &Preamble { from, to, ..offer }).await?;
+            frame::write_preamble(
+                &mut socket,
+                &Preamble {
+                    version: 2,
+                    from,
+                    to,
+                    ..offer
+                },
+            )
+            .await?;
             while let Some(request) = frame::read_frame(&mut socket).await? {
                 if request.kind == MessageKind::Probe {
                     let response = peer::ProbeResponse {

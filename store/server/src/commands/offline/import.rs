@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
-use mainstay_apply::{AppliedPosition, CommittedEntry, EntryPayload, LogPosition, encode};
+use mainstay_apply::{AppliedPosition, CommittedEntry, EntryPayload, encode};
 use mainstay_mvcc::{Options, Store};
-use mainstay_snapshot::{LogEntry, LogTail, Origin, origin, read_log_tail, v2_warning};
+use mainstay_snapshot::{Digest, Error, EtcdFiles, LogEntry, v2_warning};
 use rustix::fs::{FlockOperation, flock};
 
 use super::new_cluster::NewCluster;
@@ -46,38 +46,35 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     let path_for_error = || path.display().to_string();
     let file = open(&path)?;
     lock(&file, &path)?;
-    let origin = origin(file.try_clone()?).with_context(path_for_error)?;
     let log = arguments.from_wal_dir.clone();
     let log = log.unwrap_or_else(|| member_dir.join("wal"));
     let step = progress::step("reading the log");
-    let tail = read_log_tail(&log, origin.index).with_context(|| log.display().to_string())?;
+    let files =
+        EtcdFiles::open(&file, &member_dir.join("snap"), &log).with_context(path_for_error)?;
     let warning = v2_warning(&member_dir.join("snap"), &log);
     drop(step);
     if let Some(warning) = warning {
         eprintln!("warning: {warning}");
     }
-    let entries = committed_entries(&origin, tail);
+    let entries = committed_entries(&files)?;
     let dir = arguments.cluster.begin()?;
     let options = Options::new(dir.store());
     let start_position = match entries.is_empty() {
         true => dir.applied.clone(),
         false => AppliedPosition {
-            log: Some(LogPosition {
-                term: origin.term,
-                index: origin.index,
-            }),
+            log: Some(files.applied),
             membership: None,
         },
     };
     let mut imported = progress::import(
-        file,
+        files.database.try_clone()?,
         &options,
         &start_position,
         mainstay_snapshot::Restoration::default(),
     )
     .with_context(path_for_error)?;
     if !entries.is_empty() {
-        let store = apply(&options, &entries)?;
+        let store = apply(&options, entries, &mut imported.digest)?;
         println!("applied {} entries of the log", entries.len());
         imported.revision = store.revision();
         imported.keys = u64::try_from(store.stats().keys).unwrap_or(0);
@@ -85,34 +82,45 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         mark_initial(&options, &dir.applied)?;
     }
     report(&dir, &imported);
-    dir.finish()
+    dir.finish(imported.digest)
 }
 
 /// The committed entries. In a cluster with one voter, all entries are committed. In other clusters, the import ignores
 /// the entries after the member's commit index. They may be committed too, so it prints a warning.
-fn committed_entries(origin: &Origin, mut tail: LogTail) -> Vec<LogEntry> {
-    if origin.voters > 1 {
-        let total_count = tail.entries.len();
-        tail.entries.retain(|entry| entry.index <= tail.commit);
-        let ignored_count = total_count - tail.entries.len();
-        if ignored_count > 0 {
-            eprintln!(
-                "warning: {ignored_count} entries after index {} are ignored: this member does not know whether \
-                 they are committed; import from the member with the longest log",
-                tail.commit
-            );
-        }
+fn committed_entries(files: &EtcdFiles) -> Result<&[LogEntry]> {
+    let tail = &files.tail;
+    match files.is_only_voter() {
+        Ok(true) => return Ok(&tail.entries),
+        Ok(false) | Err(Error::UnknownMembers(_)) => {}
+        Err(error) => return Err(error.into()),
     }
-    tail.entries
+    let count = tail
+        .entries
+        .partition_point(|entry| entry.index <= tail.commit);
+    let (committed, ignored) = tail.entries.split_at(count);
+    if !ignored.is_empty() {
+        eprintln!(
+            "warning: {} entries after index {} are ignored: this member does not know whether \
+             they are committed; import from the member with the longest log",
+            ignored.len(),
+            tail.commit
+        );
+    }
+    Ok(committed)
 }
 
 /// Applies the entries to the imported store, then flushes and returns the store.
-fn apply(options: &Options, entries: &[LogEntry]) -> Result<Store> {
+fn apply(options: &Options, entries: &[LogEntry], digest: &mut Digest) -> Result<Store> {
     let (store, mut applier) = replay::open(options)?;
     let _step = progress::step("applying the log");
     for chunk in entries.chunks(BATCH_ENTRIES) {
         let batch: Vec<CommittedEntry> = chunk.iter().map(convert).collect::<Result<_>>()?;
         applier.apply(&batch)?;
+        for (entry, converted) in chunk.iter().zip(&batch) {
+            if matches!(converted.payload, EntryPayload::Command(_)) {
+                digest.add(&entry.data);
+            }
+        }
     }
     store.flush()?;
     Ok(store)

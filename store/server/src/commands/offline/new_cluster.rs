@@ -14,7 +14,7 @@ use crate::settings;
 /// The cluster of the new data directory.
 #[derive(Debug, Args)]
 pub struct NewCluster {
-    /// Directory to create; `<name>.etcd` by default.
+    /// A new or empty directory; `<name>.etcd` by default.
     #[arg(long)]
     data_dir: Option<PathBuf>,
     /// Name of this member.
@@ -105,19 +105,21 @@ mod tests {
         let abandoned = new_cluster(&slashed).begin().unwrap();
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
         fs::create_dir(abandoned.store()).unwrap();
-        // A killed process leaves its directory. The next process with the same id replaces it with an empty one.
+        let error = new_cluster(&target).begin().map(drop).unwrap_err();
+        assert!(error.to_string().contains("another restore"), "{error}");
         let store = abandoned.store();
-        std::mem::forget(abandoned);
-        let abandoned = new_cluster(&slashed).begin().unwrap();
-        assert!(abandoned.store() == store && !store.exists());
-        fs::create_dir(abandoned.store()).unwrap();
+        assert!(store.exists() && !target.join("member").exists());
         drop(abandoned);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
-        fs::create_dir(&target).unwrap();
-        let complete = new_cluster(&slashed).begin().unwrap();
+        // A link to a new volume, on which a restore was killed.
+        fs::create_dir_all(&store).unwrap();
+        fs::create_dir(target.join("lost+found")).unwrap();
+        let link = dir.path().join("link");
+        std::os::unix::fs::symlink(&target, &link).unwrap();
+        let complete = new_cluster(&link).begin().unwrap();
         fs::create_dir(complete.store()).unwrap();
         let identity = complete.identity();
-        complete.finish().unwrap();
+        complete.finish(Default::default()).unwrap();
         let saved = identity::load(&target.join("member")).unwrap();
         assert_eq!(saved.map(|saved| saved.identity), Some(identity));
         let error = new_cluster(&target).begin().map(drop).unwrap_err();

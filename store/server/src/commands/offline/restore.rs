@@ -75,7 +75,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
              --raise-stores-to={clock}"
         );
     }
-    dir.finish()
+    dir.finish(imported.digest)
 }
 
 fn end_of_checksum(path: &Path) -> Result<u32> {
@@ -107,6 +107,5 @@ pub fn report(dir: &NewDir, imported: &ImportSummary) {
     for name in &imported.standbys {
         println!("the store {name} is a standby: it refuses its clients");
     }
-    // The members do not compare their initial data, so remind the user.
     println!("restore all other members of this cluster from the same source");
 }

@@ -12,7 +12,7 @@ use mainstay_mvcc::{Options, Store};
 use mainstay_proto::entry::{UserAdd, UserChangePassword};
 use mainstay_proto::etcdserverpb::AuthUserGrantRoleRequest;
 use mainstay_raft::{InitialCluster, Peer};
-use mainstay_snapshot::trailer;
+use mainstay_snapshot::{Digest, trailer};
 
 use super::config::{Config, Member};
 use super::volume::Volume;
@@ -34,25 +34,28 @@ pub fn create(config: &Config, member: &Member, backup: Option<File>) -> Result<
         token: chrono::Utc::now().to_rfc3339(),
     };
     let dir = NewDir::of(Volume(&config.volume).data_dir(), &initial, &member.name)?;
-    let content = match backup {
+    let (content, digest) = match backup {
         Some(file) => import(&dir, file).context("cannot restore the backup")?,
-        None => "without keys".to_owned(),
+        None => ("without keys".to_owned(), Digest::default()),
     };
     prepare_store(&dir, password.as_deref().map(String::as_str))?;
     let cluster = dir.identity().cluster;
-    dir.finish()?;
+    dir.finish(digest)?;
     Ok(format!("started cluster {cluster:x} {content}"))
 }
 
 /// Raises the revision, so that clients of the earlier cluster read their keys again.
-fn import(dir: &NewDir, file: File) -> Result<String> {
+fn import(dir: &NewDir, file: File) -> Result<(String, Digest)> {
     trailer::verify(&file)?;
     let saved = mainstay_snapshot::status(file.try_clone()?)?.revision;
     let now = SystemTime::now();
     let raise_by = revision_after_restore(saved, now).abs_diff(saved);
     let imported = dir.import_with_stores(file, raise_by, revision_after_restore(0, now))?;
     let keys = imported.keys;
-    Ok(format!("with {keys} keys from revision {saved}"))
+    Ok((
+        format!("with {keys} keys from revision {saved}"),
+        imported.digest,
+    ))
 }
 
 /// Gives root this password and enables authentication. Other users of a backup stay as they are. Its alarms end: with

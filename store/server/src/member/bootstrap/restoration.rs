@@ -58,7 +58,7 @@ fn restore(mut settings: Settings, intent: &Intent, snapshot: &Path) -> Result<(
         false => dir.import(file, intent.bump_revision.unwrap_or(0))?,
     };
     intent::save_incarnation(&dir.member(), intent.incarnation)?;
-    dir.finish()?;
+    dir.finish(imported.digest)?;
     tracing::info!(
         keys = imported.keys,
         leases = imported.leases,

@@ -13,6 +13,7 @@
 //! or starts it again.
 
 mod log_dir;
+pub mod rehearsal;
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
@@ -21,8 +22,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use mainstay_mvcc::Options;
-use mainstay_raft::{Identity, ImportedLog, identity};
-use mainstay_snapshot::{EtcdMigration, origin, v2_warning};
+use mainstay_raft::{FirstData, Identity, ImportedLog, identity};
+use mainstay_snapshot::{EtcdFiles, EtcdMigration, v2_warning};
 use mainstay_wal::Wal;
 use rustix::fs::{
     AtFlags, CWD, FlockOperation, RenameFlags, StatxFlags, flock, renameat_with, statx,
@@ -46,7 +47,7 @@ pub fn prepare(settings: &Settings, joins: bool) -> Result<()> {
     etcd_guard::clean(&dirs.member, settings.wal_dir.as_deref())?;
     match find_data(settings, joins)? {
         Data::Own => Ok(()),
-        Data::OfEtcd => dirs.import().context("--import-etcd-data"),
+        Data::OfEtcd => dirs.import(settings).context("--import-etcd-data"),
         Data::None => {
             if settings.import_etcd_data {
                 tracing::info!("--import-etcd-data: there is no etcd data to import");
@@ -76,6 +77,7 @@ pub fn find_data(settings: &Settings, joins: bool) -> Result<Data> {
         None => Ok(Data::None),
         Some(ForeignData::Etcd { .. }) if settings.import_etcd_data => {
             dirs.check_not_mounted().context("--import-etcd-data")?;
+            dirs.check_no_other_log().context("--import-etcd-data")?;
             Ok(Data::OfEtcd)
         }
         Some(foreign) => bail!(foreign.error_message(dir)),
@@ -87,13 +89,6 @@ struct Dirs {
     member: PathBuf,
     importing: PathBuf,
     log: Log,
-}
-
-struct Database {
-    path: PathBuf,
-    file: File,
-    /// Locks the database, as etcd does while it runs.
-    _lock: File,
 }
 
 impl Dirs {
@@ -169,27 +164,32 @@ impl Dirs {
         Ok(())
     }
 
-    fn import(&self) -> Result<()> {
-        let Database {
-            path,
-            file: database,
-            _lock,
-        } = self.open_database()?;
+    fn import(&self, settings: &Settings) -> Result<()> {
+        let path = self.database();
+        let database = open_locked(&path)?;
         let path_for_error = || path.display().to_string();
         self.remove_incomplete_import()?;
         let etcd_log = self.log.dir(&self.member);
         tracing::info!(database = path_for_error(), "importing the data of etcd");
-        let migration = EtcdMigration::read(&database, &etcd_log).with_context(path_for_error)?;
+        let (files, migration) = self
+            .read(&database, settings)
+            .with_context(path_for_error)?;
         if let Some(warning) = v2_warning(&self.member.join(ETCD_SNAP), &etcd_log) {
             tracing::warn!("{warning}");
         }
         create_private(&self.importing).with_context(|| self.cannot_replace_message())?;
         let store = self.importing.join(STORE);
-        let imported = migration.import(database.try_clone()?, &Options::new(&store));
+        let imported = migration.import(&files, &Options::new(&store));
         let imported = imported.with_context(path_for_error)?;
         fs::set_permissions(&store, fs::Permissions::from_mode(MODE))
             .with_context(path_for_error)?;
         self.write_log(&migration)?;
+        match files.are_just_restored() {
+            true => {
+                FirstData::save_restored(&self.importing, imported.digest.0, files.applied.index)?
+            }
+            false => FirstData::save_ran_as_etcd(&self.importing)?,
+        }
         let id = Identity {
             member: migration.member,
             cluster: migration.cluster,
@@ -214,52 +214,42 @@ impl Dirs {
         Ok(())
     }
 
-    /// Opens the newest database of etcd. If etcd was killed after it received a snapshot, the snapshot is a second,
-    /// newer database.
-    fn open_database(&self) -> Result<Database> {
-        let snap = self.member.join(ETCD_SNAP);
-        let path = snap.join(ETCD_DB);
-        let lock = File::open(&path).with_context(|| path.display().to_string())?;
-        match flock(&lock, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => {}
-            Err(rustix::io::Errno::WOULDBLOCK) => {
-                bail!("{} is in use: stop etcd first", path.display())
-            }
-            Err(error) => return Err(error).with_context(|| path.display().to_string()),
+    fn database(&self) -> PathBuf {
+        self.member.join(ETCD_SNAP).join(ETCD_DB)
+    }
+
+    fn read(
+        &self,
+        database: &File,
+        settings: &Settings,
+    ) -> Result<(EtcdFiles, EtcdMigration), mainstay_snapshot::Error> {
+        let files = EtcdFiles::open(
+            database,
+            &self.member.join(ETCD_SNAP),
+            &self.log.dir(&self.member),
+        )?;
+        let migration = EtcdMigration::read(&files, settings.membership_policy.learners_max)?;
+        Ok((files, migration))
+    }
+
+    /// Only an interrupted import explains a log of Mainstay beside that of etcd.
+    fn check_no_other_log(&self) -> Result<()> {
+        if let Log::Outside(dir) = &self.log
+            && let Some(path) = foreign_data::find_file(dir, is_own_segment)
+            && !self.importing.exists()
+        {
+            bail!(
+                "{} belongs to the log of another member; move it away or set another --wal-dir",
+                path.display()
+            );
         }
-        let mut index = origin(lock.try_clone()?)?.index;
-        let mut newest = Database {
-            file: lock.try_clone()?,
-            path,
-            _lock: lock,
-        };
-        for path in files(&snap, |name| name.ends_with(".snap.db"))? {
-            let snapshot = File::open(&path).with_context(|| path.display().to_string())?;
-            match origin(snapshot.try_clone()?) {
-                Ok(origin) if origin.index > index => {
-                    (newest.file, newest.path) = (snapshot, path);
-                    index = origin.index;
-                }
-                Ok(_) => {}
-                Err(error) => {
-                    tracing::warn!(file = %path.display(), %error, "ignoring a damaged snapshot of etcd")
-                }
-            }
-        }
-        Ok(newest)
+        Ok(())
     }
 
     /// Removes the files of an interrupted import.
     fn remove_incomplete_import(&self) -> Result<()> {
-        let interrupted = self.importing.exists();
         if let Log::Outside(dir) = &self.log {
             for path in files(dir, is_own_segment)? {
-                if !interrupted {
-                    bail!(
-                        "{} belongs to the log of another member; move it away or set another --wal-dir",
-                        path.display()
-                    );
-                }
                 fs::remove_file(&path).with_context(|| path.display().to_string())?;
             }
             sync(dir)?;
@@ -330,6 +320,18 @@ impl Dirs {
             }
         }
         sync(dir)
+    }
+}
+
+/// Locks the database, as etcd does while it runs.
+fn open_locked(path: &Path) -> Result<File> {
+    let file = File::open(path).with_context(|| path.display().to_string())?;
+    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+        Ok(()) => Ok(file),
+        Err(rustix::io::Errno::WOULDBLOCK) => {
+            bail!("{} is in use: stop etcd first", path.display())
+        }
+        Err(error) => Err(error).with_context(|| path.display().to_string()),
     }
 }
 

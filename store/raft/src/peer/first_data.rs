@@ -1,0 +1,232 @@
+//! Members work together only if they began with the same data.
+//!
+//! Raft compares logs, but not the data below them. A cluster id depends only on URLs and token, so a restored member can
+//! have the id of a cluster with other data. Therefore each member has a *mark* of the data with which its cluster began,
+//! and shows it on each connection. A member without a mark, from 0.2 or earlier, fits to all.
+
+mod restores;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use mainstay_proto::peer;
+use parking_lot::Mutex;
+use prost::Message;
+use tokio::time::Instant;
+
+use self::restores::{NOT_RESTORED, Restores, is_another};
+use super::connection::Connection;
+use super::frame::{MessageKind, put_frame, read_frame, send};
+use super::protocol::FIRST_DATA;
+use crate::process::small_file;
+
+/// In the member's directory.
+const MARK_FILE: &str = "first-data";
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
+
+pub const ADVICE: &str = "A restore makes a new cluster, so all members need the same backup and the same --bump-revision. To \
+    repair one member of a running cluster, replace it: stop it, run `etcdctl member remove` and `etcdctl member add` at \
+    another member, move its data directory away, and start it with --initial-cluster-state=existing";
+
+/// Any other number is the digest of restored data.
+const EMPTY: u64 = 0;
+const RAN_AS_ETCD: u64 = 1;
+
+/// The mark of this member. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct FirstData(Arc<Mutex<State>>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// Without a directory, nothing is saved.
+    dir: Option<PathBuf>,
+    mark: Option<u64>,
+    inherits: bool,
+    restores: Restores,
+    /// The members that have shown another mark, and when that was logged.
+    strangers: BTreeMap<u64, Instant>,
+}
+
+impl FirstData {
+    /// Marks the new directory of a restored member, whose store is at `index`.
+    pub fn save_restored(dir: &Path, digest: u64, index: u64) -> io::Result<()> {
+        small_file::set_number(&dir.join(MARK_FILE), Some(digest))?;
+        Restores::save_new(dir, Some(index))
+    }
+
+    /// Marks the new directory of a member that has been in its cluster as an etcd.
+    pub fn save_ran_as_etcd(dir: &Path) -> io::Result<()> {
+        small_file::set_number(&dir.join(MARK_FILE), Some(RAN_AS_ETCD))?;
+        Restores::save_new(dir, None)
+    }
+
+    pub fn load(dir: &Path) -> io::Result<FirstData> {
+        Ok(FirstData(Arc::new(Mutex::new(State {
+            dir: Some(dir.to_owned()),
+            mark: small_file::number(&dir.join(MARK_FILE))?,
+            restores: Restores::load(dir)?,
+            ..State::default()
+        }))))
+    }
+
+    /// For a founder of a new cluster.
+    pub(crate) fn begin_empty(&self) -> io::Result<()> {
+        self.0.lock().set_mark(Some(EMPTY))
+    }
+
+    /// For a member that joins. It takes the mark of the first member that knows it, before it takes any data.
+    pub(crate) fn inherit(&self) {
+        let mut state = self.0.lock();
+        state.inherits = state.mark.is_none();
+    }
+
+    pub(crate) fn mark(&self) -> Option<u64> {
+        self.0.lock().mark
+    }
+
+    pub(crate) fn is_just_restored(&self, last_index: u64) -> bool {
+        self.0.lock().restores.is_new(last_index)
+    }
+
+    pub(crate) fn take_part(&self) -> io::Result<()> {
+        self.0.lock().restores.take_part()
+    }
+
+    /// A member that began with other data.
+    pub(crate) fn stranger(&self) -> Option<u64> {
+        self.0.lock().strangers.keys().next().copied()
+    }
+
+    /// Compares with the mark of a member that counts this one among its cluster.
+    pub(crate) fn fits(&self, other: Option<u64>) -> io::Result<bool> {
+        let mut state = self.0.lock();
+        if state.inherits {
+            state
+                .set_mark(other)
+                .inspect_err(|error| tracing::error!(%error, "cannot join the cluster"))?;
+        }
+        Ok(state
+            .mark
+            .zip(other)
+            .is_none_or(|(own, other)| own == other))
+    }
+
+    /// Both sides call this after the preambles. After an error the connection must not be used.
+    pub(crate) async fn exchange(
+        &self,
+        connection: &mut Connection,
+        member: u64,
+    ) -> io::Result<()> {
+        let own = self.0.lock().introduction(member);
+        if connection.version < FIRST_DATA {
+            return self.fits(None).map(drop);
+        }
+        let mut out = BytesMut::new();
+        put_frame(&mut out, MessageKind::Probe, 0, &own);
+        send(&mut connection.writer, &out).await?;
+        let frame = read_frame(&mut connection.reader)
+            .await?
+            .ok_or(io::ErrorKind::UnexpectedEof)?;
+        let other = peer::FirstData::decode(frame.payload)?;
+        let reason = if !self.fits(other.mark)? {
+            format!(
+                "member {member:x} began {}, but this member began {}",
+                describe(other.mark),
+                describe(self.mark())
+            )
+        } else if is_another(own.expected_restore, other.restore) {
+            format!(
+                "member {member:x} was restored or imported since the two last met, but this member was not"
+            )
+        } else if is_another(other.expected_restore, own.restore) {
+            format!(
+                "this member was restored or imported since the two last met, but member {member:x} was not"
+            )
+        } else {
+            self.0.lock().accept(member, other.restore);
+            return Ok(());
+        };
+        let strangers = &mut self.0.lock().strangers;
+        strangers.retain(|_, logged_at| logged_at.elapsed() < LOG_INTERVAL);
+        strangers.entry(member).or_insert_with(|| {
+            tracing::error!(
+                reason,
+                "two members began with different data, and refuse each other. {ADVICE}"
+            );
+            Instant::now()
+        });
+        Err(io::Error::new(io::ErrorKind::InvalidData, reason))
+    }
+}
+
+impl State {
+    fn set_mark(&mut self, mark: Option<u64>) -> io::Result<()> {
+        if let Some(dir) = &self.dir {
+            small_file::set_number(&dir.join(MARK_FILE), mark)?;
+        }
+        self.mark = mark;
+        self.inherits = false;
+        Ok(())
+    }
+
+    fn introduction(&self, member: u64) -> peer::FirstData {
+        peer::FirstData {
+            mark: self.mark,
+            restore: self.restores.own,
+            expected_restore: self.restores.expected(member),
+        }
+    }
+
+    fn accept(&mut self, member: u64, restore: u64) {
+        self.strangers.remove(&member);
+        // A first restore changes the mark. A full disk must not keep the members apart.
+        if (restore != NOT_RESTORED || self.mark.is_none())
+            && let Err(error) = self.restores.remember(member, restore)
+        {
+            tracing::warn!(%error, "cannot save what tells a later restore of member {member:x}");
+        }
+    }
+}
+
+fn describe(mark: Option<u64>) -> String {
+    match mark {
+        None => "with unknown data".to_owned(),
+        Some(EMPTY) => "in an empty cluster".to_owned(),
+        Some(RAN_AS_ETCD) => "in a cluster of etcd".to_owned(),
+        Some(digest) => format!("with the restored data {digest:016x}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_joiner_keeps_the_first_mark_and_a_missing_mark_fits_to_all() {
+        for first in [None, Some(EMPTY), Some(77)] {
+            let dir = tempfile::tempdir().unwrap();
+            let joiner = FirstData::load(dir.path()).unwrap();
+            joiner.inherit();
+            assert!(joiner.fits(first).unwrap());
+            for member in [joiner, FirstData::load(dir.path()).unwrap()] {
+                assert_eq!(member.fits(Some(78)).unwrap(), first.is_none());
+                assert!(member.fits(None).unwrap());
+                assert_eq!(member.mark(), first);
+            }
+        }
+    }
+
+    #[test]
+    fn a_mark_that_is_cut_off_is_no_other_mark() {
+        let dir = tempfile::tempdir().unwrap();
+        for text in ["", "0000", "not a number, 16"] {
+            std::fs::write(dir.path().join(MARK_FILE), text).unwrap();
+            let error = FirstData::load(dir.path()).unwrap_err().to_string();
+            assert!(error.contains("first-data: it is damaged"), "{error}");
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! Small files in the member's directory. After a crash, each has its old or its new content.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::path::Path;
+
+const DIGITS: usize = 16;
+
+pub fn write(path: &Path, text: &str) -> io::Result<()> {
+    let temporary = path.with_extension("tmp");
+    let mut file = File::create(&temporary)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+    fs::rename(&temporary, path)?;
+    sync_parent(path)
+}
+
+/// `None` if the file is missing.
+pub fn number(path: &Path) -> io::Result<Option<u64>> {
+    let text = match fs::read_to_string(path) {
+        Ok(text) => text,
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(with_path(path, &error)),
+    };
+    match u64::from_str_radix(text.trim(), 16) {
+        Ok(number) if text.trim().len() == DIGITS => Ok(Some(number)),
+        _ => Err(with_path(
+            path,
+            &io::Error::other("it is damaged; remove it, and the member starts without it"),
+        )),
+    }
+}
+
+/// `None` removes the file.
+pub fn set_number(path: &Path, number: Option<u64>) -> io::Result<()> {
+    let result = match number {
+        Some(number) => write(path, &format!("{number:0DIGITS$x}\n")),
+        None if path.try_exists()? => fs::remove_file(path).and_then(|()| sync_parent(path)),
+        None => Ok(()),
+    };
+    result.map_err(|error| with_path(path, &error))
+}
+
+fn sync_parent(path: &Path) -> io::Result<()> {
+    File::open(path.parent().unwrap_or(path))?.sync_all()
+}
+
+fn with_path(path: &Path, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+}

@@ -1,0 +1,78 @@
+//! The first start after a restore. The member must not take the place of one that the others remember.
+
+use std::time::Duration;
+
+use mainstay_proto::peer;
+use tokio::time::sleep;
+
+use super::{Bootstrap, ROUND_PAUSE, ROUNDS_PER_LOG};
+use crate::handler::serve::{LastCaller, PeerServer};
+use crate::member_lists::list_members;
+use crate::peer::first_data::ADVICE;
+use crate::peer::protocol::FIRST_DATA;
+use crate::types::Peer;
+
+/// Members try to connect several times in this time.
+const FIRST_SILENCE: Duration = Duration::from_secs(1);
+
+impl Bootstrap {
+    /// Returns once a member that was just restored may take part: a majority responds, and none of them has known it
+    /// before. Otherwise it has forgotten its votes and entries, like a member without data. The marks do not show that
+    /// if the cluster has none, or began with the same backup.
+    pub async fn confirm_restore(&self, server: &PeerServer, is_from_etcdutl: bool) {
+        let members = list_members(&self.bootstrap_state.applied_state).into_iter();
+        let members = Vec::from_iter(members.map(|member| {
+            let peer = Peer {
+                name: member.name,
+                peer_urls: member.peer_urls,
+                joining: false,
+            };
+            (member.id, peer)
+        }));
+        if members.len() == 1 {
+            return self.wait_for_silence(server).await;
+        }
+        // If 0.2 imports the output of etcdutl, it records all members as started.
+        let can_tell = |response: &peer::ProbeResponse| {
+            !is_from_etcdutl
+                || response
+                    .versions
+                    .is_some_and(|known| known.protocol >= FIRST_DATA.into())
+        };
+        for round in (0..ROUNDS_PER_LOG).cycle() {
+            let responses = Vec::from_iter(self.probe(&members).await.into_iter().flatten());
+            let witness = responses
+                .iter()
+                .find(|response| response.bootstrapped && can_tell(response));
+            match witness {
+                None if responses.len() >= members.len() / 2 => return,
+                _ if round > 0 => {}
+                None => tracing::info!("waiting for a majority of the restored cluster"),
+                Some(witness) => log_restored_alone(&format!("member {:x}", witness.member)),
+            }
+            sleep(ROUND_PAUSE).await;
+        }
+    }
+
+    /// A member that was restored as a cluster of one has nobody to ask, but its old cluster keeps connecting to it. Another
+    /// cluster id means a new beginning, unless the flags of this start still name other members.
+    async fn wait_for_silence(&self, server: &PeerServer) {
+        let take_caller = || match server.last_caller.lock().take()? {
+            LastCaller::Mainstay { member, cluster } => (cluster == self.identity.cluster
+                || self.initial.members.len() > 1)
+                .then(|| format!("member {member:x}")),
+            LastCaller::Etcd => Some("an etcd that connects to it".to_owned()),
+        };
+        sleep(self.peers.pace().stretch(FIRST_SILENCE)).await;
+        while let Some(caller) = take_caller() {
+            log_restored_alone(&caller);
+            sleep(ROUND_PAUSE * ROUNDS_PER_LOG).await;
+        }
+    }
+}
+
+fn log_restored_alone(other: &str) {
+    tracing::error!(
+        "this member was restored, but {other} was not, so this one stays out while that one runs. {ADVICE}"
+    );
+}
