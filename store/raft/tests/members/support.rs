@@ -370,6 +370,8 @@ fn settings(
             catchup_entries: 5000,
             catchup_bytes: 0,
             log_bytes_max: LOG_BYTES_MAX,
+            // The tests must not depend on how full the disk of this machine is.
+            free_percent_min: 0,
         },
         store,
         scratch_dir: dir.join("transfer"),

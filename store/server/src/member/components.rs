@@ -172,6 +172,7 @@ fn raft_settings(
                 .catchup_entries
                 .saturating_mul(LOG_BYTES_MAX / ENTRIES_PER_LOG_BYTES_MAX),
             log_bytes_max: LOG_BYTES_MAX,
+            free_percent_min: LogCompactionLimits::FREE_PERCENT_MIN,
         },
         store,
         scratch_dir: dir.transfer.clone(),

@@ -9,12 +9,18 @@ use crate::support::{Buckets, read, rows, write};
 
 /// Values around the sizes at which a page becomes full, and some that need several pages.
 fn value() -> impl Strategy<Value = Vec<u8>> {
-    prop_oneof![
-        8 => vec(any::<u8>(), 0..60),
-        4 => vec(any::<u8>(), 900..1100),
-        2 => vec(any::<u8>(), 4000..4200),
-        1 => vec(any::<u8>(), 8000..20_000),
-    ]
+    let length = prop_oneof![
+        8 => 0..60_usize,
+        4 => 900..1100_usize,
+        2 => 4000..4200_usize,
+        1 => 8000..20_000_usize,
+    ];
+    // A strategy for each byte would take most of the test's time.
+    length.prop_perturb(|length, mut random| {
+        let mut value = vec![0; length];
+        random.fill_bytes(&mut value);
+        value
+    })
 }
 
 fn buckets() -> impl Strategy<Value = Buckets> {

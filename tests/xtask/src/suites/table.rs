@@ -52,8 +52,9 @@ pub const SUITES: &[Suite] = &[
         .on_node(),
     suite(Test, "unit", 25, 100, "xtask step run-tests unit").after("build"),
     suite(Test, "tests", 25, 60, "xtask step run-tests integration").after("build"),
-    // It uses the cores while the tests of the crates wait.
-    suite(Test, "stories", 30, 40, "mainstay-simulation stories && mainstay-simulation search --seeds 3 --jobs 1").after("build"),
+    // These two use the cores while the tests of the crates wait.
+    suite(Test, "stories", 30, 40, "mainstay-simulation stories").after("build"),
+    suite(Test, "seeds", 15, 40, "mainstay-simulation search --seeds 3 --jobs 1").after("build"),
     suite(Test, "leaders", 10, 80, "mainstay-chaos leaders"),
     suite(Test, "frozen", 10, 60, "mainstay-chaos upgrade --skip rolling"),
     suite(Test, "readme", 5, 20, "xtask step readme"),

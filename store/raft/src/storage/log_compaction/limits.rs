@@ -6,8 +6,6 @@ use crate::process::file_system::FileSystem;
 const LARGEST_LOG_BYTES: u64 = 8 << 30;
 /// The log of an absent follower may have this part of the size of a snapshot.
 const STORE_DIVISOR: u64 = 2;
-/// A disk is nearly full if less than this part is free.
-const FREE_DIVISOR: u64 = 10;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
@@ -22,6 +20,8 @@ pub struct Limits {
     /// Maximum size of the log of a small store, and on a disk that is nearly full. A limit on the number of
     /// entries is not enough, because a few large entries could fill the disk.
     pub log_bytes_max: u64,
+    /// A disk is nearly full if less than this is free.
+    pub free_percent_min: u64,
 }
 
 /// The limit for the current store and disk.
@@ -34,8 +34,10 @@ pub(super) struct LogSize {
 }
 
 impl Limits {
+    pub const FREE_PERCENT_MIN: u64 = 10;
+
     pub(super) fn log_size(&self, store_bytes: u64, disk: Option<FileSystem>) -> LogSize {
-        let is_disk_full = disk.is_some_and(|disk| disk.free < disk.size / FREE_DIVISOR);
+        let is_disk_full = disk.is_some_and(|disk| disk.free < disk.size / 100 * self.free_percent_min);
         let for_absent = store_bytes / STORE_DIVISOR;
         let wanted = match is_disk_full {
             true => 0,
@@ -73,6 +75,7 @@ mod tests {
                 catchup_entries: 0,
                 catchup_bytes,
                 log_bytes_max: GIB,
+                free_percent_min: Limits::FREE_PERCENT_MIN,
             };
             let disk = FileSystem {
                 size: 100 * GIB,
