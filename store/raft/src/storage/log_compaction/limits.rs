@@ -37,7 +37,8 @@ impl Limits {
     pub const FREE_PERCENT_MIN: u64 = 10;
 
     pub(super) fn log_size(&self, store_bytes: u64, disk: Option<FileSystem>) -> LogSize {
-        let is_disk_full = disk.is_some_and(|disk| disk.free < disk.size / 100 * self.free_percent_min);
+        let is_disk_full =
+            disk.is_some_and(|disk| disk.free < disk.size / 100 * self.free_percent_min);
         let for_absent = store_bytes / STORE_DIVISOR;
         let wanted = match is_disk_full {
             true => 0,
