@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::{Args, Subcommand};
 use mainstay_bbolt::trailer;
 use mainstay_client::Client;
-use mainstay_migrate::{self as migrate, SourceFlags, SwitchOptions};
+use mainstay_migrate::{self as migrate, OpenOptions, SourceFlags, SwitchOptions};
 use mainstay_operator_act::render::member_host;
 use mainstay_operator_api::tls::TlsSource;
 use mainstay_operator_member::{Address, Credentials, Member};
@@ -64,9 +64,8 @@ pub enum Action {
     Open {
         #[command(flatten)]
         place: Place,
-        /// Without this flag, the command only says what could be lost.
-        #[arg(long)]
-        force: bool,
+        #[command(flatten)]
+        options: OpenOptions,
     },
 }
 
@@ -86,7 +85,7 @@ pub async fn run(kubernetes: &Target, action: &Action) -> Result<()> {
         Action::Switch { from, options, .. } => migrate::switch(from, &target, options).await,
         Action::Cancel { from, .. } => migrate::cancel(from, &target).await,
         Action::Back { file, .. } => back(&target, file).await,
-        Action::Open { force, .. } => migrate::open(&target, *force).await,
+        Action::Open { options, .. } => migrate::open(&target, *options).await,
     }
 }
 

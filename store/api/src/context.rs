@@ -12,7 +12,7 @@ use std::io;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use mainstay_apply::{Outcome, PermissionCheck, Tenant};
+use mainstay_apply::{FormerStore, Outcome, PermissionCheck, Tenant};
 use mainstay_auth::{Caller, Error as AuthError, Registry};
 use mainstay_mvcc::Store;
 use mainstay_proto::{entry::command::Body, etcdserverpb::ResponseHeader};
@@ -52,6 +52,8 @@ pub struct Context {
     pub(crate) share: Option<Arc<Share>>,
     /// Whether root of the default store has chosen the store with a header.
     pub(crate) is_visit: bool,
+    /// The common name of a connection whose store was deleted.
+    former: Option<(Arc<str>, FormerStore)>,
 }
 
 impl Deref for Context {
@@ -90,6 +92,7 @@ impl Context {
             shared,
             share: None,
             is_visit: false,
+            former: None,
         }))
     }
 

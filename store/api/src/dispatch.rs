@@ -98,8 +98,8 @@ pub async fn grpc<B: IncomingBody>(
             }
         }
     } else if (rpc.standby == InStandby::Closed
-        || (rpc.standby == InStandby::Host && !context.tenant.is_default()))
-        && let Err(status) = context.ensure_not_standby()
+        || (rpc.standby == InStandby::Host && !context.is_host()))
+        && let Some(status) = context.refusal().map(Status::from)
     {
         // Before all other checks: the client may have a token of the source, and must try its next endpoint.
         call.end_with(&status);

@@ -5,6 +5,8 @@
 
 mod translate;
 
+use mainstay_proto::error_code;
+use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
 macro_rules! errors {
@@ -22,6 +24,11 @@ macro_rules! errors {
             /// The gRPC code.
             pub fn code(self) -> Code {
                 match self { $(Error::$name => Code::$code,)* }
+            }
+
+            /// The [code](error_code) of our own errors is their name, so that must not change.
+            fn name(self) -> &'static str {
+                match self { $(Error::$name => stringify!($name),)* }
             }
 
             /// The full text that clients receive.
@@ -168,16 +175,32 @@ errors! {
     StandbyDiverged => FailedPrecondition, "mainstay: the events do not continue the history of the standby";
     OtherStore => FailedPrecondition, "mainstay: another store has this name now";
     StoreSwitching => FailedPrecondition, "mainstay: the store is in a switch; end that with `migrate switch`, `cancel` or `open`, or see `store delete --help`";
-    InvalidStandbyState => InvalidArgument, "mainstay: the state of a standby needs a known phase and a new version";
+    InvalidStandbyState => InvalidArgument, "mainstay: the state of a standby needs a new version, and a phase that can follow its present one";
+    NoRefill => FailedPrecondition, "mainstay: only a standby outside a switch can be filled anew, and the default store only without other stores";
+    MemberTooOld => FailedPrecondition, "mainstay: a member needs a newer release";
+    MemberSilent => FailedPrecondition, "mainstay: a member does not say which formats it knows";
     DamagedBackup => InvalidArgument, "mainstay: the leases, users or alarms of the backup are damaged";
     NoSpaceForBackup => ResourceExhausted, "mainstay: the disk of this member has no space for the backup";
     // Not in etcd: a failure or a bug of this member. The log has the cause.
     Internal => Internal, "mainstay: internal error, see the log of this member";
 }
 
+impl Error {
+    /// This error with a text that has its details.
+    pub fn with_text(self, text: impl Into<String>) -> Status {
+        let mut status = Status::new(self.code(), text);
+        if self.text().starts_with("mainstay:") {
+            status
+                .metadata_mut()
+                .insert(error_code::KEY, MetadataValue::from_static(self.name()));
+        }
+        status
+    }
+}
+
 impl From<Error> for Status {
     fn from(error: Error) -> Status {
-        Status::new(error.code(), error.text())
+        error.with_text(error.text())
     }
 }
 
@@ -213,6 +236,26 @@ pub const CODE_NAMES: [&str; 17] = [
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_our_own_errors_carry_a_code() {
+        for (error, code) in [
+            (Error::MemberSilent, Some(error_code::MEMBER_SILENT)),
+            (Error::MemberTooOld, Some(error_code::MEMBER_TOO_OLD)),
+            (Error::StandbyDiverged, Some(error_code::STANDBY_DIVERGED)),
+            (Error::StoreChanged, Some(error_code::STORE_CHANGED)),
+            (
+                Error::StoreMemoryExceeded,
+                Some(error_code::STORE_MEMORY_EXCEEDED),
+            ),
+            (Error::StoreNotFound, Some(error_code::STORE_NOT_FOUND)),
+            (Error::NoSpace, None),
+        ] {
+            let status = Status::from(error);
+            let found = status.metadata().get(error_code::KEY);
+            assert_eq!(found.map(|found| found.to_str().unwrap()), code);
+        }
+    }
 
     /// The texts and codes of etcd, written a second time so that a typing error in either table is
     /// found.

@@ -7,6 +7,7 @@ mod metrics;
 pub mod page_cache;
 mod readyz;
 mod redirect;
+mod serving;
 mod vars;
 mod version;
 pub mod wrong_port;
@@ -164,6 +165,10 @@ async fn page<B>(
             "The cluster has stores, so this page needs the certificate of a user of the default store.\n".to_owned(),
         ),
         "/health" => health::respond(context, method, query).await,
+        "/serving" => {
+            let is_host = context.is_host() && !(is_client_url && may_be_former_tenant(context, request));
+            serving::respond(context, method, query, is_host).await
+        }
         "/metrics" => metrics::respond(context, request.headers()).await,
         "/member" => member::respond(context, method, query, request.extensions().get()),
         "/version" if is_client_url => version::respond(context, method),

@@ -309,6 +309,8 @@ pub struct Limits {
     pub connections: usize,
     /// `--max-txn-ops`: the maximum number of compares or operations in one list of a txn.
     pub txn_ops: usize,
+    /// Whether `--auto-compaction-retention` limits the history of the default store.
+    pub compacts: bool,
     /// `--election-timeout`.
     pub election_timeout: Duration,
     /// `--max-concurrent-streams` per connection.
@@ -367,6 +369,7 @@ impl Default for Limits {
             response_bytes: 1024 * MIB,
             connections: 65_536,
             txn_ops: 128,
+            compacts: false,
             election_timeout: Duration::from_secs(1),
             concurrent_streams: CONCURRENT_STREAMS,
             keepalive_min_time: Duration::from_secs(5),

@@ -15,6 +15,7 @@ mod leaky_buckets;
 mod password_cost;
 mod passwords;
 mod refusals;
+mod right_passwords;
 mod throttle;
 mod wrong_passwords;
 

@@ -15,11 +15,10 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use mainstay_transport::{RemoteAddress, Slot, host_network};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::Notify;
 use tokio::time::sleep;
 use tracing::Instrument;
 
-use self::rotation::SentAway;
+use self::rotation::{Refusals, SentAway};
 use crate::context::Context;
 use crate::dispatch::{self, header_bytes};
 use crate::gateway::UpgradeTask;
@@ -159,12 +158,12 @@ impl Api {
         if listener != Listener::Metrics {
             self.sent_away.hold(&context, address).await;
         }
-        let leave = Arc::new(Notify::new());
-        let (left, of_store) = (leave.clone(), context.clone());
+        let refusals = Arc::new(Refusals::default());
+        let (refused, of_store) = (refusals.clone(), context.clone());
         let stop = async {
             tokio::select! {
                 () = stop => {}
-                () = left.notified() => self.sent_away.add(&of_store, address),
+                () = self.sent_away.until_due(&refused, &of_store, address) => {}
             }
         };
         let connection = ConnectionState::of_client(context.budget.clone(), info.remote);
@@ -194,9 +193,7 @@ impl Api {
             WriteBuffer::new(io, buffering.clone(), &context.budget.waiting_buffers);
         let service = service_fn(move |mut request: Request<Incoming>| {
             let (context, connection, task) = (context.clone(), state.clone(), task.clone());
-            if rotation::must_leave(&context, &request) {
-                leave.notify_one();
-            }
+            refusals.note(&context, &request);
             info.add_to(request.extensions_mut());
             let slot = info.slot.as_ref().filter(|slot| !slot.is_active()).cloned();
             let buffering = (request.version() == Version::HTTP_2).then(|| buffering.clone());

@@ -18,7 +18,7 @@ use crate::value_reads::ValueReads;
 use crate::{ApplyError, Error};
 
 /// The newest format of a [`Command`]. Each command has the oldest one that is enough for it.
-pub const FORMAT: u32 = Format::Standbys as u32;
+pub const FORMAT: u32 = Format::Refills as u32;
 const FIRST_FORMAT: u32 = Format::First as u32;
 
 /// One committed entry of the log.
@@ -100,6 +100,9 @@ fn format_of(store: u64, body: &Body) -> Format {
     match body {
         Body::Replay(_) => Format::Standbys,
         Body::StoreChange(request) => match request.change {
+            Some(Change::OpenRaised(_) | Change::BeginRefill(_) | Change::FinishRefill(_)) => {
+                Format::Refills
+            }
             Some(Change::SetStandby(_) | Change::DeleteStandby(_)) => Format::Standbys,
             Some(Change::FinishRestore(finish)) if finish.standby => Format::Standbys,
             _ => Format::Stores,
@@ -377,13 +380,13 @@ mod tests {
             Err(Error::Undecodable { index: 9, .. })
         ));
         let newer = Command {
-            format: 4,
+            format: 5,
             ..Command::decode(good).expect("valid bytes")
         };
         let newer = Bytes::from(newer.encode_to_vec());
         assert!(matches!(
             decode(9, &newer),
-            Err(Error::UnknownFormat { format: 4, .. })
+            Err(Error::UnknownFormat { format: 5, .. })
         ));
         let empty = Command {
             format: FORMAT,

@@ -26,6 +26,7 @@ pub mod describe;
 mod entry;
 mod error;
 mod estimate;
+mod former;
 #[cfg(test)]
 mod interleavings;
 mod lease;
@@ -36,6 +37,7 @@ mod publish;
 mod put;
 mod quota;
 mod read;
+mod refill;
 mod replay;
 mod request_counts;
 mod response_reads;
@@ -60,6 +62,7 @@ pub use entry::{
 };
 pub use error::{ApplyError, Error};
 pub use estimate::{Shape, may_write_much};
+pub use former::FormerStore;
 pub use long_delete::LONG_DELETE_KEYS;
 pub use outcome::{Outcome, Reply};
 pub use position::{AppliedPosition, LogPosition};

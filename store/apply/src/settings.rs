@@ -40,6 +40,8 @@ pub enum StoreRefusal {
     Diverged,
     #[error("the store is in a switch")]
     Switching,
+    #[error("the store cannot be filled anew")]
+    NoRefill,
 }
 
 /// A limit of the settings as a number.

@@ -2,7 +2,7 @@
 
 use mainstay_mvcc::Format;
 use mainstay_proto::admin::SetStandbyRequest;
-use mainstay_proto::entry::command::Body;
+use mainstay_proto::entry::{OpenRaised, command::Body};
 
 use crate::{AppliedPosition, Applier, Outcome, StoreRefusal, Tenant, error::Failure, rows};
 
@@ -42,6 +42,32 @@ impl Tenant {
 }
 
 impl Applier {
+    /// The state is a row of the default store, so this takes two commits. The first one keeps the applied position, and
+    /// changes nothing when a restart repeats it.
+    pub(crate) fn open_raised(
+        &mut self,
+        open: &OpenRaised,
+        applied: &AppliedPosition,
+    ) -> Result<Outcome, Failure> {
+        let request = open.request.as_ref().ok_or(StoreRefusal::Changed)?;
+        let target = self
+            .writers
+            .serving(request.store)
+            .ok_or(StoreRefusal::Changed)?;
+        if target.tenant.check_standby_change(request)? {
+            let store = target.tenant.store();
+            let bytes_before = store.logical_bytes();
+            let mut batch = target.writer.begin();
+            batch.raise_format(Format::Refills);
+            batch.raise_revision(open.revision)?;
+            batch.commit(self.applied.encode())?;
+            target.tenant.hub.reset(store.clone());
+            self.writers.bytes += store.logical_bytes() - bytes_before;
+            self.writers.standby_format = Format::Refills;
+        }
+        self.set_standby(request, applied)
+    }
+
     pub(crate) fn set_standby(
         &mut self,
         request: &SetStandbyRequest,
@@ -59,7 +85,7 @@ impl Applier {
         batch.raise_format(Format::Standbys);
         batch.put_meta(key, Some(value));
         batch.commit(applied.encode())?;
-        self.writers.has_had_standby = true;
+        self.writers.standby_format = self.writers.standby_format.max(Format::Standbys);
 
         let restarts_leases = tenant.is_standby() && !state.is_standby();
         #[cfg(feature = "planted-faults")]

@@ -8,8 +8,8 @@ use mainstay_proto::{
 };
 
 use crate::{
-    AppliedPosition, Applier, ApplyError, Outcome, StoreRefusal, Tenant, entry::DecodedCommand,
-    error::Failure, rows, tenant::TenantWriter,
+    AppliedPosition, Applier, ApplyError, DEFAULT_STORE_NAME, Outcome, StoreRefusal, Tenant,
+    entry::DecodedCommand, error::Failure, former, refill::REFILL_IDS, rows, tenant::TenantWriter,
 };
 
 impl From<StoreRefusal> for Failure {
@@ -55,6 +55,12 @@ impl Applier {
                 let row = self.new_row(settings, command.proposer.max(1))?;
                 (Some(row), self.loading_as(&settings.name))
             }
+            Change::BeginRefill(_) => {
+                let row = self.refill_row(applied.index(), command.proposer.max(1))?;
+                (Some(row), self.loading_as(DEFAULT_STORE_NAME))
+            }
+            Change::FinishRefill(id) => return self.finish_refill(*id, applied),
+            Change::OpenRaised(open) => return self.open_raised(open, applied),
             Change::Restore(rows) => return self.restore(command, rows, applied),
             Change::SetStandby(request) => return self.set_standby(request, applied),
             Change::FinishRestore(request) => {
@@ -151,7 +157,11 @@ impl Applier {
             .map(|value| value.len() as i64)
             .sum::<i64>();
         let quota = command.quota.unwrap_or(self.quota);
-        if !quota.allows(self.writers.bytes + bytes)
+        let replaced_bytes = match rows.store {
+            REFILL_IDS.. => self.tenants.default.store().logical_bytes(),
+            _ => 0,
+        };
+        if !quota.allows(self.writers.bytes + bytes - replaced_bytes)
             || self.writers.default.alarms.is_active(AlarmType::Nospace)
         {
             return Err(ApplyError::NoSpace.into());
@@ -180,17 +190,22 @@ impl Applier {
             self.check_not_switching(replaced.id)?;
             row.settings = replaced.row().settings;
         }
-        let target = self.loading(request.store)?;
-        match target.load() {
-            Ok(()) => target.writer.finish_loading(),
-            // These rows come from a file of a client, and are the same on each member.
-            Err(error) if error.is_corrupt() => return Err(StoreRefusal::Damaged.into()),
-            Err(error) => return Err(Failure::Fatal(error)),
-        }
+        self.verified(request.store)?.writer.finish_loading();
         Ok(StoreRow {
             restored_by: 0,
             ..row
         })
+    }
+
+    /// A store that has got all its rows.
+    pub(crate) fn verified(&mut self, id: u64) -> Result<&mut TenantWriter, Failure> {
+        let target = self.loading(id)?;
+        match target.load() {
+            Ok(()) => Ok(target),
+            // These rows come from a file of a client, and are the same on each member.
+            Err(error) if error.is_corrupt() => Err(StoreRefusal::Damaged.into()),
+            Err(error) => Err(Failure::Fatal(error)),
+        }
     }
 
     /// Adds or replaces `row`, and deletes stores. Returns `row`, or else that of the first deleted store.
@@ -211,15 +226,32 @@ impl Applier {
         for id in deleted {
             batch.put_meta(rows::store_key(*id), None);
             batch.put_meta(rows::standby_key(*id), None);
+            if let Some(tenant) = self.tenants.get(*id) {
+                former::remember(&mut batch, tenant);
+            }
         }
-        if let Some(row) = &row {
+        if let Some(
+            row @ StoreRow {
+                id: REFILL_IDS.., ..
+            },
+        ) = &row
+        {
+            let [(key, value), _] = rows::store(row, writers.last_id);
+            batch.put_meta(key, Some(value));
+            batch.raise_format(Format::Refills);
+            writers.standby_format = Format::Refills;
+        } else if let Some(row) = &row {
+            let serving = row.settings.iter().filter(|_| row.restored_by == 0);
+            for client in serving.flat_map(|settings| &settings.clients) {
+                batch.put_meta(former::key(client), None);
+            }
             writers.last_id = writers.last_id.max(row.id);
             batch.raise_format(Format::Stores);
             if is_new_standby {
                 let (key, value) = rows::standby(row.id, &StandbyState::RESTORED);
                 batch.raise_format(Format::Standbys);
                 batch.put_meta(key, Some(value));
-                writers.has_had_standby = true;
+                writers.standby_format = writers.standby_format.max(Format::Standbys);
             }
             for (key, value) in rows::store(row, writers.last_id) {
                 batch.put_meta(key, Some(value));

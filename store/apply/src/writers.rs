@@ -12,7 +12,8 @@ pub(crate) struct Writers {
     pub others: BTreeMap<u64, TenantWriter>,
     /// The highest id that a store has ever had.
     pub last_id: u64,
-    pub has_had_standby: bool,
+    /// The format that standbys have given to the database.
+    pub standby_format: Format,
     /// The logical bytes of all stores.
     pub bytes: i64,
 }
@@ -56,11 +57,17 @@ impl Writers {
         earlier.values().for_each(|tenant| tenant.set_deleted());
         let last_id = store.meta(rows::LAST_STORE)?;
         let last_id = last_id.map_or(Ok(DEFAULT_STORE), |row| rows::id_of(&row))?;
+        let mut standby_format = Format::First;
+        for format in [Format::Standbys, Format::Refills] {
+            if store.has_format(format)? {
+                standby_format = format;
+            }
+        }
         Ok(Writers {
             default,
             others,
             last_id,
-            has_had_standby: store.has_format(Format::Standbys)?,
+            standby_format,
             bytes,
         })
     }
@@ -68,9 +75,8 @@ impl Writers {
     pub fn list(&self) -> Arc<Tenants> {
         let others = self.others.values().map(|other| other.tenant.clone());
         let format = match self.last_id {
-            _ if self.has_had_standby => Format::Standbys,
-            DEFAULT_STORE => Format::First,
-            _ => Format::Stores,
+            DEFAULT_STORE => self.standby_format,
+            _ => self.standby_format.max(Format::Stores),
         };
         Arc::new(Tenants::new(self.default.tenant.clone(), others, format))
     }

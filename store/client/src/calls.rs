@@ -183,6 +183,10 @@ impl Calls {
         }
     }
 
+    pub(crate) fn endpoints(&self) -> &[String] {
+        &self.endpoints
+    }
+
     pub(crate) fn members(&self) -> usize {
         self.channels.len()
     }

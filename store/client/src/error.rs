@@ -62,6 +62,13 @@ pub enum Error {
     /// Another client has written the key since it was read.
     #[error("{key} was changed by another client")]
     Conflict { key: String },
+    /// A refusal with one of our own codes. Only the calls of [`crate::migration`] return it.
+    #[doc(hidden)]
+    #[error("{refusal}")]
+    Coded {
+        refusal: Box<Error>,
+        failure: crate::migration::Failure,
+    },
 }
 
 impl Error {
@@ -95,6 +102,7 @@ impl Error {
     pub fn code(&self) -> Option<Code> {
         match self {
             Error::Refused { code, .. } => Some(*code),
+            Error::Coded { refusal, .. } => refusal.code(),
             _ => None,
         }
     }

@@ -1,76 +1,52 @@
 //! The calls of `mainstay migrate`. Their messages are those of the server, so this module is not part of the stable API.
 
 pub mod etcd;
+mod failure;
 mod presence;
 
 use std::time::Duration;
 
+use futures::FutureExt;
 use mainstay_proto::admin::migration_client::MigrationClient as Stub;
 use mainstay_proto::admin::{
     CheckRequest, CheckResponse, DescribeRequest, DescribeResponse, ExportClosedRequest,
     ReplayRequest, SetStandbyRequest,
 };
-use tonic::Code;
+use tonic::{Response, Status};
 
-pub use self::presence::{Identity, Presence};
-use crate::calls::CallKind;
+pub use self::failure::Failure;
+pub use self::presence::{Identity, Presence, Sign, is_listening};
+use crate::calls::{CallKind, MemberChannel, refused};
 use crate::client::Client;
 use crate::error::Error;
 use crate::maintenance::Snapshot;
 
 /// A replay gets the client's deadline once more for each of these.
 const BYTES_PER_DEADLINE: usize = 2 << 20;
+/// A member reads its whole store for a hash.
+pub const HASH_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// What an error means for a migration.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Failure {
-    /// No quorum, no connection, or a member that is too old.
-    Unavailable,
-    /// Over a quota, or over the memory of a store.
-    Full,
-    /// Another command has changed the state of the store.
-    Changed,
-    Diverged,
-    TooLarge,
-    Compacted,
-    FutureRevision,
-    NoSuchStore,
-    Other,
+/// Sends a call that can be repeated, and keeps the code of a refusal.
+async fn call<T, F: Future<Output = Result<Response<T>, Status>>>(
+    client: &Client,
+    (name, kind, within): (&'static str, CallKind, Duration),
+    send: impl Fn(MemberChannel) -> F,
+) -> Result<T, Error> {
+    let send = |channel| {
+        send(channel).map(|answer| match answer {
+            Ok(response) => Ok(response.map(Ok)),
+            Err(status) => {
+                let failure = Failure::of_code(&status).ok_or_else(|| status.clone())?;
+                let refusal = Box::new(refused(name, &status));
+                Ok(Response::new(Err(Error::Coded { refusal, failure })))
+            }
+        })
+    };
+    client.calls().call(name, kind, within, send).await?
 }
 
-const TEXTS: [(&str, Failure); 11] = [
-    ("standbys need a", Failure::Unavailable),
-    ("too many requests", Failure::Unavailable),
-    ("database space exceeded", Failure::Full),
-    ("exceed its memory", Failure::Full),
-    ("in the meantime", Failure::Changed),
-    ("do not continue the history", Failure::Diverged),
-    ("request is too large", Failure::TooLarge),
-    ("larger than max", Failure::TooLarge),
-    ("has been compacted", Failure::Compacted),
-    ("is a future revision", Failure::FutureRevision),
-    ("store not found", Failure::NoSuchStore),
-];
-
-impl Failure {
-    pub fn of(error: &Error) -> Failure {
-        match error {
-            Error::Connect { .. }
-            | Error::Unreachable { .. }
-            | Error::Deadline { .. }
-            | Error::OutcomeUnknown { .. }
-            | Error::Refused {
-                code: Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled,
-                ..
-            } => Failure::Unavailable,
-            Error::Compacted { .. } => Failure::Compacted,
-            Error::Refused { message, .. } => {
-                let known = TEXTS.iter().find(|(text, _)| message.contains(text));
-                known.map_or(Failure::Other, |(_, failure)| *failure)
-            }
-            _ => Failure::Other,
-        }
-    }
+fn read(client: &Client, name: &'static str) -> (&'static str, CallKind, Duration) {
+    (name, CallKind::Read, client.deadline())
 }
 
 /// During an upgrade, only some members know this service.
@@ -95,19 +71,30 @@ pub async fn describe(
         let mut stub = Stub::new(channel).max_decoding_message_size(usize::MAX);
         stub.describe(request.clone()).await
     };
-    at_a_new_member(client, || client.call("Describe", CallKind::Read, send)).await
+    let how = match request.with_hashes {
+        true => ("Describe", CallKind::LongRead, HASH_TIMEOUT),
+        false => read(client, "Describe"),
+    };
+    at_a_new_member(client, || call(client, how, send)).await
 }
 
 pub async fn check(client: &Client, request: &CheckRequest) -> Result<CheckResponse, Error> {
     let send = |channel| async move { Stub::new(channel).check(request.clone()).await };
-    at_a_new_member(client, || client.call("Check", CallKind::Read, send)).await
+    at_a_new_member(client, || call(client, read(client, "Check"), send)).await
+}
+
+/// For the calls of the stable API, whose refusals are [`Error::Refused`].
+pub(crate) async fn require_standbys(client: &Client) -> Result<(), Error> {
+    match check(client, &CheckRequest::default()).await {
+        Err(Error::Coded { refusal, .. }) => Err(*refusal),
+        checked => checked.map(drop),
+    }
 }
 
 /// The member ignores a repeated request, so this call is retried like a read. After an error it may have been applied.
 pub async fn set_standby(client: &Client, request: SetStandbyRequest) -> Result<(), Error> {
     let send = |channel| async move { Stub::new(channel).set_standby(request).await };
-    client
-        .call("SetStandby", CallKind::Read, send)
+    call(client, read(client, "SetStandby"), send)
         .await
         .map(drop)
 }
@@ -118,10 +105,7 @@ pub async fn replay(client: &Client, request: &ReplayRequest) -> Result<i64, Err
     let within = client
         .deadline()
         .saturating_mul(1 + (request.events.len() / BYTES_PER_DEADLINE) as u32);
-    let response = client
-        .calls()
-        .call("Replay", CallKind::Read, within, send)
-        .await?;
+    let response = call(client, ("Replay", CallKind::Read, within), send).await?;
     Ok(response.header.unwrap_or_default().revision)
 }
 
@@ -132,6 +116,6 @@ pub async fn export_closed(
     silence: Duration,
 ) -> Result<Snapshot, Error> {
     let send = |channel| async move { Stub::new(channel).export_closed(request).await };
-    let stream = client.call("ExportClosed", CallKind::Read, send).await?;
+    let stream = call(client, read(client, "ExportClosed"), send).await?;
     Ok(Snapshot::new(stream, silence))
 }

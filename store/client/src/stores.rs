@@ -50,6 +50,8 @@ pub struct Store {
     pub standby: bool,
     /// It is one side of an unfinished switch, so it cannot be deleted or replaced.
     pub switching: bool,
+    /// Within the last hour, `migrate run` has copied it to a standby.
+    pub followed: bool,
     pub revision: i64,
     /// The bytes that count for the quota.
     pub bytes: i64,
@@ -71,7 +73,8 @@ pub struct RestoreOptions {
     pub keep_revision: bool,
     /// The store to take from the backup of a cluster. By default it has the name of the new store.
     pub from_store: Option<String>,
-    /// The new store keeps its revision, and refuses its clients until a migration opens it.
+    /// The new store keeps its revision, and refuses its clients until a migration opens it. With `replace`, the backup fills
+    /// a standby anew.
     pub standby: bool,
 }
 
@@ -124,6 +127,7 @@ impl Store {
             loading: store.loading,
             standby: store.standby,
             switching: store.switching,
+            followed: store.followed,
             revision: store.revision,
             bytes: store.bytes,
             keys: store.keys,
@@ -203,7 +207,7 @@ impl Stores {
     /// Like [`Stores::delete`], but fails unless the store is a standby.
     pub async fn delete_standby(&self, name: &str) -> Result<(), Error> {
         // An older release would ignore the condition, and fails here.
-        crate::migration::check(&self.client, &admin::CheckRequest::default()).await?;
+        crate::migration::require_standbys(&self.client).await?;
         self.send_delete(name, true).await
     }
 
@@ -254,7 +258,7 @@ impl Stores {
         self.list().await?;
         if options.standby {
             // An older release would ignore the option, and let the store serve.
-            crate::migration::check(&self.client, &admin::CheckRequest::default()).await?;
+            crate::migration::require_standbys(&self.client).await?;
         }
         let member = self.client.calls().select(false).await;
         let member = member.map_err(|(_, status)| unprocessed(RESTORE, &status))?;

@@ -1,15 +1,18 @@
 //! Closes, opens or deletes a store without a look at another cluster.
 
 use anyhow::{Context as _, Result, bail, ensure};
+use clap::Args;
 use mainstay_client::maintenance::Snapshot;
 use mainstay_client::migration as calls;
-use mainstay_proto::admin::{ExportClosedRequest, standby_state::Phase};
+use mainstay_proto::admin::{ExportClosedRequest, SetStandbyRequest, standby_state::Phase};
+use mainstay_proto::phases::Step;
 
 use crate::Target;
 use crate::copy::BACKUP_SILENCE;
 use crate::report::say;
-use crate::store::{DEFAULT, changed, new_state};
+use crate::store::{DEFAULT, next};
 
+const NOT_RAISED: &str = "the opening has not reported success; see `migrate status`. Members of 0.2 cannot raise the revision: upgrade them, or add --keep-revision and restart all clients";
 const MAY_BE_CLOSED: &str = "the store may be closed; run `migrate back` again, or `migrate open`";
 
 /// Closes the store, and passes its backup for etcd to `save`. If `save` fails, it must leave no file.
@@ -40,7 +43,7 @@ pub async fn back(target: &Target, save: impl AsyncFnOnce(Snapshot) -> Result<()
     calls::check(&store.client, &Default::default()).await?;
 
     let closed = store
-        .set(view.state, new_state(Phase::Closed, 0))
+        .step(view.state, Step::Close { fence: 0 })
         .await
         .context(MAY_BE_CLOSED)?;
     say("the store is closed, and refuses its clients");
@@ -60,7 +63,7 @@ pub async fn back(target: &Target, save: impl AsyncFnOnce(Snapshot) -> Result<()
         Err(error) if view.state.is_standby() => return Err(error.context(MAY_BE_CLOSED)),
         Err(error) => {
             store
-                .set(closed, new_state(Phase::Serving, 0))
+                .step(closed, Step::Reopen)
                 .await
                 .with_context(|| format!("{error:#}; {MAY_BE_CLOSED}"))?;
             return Err(error.context("the backup has failed, and the store serves again"));
@@ -69,8 +72,18 @@ pub async fn back(target: &Target, save: impl AsyncFnOnce(Snapshot) -> Result<()
     Ok(())
 }
 
-/// Opens a standby whose source or successor is gone. Without `force`, it only says what the user must be sure of.
-pub async fn open(target: &Target, force: bool) -> Result<()> {
+#[derive(Clone, Copy, Debug, Args)]
+pub struct OpenOptions {
+    /// Without this flag, the command only says what could be lost.
+    #[arg(long)]
+    force: bool,
+    /// Does not raise the revision, so watches continue. Use this only if no other copy has had a later revision.
+    #[arg(long)]
+    keep_revision: bool,
+}
+
+/// Opens a standby whose source or successor is gone. Nothing here can tell whether that copy has had later revisions.
+pub async fn open(target: &Target, options: OpenOptions) -> Result<()> {
     let store = target.get().await?;
     let view = store.view().await?;
     let revision = view.store.revision;
@@ -86,20 +99,33 @@ pub async fn open(target: &Target, force: bool) -> Result<()> {
             "It has served until it was closed. Make sure that no other copy has served since, or will"
         }
         Phase::Following | Phase::Switching => {
-            "All later writes of its source would be lost, and clients that have seen them must restart. Make sure that the source never serves again"
+            "All later writes of its source would be lost. Make sure that the source never serves again"
         }
     };
     ensure!(
-        force,
-        "the standby has revision {revision}. {risk}. Then add --force"
+        options.force,
+        "the standby has revision {revision}. {risk}. Then add --force. It raises the revision, so that clients read everything again, unless you add --keep-revision"
     );
-    // The number of the fence tells later commands that the source has nothing more.
-    let serving = if view.state.phase() == Phase::Complete {
-        changed(view.state, Phase::Serving)
-    } else {
-        new_state(Phase::Serving, 0)
+    if !options.keep_revision {
+        let request = SetStandbyRequest {
+            store: store.id,
+            version: view.state.version,
+            raised_state: Some(next(view.state, Step::OpenAlone)?),
+            ..SetStandbyRequest::default()
+        };
+        calls::set_standby(&store.client, request)
+            .await
+            .context(NOT_RAISED)?;
+        say(format_args!(
+            "the standby has opened with the keys of revision {revision}, at a higher revision; watches end with `compacted`"
+        ));
+        return Ok(());
+    }
+    let step = match view.state.phase() {
+        Phase::Complete => Step::Open,
+        _ => Step::OpenAlone,
     };
-    store.set(view.state, serving).await?;
+    store.step(view.state, step).await?;
     say(format_args!(
         "the standby has opened at revision {revision}"
     ));
@@ -122,7 +148,7 @@ pub async fn delete(target: &Target, during_switch: bool) -> Result<()> {
             during_switch,
             "the store is in a switch, so it may have the only copy of the last writes; finish or cancel the switch, or add --during-switch if another copy serves"
         );
-        store.set(state, changed(state, Phase::Following)).await?;
+        store.step(state, Step::Release).await?;
     }
     Ok(store.client.stores().delete_standby(&store.name).await?)
 }

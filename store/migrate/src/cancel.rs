@@ -2,12 +2,13 @@
 
 use anyhow::{Context as _, Result, ensure};
 use mainstay_client::migration::Failure;
-use mainstay_proto::admin::{StandbyState, standby_state::Phase};
+use mainstay_proto::admin::StandbyState;
+use mainstay_proto::phases::Step;
 
 use crate::fence::Fence;
 use crate::report::{failure, say};
 use crate::source::Source;
-use crate::store::{Store, changed};
+use crate::store::Store;
 use crate::{SourceFlags, Target};
 
 const HAS_SERVED: &str = "the target has served clients, so the source may lack writes and must stay as it is; go back with a switch in the other direction, or with `migrate back`";
@@ -56,7 +57,7 @@ pub async fn cancel(from: &SourceFlags, target: &Target) -> Result<()> {
         was_raised |= fence.was_raised();
         let release = async {
             fence.lift().await?;
-            standby.set(held, changed(held, Phase::Following)).await?;
+            standby.step(held, Step::Release).await?;
             // A switch that has fenced meanwhile leaves its fence to this command.
             anyhow::Ok(!Fence::read(&source, number).await?.was_raised())
         };
@@ -83,12 +84,7 @@ async fn hold(standby: &Store, first: StandbyState) -> Result<StandbyState> {
         let is_same_move =
             [0, first.source].contains(&state.source) && [0, state.fence].contains(&first.fence);
         ensure!(state.follows() && is_same_move, HAS_SERVED);
-        let phase = if state.is_switching() {
-            Phase::Switching
-        } else {
-            Phase::Following
-        };
-        match standby.set(state, changed(state, phase)).await {
+        match standby.step(state, Step::Hold).await {
             Err(error) if failure(&error) == Failure::Changed => {}
             held => return held,
         }

@@ -1,6 +1,8 @@
 //! Finds what would block a move, or behave differently afterwards.
 
 mod accepted;
+mod clients;
+mod flags;
 mod limits;
 mod load;
 
@@ -10,16 +12,19 @@ use anyhow::{Context as _, Result, bail, ensure};
 use indicatif::HumanBytes;
 use mainstay_client::maintenance::AlarmKind;
 use mainstay_client::migration as calls;
-use mainstay_proto::admin::{CheckRequest, CheckResponse, standby_state::Phase};
+use mainstay_proto::admin::{CheckRequest, CheckResponse, DescribeRequest, standby_state::Phase};
 
 pub use self::accepted::Accepted;
 use self::accepted::unreachable;
+pub use self::limits::settings_of;
 use crate::etcd::{Members, explain};
 use crate::fence::Fence;
 use crate::report::{Waiting, say};
 use crate::source::Source;
 use crate::store::{SOURCE, Store, TARGET, View};
-use crate::{Target, compare, users};
+use crate::{Target, compare, members, users};
+
+const DEFAULT_QUOTA_BYTES: i64 = 2 << 30;
 
 pub struct Findings<'a> {
     pub source: &'a Source,
@@ -48,22 +53,14 @@ impl<'a> Findings<'a> {
             .await
             .context(SOURCE)?
             .enabled;
-        let mut findings = Findings {
+        Ok(Findings {
             source,
             target,
             members,
             has_auth,
             blockers: BTreeSet::new(),
             notes: BTreeSet::new(),
-        };
-        if findings.members.is_some() {
-            findings.note("during the switch, writes to etcd fail with `corrupt cluster`, and clients must repeat them".to_owned());
-        }
-        if has_auth {
-            findings
-                .note("tokens are not copied, so clients with a password log in again".to_owned());
-        }
-        Ok(findings)
+        })
     }
 
     fn block(&mut self, reason: String) {
@@ -97,12 +94,10 @@ impl<'a> Findings<'a> {
         }
     }
 
-    async fn ask_target(&mut self, request: CheckRequest) -> Result<CheckResponse> {
-        let offer = calls::check(&self.target.client, &request)
+    async fn ask_target(&self, request: CheckRequest) -> Result<CheckResponse> {
+        calls::check(&self.target.client, &request)
             .await
-            .context(TARGET)?;
-        self.note(format!("the flags of the source are not copied; the target has --max-request-bytes={} and --max-txn-ops={}, and its own automatic compaction", offer.max_request_bytes, offer.max_txn_ops));
-        Ok(offer)
+            .context(TARGET)
     }
 
     /// `fence` is that of the standby, or 0.
@@ -142,6 +137,7 @@ impl<'a> Findings<'a> {
     /// Returns the bytes of the source that would count for a quota. For etcd, this is an estimate.
     async fn of_source_without_standby(&mut self) -> Result<i64> {
         self.of_source(0).await?;
+        self.of_clients().await?;
         if let Some(note) = self.members.as_ref().and_then(unreachable) {
             self.note(note);
         }
@@ -163,7 +159,34 @@ impl<'a> Findings<'a> {
                 .await
                 .map_err(explain)?;
         }
-        self.note(format!("the source has {}; the new members need a higher --quota-backend-bytes, which is 2 GiB by default", size(bytes)));
+        if bytes + bytes / 4 > DEFAULT_QUOTA_BYTES {
+            self.note(format!("the source has {}; the new members need a higher --quota-backend-bytes, which is 2 GiB by default", size(bytes)));
+        }
+        Ok(())
+    }
+
+    /// Whether the source may replace the data of this store. It could be the last good copy.
+    pub async fn of_refill(
+        &mut self,
+        standby: &Store,
+        view: &View,
+        accepts_other_source: bool,
+    ) -> Result<()> {
+        ensure!(
+            view.state.phase() == Phase::Following,
+            "only a standby that follows can be filled anew, but the target serves, is fenced or is in a switch; see `migrate status`"
+        );
+        if Fence::read(self.source, view.state.fence)
+            .await?
+            .was_raised()
+        {
+            bail!("the source is still fenced; run `migrate cancel` first");
+        }
+        self.of_source(0).await?;
+        self.report()?;
+        if !accepts_other_source {
+            compare::origin(self.source, standby, view).await?;
+        }
         Ok(())
     }
 
@@ -206,8 +229,39 @@ impl<'a> Findings<'a> {
         Ok(())
     }
 
+    /// It sees only what the standby has copied.
+    pub async fn of_values(&mut self, standby: &Store, accepted: Accepted) -> Result<()> {
+        if !accepted.accept_large_values {
+            let offer = self.ask_target(CheckRequest::default()).await?;
+            let request = DescribeRequest {
+                with_largest_key: true,
+                ..DescribeRequest::default()
+            };
+            let largest = standby
+                .describe(request)
+                .await?
+                .details
+                .largest_key
+                .unwrap_or_default();
+            self.of_largest_key(
+                &largest,
+                &offer,
+                "give `migrate switch` the flag --accept-large-values",
+            );
+        }
+        Ok(())
+    }
+
     /// Whether the standby could serve the clients of the source now.
-    pub async fn of_switch(&mut self, view: &View, accepted: Accepted) -> Result<()> {
+    pub async fn of_switch(
+        &mut self,
+        standby: &Store,
+        view: &View,
+        accepted: Accepted,
+    ) -> Result<()> {
+        self.of_clients().await?;
+        self.blockers
+            .extend(accepted.of_target(members::missing(standby).await?));
         self.blockers.extend(
             self.members
                 .as_ref()
@@ -216,15 +270,13 @@ impl<'a> Findings<'a> {
         if let Source::Mainstay(store) = self.source {
             self.blockers
                 .extend(accepted.of_clients(&store.view().await?, view));
-            calls::check(&store.client, &CheckRequest::default())
-                .await
-                .context(SOURCE)?;
         }
         if let (Source::Etcd(etcd), true) = (self.source, self.has_auth) {
             let users = etcd.client.access().users().await.context(SOURCE)?;
             self.blockers.extend(accepted.of_users(&users, view));
         }
-        let free_bytes = self.ask_target(CheckRequest::default()).await?.free_bytes;
-        self.of_standby_limits(view, free_bytes).await
+        let offer = self.ask_target(CheckRequest::default()).await?;
+        self.of_flags(&offer, &settings_of(view)).await?;
+        self.of_standby_limits(view, offer.free_bytes).await
     }
 }

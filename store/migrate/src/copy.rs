@@ -1,4 +1,4 @@
-//! The first copy for a store: saves a backup of the source, and restores it as a standby.
+//! Saves a backup of the source, reads it, and restores it as a standby.
 
 use std::fs::File;
 use std::io::{Read, Seek, Write};
@@ -9,14 +9,16 @@ use bytes::Bytes;
 use indicatif::HumanBytes;
 use mainstay_bbolt::{Db, schema, trailer};
 use mainstay_client::stores::{RestoreOptions, StoreSettings};
-use mainstay_proto::authpb::User;
+use mainstay_proto::admin::{LargestKey, Users};
+use mainstay_proto::authpb::{Role, User};
+use mainstay_proto::mvccpb::KeyValue;
 use prost::Message;
 use tokio::time::Instant;
 
 use crate::etcd::explain;
 use crate::report::say;
 use crate::source::Source;
-use crate::store::{Store, TARGET};
+use crate::store::{DEFAULT, Store, TARGET};
 use crate::{Scratch, Target};
 
 /// The longest silence of a member that sends a backup.
@@ -66,24 +68,51 @@ impl Backup {
         Ok(Backup(file))
     }
 
-    pub fn users(&self) -> Result<Vec<User>> {
+    fn read(&self, bucket: &[u8], take: impl FnMut(&[u8], &[u8]) -> Result<()>) -> Result<()> {
         let db = Db::open(
             self.0.try_clone()?,
             trailer::database_bytes(self.0.metadata()?.len()),
         )?;
         let mut scan = db.scan();
-        let mut users = Vec::new();
-        if let Some(bucket) = scan
-            .buckets()?
-            .iter()
-            .find(|bucket| bucket.name == schema::AUTH_USERS)
-        {
-            scan.rows(bucket, |_, row| {
-                users.push(User::decode(row)?);
-                anyhow::Ok(())
-            })?;
+        match scan.buckets()?.iter().find(|found| found.name == bucket) {
+            Some(found) => scan.rows(found, take),
+            None => Ok(()),
         }
-        Ok(users)
+    }
+
+    pub fn users(&self) -> Result<Users> {
+        let mut all = Users::default();
+        self.read(schema::AUTH, |key, row| {
+            match key {
+                schema::AUTH_ENABLED => all.enabled = row == [1],
+                schema::AUTH_REVISION => all.revision = u64::from_be_bytes(row.try_into()?),
+                _ => {}
+            }
+            Ok(())
+        })?;
+        self.read(schema::AUTH_USERS, |_, row| {
+            all.users.push(User::decode(row)?);
+            Ok(())
+        })?;
+        self.read(schema::AUTH_ROLES, |_, row| {
+            all.roles.push(Role::decode(row)?);
+            Ok(())
+        })?;
+        Ok(all)
+    }
+
+    /// Of all revisions.
+    pub fn largest_key(&self) -> Result<LargestKey> {
+        let mut largest = LargestKey::default();
+        self.read(schema::KEY, |_, row| {
+            let KeyValue { key, value, .. } = KeyValue::decode(row)?;
+            let bytes = (key.len() + value.len()) as u64;
+            if bytes > largest.bytes {
+                largest = LargestKey { key, bytes };
+            }
+            Ok(())
+        })?;
+        Ok(largest)
     }
 
     /// Creates the standby, unless an earlier attempt has.
@@ -91,6 +120,28 @@ impl Backup {
         if let Some(store) = target.find().await? {
             return Ok(store);
         }
+        let restored = self
+            .upload(target, settings, RestoreOptions::default())
+            .await;
+        match target.find().await? {
+            Some(store) => Ok(store),
+            None => restored.and(target.get().await),
+        }
+    }
+
+    /// The members replace the data of the standby when they have checked and loaded the whole file.
+    pub async fn refill(&self, target: &Target, settings: &StoreSettings) -> Result<()> {
+        let mut options = RestoreOptions::default();
+        options.replace = true;
+        self.upload(target, settings, options).await
+    }
+
+    async fn upload(
+        &self,
+        target: &Target,
+        settings: &StoreSettings,
+        mut options: RestoreOptions,
+    ) -> Result<()> {
         let mut file = self.0.try_clone()?;
         file.rewind()?;
         let total = file.metadata()?.len();
@@ -100,8 +151,8 @@ impl Backup {
             let read = (&file).take(PART_BYTES).read_to_end(&mut part).ok()?;
             (read > 0).then(|| Bytes::from(part))
         });
-        let mut options = RestoreOptions::default();
         options.standby = true;
+        options.from_store = Some(DEFAULT.to_owned());
         let mut show = progress("restoring the backup as a standby");
         let restored = target
             .client
@@ -110,9 +161,6 @@ impl Backup {
                 show(loaded, total)
             })
             .await;
-        match target.find().await? {
-            Some(store) => Ok(store),
-            None => restored.context(TARGET).and(target.get().await),
-        }
+        restored.map(drop).context(TARGET)
     }
 }

@@ -9,6 +9,7 @@ use anyhow::{Error, Result, anyhow};
 use bytes::Bytes;
 use futures::future::try_join_all;
 use mainstay_client::{FeedError, Revision};
+use mainstay_proto::admin::DescribeRequest;
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::watch;
@@ -20,6 +21,7 @@ use crate::source::Source;
 use crate::spool::{Scratch, Spool};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(60);
 const SAMPLES_MAX: usize = 10_000;
 /// A watch that is behind gets 1,000 revisions from etcd every 100 ms, which is less than etcd can write. So several
 /// watches read one part each. A part repeats the last revision of the one before.
@@ -57,7 +59,7 @@ impl Feed {
         });
         let own = shared.clone();
         let task = tokio::spawn(async move {
-            let Err(error) = tokio::try_join!(own.read(first), own.sample());
+            let Err(error) = tokio::try_join!(own.read(first), own.sample(), own.announce());
             own.failure.send_replace(Some(format!("{error:#}")));
         });
         Ok(Feed {
@@ -110,6 +112,23 @@ impl Shared {
         sampled.max(*self.last.borrow())
     }
 
+    /// The operator does not delete a store that is followed.
+    async fn announce(&self) -> Result<Infallible> {
+        let Source::Mainstay(store) = &self.source else {
+            return std::future::pending().await;
+        };
+        loop {
+            retry(|| {
+                store.describe(DescribeRequest {
+                    as_follower: true,
+                    ..DescribeRequest::default()
+                })
+            })
+            .await?;
+            sleep(ANNOUNCE_INTERVAL).await;
+        }
+    }
+
     async fn sample(&self) -> Result<Infallible> {
         loop {
             let sample =
@@ -141,7 +160,7 @@ impl Shared {
                     .await
                 {
                     // A new stream repeats the last revision, from which a compaction can have removed events.
-                    Err(FeedError::Diverged(number))
+                    Err(FeedError::Diverged(number) | FeedError::Compacted(number))
                         if number == last.number
                             && !last.events.is_empty()
                             && retry(|| self.source.compact_revision(1)).await? == number =>
@@ -220,6 +239,6 @@ fn explain(error: FeedError) -> Error {
 
 pub fn diverged(evidence: String) -> Error {
     anyhow!(
-        "the standby is no copy of this source: {evidence}. Check the endpoints. If they are right, one side was restored. {START_AGAIN}"
+        "the standby is no copy of this source: {evidence}. Check the endpoints. If they are right, one side was restored. To give up the data of the standby, use `migrate run --refill --accept-other-source`"
     )
 }

@@ -6,11 +6,12 @@
 use anyhow::{Result, ensure};
 
 use mainstay_proto::admin::{StandbyState, standby_state::Phase};
+use mainstay_proto::phases::Step;
 
 use crate::etcd::Etcd;
 use crate::planted::Fault;
 use crate::source::Source;
-use crate::store::{Store, changed, new_state};
+use crate::store::{Store, next};
 
 pub enum Fence<'a> {
     /// The number takes the place of a member's id in the alarm.
@@ -47,7 +48,7 @@ impl Fence<'_> {
             Source::Mainstay(store) => Fence::Closed {
                 store,
                 seen: store.view().await?.state,
-                closed: new_state(Phase::Closed, number),
+                closed: next(StandbyState::default(), Step::Close { fence: number })?,
             },
         })
     }
@@ -99,7 +100,7 @@ impl Fence<'_> {
             } => {
                 let now = store.view().await?.state;
                 if now == closed || (now == seen && self.was_raised()) {
-                    store.set(now, new_state(Phase::Serving, 0)).await?;
+                    store.step(now, Step::Reopen).await?;
                     return Ok(());
                 }
                 ensure!(
@@ -108,7 +109,7 @@ impl Fence<'_> {
                 );
                 if now == seen && closed.fence != 0 {
                     // A request to close the store may still be on its way. The new version makes it fail.
-                    store.set(now, changed(now, Phase::Serving)).await?;
+                    store.step(now, Step::Hold).await?;
                 }
             }
         }

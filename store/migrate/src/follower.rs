@@ -4,23 +4,25 @@ use std::collections::HashSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use mainstay_client::migration::Failure;
-use mainstay_proto::admin::{ReplayRequest, StandbyState, standby_state::Phase};
+use mainstay_proto::admin::{ReplayRequest, StandbyState};
+use mainstay_proto::phases::Step;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::compare;
 use crate::feed::{Feed, diverged};
 use crate::leases::Ttls;
 use crate::report::{START_AGAIN, Waiting, failure, retry};
 use crate::source::Source;
-use crate::store::{Store, View, new_state};
+use crate::store::{Store, View, next};
+use crate::users::SameUsers;
+use crate::{Scratch, compare};
 
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
-/// After a comparison of the leases, the source rests for this many times as long.
-const LEASE_REST_FACTOR: u32 = 10;
+/// After a comparison of the leases or the users, the source rests for this many times as long.
+const REST_FACTOR: u32 = 10;
 const LEASES_PER_REPLAY: usize = 10_000;
 /// Each replay costs the target a sync, so a short one waits for more revisions.
 const SHORT_REPLAY_BYTES: usize = 64 << 10;
@@ -30,8 +32,7 @@ pub struct Follower {
     pub source: Source,
     pub standby: Store,
     pub feed: Feed,
-    /// The users of a standby never change.
-    pub users_version: u64,
+    pub users: SameUsers,
     revision: watch::Sender<i64>,
     state: Mutex<StandbyState>,
     lease_ids: Mutex<HashSet<i64>>,
@@ -44,12 +45,13 @@ impl Follower {
         standby: Store,
         view: &View,
         feed: Feed,
+        scratch: &Scratch,
     ) -> Result<Follower> {
         let follower = Follower {
+            users: SameUsers::new(&source, &standby, view, scratch),
             source,
             standby,
             feed,
-            users_version: view.details.users_version,
             revision: watch::Sender::new(view.store.revision),
             state: Mutex::new(view.state),
             lease_ids: Mutex::default(),
@@ -58,7 +60,7 @@ impl Follower {
             .feed
             .beside(retry(|| compare::last_write(&follower)))
             .await?;
-        retry(|| follower.compare_users()).await?;
+        retry(|| follower.users.compare_if_written()).await?;
         if view.state.source == 0 {
             follower.record_source(view.state).await?;
         }
@@ -67,11 +69,7 @@ impl Follower {
 
     async fn record_source(&self, old: StandbyState) -> Result<()> {
         let source = self.source.identity();
-        let fence = if old.follows() { old.fence } else { 0 };
-        let new = StandbyState {
-            source,
-            ..new_state(Phase::Following, fence)
-        };
+        let new = next(old, Step::Follow { source })?;
         let state = match retry(|| self.standby.set(old, new)).await {
             Err(error) if failure(&error) == Failure::Changed => self.standby.view().await?.state,
             recorded => recorded?,
@@ -95,6 +93,7 @@ impl Follower {
             result = self.feed.beside(work) => result,
             Err(error) = self.replay_revisions() => Err(error),
             Err(error) = self.keep_up() => Err(error),
+            Err(error) = self.keep_users() => Err(error),
             Err(error) = self.keep_leases() => Err(error),
         }
     }
@@ -183,23 +182,23 @@ impl Follower {
             if let Source::Mainstay(store) = &self.source {
                 ensure!(
                     !retry(|| store.view()).await?.state.follows(),
-                    "the source has moved away. {START_AGAIN}"
+                    "the source has moved away. To follow its new home, use `migrate run --refill --accept-other-source`"
                 );
             }
-            retry(|| self.compare_users()).await?;
             self.copy_compaction().await?;
             sleep(UPKEEP_INTERVAL).await;
         }
     }
 
-    pub async fn compare_users(&self) -> Result<()> {
-        self.ensure_same_users(self.source.users_version().await?)
-    }
-
-    /// etcd tells the hashes of passwords only in a backup, so a change cannot be copied.
-    pub fn ensure_same_users(&self, of_source: Option<u64>) -> Result<()> {
-        let same = of_source.filter(|version| *version == self.users_version);
-        same.map(drop).with_context(|| format!("the users, the roles or the authentication of the source have changed since its backup. {START_AGAIN}"))
+    async fn keep_users(&self) -> Result<Infallible> {
+        loop {
+            let took = retry(|| async {
+                let began = Instant::now();
+                self.users.compare_if_written().await?;
+                Ok(began.elapsed())
+            });
+            sleep(UPKEEP_INTERVAL.max(took.await? * REST_FACTOR)).await;
+        }
     }
 
     /// Also tells the standby its lag. Returns the compact revision.
@@ -229,8 +228,8 @@ impl Follower {
             sleep(rest).await;
             let began = Instant::now();
             self.copy_leases(Ttls::OfNewLeases).await?;
-            rest = (began.elapsed() * LEASE_REST_FACTOR)
-                .clamp(UPKEEP_INTERVAL, UPKEEP_INTERVAL * LEASE_REST_FACTOR);
+            rest = (began.elapsed() * REST_FACTOR)
+                .clamp(UPKEEP_INTERVAL, UPKEEP_INTERVAL * REST_FACTOR);
         }
     }
 

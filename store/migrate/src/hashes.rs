@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use mainstay_client::Client;
 use mainstay_client::maintenance::Hash;
-use mainstay_client::migration::Failure;
+use mainstay_client::migration::{Failure, HASH_TIMEOUT};
 use tokio::time::sleep;
 
 use crate::copy::BACKUP_SILENCE;
@@ -14,8 +14,6 @@ use crate::report::{failure, retry, say};
 use crate::source::Source;
 use crate::store::{SOURCE, TARGET};
 
-/// A member reads its whole store for a hash.
-const HASH_TIMEOUT: Duration = Duration::from_secs(3600);
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(10);
 const ATTEMPTS_MAX: u32 = 50;
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(200);

@@ -14,9 +14,12 @@ mod fence;
 mod follower;
 mod hashes;
 mod leases;
+mod members;
 mod planted;
 mod report;
 mod run;
+#[cfg(test)]
+mod search;
 mod source;
 mod spool;
 mod status;
@@ -27,10 +30,10 @@ mod users;
 use mainstay_client::Client;
 use mainstay_client::stores::StoreSettings;
 
-pub use back::{back, delete, open};
+pub use back::{OpenOptions, back, delete, open};
 pub use cancel::cancel;
 pub use mainstay_connect::SourceFlags;
-pub use run::{check, run};
+pub use run::{Refill, check, run};
 pub use spool::Scratch;
 pub use status::status;
 pub use switch::{SwitchOptions, switch};

@@ -8,7 +8,7 @@ use anyhow::{Error, Result};
 use mainstay_client::migration::Failure;
 use tokio::time::{Instant, sleep};
 
-pub const START_AGAIN: &str = "Start again: remove the standby, and make a new one";
+pub const START_AGAIN: &str = "Start again with `migrate run --refill`";
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 

@@ -3,12 +3,13 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use anyhow::Result;
-use mainstay_client::migration::Failure;
+use anyhow::{Context as _, Result};
+use clap::Args;
+use mainstay_client::migration::{Failure, is_listening};
 use mainstay_proto::admin::standby_state::Phase;
 use tokio::time::{sleep, timeout};
 
-use crate::check::{Accepted, Findings};
+use crate::check::{Accepted, Findings, settings_of};
 use crate::copy::Backup;
 use crate::feed::Feed;
 use crate::follower::Follower;
@@ -16,12 +17,24 @@ use crate::report::{failure, retry, say};
 use crate::source::Source;
 use crate::store::{DEFAULT, Store};
 use crate::switch::finish_earlier;
+use crate::users::SameUsers;
 use crate::{Limits, Scratch, SourceFlags, Target, hashes};
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 const OPEN_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// A whole cluster that does not answer in this time is probably not restored yet.
-const FIRST_LOOK_TIMEOUT: Duration = Duration::from_secs(2);
+/// A cluster that takes connections gets this time to answer. A load balancer takes them before the members exist.
+const FIRST_LOOK_TIMEOUT: Duration = Duration::from_secs(30);
+const REFILL_UNKNOWN: &str = "the refill has not reported success, so the standby has either its old or its new data. A whole cluster gets the users of the source with the new data, so the target may need other credentials now. `migrate run` without --refill tells";
+
+#[derive(Clone, Copy, Debug, Args)]
+pub struct Refill {
+    /// First fills the standby anew from a backup of the source. It keeps its data until that is loaded, and stays closed.
+    #[arg(long)]
+    refill: bool,
+    /// Refills although the source is another one or has another history, so that the standby may have the only copy of some writes.
+    #[arg(long, requires = "refill")]
+    accept_other_source: bool,
+}
 
 /// Prints what would block the move, or behave differently afterwards. Changes nothing.
 pub async fn check(
@@ -36,12 +49,18 @@ pub async fn check(
         Ok(Some(standby)) => {
             let view = standby.view().await?;
             findings.of_pair(&standby, &view).await?;
-            findings.of_switch(&view, Accepted::default()).await?;
+            findings
+                .of_switch(&standby, &view, Accepted::default())
+                .await?;
+            findings.of_values(&standby, Accepted::default()).await?;
+            SameUsers::new(&source, &standby, &view, scratch)
+                .compare_passwords()
+                .await?;
         }
         Ok(None) => {
             let settings = findings.of_new_store(limits).await?;
             findings
-                .of_users(&Backup::save(&source, scratch).await?, &settings)
+                .of_backup(&Backup::save(&source, scratch).await?, &settings)
                 .await?;
         }
         Err(error) if target.name() == DEFAULT && failure(&error) == Failure::Unavailable => {
@@ -60,8 +79,11 @@ pub async fn run(
     target: &Target,
     limits: Limits<'_>,
     scratch: &Scratch,
+    refill: Refill,
 ) -> Result<()> {
     let existing = match target.name() {
+        _ if refill.refill => Some(retry(|| target.get()).await?),
+        DEFAULT if !is_listening(&target.client).await => None,
         DEFAULT => timeout(FIRST_LOOK_TIMEOUT, retry(|| target.find()))
             .await
             .unwrap_or(Ok(None))?,
@@ -75,6 +97,14 @@ pub async fn run(
     let source = retry(|| Source::connect(from, target)).await?;
     let mut findings = retry(|| Findings::new(&source, target)).await?;
     let (standby, early_feed) = match existing {
+        Some(standby) if refill.refill => {
+            let feed = Feed::start(&source, retry(|| source.revision()).await?, scratch)?;
+            (
+                feed.beside(fill_anew(&mut findings, &standby, refill, scratch))
+                    .await?,
+                Some(feed),
+            )
+        }
         Some(standby) => (standby, None),
         None => {
             let feed = Feed::start(&source, retry(|| source.revision()).await?, scratch)?;
@@ -96,7 +126,7 @@ pub async fn run(
         Some(feed) => feed,
         None => Feed::start(&source, view.store.revision, scratch)?,
     };
-    let follower = Follower::attach(source, standby, &view, feed).await?;
+    let follower = Follower::attach(source, standby, &view, feed, scratch).await?;
     tokio::select! {
         Err(error) = follower.beside(report_lag(&follower)) => {
             // A switch stops or moves the source, which can cause any error.
@@ -122,7 +152,7 @@ async fn create(
             .await?;
         findings.report()?;
         say(
-            "keeping the revisions of the source. Now save a backup of it, restore that with --standby, and start the members",
+            "keeping the revisions of the source. The target does not answer. Unless it is a standby already, save a backup of the source now, restore that with --standby, and start the members",
         );
         return retry(|| target.get()).await;
     }
@@ -132,10 +162,33 @@ async fn create(
     findings.report()?;
     let backup = retry(|| Backup::save(source, scratch)).await?;
     findings
-        .persist(async |findings| findings.of_users(&backup, &settings).await)
+        .persist(async |findings| findings.of_backup(&backup, &settings).await)
         .await?;
     findings.report()?;
     retry(|| backup.restore(target, &settings)).await
+}
+
+async fn fill_anew(
+    findings: &mut Findings<'_>,
+    standby: &Store,
+    refill: Refill,
+    scratch: &Scratch,
+) -> Result<Store> {
+    let target = findings.target;
+    let view = retry(|| standby.view()).await?;
+    findings
+        .of_refill(standby, &view, refill.accept_other_source)
+        .await?;
+    let mut settings = settings_of(&view);
+    settings.name.clone_from(&standby.name);
+    let backup = retry(|| Backup::save(findings.source, scratch)).await?;
+    findings.of_backup(&backup, &settings).await?;
+    findings.report()?;
+    backup
+        .refill(target, &settings)
+        .await
+        .context(REFILL_UNKNOWN)?;
+    retry(|| target.get()).await.context(REFILL_UNKNOWN)
 }
 
 async fn has_opened(standby: &Store) -> Result<bool> {
@@ -166,8 +219,12 @@ async fn report_lag(follower: &Follower) -> Result<Infallible> {
             let lag = follower.lag().map_or("unknown".to_owned(), |lag| {
                 format!("{:.1} s", lag.as_secs_f64())
             });
+            let remark = match follower.state().is_switching() {
+                true => "; a switch has begun, so the source may refuse writes",
+                false => "",
+            };
             say(format_args!(
-                "revision {revision}, {behind} behind, lag {lag}"
+                "revision {revision}, {behind} behind, lag {lag}{remark}"
             ));
         }
     };

@@ -1,27 +1,69 @@
 //! `migrate status`: says where a migration stands.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
+use mainstay_client::migration::{Presence, Sign};
 use mainstay_proto::admin::standby_state::Phase;
 
 use crate::fence::Fence;
 use crate::report::say;
 use crate::source::Source;
 use crate::store::View;
-use crate::{SourceFlags, Target};
+use crate::{SourceFlags, Target, members};
 
-/// Fails if the target is unknown, after it has printed the source. A stopped source is no error.
+/// Prints both sides. Fails if the target is unknown, or if two copies answer clients. A stopped source is no error.
 pub async fn status(from: &SourceFlags, target: &Target) -> Result<()> {
-    let view = async { target.get().await?.view().await }.await;
-    match &view {
-        Ok(view) => say(format_args!("target: {}", describe(view))),
+    let found = async {
+        let store = target.get().await?;
+        anyhow::Ok((store.view().await?, store))
+    }
+    .await;
+    match &found {
+        Ok((view, _)) => say(format_args!("target: {}", describe(view))),
         Err(error) => say(format_args!("target: unknown: {error:#}")),
     }
-    let fence = view.as_ref().ok().map(|view| view.state.fence);
-    match describe_source(from, target, fence).await {
+    let fence = found.as_ref().ok().map(|(view, _)| view.state.fence);
+    let source = Source::connect(from, target).await;
+    let described = match &source {
+        Ok(source) => describe_source(source, fence).await,
+        Err(error) => Err(anyhow!("{error:#}")),
+    };
+    match described {
         Ok(text) => say(format_args!("source: {text}")),
         Err(error) => say(format_args!("source: unknown: {error:#}")),
     }
-    ensure!(view.is_ok(), "the state of the target is unknown");
+    let (view, store) = found.context("the state of the target is unknown")?;
+    if let Some(missing) = members::missing(&store).await? {
+        say(format_args!("note: {missing}"));
+    }
+    if view.state.is_standby() {
+        return Ok(());
+    }
+    if let Ok(Source::Mainstay(old)) = source {
+        let is_same = (old.cluster, old.id) == (store.cluster, store.id);
+        ensure!(
+            is_same || old.view().await?.state.is_standby(),
+            "the source and the target both serve; keep clients away from one of them"
+        );
+        return Ok(());
+    }
+    ensure_no_etcd(from).await
+}
+
+/// Even one member without a quorum answers serializable reads.
+pub async fn ensure_no_etcd(from: &SourceFlags) -> Result<()> {
+    let Some(server) = from.server() else {
+        return Ok(());
+    };
+    let credentials = server.credentials()?;
+    for url in server.endpoints() {
+        let sign = Presence::new(&credentials.clone().endpoint(&url))?
+            .look()
+            .await;
+        ensure!(
+            sign != Sign::Answers,
+            "the target serves, but etcd answers at {url} too. After a switch, it has old data; stop it for good"
+        );
+    }
     Ok(())
 }
 
@@ -42,14 +84,9 @@ fn describe(view: &View) -> String {
 }
 
 /// `fence` is the number of the target's fence, if it is known.
-async fn describe_source(
-    from: &SourceFlags,
-    target: &Target,
-    fence: Option<u64>,
-) -> Result<String> {
-    let source = Source::connect(from, target).await?;
-    let is_own = Fence::read(&source, fence.unwrap_or(0)).await?.was_raised();
-    let (is_fenced, text) = match &source {
+async fn describe_source(source: &Source, fence: Option<u64>) -> Result<String> {
+    let is_own = Fence::read(source, fence.unwrap_or(0)).await?.was_raised();
+    let (is_fenced, text) = match source {
         Source::Mainstay(store) => {
             let view = store.view().await?;
             (view.state.phase() == Phase::Closed, describe(&view))

@@ -8,8 +8,8 @@ use mainstay_client::Client;
 use mainstay_client::migration::{self as calls, Failure};
 use mainstay_proto::admin::{
     DescribeRequest, DescribeResponse, ReplayRequest, SetStandbyRequest, StandbyState, Users,
-    standby_state::Phase,
 };
+use mainstay_proto::phases::Step;
 
 use crate::Target;
 
@@ -36,24 +36,11 @@ pub struct View {
     pub details: DescribeResponse,
 }
 
-/// The state with another phase and a new version.
-pub fn changed(state: StandbyState, phase: Phase) -> StandbyState {
-    StandbyState {
-        phase: phase.into(),
-        version: rand::random_range(1..u64::MAX),
-        ..state
-    }
-}
-
-/// A state that says nothing about a source.
-pub fn new_state(phase: Phase, fence: u64) -> StandbyState {
-    changed(
-        StandbyState {
-            fence,
-            ..StandbyState::default()
-        },
-        phase,
-    )
+/// The state after a step, with a new version.
+pub fn next(state: StandbyState, step: Step) -> Result<StandbyState> {
+    let phase = state.phase().as_str_name();
+    let next = state.after(step, rand::random_range(1..u64::MAX));
+    next.with_context(|| format!("the phase {phase} does not allow this; see `migrate status`"))
 }
 
 /// It is stored, so it must be the same in every release.
@@ -148,7 +135,7 @@ impl Store {
             .context("a member has not told its users")
     }
 
-    async fn describe(&self, parts: DescribeRequest) -> Result<View> {
+    pub async fn describe(&self, parts: DescribeRequest) -> Result<View> {
         let mut details = calls::describe(
             &self.client,
             &DescribeRequest {
@@ -172,6 +159,11 @@ impl Store {
     }
 
     /// Fails unless the store has the state `old`.
+    pub async fn step(&self, old: StandbyState, step: Step) -> Result<StandbyState> {
+        self.set(old, next(old, step)?).await
+    }
+
+    /// Like [`Store::step`], but it can be repeated.
     pub async fn set(&self, old: StandbyState, new: StandbyState) -> Result<StandbyState> {
         self.set_at(old, new, 0).await
     }
@@ -188,6 +180,7 @@ impl Store {
             version: old.version,
             state: Some(new),
             revision,
+            raised_state: None,
         };
         calls::set_standby(&self.client, request)
             .await
@@ -211,7 +204,8 @@ impl Store {
     pub async fn ensure_is_only_store(&self, flag: &str) -> Result<()> {
         let others = self.client.stores().list().await.context(self.role)?;
         ensure!(
-            others.is_empty(),
+            // During a refill, the list has the new data of the default store.
+            others.iter().all(|other| other.settings.name == DEFAULT),
             "{} has several stores; choose one with {flag}, which can be `default`",
             self.role
         );

@@ -1,45 +1,51 @@
 //! `migrate switch`: fences the source, copies the rest, and opens the standby.
 
+mod command;
 mod finish;
 mod guard;
 mod prepare;
+mod signals;
 mod stop;
+mod undo;
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Error, Result, anyhow, bail, ensure};
+use anyhow::{Context as _, Error, Result, anyhow, bail};
 use clap::Args;
 use futures::future::try_join;
 use mainstay_client::migration::Failure;
 use mainstay_proto::admin::{StandbyState, standby_state::Phase};
+use mainstay_proto::phases::Step;
 use tokio::time::{Instant, timeout};
 
+use self::command::Processes;
 pub use self::finish::finish_earlier;
 use self::finish::retire;
 use self::prepare::{Prepared, prepare};
+use self::signals::Signals;
+use self::stop::Stop;
 use crate::check::Accepted;
 use crate::etcd::Members;
 use crate::fence::Fence;
 use crate::follower::Follower;
 use crate::leases::Ttls;
 use crate::report::{Waiting, failure, retry, say};
-use crate::store::{changed, digest};
+use crate::store::{digest, next};
 use crate::{Scratch, SourceFlags, Target};
 
 /// Nobody expects a fence long after the command has begun to wait.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 /// For a look at a cluster that the outcome does not depend on.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
-const LIFT_TIMEOUT: Duration = Duration::from_secs(30);
+const MAY_BE_OPEN: &str =
+    "the standby may have opened; keep the source fenced until `migrate status` tells";
 const STILL_FENCED: &str = "the standby is not open, and the source may be fenced; run `migrate switch` again, or `migrate cancel`";
-const UNWATCHED: &str = "an earlier switch has copied everything, but has not seen the source stop. Start the source, which stays fenced, and switch again. Or, if nobody has lifted the fence or changed users since, run `migrate open`";
+const UNWATCHED: &str = "an earlier switch has copied everything, but has not seen the source stop. Start the source, which stays fenced, and switch again. Or, if nobody has lifted the fence or changed users since, run `migrate open --force --keep-revision`";
 
 #[derive(Debug, Args)]
 pub struct SwitchOptions {
-    /// A shell command that runs while the source is fenced. It must stop each member of etcd for good, best with SIGKILL,
-    /// and fail unless it has. It gets no input, and can move a load balancer. Without it, you are asked to stop etcd.
-    #[arg(long, value_name = "COMMAND")]
-    stop_command: Option<String>,
+    #[command(flatten)]
+    stop: Stop,
     /// Lifts the fence again if the last changes are not copied after this time.
     #[arg(long, value_name = "SECONDS", default_value_t = 15, value_parser = clap::value_parser!(u32).range(1..))]
     copy_timeout: u32,
@@ -85,13 +91,12 @@ pub async fn switch(from: &SourceFlags, target: &Target, options: &SwitchOptions
         members,
         options,
         states: vec![before],
-        claim: StandbyState {
-            fence: number,
-            endpoints: if is_etcd { endpoints } else { 0 },
-            ..before
-        },
     };
-    let claimed = timeout(CATCH_UP_TIMEOUT, switch.enter(Phase::Switching, 0)).await;
+    let claim = Step::Claim {
+        fence: number,
+        endpoints: if is_etcd { endpoints } else { 0 },
+    };
+    let claimed = timeout(CATCH_UP_TIMEOUT, switch.enter(claim, 0)).await;
     claimed.context("the target has no quorum")??;
     switch.run().await
 }
@@ -99,8 +104,6 @@ pub async fn switch(from: &SourceFlags, target: &Target, options: &SwitchOptions
 struct Switch<'a> {
     follower: &'a Follower,
     fence: Fence<'a>,
-    /// What all states of this switch have in common.
-    claim: StandbyState,
     /// `None` if the source is Mainstay.
     members: Option<Members>,
     options: &'a SwitchOptions,
@@ -115,8 +118,9 @@ impl Switch<'_> {
         self.states.last().copied().unwrap_or_default()
     }
 
-    async fn enter(&mut self, phase: Phase, revision: i64) -> Result<()> {
-        let (old, new) = (self.state(), changed(self.claim, phase));
+    async fn enter(&mut self, step: Step, revision: i64) -> Result<()> {
+        let old = self.state();
+        let new = next(old, step)?;
         self.states.push(new);
         retry(|| self.follower.standby.set_at(old, new, revision))
             .await
@@ -128,10 +132,11 @@ impl Switch<'_> {
     /// Steps 2 to 5.
     async fn run(&mut self) -> Result<()> {
         let follower = self.follower;
+        let mut signals = Signals::catch()?;
         let began = Instant::now();
         let copied = timeout(
             Duration::from_secs(self.options.copy_timeout.into()),
-            follower.beside(self.fence_and_copy()),
+            signals.beside(follower.beside(self.fence_and_copy())),
         )
         .await;
         let revision = match copied.unwrap_or_else(|_| {
@@ -140,9 +145,10 @@ impl Switch<'_> {
             ))
         }) {
             Ok(revision) => revision,
-            Err(error) => bail!("{error:#}. {}", self.undo().await),
+            Err(error) => bail!("{error:#}. {}", self.undo_copy().await),
         };
-        self.stop_and_open(revision).await?;
+        self.stop(revision, &mut signals).await?;
+        self.open(revision, &mut signals).await?;
         say(format_args!(
             "the standby has opened at revision {revision}; writes paused for {:.2} s",
             began.elapsed().as_secs_f64()
@@ -171,14 +177,17 @@ impl Switch<'_> {
             .await
             .map_err(explain_change)?;
         // The new version keeps out the leases that any command has read before the fence.
-        self.enter(Phase::Switching, 0).await?;
+        self.enter(Step::Hold, 0).await?;
 
         say("step 3 of 5: copying the last changes");
         let revision = follower.catch_up().await?;
         tokio::try_join!(
             follower.copy_leases(Ttls::OfNewLeases),
             follower.copy_compaction(),
-            retry(|| follower.compare_users())
+            async {
+                while retry(|| follower.users.compare_if_written()).await? {}
+                Ok(())
+            }
         )?;
         if let (Fence::Alarm { etcd, .. }, Some(members)) = (&self.fence, &self.members) {
             members
@@ -195,68 +204,34 @@ impl Switch<'_> {
                 bail!(reason);
             }
         }
-        self.enter(Phase::Complete, guard::expected(revision))
-            .await?;
+        self.enter(Step::Finish, guard::expected(revision)).await?;
         Ok(revision)
     }
 
-    /// This command has not opened the standby, so it can lift its fence even if the target is down. Returns what happened.
-    async fn undo(&self) -> String {
-        if let Ok(Ok(view)) = timeout(LOOK_TIMEOUT, self.follower.standby.view()).await
-            && view.state.phase() != Phase::Following
-            && !self.states.contains(&view.state)
-        {
-            return "Another command has taken over; see `migrate status`".to_owned();
-        }
-        let (lifted, ()) = tokio::join!(
-            timeout(LIFT_TIMEOUT, retry(|| self.fence.lift())),
-            self.step_back(Phase::Following)
-        );
-        match lifted {
-            Ok(Ok(())) => "The switch is cancelled, and the fence is lifted".to_owned(),
-            Ok(Err(error)) => {
-                format!("The source may still be fenced; run `migrate cancel`: {error:#}")
-            }
-            Err(_) => "The source does not answer, and may still be fenced; run `migrate cancel`"
-                .to_owned(),
-        }
-    }
-
-    /// Takes back the claim that the standby is complete, unless another command has changed it.
-    async fn step_back(&self, phase: Phase) {
-        let standby = &self.follower.standby;
-        let change = async {
-            let state = standby.view().await?.state;
-            if self.states.contains(&state) {
-                standby.set(state, changed(self.claim, phase)).await?;
-            }
-            anyhow::Ok(())
-        };
-        if let Err(error) = change.await {
-            say(format_args!(
-                "note: the standby may lack changes, whatever `migrate status` says: {error:#}"
-            ));
-        }
-    }
-
-    async fn stop_and_open(&mut self, revision: i64) -> Result<()> {
+    async fn stop(&mut self, revision: i64, signals: &mut Signals) -> Result<()> {
         say("step 4 of 5: stopping the source");
-        let (complete, serving) = (self.state(), changed(self.claim, Phase::Serving));
         let clients = self
             .members
             .as_ref()
             .map(|members| (members.clients.clone(), members.roster.clone()));
-        let stopped = stop::stop(self.options.stop_command.as_deref(), self.members.as_mut());
-        match guard::beside(self.follower, &self.fence, clients, revision, stopped).await {
-            Ok(stopped) => stopped.context(STILL_FENCED)?,
-            Err(breach) => {
-                self.step_back(Phase::Switching).await;
-                bail!(
-                    "the standby stays closed: {breach:#}. First start what was stopped of the source, and run `migrate cancel`"
-                );
-            }
-        }
+        let mut processes = Processes::default();
+        let stopped = signals.beside(self.options.stop.run(&mut processes, self.members.as_mut()));
+        let guarded = guard::beside(self.follower, &self.fence, clients, revision, stopped).await;
+        let is_breach = guarded.is_err();
+        let finish = async {
+            guarded??;
+            self.compare_clients().await?;
+            processes.release().await
+        };
+        let Err(error) = finish.await else {
+            return Ok(());
+        };
+        say("step 4 has failed; looking whether the fence can be lifted");
+        processes.kill().await.context(STILL_FENCED)?;
+        bail!("{error:#}. {}", self.undo_stop(is_breach).await?)
+    }
 
+    async fn compare_clients(&self) -> Result<()> {
         if let Fence::Closed { store, .. } = self.fence
             && let Ok(Ok((source, standby))) = timeout(
                 LOOK_TIMEOUT,
@@ -265,10 +240,15 @@ impl Switch<'_> {
             .await
             && let Some(reason) = self.options.accepted.of_clients(&source, &standby)
         {
-            bail!("{STILL_FENCED}: {reason}");
+            bail!(reason);
         }
+        Ok(())
+    }
 
+    async fn open(&mut self, revision: i64, signals: &mut Signals) -> Result<()> {
         say("step 5 of 5: opening the standby");
+        let complete = self.state();
+        let serving = next(complete, Step::Open)?;
         let mut waiting = Waiting::default();
         while let Err(error) = self
             .follower
@@ -277,12 +257,16 @@ impl Switch<'_> {
             .await
         {
             waiting.after(error).await.map_err(explain_change)?;
-            if let Some(members) = &mut self.members {
-                ensure!(
-                    members.running().await.is_empty(),
-                    "etcd runs again, and the standby may have opened; keep etcd fenced until `migrate status` tells"
-                );
-            }
+            let is_still_stopped = async {
+                match &mut self.members {
+                    Some(members) => self.options.stop.ensure_stopped(members).await,
+                    None => Ok(()),
+                }
+            };
+            signals
+                .beside(is_still_stopped)
+                .await
+                .context(MAY_BE_OPEN)?;
         }
         Ok(())
     }

@@ -2,4 +2,5 @@
 
 pub(crate) mod frozen_store;
 pub(crate) mod load;
+mod refill;
 pub(crate) mod snapshot;

@@ -11,7 +11,9 @@
 #![allow(clippy::all)]
 
 mod archive;
+pub mod error_code;
 mod migration;
+pub mod phases;
 mod secret;
 
 pub mod mvccpb {

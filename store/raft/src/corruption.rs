@@ -74,7 +74,7 @@ impl CorruptionChecker {
     }
 
     /// Compares the keys at the latest revision.
-    async fn compare_latest(&self, tenant: &Tenant) -> HashComparison {
+    pub async fn compare_latest(&self, tenant: &Tenant) -> HashComparison {
         let request = self.request_latest(tenant);
         let first = self.compare(request).await;
         if !first.lacks_revision() {

@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use mainstay_apply::{AppliedState, Applier, Waiters};
-use mainstay_mvcc::Store;
 use mainstay_wal::Wal;
 use tokio_util::sync::CancellationToken;
 
@@ -61,7 +60,6 @@ pub struct Settings {
 /// The parts that the server opens for the member.
 pub struct Parts {
     pub wal: Wal,
-    pub store: Store,
     pub applier: Applier,
     pub applied_state: AppliedState,
     pub waiters: Waiters,

@@ -97,13 +97,12 @@ impl Member {
                 ..TenantOptions::default()
             },
         };
-        let applier = Applier::open(options, store.clone(), store_writer, waiters.clone())?;
+        let applier = Applier::open(options, store, store_writer, waiters.clone())?;
         let state = applier.applied_state();
         let mut dialler = Dialler::new(Resolver::system()?, None, settings.election_timeout);
         dialler.simulated = Some(Arc::new(interface));
         let parts = Parts {
             wal: wal.clone(),
-            store,
             applier,
             applied_state: state.clone(),
             waiters,

@@ -1,14 +1,17 @@
 //! Live migration: the pages of the manual, a real API server, bad input, and what a standby does to other features.
 //! `mainstay-chaos migrate` has the histories with faults.
 
+mod clients;
 mod control_plane;
 mod fence;
 mod following;
 mod hosts;
 mod late;
 mod pages;
+mod refills;
 mod refusals;
 mod scene;
+mod stops;
 
 use std::path::Path;
 
@@ -54,6 +57,29 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
             "a compacted last revision",
             following::compacted_last_revision,
         ),
+        case(
+            "a stop command that fails, hangs or is interrupted",
+            stops::failures,
+        ),
+        case("a lost route to etcd", stops::lost_route),
+        case(
+            "a load balancer among the URLs of etcd",
+            stops::advertised_balancer,
+        ),
+        case("the stop commands of the manual", stops::of_the_manual),
+        case("a closed cluster holds no client", clients::closed_copy),
+        case("the clients of deleted stores", clients::deleted_stores),
+        case("a forced opening ends the watches", clients::forced_open),
+        case("what clients will meet", clients::warnings),
+        case("a cluster is filled anew", refills::cluster),
+        case("a store is filled anew", refills::store),
+        release::with_server(
+            release::PREVIOUS,
+            case(
+                "a standby of the previous release",
+                refills::of_previous_release,
+            ),
+        ),
         case("a full standby", following::full),
         case("a member that was away", following::member_away),
     ];
@@ -79,6 +105,7 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
                 "changes that no revision shows",
                 fence::hidden_changes,
             ),
+            with_etcd(version, "writes to users", refills::users),
             with_etcd(version, "alarms during a switch", fence::alarms),
             with_etcd(version, "an etcd that ends slowly", fence::slow_end),
         ]);

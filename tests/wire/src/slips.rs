@@ -35,6 +35,10 @@ pub fn cases(_: &Flags) -> Vec<Case> {
         )
     };
     vec![
+        case(
+            "an import with a leftover --force-new-cluster",
+            before_import::forced_start,
+        ),
         one_is_off(Beginning::SameBackup),
         release::with_server(release::PREVIOUS, one_is_off(Beginning::EarlierRelease)),
         case(

@@ -5,9 +5,10 @@ use crate::view::ClusterView;
 
 /// Each format after the first, and the first series of which every build knows it. The last builds of 0.1 know format 2,
 /// but their version does not say so.
-const FORMATS: [(u32, Series); 2] = [
+const FORMATS: [(u32, Series); 3] = [
     (2, Series { major: 0, minor: 2 }),
     (3, Series { major: 0, minor: 2 }),
+    (4, Series { major: 0, minor: 3 }),
 ];
 
 /// The newest format that a member reports.
@@ -24,7 +25,8 @@ pub(super) fn newer_in_use(view: &ClusterView<'_>, earlier: Series) -> Option<St
     (used > known && !serves_with(view, earlier)).then(|| {
         format!(
             "the cluster uses format {used}, and the earlier version may know only format {known}. Stores need format 2, \
-             even after they are deleted. A standby needs format 3, even after it has opened"
+             even after they are deleted. A standby needs format 3, even after it has opened, and format 4 after a refill \
+             or a forced opening"
         )
     })
 }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use http::{Extensions, HeaderMap, HeaderName};
-use mainstay_apply::{DEFAULT_STORE_NAME, Tenant, Tenants};
+use mainstay_apply::{DEFAULT_STORE_NAME, FormerStore, Tenant, Tenants};
+use mainstay_mvcc::Format;
 use mainstay_threads::Owner;
 use tonic::Status;
 
@@ -25,7 +26,7 @@ impl Context {
         let tenants = self.applied_state.tenants();
         let tenant = tenants.of_client(common_name).clone();
         if tenant.is_default() {
-            return self.clone();
+            return self.of_default_client(&tenants, common_name);
         }
         let mut stores = self.stores.lock();
         if !stores.contains_key(&tenant.id) {
@@ -53,7 +54,47 @@ impl Context {
             response_limits: ResponseLimits::new(self.pools.responses.clone(), owner),
             share: Some(share),
             is_visit: false,
+            former: None,
         })
+    }
+
+    fn of_default_client(self: &Arc<Self>, tenants: &Tenants, common_name: &str) -> Arc<Context> {
+        if tenants.format == Format::First {
+            return self.clone();
+        }
+        let former = tenants.former_store(common_name).unwrap_or_else(|error| {
+            tracing::error!(%error, "cannot read whether a client has had a store");
+            Some(FormerStore::Standby)
+        });
+        Arc::new(Context {
+            former: former.map(|store| (common_name.into(), store)),
+            ..Context::clone(self)
+        })
+    }
+
+    /// False if the certificate selects another store, or has done so.
+    pub fn is_host(&self) -> bool {
+        self.tenant.is_default() && self.former_store().is_none()
+    }
+
+    fn former_store(&self) -> Option<FormerStore> {
+        let (name, store) = self.former.as_ref()?;
+        self.logins
+            .registry()
+            .user(name)
+            .is_none()
+            .then_some(*store)
+    }
+
+    /// Why this client gets no keys, leases or users here. The client of a deleted store reaches the default store only as a
+    /// user with its name.
+    pub fn refusal(&self) -> Option<Error> {
+        match self.former_store() {
+            _ if self.tenant.is_standby() => Some(Error::Standby),
+            Some(FormerStore::Standby) => Some(Error::Standby),
+            Some(FormerStore::Served) => Some(Error::PermissionDenied),
+            None => None,
+        }
     }
 
     /// Returns when this common name selects another store than that of this context.

@@ -60,6 +60,7 @@ impl From<StoreRefusal> for Error {
             StoreRefusal::Changed => Error::StoreChanged,
             StoreRefusal::Deleted => Error::StoreDeleted,
             StoreRefusal::Damaged => Error::DamagedBackup,
+            StoreRefusal::NoRefill => Error::NoRefill,
             StoreRefusal::Standby => Error::Standby,
             StoreRefusal::Switching => Error::StoreSwitching,
             StoreRefusal::Diverged => Error::StandbyDiverged,

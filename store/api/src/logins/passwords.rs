@@ -12,6 +12,7 @@ use rand::rngs::OsRng;
 use zeroize::Zeroizing;
 
 use super::hashing_queues::{HashingQueue, HashingQueues};
+use super::right_passwords::{Match, RightPasswords};
 use crate::error::Error;
 use crate::limits::{HASHING_NICENESS, HASHING_THREADS, PASSWORD_BYTES};
 
@@ -44,6 +45,7 @@ pub struct Passwords {
     owner: Owner,
     /// The queue for hashing the new passwords that root sets.
     new_passwords: Arc<HashingQueue>,
+    right: RightPasswords,
 }
 
 /// How many passwords are hashed at the same time: at most one per two cores.
@@ -70,6 +72,7 @@ impl Passwords {
             slots: FairPool::new(threads()),
             owner: Owner::Host,
             new_passwords: HashingQueues::new(1).queue(),
+            right: RightPasswords::default(),
         }
     }
 
@@ -81,6 +84,7 @@ impl Passwords {
             slots: self.slots.clone(),
             owner,
             new_passwords: HashingQueues::new(1).queue(),
+            right: RightPasswords::default(),
         }
     }
 
@@ -122,15 +126,27 @@ impl Passwords {
             return Ok(false);
         }
         let algorithm = self.algorithm;
+        let candidate = Match::of(hash.as_deref().unwrap_or_default(), &password);
+        if self.right.contains(candidate) {
+            return Ok(true);
+        }
         let _turn = queue.wait().await?;
-        self.run(move || match hash {
-            Some(hash) => matches(&password, &hash),
-            None => {
-                drop(hash_with_salt(algorithm, &password, UNKNOWN_USER_SALT));
-                Ok(false)
-            }
-        })
-        .await?
+        if self.right.contains(candidate) {
+            return Ok(true);
+        }
+        let is_right = self
+            .run(move || match hash {
+                Some(hash) => matches(&password, &hash),
+                None => {
+                    drop(hash_with_salt(algorithm, &password, UNKNOWN_USER_SALT));
+                    Ok(false)
+                }
+            })
+            .await??;
+        if is_right {
+            self.right.insert(candidate);
+        }
+        Ok(is_right)
     }
 
     /// Runs CPU-intensive work of a login on the threads for hashing.

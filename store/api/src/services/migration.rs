@@ -1,15 +1,20 @@
 //! The Migration service: describes, fills, opens and closes standbys for `mainstay migrate`.
 
+pub mod followers;
+mod members;
+
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use mainstay_apply::{Quota, Tenant, limit};
+use mainstay_intent::revision_after_restore;
 use mainstay_mvcc::{Format, Store, work};
 use mainstay_proto::admin::{
     CheckRequest, CheckResponse, DescribeRequest, DescribeResponse, ExportClosedRequest,
-    GrantedLease, MigrationResponse, ReplayRequest, SetStandbyRequest, Users, standby_state::Phase,
+    GrantedLease, LargestKey, MigrationResponse, ReplayRequest, SetStandbyRequest, Users,
+    standby_state::Phase,
 };
-use mainstay_proto::entry::{Replay, command::Body, store_change::Change};
+use mainstay_proto::entry::{OpenRaised, Replay, command::Body, store_change::Change};
 use mainstay_snapshot::{Auth, Content};
 use tonic::Status;
 
@@ -44,7 +49,21 @@ pub async fn describe(
         true => Some(context.visiting(tenant.clone()).scan(read_users).await?),
         false => None,
     };
+    let largest_key = match request.with_largest_key {
+        true => Some(
+            context
+                .visiting(tenant.clone())
+                .scan(find_largest_key)
+                .await?,
+        ),
+        false => None,
+    };
+    if request.as_follower {
+        followers::record(&context, &tenant).await?;
+    }
     Ok(DescribeResponse {
+        members: members::describe(&context, &tenant, &request).await,
+        largest_key,
         users,
         header: Some(context.header()),
         state: Some(state),
@@ -57,6 +76,14 @@ pub async fn describe(
             .collect(),
         lag_milliseconds: lag(&tenant).map_or(-1, |lag| lag.as_millis() as i64),
         argon2_users: registry.user_names_by_hash(b"$argon2"),
+    })
+}
+
+fn find_largest_key(store: &Store) -> Result<LargestKey, Status> {
+    let (key, bytes) = store.largest_key();
+    Ok(LargestKey {
+        key: key.into(),
+        bytes,
     })
 }
 
@@ -120,6 +147,7 @@ pub async fn check(context: Arc<Context>, request: CheckRequest) -> Result<Check
         free_bytes: room - size,
         max_request_bytes: context.limits.request_bytes as u64,
         max_txn_ops: context.limits.txn_ops as u64,
+        compacts: Some(context.limits.compacts),
     })
 }
 
@@ -143,21 +171,50 @@ pub async fn set_standby(
     metadata: RequestMetadata,
     request: SetStandbyRequest,
 ) -> Result<MigrationResponse, Status> {
-    if !request
-        .state
-        .is_some_and(|state| Phase::is_valid(state.phase) && state.version != request.version)
-    {
+    let (state, is_raised) = match (request.state, request.raised_state) {
+        (Some(state), None) => (state, false),
+        (None, Some(state)) if !state.is_standby() && request.revision == 0 => (state, true),
+        _ => return Err(Error::InvalidStandbyState.into()),
+    };
+    if !Phase::is_valid(state.phase) || state.version == request.version {
         return Err(Error::InvalidStandbyState.into());
     }
+    let request = SetStandbyRequest {
+        state: Some(state),
+        raised_state: None,
+        ..request
+    };
     stores::require_format(&context, Format::Standbys).await?;
     let tenant = find(&context, request.store)?;
+    let old = tenant.standby();
     // A refusal must not put a command of the newer format into the log.
     if tenant.check_standby_change(&request).map_err(Error::from)? {
-        context
-            .propose(&metadata, stores::body(Change::SetStandby(request)), 0)
-            .await?;
+        if !old.can_enter(state.phase()) || (is_raised && !old.is_standby()) {
+            return Err(Error::InvalidStandbyState.into());
+        }
+        let change = match is_raised {
+            true => open_raised(&context, &tenant, request).await?,
+            false => Change::SetStandby(request),
+        };
+        context.propose(&metadata, stores::body(change), 0).await?;
     }
     Ok(respond(&context, &tenant))
+}
+
+/// After a disaster, a lost member must not keep the standby closed. If it returns with an older release, it stops before
+/// it stores the command.
+async fn open_raised(
+    context: &Context,
+    tenant: &Tenant,
+    request: SetStandbyRequest,
+) -> Result<Change, Status> {
+    let mut versions = context.node.ask_versions().await;
+    versions.0.retain(|_, answer| answer.is_some());
+    stores::check_format(context, &versions, Format::Refills)?;
+    Ok(Change::OpenRaised(OpenRaised {
+        request: Some(request),
+        revision: revision_after_restore(tenant.store().revision(), SystemTime::now()),
+    }))
 }
 
 pub async fn replay(

@@ -13,11 +13,11 @@ use mainstay_proto::admin::{
 };
 use mainstay_proto::entry::{StoreChange, StoreRow, command::Body, store_change::Change};
 use mainstay_proto::etcdserverpb::{AlarmRequest, AlarmType, alarm_request::AlarmAction};
-use mainstay_raft::FormatError;
+use mainstay_raft::{ClusterVersions, FormatError};
 use tonic::Status;
 
 pub use self::restore::{cancel_abandoned_restores, cancel_interrupted_restores, restore};
-use super::{kv::wrong_outcome, maintenance::alarm_name};
+use super::{kv::wrong_outcome, maintenance::alarm_name, migration::followers};
 use crate::context::Context;
 use crate::error::Error;
 use crate::limits::{
@@ -144,23 +144,31 @@ pub async fn require_format(context: &Context, format: Format) -> Result<(), Sta
     if context.applied_state.tenants().format >= format {
         return Ok(());
     }
-    let feature = if format == Format::Standbys {
-        "standbys"
-    } else {
-        "stores"
+    check_format(context, &context.node.ask_versions().await, format)
+}
+
+pub fn check_format(
+    context: &Context,
+    versions: &ClusterVersions,
+    format: Format,
+) -> Result<(), Status> {
+    // The commands of 0.2 read these texts.
+    let feature = match format {
+        Format::First | Format::Stores => "stores",
+        Format::Standbys => "standbys",
+        Format::Refills => "refills and raised revisions",
     };
-    let versions = context.node.ask_versions().await;
     versions.require_format(format as u32).map_err(|error| {
         let name = context
             .applied_state
             .attributes(error.member())
             .unwrap_or_default()
             .name;
-        let need = match error {
-            FormatError::TooOld { .. } => "a newer release on",
-            FormatError::Unknown { .. } => "an answer from",
+        let (refusal, need) = match error {
+            FormatError::TooOld { .. } => (Error::MemberTooOld, "a newer release on"),
+            FormatError::Unknown { .. } => (Error::MemberSilent, "an answer from"),
         };
-        Status::failed_precondition(format!("mainstay: {feature} need {need} {name:?}: {error}"))
+        refusal.with_text(format!("mainstay: {feature} need {need} {name:?}: {error}"))
     })
 }
 
@@ -198,6 +206,14 @@ async fn propose(
         _ => Format::Stores,
     };
     require_format(context, format).await?;
+    commit(context, metadata, change).await
+}
+
+async fn commit(
+    context: &Context,
+    metadata: &RequestMetadata,
+    change: Change,
+) -> Result<StoreRow, Status> {
     match context.propose(metadata, body(change), 0).await? {
         Outcome::Store(row) => Ok(*row),
         _ => Err(wrong_outcome("change of stores")),
@@ -250,6 +266,7 @@ pub fn describe(tenant: &Tenant, limits: &ReachedLimits<'_>) -> Store {
         loading: row.restored_by != 0,
         standby: tenant.is_standby(),
         switching: tenant.standby().is_switching(),
+        followed: followers::is_followed(tenant),
         revision: stats.revision,
         bytes: store.logical_bytes(),
         keys: keys.unwrap_or(stats.keys),

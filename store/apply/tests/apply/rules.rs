@@ -411,13 +411,13 @@ fn an_entry_that_is_out_of_order_or_undecodable_stops_apply() {
         harness.applier.apply(&[repeated_index]),
         Err(Error::Gap { .. })
     ));
-    let unknown_format = EntryPayload::Command(Bytes::from_static(&[0x08, 0x04]));
+    let unknown_format = EntryPayload::Command(Bytes::from_static(&[0x08, 0x05]));
     let result = harness.applier.apply(&[CommittedEntry {
         payload: unknown_format,
         ..next
     }]);
     assert!(
-        matches!(result, Err(Error::UnknownFormat { format: 4, .. })),
+        matches!(result, Err(Error::UnknownFormat { format: 5, .. })),
         "{result:?}"
     );
 }

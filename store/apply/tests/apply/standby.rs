@@ -1,6 +1,6 @@
 //! A standby takes only replays that continue its history.
 
-use mainstay_apply::StoreRefusal::{Changed, Diverged, Standby};
+use mainstay_apply::StoreRefusal::{Changed, Diverged, NoRefill, Standby};
 use mainstay_mvcc::Format;
 use mainstay_proto::admin::{
     GrantedLease, ReplayRequest, SetStandbyRequest, StandbyState, standby_state::Phase,
@@ -24,6 +24,7 @@ fn set(version: u64, phase: Phase, revision: i64) -> Body {
             version,
             state,
             revision,
+            raised_state: None,
         })),
     })
 }
@@ -176,4 +177,71 @@ fn a_full_standby_takes_deletes_and_raises_no_alarm() {
         (mainstay_apply::ApplyError::NoSpace, 4)
     );
     assert_eq!(store.applied_state.alarms(), []);
+}
+
+fn change(change: Change) -> Body {
+    Body::StoreChange(StoreChange {
+        change: Some(change),
+    })
+}
+
+#[test]
+fn a_raised_opening_keeps_the_keys_and_is_not_repeated() {
+    let open = |revision| {
+        let state = Some(StandbyState {
+            version: 2,
+            ..StandbyState::default()
+        });
+        let request = Some(SetStandbyRequest {
+            version: 1,
+            state,
+            ..SetStandbyRequest::default()
+        });
+        change(Change::OpenRaised(entry::OpenRaised { request, revision }))
+    };
+    let mut store = standby();
+    let before = store.records();
+    store.ok(open(1 << 40));
+    store.ok(open(1 << 41));
+    let mut store = store.reopen(0);
+    assert_eq!(store.records(), before);
+    assert_eq!(store.applied_state.store().compact_revision(), 1 << 40);
+    assert_eq!(store.applied_state.tenants().format, Format::Refills);
+    store.ok(put("a", "1"));
+    assert_eq!(store.revision(), (1 << 40) + 1);
+}
+
+#[test]
+fn a_refill_replaces_the_data_only_at_its_end_and_only_of_a_standby_that_follows() {
+    let mut store = standby();
+    store.ok(change(Change::BeginRefill(entry::BeginRefill {})));
+    let mut store = store.reopen(0);
+    let id = store.applied_state.tenants().loading().next().unwrap().id;
+    for (version, phase) in (1..).zip([
+        Phase::Switching,
+        Phase::Complete,
+        Phase::Serving,
+        Phase::Closed,
+    ]) {
+        store.ok(set(version, phase, 0));
+        for refused in [
+            Change::BeginRefill(entry::BeginRefill {}),
+            Change::FinishRefill(id),
+        ] {
+            assert_eq!(store.expect_refusal(change(refused)), NoRefill.into());
+        }
+    }
+    assert_eq!((store.revision(), store.leases.count()), (3, 1));
+    store.ok(set(5, Phase::Following, 0));
+    store.ok(change(Change::FinishRefill(id)));
+    assert_eq!((store.revision(), store.leases.count()), (1, 0));
+    let mut store = store.reopen(0);
+    assert_eq!(
+        (
+            store.revision(),
+            store.applied_state.tenants().all().count()
+        ),
+        (1, 1)
+    );
+    assert_eq!(store.expect_refusal(put("a", "1")), Standby.into());
 }

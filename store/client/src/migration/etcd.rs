@@ -6,8 +6,8 @@ use mainstay_proto::authpb::Permission;
 use mainstay_proto::etcdserverpb::auth_client::AuthClient;
 use mainstay_proto::etcdserverpb::lease_client::LeaseClient;
 use mainstay_proto::etcdserverpb::{
-    AuthRoleGetRequest, AuthStatusRequest, LeaseLeasesRequest, LeaseRevokeRequest, RangeRequest,
-    ResponseHeader,
+    AuthRoleGetRequest, AuthStatusRequest, LeaseLeasesRequest, LeaseRevokeRequest,
+    LeaseTimeToLiveRequest, RangeRequest, ResponseHeader,
 };
 use tonic::{Code, Response, Status};
 
@@ -114,4 +114,16 @@ pub async fn lease_ids(client: &Client) -> Result<Vec<i64>, Error> {
         }
     };
     client.call("LeaseLeases", CallKind::Read, send).await
+}
+
+pub async fn keys_of_lease(client: &Client, id: i64) -> Result<Vec<Bytes>, Error> {
+    let send = |channel| async move {
+        let mut stub = LeaseClient::new(channel).max_decoding_message_size(usize::MAX);
+        stub.lease_time_to_live(LeaseTimeToLiveRequest { id, keys: true })
+            .await
+    };
+    Ok(client
+        .call("LeaseTimeToLive", CallKind::Read, send)
+        .await?
+        .keys)
 }

@@ -1,8 +1,11 @@
 //! Tells whether an etcd runs at one URL. It needs neither a login nor a quorum.
 
+use std::error::Error as _;
+use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::TokioExecutor;
@@ -13,15 +16,15 @@ use mainstay_proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchRespon
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Streaming};
+use tonic::{Code, Status, Streaming};
 use tower::BoxError;
 
 use crate::calls::status_text;
-use crate::client::Builder;
+use crate::client::{Builder, Client};
 use crate::endpoint::{Address, Dialler};
 use crate::error::Error;
 
-/// A machine that is silent for this time, and refuses no connection either, counts as turned off.
+/// A member that runs answers within this time.
 const SILENCE: Duration = Duration::from_secs(1);
 const METRICS_BYTES_MAX: usize = 16 << 20;
 
@@ -31,11 +34,60 @@ pub struct Identity {
     pub member: u64,
 }
 
+/// What a URL shows of etcd.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sign {
+    Answers,
+    /// Its stream is open and its port takes connections, but it answers nothing.
+    Hangs,
+    /// Its stream has not ended, as behind a lost route. Or its port takes connections and answers nothing, like a proxy, or an
+    /// etcd that starts.
+    Silent,
+    /// The other side has ended the stream, and no new connection reaches an etcd.
+    Gone,
+}
+
+/// Whether any endpoint takes a connection, however slow its process is.
+pub async fn is_listening(client: &Client) -> bool {
+    let dialler = Dialler {
+        tls: None,
+        resolver: None,
+        timeout: SILENCE,
+    };
+    let addresses = client
+        .calls()
+        .endpoints()
+        .iter()
+        .flat_map(|text| Address::parse(text, false));
+    join_all(addresses.map(|address| dialler.clone().dial_in_time(address)))
+        .await
+        .iter()
+        .any(Result::is_ok)
+}
+
+/// Whether our own system has given up the connection. That says nothing about the other side.
+fn is_given_up(status: &Status) -> bool {
+    use io::ErrorKind::{HostUnreachable, NetworkDown, NetworkUnreachable, TimedOut};
+    std::iter::successors(status.source(), |error| (*error).source())
+        .filter_map(|error| {
+            error
+                .downcast_ref::<io::Error>()
+                .or_else(|| error.downcast_ref::<h2::Error>()?.get_io())
+        })
+        .any(|error| {
+            matches!(
+                error.kind(),
+                HostUnreachable | NetworkDown | NetworkUnreachable | TimedOut
+            )
+        })
+}
+
 pub struct Presence {
     dialler: Dialler,
     address: Address,
     /// After SIGTERM, etcd takes no new connection, but renews leases on its open streams for several seconds.
     stream: Option<(mpsc::Sender<WatchRequest>, Streaming<WatchResponse>)>,
+    is_given_up: bool,
 }
 
 /// A watch of an empty range, which a member refuses at once.
@@ -58,6 +110,7 @@ impl Presence {
             dialler,
             address,
             stream: None,
+            is_given_up: false,
         })
     }
 
@@ -89,14 +142,18 @@ impl Presence {
         })
     }
 
-    /// Whether an etcd answers, or a process holds its connections without an answer. False if the URL now leads to Mainstay.
-    pub async fn is_running(&mut self) -> bool {
+    /// A URL that now leads to Mainstay reaches no etcd.
+    pub async fn look(&mut self) -> Sign {
         let (dialler, address) = (&self.dialler, &self.address);
         let on_old_stream = async {
             let Some((sender, responses)) = &mut self.stream else {
                 return false;
             };
-            sender.send(ping()).await.is_ok() && matches!(responses.message().await, Ok(Some(_)))
+            // If this fails, the responses say why.
+            drop(sender.try_send(ping()));
+            let response = responses.message().await;
+            self.is_given_up |= response.as_ref().is_err_and(is_given_up);
+            matches!(response, Ok(Some(_)))
         };
         let on_new_connection = async {
             let Ok(channel) = dialler.connect(address.clone()).await else {
@@ -112,18 +169,23 @@ impl Presence {
             timeout(SILENCE, on_new_connection),
             timeout(SILENCE, dialler.dial_socket(address))
         );
-        let is_silent = old.is_err() || new.is_err();
-        old == Ok(true) || new == Ok(true) || (is_silent && matches!(socket, Ok(Ok(_))))
+        match (old, new, matches!(socket, Ok(Ok(_)))) {
+            (Ok(true), _, _) | (_, Ok(true), _) => Sign::Answers,
+            (Err(_), Err(_), true) => Sign::Hangs,
+            (Err(_), _, _) | (_, Err(_), true) => Sign::Silent,
+            _ if self.is_given_up => Sign::Silent,
+            _ => Sign::Gone,
+        }
     }
 
-    /// The page `/metrics`. The error is the reason.
-    pub async fn metrics(&self) -> Result<String, String> {
-        let page = timeout(self.dialler.timeout, self.get_metrics()).await;
+    /// A page such as `/metrics`. The error is the reason.
+    pub async fn page(&self, path: &str) -> Result<String, String> {
+        let page = timeout(self.dialler.timeout, self.get(path)).await;
         page.map_err(|error| error.to_string())?
             .map_err(|error| error.to_string())
     }
 
-    async fn get_metrics(&self) -> Result<String, BoxError> {
+    async fn get(&self, path: &str) -> Result<String, BoxError> {
         let io = self
             .dialler
             .clone()
@@ -139,12 +201,12 @@ impl Presence {
             let (mut sender, connection) = http2::handshake(TokioExecutor::new(), io).await?;
             tokio::spawn(connection);
             sender
-                .send_request(request("https://localhost/metrics")?)
+                .send_request(request(&format!("https://localhost{path}"))?)
                 .await?
         } else {
             let (mut sender, connection) = http1::handshake(io).await?;
             tokio::spawn(connection);
-            sender.send_request(request("/metrics")?).await?
+            sender.send_request(request(path)?).await?
         };
         if !response.status().is_success() {
             return Err(response.status().to_string().into());

@@ -18,6 +18,12 @@ pub struct Accepted {
     /// Switches although etcd has authentication, and no client of the store is one of its users.
     #[arg(long)]
     accept_password_clients: bool,
+    /// Switches although a member of the target does not answer.
+    #[arg(long)]
+    accept_degraded_target: bool,
+    /// Switches although a value is too large to be written again at the target.
+    #[arg(long)]
+    pub(super) accept_large_values: bool,
 }
 
 pub fn unreachable(members: &Members) -> Option<String> {
@@ -47,6 +53,13 @@ fn clients(view: &View) -> Option<BTreeSet<&String>> {
 }
 
 impl Accepted {
+    pub fn of_target(self, missing: Option<String>) -> Option<String> {
+        let missing = missing.filter(|_| !self.accept_degraded_target)?;
+        Some(format!(
+            "{missing}; start or replace them, or give `migrate switch` the flag --accept-degraded-target"
+        ))
+    }
+
     pub fn of_members(self, members: &Members) -> Option<String> {
         unreachable(members).filter(|_| !self.accept_unreachable_members)
     }

@@ -35,7 +35,7 @@ fn exceeds(amount: i64, limit: i64) -> bool {
     limit > 0 && amount >= limit
 }
 
-fn settings_of(view: &View) -> StoreSettings {
+pub fn settings_of(view: &View) -> StoreSettings {
     view.store.settings.clone().unwrap_or_default().into()
 }
 
@@ -57,7 +57,8 @@ impl Findings<'_> {
                 ..CheckRequest::default()
             })
             .await?;
-        let settings: StoreSettings = offer.settings.unwrap_or_default().into();
+        let settings: StoreSettings = offer.settings.clone().unwrap_or_default().into();
+        self.of_flags(&offer, &settings).await?;
         self.of_size(
             "the rest of the target's --quota-backend-bytes",
             bytes,
@@ -212,9 +213,18 @@ impl Findings<'_> {
         Ok(sample.count * (name_bytes as i64 + KEY_BYTES) * 5 / 4 + leases as i64 * LEASE_BYTES)
     }
 
-    /// Only a backup has the hashes of the passwords.
-    pub async fn of_users(&mut self, backup: &Backup, settings: &StoreSettings) -> Result<()> {
-        let users = backup.users()?;
+    /// The target takes a backup in requests. Only a backup has the hashes of the passwords.
+    pub async fn of_backup(&mut self, backup: &Backup, settings: &StoreSettings) -> Result<()> {
+        let offer = self.ask_target(CheckRequest::default()).await?;
+        self.of_largest_key(
+            &backup.largest_key()?,
+            &offer,
+            "delete that key and compact",
+        );
+        if self.target.name() == DEFAULT {
+            return Ok(());
+        }
+        let users = backup.users()?.users;
         for part in users.chunks(HASHES_PER_CALL) {
             let password_hashes = part.iter().map(|user| user.password.clone()).collect();
             let offer = self

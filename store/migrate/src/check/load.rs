@@ -19,10 +19,10 @@ pub struct Load {
 impl Load {
     /// The error is the reason.
     pub async fn measure(members: &Members) -> Result<Load, String> {
-        let before = members.metrics().await?;
+        let before = members.pages("/metrics").await?;
         let began = Instant::now();
         sleep(SAMPLE_TIME).await;
-        let after = members.metrics().await?;
+        let after = members.pages("/metrics").await?;
         let seconds = began.elapsed().as_secs_f64();
         let mut load = Load::default();
         for (before, after) in before.iter().zip(&after) {

@@ -1,13 +1,13 @@
 //! The members of etcd, one by one: a switch must see each of them stop.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use futures::future::join_all;
-use mainstay_client::Client;
 use mainstay_client::cluster::{Member, MemberList};
-use mainstay_client::migration::Presence;
+use mainstay_client::migration::{Presence, Sign};
+use mainstay_client::{Builder, Client};
 
 use super::{Etcd, VERSION_MIN, series};
 use crate::store::SOURCE;
@@ -15,6 +15,7 @@ use crate::store::SOURCE;
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub struct Members {
+    /// One for each member.
     urls: Vec<Url>,
     pub roster: Roster,
     /// One for each voter that answers.
@@ -48,8 +49,18 @@ impl Roster {
 struct Url {
     text: String,
     presence: Presence,
+    route: Builder,
     /// The id of the member that answers, or the reason why none does.
     member: Result<u64, String>,
+}
+
+impl Url {
+    async fn answers_again(&self) -> bool {
+        match Presence::new(&self.route) {
+            Ok(mut presence) => presence.identify().await.map(|found| found.member) == self.member,
+            Err(_) => false,
+        }
+    }
 }
 
 impl Etcd {
@@ -60,19 +71,13 @@ impl Etcd {
         let is_safe = |url: &&String| {
             url.starts_with("https://") || (url.starts_with("http://") && !self.uses_tls)
         };
-        let mut texts = self.endpoints.clone();
-        texts.extend(
-            advertised
-                .filter(is_safe)
-                .filter(|url| !self.endpoints.contains(url))
-                .cloned(),
-        );
+        let texts = BTreeSet::from_iter(advertised.filter(is_safe).chain(&self.endpoints).cloned());
         let mut urls = Vec::new();
         for found in join_all(texts.into_iter().map(|text| self.identify(text))).await {
             urls.extend(found?);
         }
 
-        // An advertised URL comes later and wins, because an endpoint may be a load balancer.
+        let urls = self.one_for_each(&list, urls);
         let by_member: BTreeMap<u64, &str> = urls
             .iter()
             .filter_map(|url| Some((*url.member.as_ref().ok()?, url.text.as_str())))
@@ -126,15 +131,47 @@ impl Etcd {
         })
     }
 
+    /// Chooses the URL of each member that is least likely a load balancer, which would outlive it.
+    fn one_for_each(&self, list: &MemberList, mut urls: Vec<Url>) -> Vec<Url> {
+        let host = |url: &str| Some(url.split_once("://")?.1.rsplit_once(':')?.0.to_owned());
+        let mut chosen = Vec::new();
+        for member in &list.members {
+            let rank = |url: &Url| {
+                let owners = list
+                    .members
+                    .iter()
+                    .filter(|other| other.client_urls.contains(&url.text));
+                let is_own = owners.map(|owner| owner.id).eq([member.id]);
+                let leads_to_it = url.member.as_ref().map_or(is_own, |id| *id == member.id);
+                let is_at_peer = member
+                    .peer_urls
+                    .iter()
+                    .any(|peer| host(peer) == host(&url.text));
+                leads_to_it.then_some((
+                    url.member.is_ok(),
+                    is_at_peer,
+                    is_own,
+                    self.endpoints.contains(&url.text),
+                ))
+            };
+            let best = urls
+                .iter()
+                .enumerate()
+                .filter_map(|(at, url)| Some((rank(url)?, at)))
+                .max();
+            chosen.extend(best.map(|(_, at)| urls.swap_remove(at)));
+        }
+        chosen
+    }
+
     /// `None` if an advertised URL, such as one with `localhost`, leads to another cluster.
     async fn identify(&self, text: String) -> Result<Option<Url>> {
-        let mut presence = Presence::new(
-            &self
-                .credentials
-                .clone()
-                .endpoint(&text)
-                .connect_timeout(MEMBER_TIMEOUT),
-        )?;
+        let route = self
+            .credentials
+            .clone()
+            .endpoint(&text)
+            .connect_timeout(MEMBER_TIMEOUT);
+        let mut presence = Presence::new(&route)?;
         let identity = presence.identify().await;
         if identity
             .as_ref()
@@ -149,25 +186,41 @@ impl Etcd {
         Ok(Some(Url {
             text,
             presence,
+            route,
             member: identity.map(|identity| identity.member),
         }))
     }
 }
 
 impl Members {
-    /// The URLs at which etcd still runs.
-    pub async fn running(&mut self) -> Vec<String> {
-        let checks = self
+    /// The URLs at which etcd may still run.
+    pub async fn remaining(&mut self) -> Vec<(String, Sign)> {
+        let looks = self
             .urls
             .iter_mut()
-            .map(async |url| url.presence.is_running().await.then(|| url.text.clone()));
-        join_all(checks).await.into_iter().flatten().collect()
+            .map(async |url| (url.text.clone(), url.presence.look().await));
+        join_all(looks)
+            .await
+            .into_iter()
+            .filter(|(_, sign)| *sign != Sign::Gone)
+            .collect()
     }
 
-    /// The page `/metrics` at each URL that answers. The error is the reason.
-    pub async fn metrics(&self) -> Result<Vec<String>, String> {
+    /// The URLs at which a member has answered before the fence, but takes no new stream now.
+    pub async fn lost(&self) -> Vec<&str> {
+        let known = Vec::from_iter(self.urls.iter().filter(|url| url.member.is_ok()));
+        let answers = join_all(known.iter().map(|url| url.answers_again())).await;
+        let lost = known
+            .into_iter()
+            .zip(answers)
+            .filter(|(_, answers)| !answers);
+        lost.map(|(url, _)| url.text.as_str()).collect()
+    }
+
+    /// A page of each member that answers. The error is the reason.
+    pub async fn pages(&self, path: &str) -> Result<Vec<String>, String> {
         let answering = self.urls.iter().filter(|url| url.member.is_ok());
-        join_all(answering.map(|url| url.presence.metrics()))
+        join_all(answering.map(|url| url.presence.page(path)))
             .await
             .into_iter()
             .collect()

@@ -1,29 +1,22 @@
 //! What is left to do after the standby has opened.
 
 use anyhow::{Result, bail, ensure};
-use mainstay_proto::admin::{StandbyState, standby_state::Phase};
+use mainstay_proto::admin::StandbyState;
+use mainstay_proto::phases::Step;
 use tokio::time::timeout;
 
 use super::LOOK_TIMEOUT;
 use crate::fence::Fence;
 use crate::report::{retry, say};
 use crate::source::Source;
-use crate::store::{Store, identity, new_state};
+use crate::status::ensure_no_etcd;
+use crate::store::{Store, identity};
 use crate::{SourceFlags, Target};
 
 /// From now on, `cancel` does not open the old copy, and it can follow its successor.
 pub async fn retire(store: &Store, closed: StandbyState, successor: &Store) -> Result<()> {
     let source = identity(successor.cluster, successor.id);
-    store
-        .set(
-            closed,
-            StandbyState {
-                source,
-                ..new_state(Phase::Following, 0)
-            },
-        )
-        .await
-        .map(drop)
+    store.step(closed, Step::Follow { source }).await.map(drop)
 }
 
 /// Returns true if an earlier switch has opened this store, and does what that has left. A source that does not answer must
@@ -48,6 +41,7 @@ pub async fn finish_earlier(
             endpoints.is_none_or(|endpoints| endpoints == state.endpoints),
             "the source does not answer, and the target serves after a switch with other --from-endpoints"
         );
+        ensure_no_etcd(from).await?;
         say("the standby has opened in an earlier switch, and the source does not answer");
         return Ok(true);
     };

@@ -18,10 +18,11 @@ use crate::follower::Follower;
 use crate::planted::Fault;
 use crate::store::Store;
 
-/// The members take turns to tell their revision and the version of their users.
-const STATE_INTERVAL: Duration = Duration::from_millis(10);
+const RETRY_PAUSE: Duration = Duration::from_millis(10);
 /// Each member tests the fence. etcd logs a warning for each test.
 const FENCE_INTERVAL: Duration = Duration::from_millis(100);
+const USERS_WRITTEN: &str =
+    "somebody has written to the users or roles of etcd, so they may have changed";
 const LIFTED: &str = "somebody has lifted the fence";
 
 type State = Result<Option<(ResponseHeader, u64)>, mainstay_client::Error>;
@@ -90,17 +91,15 @@ async fn watch_etcd(
     revision: i64,
 ) -> Result<Infallible> {
     let (members, roster) = members.context("the members of etcd are unknown")?;
-    let [mut state_ticks, mut fence_ticks] = [STATE_INTERVAL, FENCE_INTERVAL].map(|period| {
-        let mut ticks = interval(period);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        ticks
-    });
+    let mut fence_ticks = interval(FENCE_INTERVAL);
+    fence_ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let check = |state: State| match state {
         Ok(Some((header, users))) if header.cluster_id == etcd.status.cluster_id => {
             ensure_final(header.revision, revision)?;
-            follower.ensure_same_users(Some(users))
+            ensure!(users == follower.users.version(), USERS_WRITTEN);
+            Ok(())
         }
-        Ok(None) => follower.ensure_same_users(None),
+        Ok(None) => bail!(USERS_WRITTEN),
         Err(error) if error.is_denied() => bail!("the users of the source have changed: {error}"),
         Ok(Some(_)) | Err(_) => Ok(()),
     };
@@ -110,21 +109,17 @@ async fn watch_etcd(
             .map(|member| ask_without_pause(member, &check)),
     );
     let mut denials = FuturesUnordered::from_iter(members.iter().map(until_denied));
-    let mut turns = members.iter().cycle();
-    let mut states = FuturesUnordered::new();
     let mut lists = FuturesUnordered::new();
     let mut fences = FuturesUnordered::new();
     loop {
         tokio::select! {
-            _ = state_ticks.tick() => states.extend(turns.next().map(calls::users_version)),
             _ = fence_ticks.tick() => {
                 fences.extend(members.iter().map(calls::is_fenced));
                 lists.extend(members.iter().map(async |member| member.cluster().members_serializable().await));
             }
             Some(list) = lists.next() => list.map_or(Ok(()), |list| roster.ensure_has(&list))?,
             Some(is_fenced) = fences.next() => ensure!(!matches!(is_fenced, Ok(false)), LIFTED),
-            Some(state) = states.next() => check(state)?,
-            Some(()) = denials.next() => follower.ensure_same_users(None)?,
+            Some(()) = denials.next() => bail!(USERS_WRITTEN),
             Some(Err(breach)) = without_pause.next() => return Err(breach),
         }
     }
@@ -140,7 +135,7 @@ async fn ask_without_pause(
         let has_failed = state.is_err();
         check(state)?;
         if has_failed {
-            sleep(STATE_INTERVAL).await;
+            sleep(RETRY_PAUSE).await;
         }
     }
 }
@@ -151,7 +146,7 @@ async fn until_denied(member: &Client) {
         match calls::is_denied(member).await {
             Ok(true) => return,
             Ok(false) => {}
-            Err(_) => sleep(STATE_INTERVAL).await,
+            Err(_) => sleep(RETRY_PAUSE).await,
         }
     }
 }

@@ -2,20 +2,21 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, anyhow, bail, ensure};
 use mainstay_proto::admin::{StandbyState, standby_state::Phase};
 use tokio::time::{Instant, timeout};
 
-use super::{CATCH_UP_TIMEOUT, SwitchOptions, stop};
+use super::{CATCH_UP_TIMEOUT, SwitchOptions, command, stop};
 use crate::check::Findings;
 use crate::etcd::Members;
 use crate::feed::Feed;
 use crate::fence::Fence;
 use crate::follower::Follower;
 use crate::leases::Ttls;
+use crate::report::retry;
 use crate::source::Source;
 use crate::store::{Store, View};
-use crate::{SourceFlags, Target, hashes};
+use crate::{SourceFlags, Target, hashes, members};
 
 const LAG_MAX: Duration = Duration::from_secs(1);
 
@@ -35,13 +36,20 @@ pub async fn prepare(
     options: &SwitchOptions,
 ) -> Result<Prepared> {
     let source = Source::connect(from, target).await?;
+    if let Some(command) = &options.stop.stop_command {
+        ensure!(
+            !command.trim().is_empty() || matches!(source, Source::Mainstay(_)),
+            "--stop-command is empty"
+        );
+        command::check(command).await?;
+    }
     // Clients wait already, and the earlier command has compared everything.
     let is_resumed = view.state.phase() != Phase::Following
         && Fence::read(&source, view.state.fence).await?.was_raised();
     let mut findings = Findings::new(&source, target).await?;
     findings.of_pair(&standby, view).await?;
     if !is_resumed {
-        findings.of_switch(view, options.accepted).await?;
+        findings.of_switch(&standby, view, options.accepted).await?;
     }
     findings.report()?;
 
@@ -51,22 +59,30 @@ pub async fn prepare(
         ..standby.view().await?
     };
     let feed = Feed::start(&source, newer.store.revision, &options.scratch)?;
-    let follower = Follower::attach(source.clone(), standby, &newer, feed).await?;
+    let follower =
+        Follower::attach(source.clone(), standby, &newer, feed, &options.scratch).await?;
     let before = follower.state();
     let members = follower
         .beside(async {
             if !is_resumed {
                 reduce_lag(&follower).await?;
+                findings
+                    .of_values(&follower.standby, options.accepted)
+                    .await?;
+                findings.report()?;
                 match &findings.members {
                     Some(members) => hashes::compare_each(&follower, &members.clients).await?,
                     None => hashes::compare(&follower).await?,
                 }
+                ensure_whole(members::compare_hashes(&follower.standby).await?, options)?;
+                retry(|| follower.users.compare_passwords()).await?;
                 follower.copy_leases(Ttls::All).await?;
             }
             let mut members = None;
             if let Source::Etcd(etcd) = &source {
-                if options.stop_command.is_none() && !is_resumed {
+                if options.stop.stop_command.is_none() && !is_resumed {
                     stop::ask("Get ready to stop etcd. To fence it, type", "fence").await?;
+                    ensure_whole(members::missing(&follower.standby).await?, options)?;
                 }
                 if let Some(reason) = options
                     .accepted
@@ -75,6 +91,7 @@ pub async fn prepare(
                     bail!(reason);
                 }
             }
+            retry(|| follower.users.compare_if_written()).await?;
             reduce_lag(&follower).await?;
             Ok(members)
         })
@@ -84,6 +101,13 @@ pub async fn prepare(
         members,
         before,
     })
+}
+
+fn ensure_whole(missing: Option<String>, options: &SwitchOptions) -> Result<()> {
+    options
+        .accepted
+        .of_target(missing)
+        .map_or(Ok(()), |reason| bail!(reason))
 }
 
 async fn reduce_lag(follower: &Follower) -> Result<()> {

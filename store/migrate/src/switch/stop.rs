@@ -1,14 +1,14 @@
 //! Has etcd stopped. A fenced etcd still serves reads and renews leases, so it must be gone before the standby opens.
 
-use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use tokio::io::AsyncWriteExt;
-use tokio::process::Command;
+use clap::Args;
+use mainstay_client::migration::Sign;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
+use super::command::Processes;
 use crate::etcd::Members;
 use crate::planted::Fault;
 use crate::report::say;
@@ -16,73 +16,69 @@ use crate::report::say;
 /// After SIGTERM, etcd serves its open streams for seven seconds.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+const COMMAND_SECONDS: u32 = 45;
+const PROMPT_SECONDS: u32 = 300;
 
-/// `members` is `None` if the source is Mainstay, which goes on running.
-pub async fn stop(command: Option<&str>, members: Option<&mut Members>) -> Result<()> {
-    match command {
-        _ if Fault::OpenWhileEtcdRuns.is_planted() => return Ok(()),
-        Some(command) => {
-            if let Err(error) = run(command).await {
-                let Some(members) = members else {
-                    return Err(error);
-                };
-                bail!(
-                    "{error:#}, and etcd still runs at {:?}; both commands need its quorum, so start the stopped members first",
-                    members.running().await
-                );
-            }
-        }
-        None if members.is_some() => {
-            ask("Stop each member of etcd for good. Then type", "stopped").await?
-        }
-        None => {}
-    }
-    let Some(members) = members else {
-        return Ok(());
-    };
-    let began = Instant::now();
-    loop {
-        let running = members.running().await;
-        if running.is_empty() {
-            return Ok(());
-        }
-        ensure!(
-            began.elapsed() < EXIT_TIMEOUT,
-            "etcd still runs at {running:?}"
-        );
-        sleep(CHECK_INTERVAL).await;
-    }
+#[derive(Debug, Args)]
+pub struct Stop {
+    /// A shell command that runs while the source is fenced. It must stop each member of etcd for good, best with SIGKILL,
+    /// and fail unless it has. It gets no input, and can move a load balancer. Without it, you are asked to stop etcd.
+    #[arg(long, value_name = "COMMAND")]
+    pub(super) stop_command: Option<String>,
+    /// Kills the stop command after this time, and lifts the fence if all of etcd answers. By default 45, or 300 if you stop etcd yourself.
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..))]
+    stop_timeout: Option<u32>,
+    /// Takes a member of etcd for stopped if it only falls silent. Use this if you turn its machine off: a lost route looks the same.
+    #[arg(long)]
+    accept_silent_members: bool,
 }
 
-/// A command that outlives its switch could stop etcd after a cancel. So a second shell kills their process group when its
-/// input ends without a line, which also happens if this process is killed.
-async fn run(command: &str) -> Result<()> {
-    let mut reaper = Command::new("sh");
-    reaper
-        .args(["-c", "trap '' TTIN TTOU; read line || kill -s KILL 0"])
-        .stdin(Stdio::piped());
-    #[cfg(unix)]
-    reaper.process_group(0);
-    let mut reaper = reaper.spawn().context("cannot run `sh`")?;
-    let mut shell = Command::new("sh");
-    // Outside the terminal's group, a prompt must fail instead of suspending the command.
-    shell
-        .args(["-c", "trap '' TTIN TTOU; exec sh -c \"$0\"", command])
-        .stdin(Stdio::null());
-    #[cfg(unix)]
-    shell.process_group(reaper.id().context("`sh` has ended")?.try_into()?);
-    let status = shell.status().await.context("cannot run `sh`")?;
-    ensure!(
-        status.success(),
-        "the stop command has failed with {status}"
-    );
-    if let Some(input) = &mut reaper.stdin {
-        input
-            .write_all(b"\n")
-            .await
-            .context("the stop command has killed its process group")?;
+impl Stop {
+    /// `members` is `None` if the source is Mainstay, which goes on running.
+    pub(super) async fn run(
+        &self,
+        processes: &mut Processes,
+        members: Option<&mut Members>,
+    ) -> Result<()> {
+        let limit = |default: u32| Duration::from_secs(self.stop_timeout.unwrap_or(default).into());
+        match &self.stop_command {
+            _ if Fault::OpenWhileEtcdRuns.is_planted() => return Ok(()),
+            Some(command) => {
+                let ended = timeout(limit(COMMAND_SECONDS), processes.run(command)).await;
+                ended.context("the stop command has not ended within --stop-timeout")??;
+            }
+            None if members.is_some() => {
+                let typed = ask("Stop each member of etcd for good. Then type", "stopped");
+                timeout(limit(PROMPT_SECONDS), typed)
+                    .await
+                    .context("nobody has confirmed the stop within --stop-timeout")??;
+            }
+            None => {}
+        }
+        let Some(members) = members else {
+            return Ok(());
+        };
+        let began = Instant::now();
+        loop {
+            match self.ensure_stopped(members).await {
+                Err(_) if began.elapsed() < EXIT_TIMEOUT => sleep(CHECK_INTERVAL).await,
+                ended => return ended,
+            }
+        }
     }
-    Ok(())
+
+    pub(super) async fn ensure_stopped(&self, members: &mut Members) -> Result<()> {
+        let remaining = members.remaining().await;
+        let urls = Vec::from_iter(remaining.iter().map(|(url, _)| url));
+        if remaining.iter().any(|(_, sign)| *sign != Sign::Silent) {
+            bail!("etcd still runs at {urls:?}");
+        }
+        ensure!(
+            urls.is_empty() || self.accept_silent_members,
+            "etcd has only fallen silent at {urls:?}, so it may run behind a lost route. If its machines were turned off, a switch needs --accept-silent-members"
+        );
+        Ok(())
+    }
 }
 
 /// Waits until the user types the word.

@@ -28,7 +28,7 @@ pub(crate) const PROGRESS: &[u8] = b"sprogress";
 pub(crate) const FORMAT: &[u8] = b"sformat";
 
 pub(crate) const FIRST_FORMAT: u8 = Format::First as u8;
-pub(crate) const NEWEST_FORMAT: u8 = Format::Standbys as u8;
+pub(crate) const NEWEST_FORMAT: u8 = Format::Refills as u8;
 
 /// The formats of a database and of commands. A database gets one when it first uses its feature, and never loses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,6 +36,8 @@ pub enum Format {
     First = 1,
     Stores = 2,
     Standbys = 3,
+    /// The default store was filled anew, or a standby has opened with a raised revision.
+    Refills = 4,
 }
 
 pub(crate) const RECORD_KEY_BYTES: usize = 13;

@@ -177,7 +177,7 @@ mod tests {
     fn raise_format(database: &Path) -> Db {
         let db = Db::open(database, &Options::new(database)).unwrap();
         let mut batch = WriteBatch::default();
-        batch.put(schema::FORMAT, [4]);
+        batch.put(schema::FORMAT, [5]);
         db.write(batch).unwrap();
         db.flush().unwrap();
         db
@@ -190,7 +190,7 @@ mod tests {
         let before = files(dir.path());
         let error = Store::open(Options::new(dir.path())).map(drop).unwrap_err();
         let expected =
-            "a newer release wrote this store: it has format 4, this program reads format 3";
+            "a newer release wrote this store: it has format 5, this program reads format 4";
         assert_eq!(error.to_string(), expected);
         assert!(before == files(dir.path()));
     }

@@ -41,6 +41,18 @@ impl KeyUsage {
 }
 
 impl Store {
+    /// The key that has the most bytes together with its value, and those bytes.
+    pub fn largest_key(&self) -> (Vec<u8>, u64) {
+        let mut largest = (Vec::new(), 0);
+        self.survey(&[], |key, usage| {
+            let bytes = usage.bytes.saturating_sub(logical_bytes(0, 0));
+            if bytes > largest.1 {
+                largest = (key.to_vec(), bytes);
+            }
+        });
+        largest
+    }
+
     /// Visits the keys that begin with `prefix` in order, including deleted keys that still have records. Writes
     /// continue meanwhile. They wait for `visit`, so it must be fast.
     pub fn survey(&self, prefix: &[u8], mut visit: impl FnMut(&[u8], KeyUsage)) {

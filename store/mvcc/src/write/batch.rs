@@ -209,6 +209,19 @@ impl Batch<'_> {
         Ok(())
     }
 
+    /// Continues at `revision`, and compacts there, unless the store has reached it. As after a restore, the record of that
+    /// revision has the empty key.
+    pub fn raise_revision(&mut self, revision: i64) -> Result<(), Error> {
+        if revision <= self.revision() {
+            return Ok(());
+        }
+        self.core.state.revision = revision - 1;
+        let mut mutation = self.mutate();
+        mutation.put(&[], Bytes::new(), 0, false)?;
+        mutation.finish();
+        self.compact(revision)
+    }
+
     /// The total bytes that are freed by a compaction to the revision `main` and by all earlier
     /// compactions. The last record of this revision stores that number (`format/accounting.rs`).
     fn compactable_bytes_at(&self, main: i64) -> Result<Option<u64>, Error> {

@@ -99,10 +99,11 @@ impl Consensus {
             ApplyThread::start(parts.applier, parts.observer.clone(), health.apply.clone());
         let apply_thread = Arc::new(apply_thread.map_err(StartError::Apply)?);
         let transfers = Arc::new(Transfers::default());
+        let of_snapshots = applied_state.clone();
         let machine = StateMachine {
             apply_thread: apply_thread.clone(),
             source: Source {
-                store: parts.store,
+                store: Arc::new(move || of_snapshots.store()),
                 scratch: settings.scratch_dir.clone(),
                 transfers: transfers.clone(),
             },

@@ -40,7 +40,8 @@ pub enum SnapshotData {
 /// The store to send, and the directory for the links to its files.
 #[derive(Clone)]
 pub struct Source {
-    pub store: Store,
+    /// Returns the current one. A snapshot or a refill replaces it.
+    pub store: Arc<dyn Fn() -> Store + Send + Sync>,
     pub scratch: PathBuf,
     pub transfers: Arc<transfers::Transfers>,
 }
@@ -58,7 +59,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         if let Some(snapshot) = current(&self.source).await? {
             return Ok(snapshot);
         }
-        let store = self.source.store.clone();
+        let store = (self.source.store)();
         Work::Write
             .spawn(move || store.flush())
             .await
@@ -82,7 +83,7 @@ pub async fn for_follower(source: &Source) -> Result<Option<Snapshot>, io::Error
 
 /// The snapshot that RocksDB's files currently contain.
 async fn current(source: &Source) -> Result<Option<Snapshot>, io::Error> {
-    let store = source.store.clone();
+    let store = (source.store)();
     let flushed = Work::Read.spawn(move || store.flushed_applied()).await?;
     let Some(blob) = flushed.map_err(io::Error::other)? else {
         return Ok(None);

@@ -109,15 +109,15 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         tracing::info!(index, "installing a snapshot");
         self.observer.installing(true);
         self.source.transfers.clear();
-        let old_store = self.source.store.clone();
         let installed = self.apply_thread.run(move |applier| {
+            let old_store = applier.applied_state().store();
             let (store, writer) = received.install().map_err(io::Error::other)?;
-            let reset = applier.reset(store.clone(), writer);
+            let reset = applier.reset(store, writer);
             reset.map_err(io::Error::other)?;
             old_store.retire();
-            Ok::<_, io::Error>(store)
+            Ok::<_, io::Error>(())
         });
-        self.source.store = installed.await??;
+        installed.await??;
         self.observer.installing(false);
         Ok(())
     }

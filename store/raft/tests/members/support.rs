@@ -289,8 +289,7 @@ async fn start(
         quota_bytes: 1 << 30,
         tenants,
     };
-    let applier =
-        Applier::open(options, store.clone(), writer, waiters.clone()).expect("an applier");
+    let applier = Applier::open(options, store, writer, waiters.clone()).expect("an applier");
     let leases = applier.applied_state().default_tenant().leases.clone();
     listener.set_nonblocking(true).expect("a socket");
     let socket = tokio::net::TcpListener::from_std(listener).expect("a socket");
@@ -300,7 +299,6 @@ async fn start(
     };
     let parts = Parts {
         wal,
-        store,
         applied_state: applier.applied_state(),
         applier,
         waiters,

@@ -92,7 +92,7 @@ pub fn open(settings: &Settings, dir: &DataDir, wiring: PeerWiring) -> Result<Co
         quota_bytes: settings.quota_backend_bytes,
         tenants,
     };
-    let mut applier = Applier::open(apply_options, store.clone(), writer, waiters.clone())?;
+    let mut applier = Applier::open(apply_options, store, writer, waiters.clone())?;
     faults.plant_apply(&mut applier);
     let applied_state = applier.applied_state();
     let raft_parts = mainstay_raft::Parts {
@@ -102,7 +102,6 @@ pub fn open(settings: &Settings, dir: &DataDir, wiring: PeerWiring) -> Result<Co
             stalls: StallMonitor::start()?,
         }),
         wal: wal.clone(),
-        store,
         applier,
         applied_state: applied_state.clone(),
         waiters,

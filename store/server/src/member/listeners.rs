@@ -14,7 +14,7 @@ use mainstay_transport::{ConnectionLimiter, ListenAddress, ListenSocket, Tls};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::settings::{ListenUrl, Settings};
+use crate::settings::{AutoCompaction, ListenUrl, Settings};
 
 pub use connection::ACCEPT_PAUSE;
 use connection::Acceptor;
@@ -126,6 +126,7 @@ pub fn limits(settings: &Settings) -> Limits {
         response_bytes: settings.memory.response_bytes,
         connections: settings.max_client_connections,
         txn_ops: settings.max_txn_ops,
+        compacts: settings.auto_compaction != AutoCompaction::Off,
         election_timeout: settings.election_timeout,
         concurrent_streams: settings.max_concurrent_streams,
         keepalive_min_time: settings.keepalive.min_time,

@@ -16,7 +16,7 @@ use crate::apiserver::control_plane::ControlPlane;
 use crate::apiserver::load::{self, NAMESPACE};
 use crate::options::Options;
 
-struct Plain;
+pub struct Plain;
 
 impl Link for Plain {
     async fn pass(&self, _: Flow, _: &[u8]) -> Action {

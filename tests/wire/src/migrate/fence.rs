@@ -86,9 +86,7 @@ pub async fn alarms(options: &Options, etcd: &Path) -> Result<()> {
     reader.wait_for("ended").await?;
     scene.refused("old put c lost", "space exceeded").await?;
     source.maintenance().disarm(full).await?;
-    scene
-        .refused("move switch --stop-command false", "stop command")
-        .await?;
+    scene.abandon("move switch").await?;
     source.maintenance().raise(damaged).await?;
     scene
         .refused("move cancel", "not the fence of this standby")

@@ -117,8 +117,15 @@ pub async fn member_away(options: &Options) -> Result<()> {
             .is_err_and(|status| status.message() == CLOSED)
     );
     scene.target.members[2].kill()?;
-    scene.run("old put a 1").await?;
-    scene.expect(SWITCH, OPENED).await?;
+    scene
+        .expect("old put a 1; move status", "lacks these members")
+        .await?;
+    for command in ["move check", SWITCH] {
+        scene.refused(command, "--accept-degraded-target").await?;
+    }
+    scene
+        .expect(&format!("{SWITCH} --accept-degraded-target"), OPENED)
+        .await?;
     scene.target.start_all().await?;
     ensure!(read(&scene).await??.into_inner().count == 1);
 

@@ -9,7 +9,9 @@ use mainstay_client::Client;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::scene::{CLOSED, MEMBER_FLAGS, OPENED, READY, Scene, client_of, client_without_retries};
+use super::scene::{
+    CLOSED, LIFTED, MEMBER_FLAGS, OPENED, READY, Scene, client_of, client_without_retries,
+};
 use crate::manual::page;
 use crate::options::Options;
 use crate::stores::hosting::{self, Hosting, expect_content, expect_error};
@@ -229,16 +231,19 @@ pub async fn mistakes(options: &Options) -> Result<()> {
         ("move switch --store team-a", "--accept-other-clients"),
         (
             "move switch --store team-a --accept-other-clients --stop-command false",
-            "stop command",
-        ),
-        ("move switch --store team-a", "the fence is lifted"),
-        (
-            "mainstay store update team-a --client successor $TO; move switch --store team-a --stop-command false",
-            "stop command",
+            LIFTED,
         ),
         (
-            "move switch --store team-a --stop-command 'mainstay store update team-a --client late $TO_OLD'",
+            "move switch --store team-a --accept-other-clients --stop-command 'kill -KILL $PPID' || move switch --store team-a",
+            LIFTED,
+        ),
+        (
+            "mainstay store update team-a --client successor $TO; move switch --store team-a --stop-command 'mainstay store update team-a --client late $TO_OLD'",
             "--accept-other-clients",
+        ),
+        (
+            "move switch --store team-a --accept-other-clients --stop-command 'kill -KILL $PPID' || move run --store team-a --refill",
+            "in a switch",
         ),
         (
             "mainstay migrate back c.db --store c $TO_OLD; mainstay store delete c --standby $TO_OLD",

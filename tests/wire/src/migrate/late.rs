@@ -30,12 +30,7 @@ pub async fn after_a_chain(options: &Options) -> Result<()> {
         .await?;
     let mut stalled = scene.start("move run --store team-a", READY).await?;
     signal(&scene, &stalled, "STOP").await?;
-    scene
-        .refused(
-            "move switch --store team-a --stop-command false",
-            "stop command",
-        )
-        .await?;
+    scene.abandon("move switch --store team-a").await?;
     scene
         .refused(
             "move cancel --store team-a --from-store b",
@@ -50,7 +45,7 @@ pub async fn after_a_chain(options: &Options) -> Result<()> {
         .await?;
     // Like a switch that ends before it has retired the old copy.
     scene
-        .run("mainstay migrate open --store team-a --force $TO")
+        .run("mainstay migrate open --store team-a --force --keep-revision $TO")
         .await?;
     scene
         .refused("mainstay store delete team-a --standby $TO", "no standby")
@@ -153,6 +148,7 @@ pub async fn after_a_forced_open(options: &Options) -> Result<()> {
                 version: old.version,
                 state,
                 revision: 0,
+                raised_state: None,
             },
         )
         .await?;

@@ -4,7 +4,9 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 
-use super::scene::{CLOSED, OPENED, READY, Scene, client_of, client_without_retries, etcd_plan};
+use super::scene::{
+    CLOSED, LIFTED, OPENED, READY, Scene, client_of, client_without_retries, etcd_plan,
+};
 use crate::cluster::Cluster;
 use crate::manual::page;
 use crate::options::Options;
@@ -38,8 +40,9 @@ pub async fn cluster(options: &Options, etcd: &Path) -> Result<()> {
     scene.expect(&look, "target: standby, revision 6").await?;
 
     scene
-        .refused(&[FAILING_STOP, &switch].concat(), "migrate cancel")
+        .refused(&[FAILING_STOP, &switch].concat(), LIFTED)
         .await?;
+    scene.abandon("move switch").await?;
     scene.expect("move status", "source: fenced").await?;
     scene.refused("old put a lost", "corrupt cluster").await?;
     scene.run(&cancel).await?;
@@ -88,7 +91,7 @@ pub async fn store(options: &Options, etcd: &Path) -> Result<()> {
         .run("mainstay store update team-a --client team-a $TO")
         .await?;
     scene
-        .refused(&[FAILING_STOP, &switch].concat(), "migrate cancel")
+        .refused(&[FAILING_STOP, &switch].concat(), LIFTED)
         .await?;
     scene.run(&cancel).await?;
 

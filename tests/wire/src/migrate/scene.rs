@@ -25,6 +25,7 @@ use crate::stores::hosting::{self, Hosting, ROOT};
 pub const WAIT: Duration = Duration::from_secs(120);
 pub const READY: &str = "ready for `migrate switch`";
 pub const OPENED: &str = "the standby has opened";
+pub const LIFTED: &str = "the fence is lifted";
 pub const CLOSED: &str = "there is no connection available";
 pub const MEMBER_FLAGS: &str = "--name $NAME --data-dir $DATA_DIR --initial-cluster $CLUSTER --initial-advertise-peer-urls $PEER_URL";
 
@@ -183,6 +184,15 @@ impl Scene {
             "{script}: expected {text:?}, got {output:?}"
         );
         Ok(())
+    }
+
+    /// Kills this switch in step 4, so that the source stays fenced.
+    pub async fn abandon(&self, switch: &str) -> Result<()> {
+        self.expect(
+            &format!("{switch} --stop-command 'kill -KILL $PPID' || true"),
+            "step 4",
+        )
+        .await
     }
 
     /// Repeats the script until it succeeds.

@@ -1,13 +1,15 @@
-//! The ways from a stopped etcd into Mainstay. All pasts follow etcd's manual, so a refusal is a failure too.
+//! The ways from etcd into Mainstay. All pasts follow etcd's manual, so a refusal is a failure too.
 
 use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use mainstay_harness::member::Member;
+use mainstay_harness::process::wait_async;
 use tokio::process::Command;
+use tokio::time::sleep;
 
-use super::etcd::{Etcd, fill_and_start};
+use super::etcd::{Etcd, WAIT, fill_and_start};
 use super::view;
 use crate::cluster::{Cluster, Plan, stop};
 use crate::command;
@@ -17,6 +19,7 @@ pub async fn try_all(mut etcd: Etcd<'_>, is_killed: bool, seed: u64) -> Result<(
     let members = view::members(&etcd, &etcd.cluster.members[0]).await?;
     let data = view::data(&etcd, &etcd.cluster.members[0]).await?;
     let backup = etcd.save().await?;
+    migrate(&etcd, &backup, &data).await.context("migrate")?;
     for member in &mut etcd.cluster.members {
         member.flags.push("--import-etcd-data".to_owned());
         command::output(
@@ -61,6 +64,49 @@ pub async fn try_all(mut etcd: Etcd<'_>, is_killed: bool, seed: u64) -> Result<(
         compare(&data, &view::data(&etcd, member).await?).with_context(way)?;
     }
     etcd.ctl("put after import").await.map(drop)
+}
+
+/// The other ways still need etcd. So the stop command fails, and the standby opens beside it.
+async fn migrate(etcd: &Etcd<'_>, backup: &Path, data: &[String]) -> Result<()> {
+    let subject = etcd.options.subject();
+    let mut new = Cluster::new(&Plan::new(subject, "subject", 1))?;
+    new.fill(
+        0,
+        Command::new(subject)
+            .args(["snapshot", "restore", "--standby"])
+            .arg(backup),
+    )
+    .await?;
+    new.members[0].start()?;
+    wait_async("the standby starts", WAIT, sleep, async || {
+        new.members[0].is_serving()
+    })
+    .await?;
+    let migrate = |words: &str| {
+        let mut command = Command::new(subject);
+        command
+            .arg("migrate")
+            .args(words.split(' '))
+            .args(new.command_flags());
+        command.args(etcd.has_auth.then_some("--user=root:secret"));
+        command
+    };
+    let mut switch = migrate(&format!(
+        "switch --stop-command=false --from-endpoints={}",
+        etcd.cluster.endpoints()
+    ));
+    switch.args(etcd.has_auth.then_some("--from-user=root:secret"));
+    let said = command::run(&mut switch, "", WAIT).await?.stderr;
+    if etcd.version == "3.4" {
+        ensure!(said.contains("needs etcd 3.5"), "{said}");
+        return Ok(());
+    }
+    ensure!(
+        said.contains("stop command has failed") && said.contains("the fence is lifted"),
+        "{said}"
+    );
+    command::output(&mut migrate("open --force --keep-revision")).await?;
+    compare(data, &view::data(etcd, &new.members[0]).await?)
 }
 
 fn compare(expected: &[String], found: &[String]) -> Result<()> {

@@ -115,3 +115,19 @@ pub async fn files(options: &Options) -> Result<()> {
         .write_all_at(b"xx", 38)?;
     expect(options, flags, "wrong checksum").await
 }
+
+/// Nobody has run the check.
+pub async fn forced_start(options: &Options) -> Result<()> {
+    let mut cluster = Cluster::start(&Plan::new(&options.etcd(), "etcd", 2)).await?;
+    cluster.kill_all()?;
+    let mut start = Command::new(options.subject());
+    start
+        .args(&cluster.members[0].flags)
+        .args(["--import-etcd-data", "--force-new-cluster"]);
+    let output = command::run(&mut start, "", super::WAIT).await?;
+    ensure!(
+        !output.success() && output.stderr.contains("serve alone"),
+        "{output:?}"
+    );
+    cluster.start_all().await
+}

@@ -7,11 +7,13 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use mainstay_apply::Tenant;
+use mainstay_apply::{DEFAULT_STORE_NAME, Tenant};
 use mainstay_intent::revision_after_restore;
 use mainstay_mvcc::{Format, LoadedRows};
 use mainstay_proto::admin::{RestoreStoreRequest, RestoreStoreResponse, Store};
-use mainstay_proto::entry::{FinishRestore, RestoredRows, store_change::Change};
+use mainstay_proto::entry::{
+    BeginRefill, FinishRestore, RestoredRows, StoreRow, store_change::Change,
+};
 use mainstay_raft::{FileSystem, Node, ProposeError};
 use mainstay_snapshot::{ImportSummary, RowsOf};
 use prost::Message;
@@ -21,7 +23,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
-use super::{body, complete, describe_row, propose, require_format};
+use super::{body, commit, complete, describe_row, propose, require_format};
 use crate::context::Context;
 use crate::error::Error;
 use crate::limits::{RESTORE_CANCEL_TIME, RESTORE_FREE_BYTES};
@@ -31,6 +33,8 @@ use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
 
 /// A restore begins again when the leader is lost.
 const ATTEMPTS_MAX: u32 = 4;
+/// Each member copies all rows of a refilled default store.
+const REFILL_TIMEOUT: Duration = Duration::from_secs(3600);
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 pub async fn restore<B: IncomingBody>(
@@ -41,16 +45,24 @@ pub async fn restore<B: IncomingBody>(
     let monitor = AuthMonitor::new(context.clone(), metadata.clone());
     let responses = async_stream::try_stream! {
         let request: RestoreStoreRequest = messages.next().await?.unwrap_or_default();
-        let settings = complete(request.settings.clone())?;
+        let settings = request.settings.clone().unwrap_or_default();
+        let is_default = is_refill(&request) && settings.name == DEFAULT_STORE_NAME;
+        let settings = if is_default { settings } else { complete(Some(settings))? };
         let replaced = check(&context, &settings.name, &request).await?;
         let file = receive(&context, request.data, &mut messages).await?;
+        if is_default {
+            check_space(&context, 2 * file.metadata().map_err(refusal)?.len())?;
+        }
         let source = RowsOf { source: request.from_store, target: settings.name.clone(), as_standby: request.standby };
         let replaces = replaced.as_ref().map_or(0, |tenant| tenant.id);
         // A backup must neither open a store that has moved away, nor close one that serves.
-        let was_standby = replaced.as_ref().map(|tenant| tenant.is_standby());
+        let was_standby = replaced.as_ref().map(|tenant| request.standby || tenant.is_standby());
         let mut attempts = 1;
         'attempt: loop {
-            let store = propose(&context, &metadata, Change::BeginRestore(settings.clone())).await?.id;
+            let store = match is_default {
+                true => commit(&context, &metadata, Change::BeginRefill(BeginRefill {})).await?.id,
+                false => propose(&context, &metadata, Change::BeginRestore(settings.clone())).await?.id,
+            };
             let mut cancel = CancelOnDrop(Some((context.node.clone(), store)));
             let (sender, mut groups) = mpsc::channel(1);
             let loaded = Arc::new(AtomicU64::new(0));
@@ -72,13 +84,38 @@ pub async fn restore<B: IncomingBody>(
             }
             let imported = import.await.map_err(|_| Error::Internal)?.map_err(refusal)?;
             let standby = was_standby.unwrap_or(imported.is_standby);
-            let row = propose(&context, &metadata, Change::FinishRestore(FinishRestore { store, replaces, standby })).await?;
+            let row = match is_default {
+                true => finish_refill(&context, store).await?,
+                false => propose(&context, &metadata, Change::FinishRestore(FinishRestore { store, replaces, standby })).await?,
+            };
             cancel.0.take();
             yield response(loaded.load(Relaxed), Some(describe_row(&context, row)));
             break;
         }
     };
     Ok(monitor.guard(|check| check.root(), Box::pin(responses)))
+}
+
+fn is_refill(request: &RestoreStoreRequest) -> bool {
+    request.replace && request.standby
+}
+
+async fn finish_refill(context: &Context, store: u64) -> Result<StoreRow, Error> {
+    let finish = body(Change::FinishRefill(store));
+    context
+        .node
+        .propose(finish, Instant::now() + REFILL_TIMEOUT)
+        .await?;
+    Ok(StoreRow::default())
+}
+
+/// A member whose disk is full stops.
+fn check_space(context: &Context, needed_bytes: u64) -> Result<(), Status> {
+    let disk = FileSystem::of(&context.scratch_dir).map_err(refusal)?;
+    if disk.free < needed_bytes + RESTORE_FREE_BYTES.min(disk.size / 10) {
+        return Err(Error::NoSpaceForBackup.into());
+    }
+    Ok(())
 }
 
 fn response(loaded_bytes: u64, store: Option<Store>) -> Bytes {
@@ -96,16 +133,25 @@ async fn check(
     name: &str,
     request: &RestoreStoreRequest,
 ) -> Result<Option<Arc<Tenant>>, Status> {
-    let format = if request.standby {
-        Format::Standbys
-    } else {
-        Format::Stores
+    let format = match request.standby {
+        true if name == DEFAULT_STORE_NAME => Format::Refills,
+        true => Format::Standbys,
+        false => Format::Stores,
     };
     require_format(context, format).await?;
-    match context.applied_state.tenants().named(name) {
+    let tenants = context.applied_state.tenants();
+    let found = match name {
+        DEFAULT_STORE_NAME => Some(&tenants.default),
+        _ => tenants.named(name),
+    };
+    match found {
+        Some(standby) if is_refill(request) => {
+            tenants.check_refill(standby).map_err(Error::from)?;
+            Ok(Some(standby.clone()))
+        }
         _ if !context.logins.registry().is_enabled() => Err(Error::StoresNeedAuth.into()),
         Some(_) if !request.replace => Err(Error::StoreExists.into()),
-        Some(_) if request.keep_revision || request.standby => Err(Error::RevisionMustRise.into()),
+        Some(_) if request.keep_revision => Err(Error::RevisionMustRise.into()),
         found => Ok(found.cloned()),
     }
 }
@@ -121,11 +167,7 @@ async fn receive<B: IncomingBody>(
         Some(first),
     );
     while let Some(data) = next {
-        // A member whose disk is full stops.
-        let disk = FileSystem::of(&context.scratch_dir).map_err(refusal)?;
-        if disk.free < RESTORE_FREE_BYTES.min(disk.size / 10) {
-            return Err(Error::NoSpaceForBackup.into());
-        }
+        check_space(context, 0)?;
         file.write_all(&data).await.map_err(refusal)?;
         next = messages
             .next::<RestoreStoreRequest>()
@@ -172,13 +214,12 @@ fn refusal(error: impl Into<mainstay_snapshot::Error>) -> Status {
             Error::Internal.into()
         }
         mainstay_snapshot::Error::File(mainstay_snapshot::bbolt::Error::NoChecksum) => {
-            Status::invalid_argument(
+            Error::DamagedBackup.with_text(
                 "mainstay: the backup cannot be restored: it has no checksum, so it is cut off",
             )
         }
-        error => {
-            Status::invalid_argument(format!("mainstay: the backup cannot be restored: {error}"))
-        }
+        error => Error::DamagedBackup
+            .with_text(format!("mainstay: the backup cannot be restored: {error}")),
     }
 }
 

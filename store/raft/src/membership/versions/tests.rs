@@ -72,7 +72,7 @@ fn a_format_is_used_only_if_every_voter_and_learner_knows_it() {
     let node = &member.node;
     let newer = Versions {
         protocol: 2,
-        format: 4,
+        format: 5,
         api: (3, 8),
     };
     let runtime = tokio::runtime::Runtime::new().unwrap();
@@ -94,18 +94,18 @@ fn a_format_is_used_only_if_every_voter_and_learner_knows_it() {
         let too_old = |member, known| FormatError::TooOld {
             member,
             known,
-            needed: 4,
+            needed: 5,
         };
         let after_own_upgrade = |mut versions: ClusterVersions| {
             versions.0.insert(node.member_id(), Some(newer));
-            (versions.require_format(4), versions.api())
+            (versions.require_format(5), versions.api())
         };
 
         let learner = run_learner(Some(newer.encode()));
         let versions = versions_with(node, Some(newer)).await;
         assert_eq!(
-            versions.require_format(4),
-            Err(too_old(node.member_id(), 3))
+            versions.require_format(5),
+            Err(too_old(node.member_id(), 4))
         );
         assert_eq!(versions.api(), Some((3, 7)));
         assert_eq!(after_own_upgrade(versions), (Ok(()), Some((3, 8))));
@@ -115,7 +115,7 @@ fn a_format_is_used_only_if_every_voter_and_learner_knows_it() {
         assert_eq!(versions.require_format(1), Ok(()));
         let unknown = FormatError::Unknown {
             member: LEARNER,
-            needed: 4,
+            needed: 5,
         };
         assert_eq!(after_own_upgrade(versions), (Err(unknown), None));
 
@@ -172,7 +172,7 @@ fn a_member_tells_its_versions_and_does_not_store_a_newer_command() {
         assert!(
             response
                 .reason
-                .contains("has format 4, this program reads format 3"),
+                .contains("has format 5, this program reads format 4"),
             "{response:?}"
         );
         let failure = timeout(LIMIT, node.wait_for_failure()).await.unwrap();

@@ -31,7 +31,7 @@ impl LinkedSnapshot {
         let link = move || {
             std::fs::create_dir_all(&source.scratch)?;
             let links = ScratchDir::new(&source.scratch, "send");
-            let info = source.store.snapshot_to(&links.dir);
+            let info = (source.store)().snapshot_to(&links.dir);
             let info = info.inspect_err(report_damage)?;
             let id = random::number().max(1);
             Ok(LinkedSnapshot { id, links, info })

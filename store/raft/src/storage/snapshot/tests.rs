@@ -45,8 +45,9 @@ fn fill(writer: &mut Writer, entries: RangeInclusive<u64>) {
 }
 
 async fn link(dir: &Path, store: &Store) -> LinkedSnapshot {
+    let store = store.clone();
     let source = Source {
-        store: store.clone(),
+        store: Arc::new(move || store.clone()),
         scratch: dir.join("transfer"),
         transfers: Arc::default(),
     };

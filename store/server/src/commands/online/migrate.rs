@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use mainstay_connect::{Server, SourceFlags};
-use mainstay_migrate::{self as migrate, Scratch, SwitchOptions, Target};
+use mainstay_migrate::{self as migrate, OpenOptions, Refill, Scratch, SwitchOptions, Target};
 
 use super::download::receive;
 use super::store::Limits;
@@ -45,8 +45,13 @@ pub enum Action {
     /// Says what would block the move, or behave differently afterwards. Changes nothing.
     Check(Move),
     /// Keeps the standby equal to the source, and prints the lag, until the standby opens. With --store, it creates the standby.
-    Run(Move),
-    /// Says whether the standby has opened, how far it is behind, and whether the source is fenced.
+    Run {
+        #[command(flatten)]
+        flags: Move,
+        #[command(flatten)]
+        refill: Refill,
+    },
+    /// Says whether the standby has opened, how far it is behind, and whether the source is fenced. Fails if both sides answer clients.
     Status {
         #[command(flatten)]
         from: SourceFlags,
@@ -71,9 +76,8 @@ pub enum Action {
     },
     /// Opens a standby without a switch, because the other copy is gone.
     Open {
-        /// Without this flag, the command only says what could be lost.
-        #[arg(long)]
-        force: bool,
+        #[command(flatten)]
+        options: OpenOptions,
         #[command(flatten)]
         target: TargetFlags,
     },
@@ -115,16 +119,14 @@ async fn call(action: Action) -> Result<()> {
             )
             .await
         }
-        Action::Run(Move {
-            pair,
-            limits,
-            scratch,
-        }) => {
+        Action::Run { flags, refill } => {
+            let limits = |settings| flags.limits.over(settings);
             migrate::run(
-                &pair.from,
-                &pair.target.connect()?,
-                &|settings| limits.over(settings),
-                &scratch,
+                &flags.pair.from,
+                &flags.pair.target.connect()?,
+                &limits,
+                &flags.scratch,
+                refill,
             )
             .await
         }
@@ -133,7 +135,7 @@ async fn call(action: Action) -> Result<()> {
             migrate::switch(&pair.from, &pair.target.connect()?, &options).await
         }
         Action::Cancel(pair) => migrate::cancel(&pair.from, &pair.target.connect()?).await,
-        Action::Open { force, target } => migrate::open(&target.connect()?, force).await,
+        Action::Open { options, target } => migrate::open(&target.connect()?, options).await,
         Action::Back { file, target } => {
             anyhow::ensure!(!file.is_dir(), "{} is a directory", file.display());
             let backup = NewBackup::create(&file)?;

@@ -91,6 +91,16 @@ struct Dirs {
     log: Log,
 }
 
+/// The flag is often left over from a recovery. Each member would then become a cluster of its own.
+pub fn check_not_forced(settings: &Settings, etcd: Option<&EtcdMigration>) -> Result<()> {
+    if settings.force_new_cluster && etcd.is_none_or(|etcd| etcd.members.len() > 1) {
+        bail!(
+            "with --force-new-cluster, this member would drop the others and serve alone; remove that flag. If they are lost, import without it, and add it for the next start"
+        );
+    }
+    Ok(())
+}
+
 impl Dirs {
     fn of(settings: &Settings) -> Result<Dirs> {
         let given = settings.data_dir.join(MEMBER);
@@ -174,6 +184,7 @@ impl Dirs {
         let (files, migration) = self
             .read(&database, settings)
             .with_context(path_for_error)?;
+        check_not_forced(settings, Some(&migration))?;
         if let Some(warning) = v2_warning(&self.member.join(ETCD_SNAP), &etcd_log) {
             tracing::warn!("{warning}");
         }

@@ -126,8 +126,13 @@ impl Pair {
         }
         command.args(match verb {
             "run" if self.target.is_host() => ["--client", STORE].as_slice(),
-            "switch" => &["--stop-command", STOP_COMMAND, "--copy-timeout=100"],
-            "open" => &["--force"],
+            "switch" => &[
+                "--stop-command",
+                STOP_COMMAND,
+                "--copy-timeout=100",
+                "--stop-timeout=600",
+            ],
+            "open" => &["--force", "--keep-revision"],
             _ => &[],
         });
         Command::start(command, log, gate)

@@ -99,8 +99,12 @@ pub async fn kill_and_cancel(pair: &mut Pair, step: Step, victim: Victim) -> Res
         switch.refuse("the stop command has failed").await?;
     }
     pair.recover().await?;
-    if is_fenced {
+    if is_fenced && victim == Victim::SourceLeader && pair.source.is_etcd {
+        switch.wait_for("etcd stays fenced").await?;
         pair.ensure_refuses_writes(&pair.source).await?;
+    } else if is_fenced {
+        switch.wait_for("the fence is lifted").await?;
+        pair.ensure_only_source_writes().await?;
     }
     pair.command("cancel", None).await?.succeed().await?;
     pair.ensure_only_source_writes().await

@@ -45,6 +45,15 @@ async fn read(cluster: &Cluster, name: &str) -> anyhow::Result<DescribeResponse>
 
 /// Returns the id of the store.
 async fn set_state(cluster: &Cluster, name: &str, state: StandbyState) -> anyhow::Result<u64> {
+    let present = read(cluster, name).await?.state.unwrap_or_default();
+    if !present.can_enter(state.phase()) {
+        let closed = StandbyState {
+            phase: Phase::Closed.into(),
+            version: u64::MAX,
+            ..state
+        };
+        Box::pin(set_state(cluster, name, closed)).await?;
+    }
     let found = read(cluster, name).await?;
     let store = found.store.context("no store")?.id;
     let request = SetStandbyRequest {
@@ -52,6 +61,7 @@ async fn set_state(cluster: &Cluster, name: &str, state: StandbyState) -> anyhow
         version: found.state.unwrap_or_default().version,
         state: Some(state),
         revision: 0,
+        raised_state: None,
     };
     client(cluster).set_standby(request).await?;
     Ok(store)

@@ -6,8 +6,9 @@ use std::time::SystemTime;
 
 use anyhow::{Context as _, Result};
 use mainstay_apply::DEFAULT_STORE_NAME;
+use mainstay_raft::FileSystem;
 use mainstay_snapshot::{Error, EtcdMigration, RowsOf, import_rows, v2_warning};
-use rustix::fs::{Access, access, statvfs};
+use rustix::fs::{Access, access};
 
 use super::{Dirs, ETCD_SNAP, files, is_etcd_segment, parent};
 use crate::settings::Settings;
@@ -21,8 +22,7 @@ pub fn rehearse(settings: &Settings) -> Result<Option<EtcdMigration>> {
         .with_context(|| dirs.cannot_replace_message())?;
     let path = dirs.database();
     let database = File::open(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    let volume = statvfs(&dirs.member)?;
-    let free = volume.f_bavail.saturating_mul(volume.f_frsize);
+    let free = FileSystem::of(&dirs.member)?.free;
     let needed = database.metadata()?.len();
     if free < needed {
         eprintln!(
