@@ -455,6 +455,24 @@ tests:
           - exp_labels: {severity: warning, namespace: n, cluster: db, store: a, limit: OVER-MEMORY}
             exp_annotations:
               summary: The store a of cluster n/db is in the state OVER-MEMORY.
+  - name: no member knows the lag of a standby
+    interval: 1m
+    input_series:
+      - series: mainstay_standby_revision{job="mainstay", namespace="n", cluster="db", pod="db-0", store="default"}
+        values: 700x20
+      - series: mainstay_standby_revision{job="mainstay", namespace="n", cluster="db", pod="db-0", store="current"}
+        values: 700x20
+      - series: mainstay_standby_lag_seconds{job="mainstay", namespace="n", cluster="db", pod="db-1", store="current"}
+        values: 0.2x20
+    alert_rule_test:
+      - alertname: MainstayStandbyLagUnknown
+        eval_time: 10m
+      - alertname: MainstayStandbyLagUnknown
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: n, cluster: db, store: default}
+            exp_annotations:
+              summary: Nothing keeps the standby default of cluster n/db current.
   - name: a standby is behind, but not because of one member, and not after it has moved away
     interval: 1m
     input_series:

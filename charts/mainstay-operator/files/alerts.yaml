@@ -50,6 +50,13 @@ groups:
           severity: warning
         annotations:
           summary: "The standby {{ $labels.store }} of cluster {{ $labels.namespace }}/{{ $labels.cluster }} is more than 30 seconds behind its source."
+      - alert: MainstayStandbyLagUnknown
+        expr: count by (namespace, cluster, store) (mainstay_standby_revision{job="mainstay"}) unless count by (namespace, cluster, store) (mainstay_standby_lag_seconds{job="mainstay"})
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Nothing keeps the standby {{ $labels.store }} of cluster {{ $labels.namespace }}/{{ $labels.cluster }} current."
       - alert: MainstaySpaceLow
         expr: etcd_mvcc_db_total_size_in_bytes{job="mainstay"} / etcd_server_quota_backend_bytes{job="mainstay"} > 0.85
         for: 10m

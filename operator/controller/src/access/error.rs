@@ -17,6 +17,10 @@ pub enum Error {
     Store(#[from] mainstay_client::Error),
     #[error(transparent)]
     Tls(#[from] tls::Error),
+    #[error(
+        "the store serves and moves to another cluster, so the operator deletes it only after the switch, or an hour after `migrate run` has ended. To keep it, set whenDeleted: Retain"
+    )]
+    StoreMoves,
 }
 
 impl Error {
@@ -33,7 +37,9 @@ impl Error {
             Error::Store(error) if error.refusal() == Some(Refusal::PasswordTooLong) => {
                 reason::PASSWORD_TOO_LONG
             }
-            Error::Store(mainstay_client::Error::Refused { .. }) => reason::REFUSED,
+            Error::Store(mainstay_client::Error::Refused { .. }) | Error::StoreMoves => {
+                reason::REFUSED
+            }
             Error::Store(_) => reason::UNREACHABLE,
             Error::Tls(_) => reason::SECRET_INVALID,
             Error::Api { .. } => reason::API_SERVER,

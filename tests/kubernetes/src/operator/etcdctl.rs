@@ -86,18 +86,25 @@ impl Etcdctl {
         Ok(())
     }
 
-    /// Runs a command and returns its standard output. Returns an error if it fails.
-    pub fn run(&self, arguments: &[&str]) -> Result<String> {
+    /// The endpoint and the certificate.
+    pub fn flags(&self) -> [String; 4] {
         let file = |name: &str| self.folder.path().join(name).display().to_string();
-        let mut command = Command::new(&self.program);
-        command.args([
+        [
             format!("--endpoints=https://{}", self.address),
             format!("--cacert={}", file("ca.crt")),
             format!("--cert={}", file("tls.crt")),
             format!("--key={}", file("tls.key")),
-            TIMEOUT_FLAG.to_owned(),
-        ]);
-        command::output(command.args(arguments))
+        ]
+    }
+
+    /// Runs a command and returns its standard output. Returns an error if it fails.
+    pub fn run(&self, arguments: &[&str]) -> Result<String> {
+        command::output(
+            Command::new(&self.program)
+                .args(self.flags())
+                .arg(TIMEOUT_FLAG)
+                .args(arguments),
+        )
     }
 
     pub fn put(&self, key: &str, value: &str) -> Result<()> {

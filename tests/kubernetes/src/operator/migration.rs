@@ -149,7 +149,16 @@ impl Move {
         let [switch, clean_up] = section(PAGE, "Switch")?;
         let [cancel, _] = section(PAGE, "The way back")?;
         let failing = r#"kubectl mainstay migrate switch db "${FROM[@]}" --stop-command=false"#;
-        expect_error(self.run(failing), "the stop command has failed")?;
+        expect_error(self.run(failing), "the fence is lifted")?;
+        let retention = |policy: &str| {
+            let patch =
+                json!({"spec": {"persistentVolumeClaimRetentionPolicy": {"whenScaled": policy}}});
+            self.run(&format!("kubectl patch statefulset etcd --patch '{patch}'"))
+        };
+        retention("Delete")?;
+        expect_error(self.run(&switch), "would delete the volumes")?;
+        retention("Retain")?;
+        self.run(&failing.replace("false", "'kill -KILL $PPID' || true"))?;
         expect_error(self.run("old put key fenced"), "corrupt cluster")?;
         self.run(&cancel)?;
         let last = revision(&self.run("old put key last -w json")?)?;
@@ -195,7 +204,32 @@ impl Move {
         self.run(&switch.replace("switch db", &format!("switch db {store}")))?;
         wait("Reconciled")?;
         etcdctl.expect_value("key", "tenant")?;
-        tenant.kubectl.run("delete mainstaystore a --timeout=60s")
+        self.delete_while_it_moves(&tenant, &etcdctl)
+    }
+
+    fn delete_while_it_moves(&self, tenant: &Cluster, etcdctl: &Etcdctl) -> Result<()> {
+        let root = Etcdctl::open(&self.cluster)?;
+        let to = root.flags().join(" ");
+        let from = root
+            .flags()
+            .map(|flag| flag.replacen("--", "--from-", 1))
+            .join(" ");
+        let mainstay = paths::debug_program("mainstay")?;
+        let onwards = format!("{to} {from} --from-store={TENANT}.a --store=next");
+        self.run(&format!(
+            "mkfifo log; {mainstay:?} migrate run {onwards} --client=next >log & grep -q 'ready for' log; kill $!"
+        ))?;
+        tenant.kubectl.run("delete mainstaystore a --wait=false")?;
+        wait_reason(&tenant.kubectl, "mainstaystore a", "StoreRefused")?;
+        etcdctl.expect_value("key", "tenant")?;
+        self.run(&format!(
+            "{mainstay:?} migrate switch {onwards} --accept-other-clients"
+        ))?;
+        tenant
+            .kubectl
+            .run("delete mainstaystore a --ignore-not-found --timeout=120s")?;
+        self.run(&format!("{mainstay:?} store delete next --with-data {to}"))
+            .map(drop)
     }
 
     fn go_back(&self) -> Result<()> {

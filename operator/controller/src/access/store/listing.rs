@@ -60,11 +60,11 @@ impl PendingDeletion {
         cluster.annotations().iter().filter_map(parse).collect()
     }
 
-    /// A store cannot be deleted during a switch, which must not stop the reconciles of the others.
+    /// A store cannot be deleted during a move, which must not stop the reconciles of the others.
     pub fn must_wait(&self, listing: &Listing<'_>) -> bool {
         listing
             .get(&self.store)
-            .is_some_and(|store| store.switching)
+            .is_some_and(|store| store.switching || moves_away(store))
     }
 
     /// The store must still be that of the deleted namespace, and the host must not have decided otherwise since.
@@ -80,6 +80,11 @@ impl PendingDeletion {
         };
         is_own && tenancy::namespace(store).is_some_and(may_delete)
     }
+}
+
+/// A resource cannot change its cluster, so a user or a tool may delete it to create it again.
+fn moves_away(store: &Store) -> bool {
+    store.followed && !store.standby
 }
 
 pub fn is_allowed(cluster: &MainstayCluster, namespace: &str) -> bool {
@@ -161,7 +166,10 @@ impl<'a> Listing<'a> {
     }
 
     pub async fn delete(&mut self, name: &str) -> Result<(), Error> {
-        if self.get(name).is_some() {
+        if let Some(store) = self.get(name) {
+            if moves_away(store) {
+                return Err(Error::StoreMoves);
+            }
             let read_at = self.list.read_at.take();
             self.session.client.stores().delete(name).await?;
             self.record(name, None, read_at);
