@@ -21,7 +21,7 @@ var (
 	endpoints = flag.String("endpoints", "", "the members, separated by commas, or the API server")
 	prefix    = flag.String("prefix", "", "the beginning of the keys")
 	token     = flag.String("token", "", "the token for the API server")
-	count     = flag.Int("count", 0, "the number of writers, of listed objects, or of nodes")
+	count     = flag.Int("count", 0, "the number of writers, of listed objects, of users, or of nodes")
 	duration  = flag.Duration("duration", 0, "the time of the load")
 )
 
@@ -32,10 +32,12 @@ func main() {
 		renewLeases()
 	case "lists":
 		measureLists()
+	case "locks":
+		holdLocks()
 	case "nodes":
 		runNodes()
 	default:
-		log.Fatalf("unknown load %q; use leases, lists or nodes", flag.Arg(0))
+		log.Fatalf("unknown load %q; use leases, lists, locks or nodes", flag.Arg(0))
 	}
 }
 

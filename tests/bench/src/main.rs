@@ -80,6 +80,8 @@ enum Command {
     Stores(stores::Options),
     /// Measure the pause and the lag of a live migration from etcd
     Migrate,
+    /// Count the locks that clients with passwords lose in a live migration
+    MigrateLocks,
     /// Measure our client library instead of the server
     Client,
     /// Measure the CPU time that each server thread needs per request
@@ -107,6 +109,7 @@ fn run(options: Options) -> Result<()> {
         Some(
             Command::Archive
             | Command::Migrate
+            | Command::MigrateLocks
             | Command::Client
             | Command::Large(_)
             | Command::Stores(_),
@@ -139,6 +142,7 @@ fn run(options: Options) -> Result<()> {
     let report = match &options.command {
         Some(Command::Archive) => return archive::run(options.rounds, options.scale),
         Some(Command::Migrate) => return migrate::run(options.rounds, options.scale),
+        Some(Command::MigrateLocks) => return migrate::locks::run(options.rounds),
         Some(Command::Large(large)) => return large::run(large),
         Some(Command::Stores(stores)) => return stores::run(stores, options.rounds),
         Some(Command::Client) => return library::run(options.rounds),

@@ -1,5 +1,7 @@
 //! `cargo xtask bench migrate`: the pause of a live migration under a real API server, and the lag at etcd's full rate of puts.
 
+pub mod locks;
+
 use std::fs;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -22,6 +24,8 @@ use crate::readings::Readings;
 use crate::report::Spread;
 use crate::workloads::ClusterSetup;
 
+/// It has no effect without authentication.
+const LOGIN: &str = "--user=root:secret";
 const VALUE_BYTES: f64 = 20_000.0;
 /// Each renews its lease every ten seconds, so one write is due every 20 ms.
 const NODES: f64 = 500.0;
@@ -110,6 +114,8 @@ fn migrate(action: &str, etcd: &RunningCluster, members: &[Member]) -> Command {
     command.args([
         "migrate",
         action,
+        LOGIN,
+        "--from-user=root:secret",
         "--from-endpoints",
         &etcd.client.endpoints.join(","),
     ]);
@@ -128,7 +134,13 @@ impl Standby {
         let backup = folder.join("etcd.db");
         command::output(
             Command::new(&program)
-                .args(["snapshot", "save", "--endpoints", &etcd.client.endpoints[0]])
+                .args([
+                    "snapshot",
+                    "save",
+                    LOGIN,
+                    "--endpoints",
+                    &etcd.client.endpoints[0],
+                ])
                 .arg(&backup),
         )?;
         let mut members = cluster::new_members(&program, &folder, 3, free_port)?;
@@ -214,21 +226,7 @@ fn measure_pause(peers: &Path, data: &Data, scale: f64) -> Result<[f64; 2]> {
     let client = GoClient::prepare(&[server.address.to_string()], &flags)
         .with_context(|| server.process.log_tail())?;
 
-    let pids = Vec::from_iter(etcd.pids().iter().map(u32::to_string)).join(" ");
-    let mut switch = migrate("switch", &etcd, &standby.members);
-    switch.arg(format!("--stop-command=kill -KILL {pids}"));
-    let mut readings = Readings::default();
-    let output = block_on(async {
-        let mut load = std::pin::pin!(client.run(&mut readings, "nodes"));
-        let switched = async {
-            tokio::time::sleep(duration / 3).await;
-            tokio::task::spawn_blocking(move || command::output(&mut switch)).await?
-        };
-        tokio::select! {
-            output = switched => load.await.and(output),
-            ended = &mut load => bail!("the load has ended before the switch: {ended:?}"),
-        }
-    })?;
+    let (output, readings) = switch_under(client, "nodes", duration, &etcd, &standby)?;
     ensure!(
         readings.get("nodes.restarts") == Some(0.0),
         "the API server has ended a watch, or filled a cache again"
@@ -238,6 +236,32 @@ fn measure_pause(peers: &Path, data: &Data, scale: f64) -> Result<[f64; 2]> {
         number_after(&output, "paused for").context(output)?,
         longest / 1000.0,
     ])
+}
+
+/// Switches after a third of the load. Returns what the switch has printed.
+fn switch_under(
+    client: GoClient,
+    name: &str,
+    duration: Duration,
+    etcd: &RunningCluster,
+    standby: &Standby,
+) -> Result<(String, Readings)> {
+    let pids = Vec::from_iter(etcd.pids().iter().map(u32::to_string)).join(" ");
+    let mut switch = migrate("switch", etcd, &standby.members);
+    switch.arg(format!("--stop-command=kill -KILL {pids}"));
+    let mut readings = Readings::default();
+    let output = block_on(async {
+        let mut load = std::pin::pin!(client.run(&mut readings, name));
+        let switched = async {
+            tokio::time::sleep(duration / 3).await;
+            tokio::task::spawn_blocking(move || command::output(&mut switch)).await?
+        };
+        tokio::select! {
+            output = switched => load.await.and(output),
+            ended = &mut load => bail!("the load has ended before the switch: {ended:?}"),
+        }
+    })?;
+    Ok((output, readings))
 }
 
 /// Each lease has one key.
