@@ -76,11 +76,12 @@ pub async fn respond<B: IncomingBody>(
         connection.count_refusal(names::CROSS_SITE_WRITE);
         return text(StatusCode::FORBIDDEN, CROSS_SITE_WRITE.to_owned());
     }
-    let mut response = if request.method() == Method::OPTIONS {
-        Response::new(Body::empty())
-    } else {
-        route(context, connection, request, listener, upgrade_task).await
-    };
+    let mut response =
+        if request.method() == Method::OPTIONS && request.uri().path() != serving::PATH {
+            Response::new(Body::empty())
+        } else {
+            route(context, connection, request, listener, upgrade_task).await
+        };
     if let Some(origin) = origin {
         http_access::allow_origin(response.headers_mut(), origin);
     }
@@ -106,10 +107,7 @@ async fn route<B: IncomingBody>(
         .strip_prefix("/v3/")
         .or_else(|| path.strip_prefix("/v3beta/"));
     // The client of another store needs the name to select its store, and logs in with a token.
-    if gateway_path.is_some()
-        && context.tenant.is_default()
-        && certificate_names_a_user(context, &request)
-    {
+    if gateway_path.is_some() && context.is_host() && certificate_names_a_user(context, &request) {
         return text(StatusCode::BAD_REQUEST, CERTIFICATE_IGNORED.to_owned());
     }
     if let Some(gateway_path) = gateway_path {
@@ -165,10 +163,7 @@ async fn page<B>(
             "The cluster has stores, so this page needs the certificate of a user of the default store.\n".to_owned(),
         ),
         "/health" => health::respond(context, method, query).await,
-        "/serving" => {
-            let is_host = context.is_host() && !(is_client_url && may_be_former_tenant(context, request));
-            serving::respond(context, method, query, is_host).await
-        }
+        serving::PATH => serving::respond(context, request, is_client_url).await,
         "/metrics" => metrics::respond(context, request.headers()).await,
         "/member" => member::respond(context, method, query, request.extensions().get()),
         "/version" if is_client_url => version::respond(context, method),

@@ -134,6 +134,10 @@ impl Logins {
         }
     }
 
+    pub fn has_signed_tokens(&self) -> bool {
+        matches!(self.tokens, TokenKind::Jwt(_))
+    }
+
     pub fn auth(&self) -> &Auth {
         &self.auth
     }

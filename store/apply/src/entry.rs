@@ -100,9 +100,12 @@ fn format_of(store: u64, body: &Body) -> Format {
     match body {
         Body::Replay(_) => Format::Standbys,
         Body::StoreChange(request) => match request.change {
-            Some(Change::OpenRaised(_) | Change::BeginRefill(_) | Change::FinishRefill(_)) => {
-                Format::Refills
-            }
+            Some(
+                Change::OpenRaised(_)
+                | Change::RaiseAuthRevision(_)
+                | Change::BeginRefill(_)
+                | Change::FinishRefill(_),
+            ) => Format::Refills,
             Some(Change::SetStandby(_) | Change::DeleteStandby(_)) => Format::Standbys,
             Some(Change::FinishRestore(finish)) if finish.standby => Format::Standbys,
             _ => Format::Stores,

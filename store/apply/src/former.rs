@@ -4,15 +4,16 @@
 
 use bytes::Bytes;
 use mainstay_mvcc::{Batch, Error, UNHASHED_META};
+use mainstay_proto::admin::{Stamp, StandbyState};
 
-use crate::{Tenant, Tenants};
+use crate::{Tenant, Tenants, rows};
 
 /// What the store of a client was when it was deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FormerStore {
     Served,
-    /// The client may list the copy that serves.
-    Standby,
+    /// It has been one side of a move, so the client may list the copy that serves.
+    Moved,
 }
 
 pub(crate) fn key(client: &str) -> Bytes {
@@ -21,13 +22,16 @@ pub(crate) fn key(client: &str) -> Bytes {
         .into()
 }
 
-pub(crate) fn remember(batch: &mut Batch<'_>, deleted: &Tenant) {
+pub(crate) fn remember(batch: &mut Batch<'_>, deleted: &Tenant) -> Result<(), Error> {
+    let was_followed = deleted
+        .store()
+        .meta(&rows::stamp(&Stamp::default()).0)?
+        .is_some();
+    let has_moved = was_followed || deleted.standby() != StandbyState::default();
     for client in &deleted.settings().clients {
-        batch.put_meta(
-            key(client),
-            Some(vec![u8::from(deleted.is_standby())].into()),
-        );
+        batch.put_meta(key(client), Some(vec![u8::from(has_moved)].into()));
     }
+    Ok(())
 }
 
 impl Tenants {
@@ -35,7 +39,7 @@ impl Tenants {
     pub fn former_store(&self, client: &str) -> Result<Option<FormerStore>, Error> {
         let row = self.default.store().meta(&key(client))?;
         Ok(row.map(|row| match *row {
-            [1] => FormerStore::Standby,
+            [1] => FormerStore::Moved,
             _ => FormerStore::Served,
         }))
     }

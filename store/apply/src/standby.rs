@@ -1,8 +1,9 @@
 //! A standby is a store that refuses its clients. The default store has a row with the state of each.
 
+use mainstay_auth::row;
 use mainstay_mvcc::Format;
 use mainstay_proto::admin::SetStandbyRequest;
-use mainstay_proto::entry::{OpenRaised, command::Body};
+use mainstay_proto::entry::{OpenRaised, RaiseAuthRevision, command::Body};
 
 use crate::{AppliedPosition, Applier, Outcome, StoreRefusal, Tenant, error::Failure, rows};
 
@@ -42,6 +43,31 @@ impl Tenant {
 }
 
 impl Applier {
+    pub(crate) fn raise_auth_revision(
+        &mut self,
+        raise: &RaiseAuthRevision,
+        applied: &AppliedPosition,
+    ) -> Result<Outcome, Failure> {
+        let found = self
+            .writers
+            .serving(raise.store)
+            .filter(|target| target.tenant.standby().follows());
+        let target = found.ok_or(StoreRefusal::Changed)?;
+        let registry = target.tenant.auth.registry();
+        let state = row::State {
+            enabled: registry.is_enabled(),
+            revision: registry.revision().max(raise.revision),
+        };
+        let mut batch = target.writer.begin();
+        batch.raise_format(Format::Refills);
+        batch.put_meta(row::STATE.into(), Some(state.encode()));
+        batch.commit(applied.encode())?;
+        target.tenant.auth.load(&target.tenant.store())?;
+        self.writers.standby_format = Format::Refills;
+        self.publish_tenants();
+        Ok(Outcome::Done)
+    }
+
     /// The state is a row of the default store, so this takes two commits. The first one keeps the applied position, and
     /// changes nothing when a restart repeats it.
     pub(crate) fn open_raised(

@@ -60,6 +60,7 @@ impl Applier {
                 (Some(row), self.loading_as(DEFAULT_STORE_NAME))
             }
             Change::FinishRefill(id) => return self.finish_refill(*id, applied),
+            Change::RaiseAuthRevision(raise) => return self.raise_auth_revision(raise, applied),
             Change::OpenRaised(open) => return self.open_raised(open, applied),
             Change::Restore(rows) => return self.restore(command, rows, applied),
             Change::SetStandby(request) => return self.set_standby(request, applied),
@@ -227,7 +228,7 @@ impl Applier {
             batch.put_meta(rows::store_key(*id), None);
             batch.put_meta(rows::standby_key(*id), None);
             if let Some(tenant) = self.tenants.get(*id) {
-                former::remember(&mut batch, tenant);
+                former::remember(&mut batch, tenant)?;
             }
         }
         if let Some(

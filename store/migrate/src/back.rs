@@ -1,17 +1,23 @@
 //! Closes, opens or deletes a store without a look at another cluster.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use mainstay_client::maintenance::Snapshot;
 use mainstay_client::migration as calls;
 use mainstay_proto::admin::{ExportClosedRequest, SetStandbyRequest, standby_state::Phase};
 use mainstay_proto::phases::Step;
+use tokio::time::sleep;
 
 use crate::Target;
 use crate::copy::BACKUP_SILENCE;
 use crate::report::say;
-use crate::store::{DEFAULT, next};
+use crate::signals::Signals;
+use crate::store::{DEFAULT, Store, View, next};
 
+/// `migrate run` tells the lag once a second.
+const FOLLOWED_LAG: Duration = Duration::from_secs(4);
 const NOT_RAISED: &str = "the opening has not reported success; see `migrate status`. Members of 0.2 cannot raise the revision: upgrade them, or add --keep-revision and restart all clients";
 const MAY_BE_CLOSED: &str = "the store may be closed; run `migrate back` again, or `migrate open`";
 
@@ -42,6 +48,7 @@ pub async fn back(target: &Target, save: impl AsyncFnOnce(Snapshot) -> Result<()
     );
     calls::check(&store.client, &Default::default()).await?;
 
+    let mut signals = Signals::catch()?;
     let closed = store
         .step(view.state, Step::Close { fence: 0 })
         .await
@@ -54,7 +61,7 @@ pub async fn back(target: &Target, save: impl AsyncFnOnce(Snapshot) -> Result<()
         };
         save(calls::export_closed(&store.client, request, BACKUP_SILENCE).await?).await
     };
-    match export.await {
+    match signals.beside(export).await {
         Ok(()) => ensure!(
             store.view().await.context(MAY_BE_CLOSED)?.state == closed,
             "another command has changed the store meanwhile; see `migrate status`"
@@ -85,7 +92,7 @@ pub struct OpenOptions {
 /// Opens a standby whose source or successor is gone. Nothing here can tell whether that copy has had later revisions.
 pub async fn open(target: &Target, options: OpenOptions) -> Result<()> {
     let store = target.get().await?;
-    let view = store.view().await?;
+    let view = once_unfollowed(&store).await?;
     let revision = view.store.revision;
     let risk = match view.state.phase() {
         Phase::Serving => {
@@ -130,6 +137,23 @@ pub async fn open(target: &Target, options: OpenOptions) -> Result<()> {
         "the standby has opened at revision {revision}"
     ));
     Ok(())
+}
+
+/// While the lag stays short, the source lives, and both copies would take writes.
+async fn once_unfollowed(store: &Store) -> Result<View> {
+    let is_followed = |view: &View| {
+        let lag = u64::try_from(view.details.lag_milliseconds).map(Duration::from_millis);
+        view.state.phase() == Phase::Following && lag.is_ok_and(|lag| lag < FOLLOWED_LAG)
+    };
+    if is_followed(&store.view().await?) {
+        sleep(FOLLOWED_LAG).await;
+    }
+    let view = store.view().await?;
+    ensure!(
+        !is_followed(&view),
+        "the source of this standby still answers `migrate run`; use `migrate switch`, or stop both first"
+    );
+    Ok(view)
 }
 
 /// Deletes a standby. A repeated command must not delete a copy that serves again.

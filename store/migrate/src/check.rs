@@ -165,31 +165,6 @@ impl<'a> Findings<'a> {
         Ok(())
     }
 
-    /// Whether the source may replace the data of this store. It could be the last good copy.
-    pub async fn of_refill(
-        &mut self,
-        standby: &Store,
-        view: &View,
-        accepts_other_source: bool,
-    ) -> Result<()> {
-        ensure!(
-            view.state.phase() == Phase::Following,
-            "only a standby that follows can be filled anew, but the target serves, is fenced or is in a switch; see `migrate status`"
-        );
-        if Fence::read(self.source, view.state.fence)
-            .await?
-            .was_raised()
-        {
-            bail!("the source is still fenced; run `migrate cancel` first");
-        }
-        self.of_source(0).await?;
-        self.report()?;
-        if !accepts_other_source {
-            compare::origin(self.source, standby, view).await?;
-        }
-        Ok(())
-    }
-
     /// Whether this store may follow the source.
     pub async fn of_pair(&mut self, standby: &Store, view: &View) -> Result<()> {
         let of_source = match self.source {

@@ -55,6 +55,28 @@ pub async fn origin(source: &Source, standby: &Store, view: &View) -> Result<()>
     }
 }
 
+/// Like [`origin`] for the last write of the standby, without a feed. Returns false if the source has compacted it.
+pub async fn shows_last_write(source: &Source, standby: &Store, revision: i64) -> Result<bool> {
+    let last = standby
+        .visitor
+        .get([0])
+        .onwards()
+        .changed_since(revision)
+        .limit(1)
+        .at_revision(revision);
+    let own = last.await.context(TARGET)?;
+    let key = own.first().map_or(&[0][..], |kv| &kv.key);
+    match read(source.client().get(key).at_revision(revision))
+        .await
+        .context(SOURCE)?
+    {
+        Some(found) if own.first().is_some() && found.kvs != own.kvs => Err(diverged(format!(
+            "they have other writes in revision {revision}"
+        ))),
+        found => Ok(found.is_some()),
+    }
+}
+
 /// `None` if the revision is compacted.
 async fn read(get: Get) -> Result<Option<GetResponse>, mainstay_client::Error> {
     match get.await {

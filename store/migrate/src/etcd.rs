@@ -21,7 +21,7 @@ pub struct Etcd {
     /// Of one member, when the command began.
     pub status: Status,
     credentials: Builder,
-    endpoints: Vec<String>,
+    pub endpoints: Vec<String>,
     uses_tls: bool,
 }
 

@@ -127,7 +127,7 @@ impl Follower {
                     let state = retry(|| self.standby.view()).await?.state;
                     ensure!(
                         state.follows() && state.source == self.source.identity(),
-                        "another command has opened the standby"
+                        "another command has opened the standby, or filled it anew"
                     );
                     self.note_state(state);
                 }
@@ -199,6 +199,15 @@ impl Follower {
             });
             sleep(UPKEEP_INTERVAL.max(took.await? * REST_FACTOR)).await;
         }
+    }
+
+    pub async fn copy_users_version(&self) -> Result<()> {
+        let changes = ReplayRequest {
+            users_version: self.users.version(),
+            ..ReplayRequest::default()
+        };
+        self.persist(async |state| self.standby.replay(state, changes.clone()).await.map(drop))
+            .await
     }
 
     /// Also tells the standby its lag. Returns the compact revision.

@@ -3,13 +3,12 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
-use clap::Args;
+use anyhow::Result;
 use mainstay_client::migration::{Failure, is_listening};
 use mainstay_proto::admin::standby_state::Phase;
 use tokio::time::{sleep, timeout};
 
-use crate::check::{Accepted, Findings, settings_of};
+use crate::check::{Accepted, Findings};
 use crate::copy::Backup;
 use crate::feed::Feed;
 use crate::follower::Follower;
@@ -18,23 +17,12 @@ use crate::source::Source;
 use crate::store::{DEFAULT, Store};
 use crate::switch::finish_earlier;
 use crate::users::SameUsers;
-use crate::{Limits, Scratch, SourceFlags, Target, hashes};
+use crate::{Limits, Refill, Scratch, SourceFlags, Target, hashes};
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 const OPEN_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// A cluster that takes connections gets this time to answer. A load balancer takes them before the members exist.
 const FIRST_LOOK_TIMEOUT: Duration = Duration::from_secs(30);
-const REFILL_UNKNOWN: &str = "the refill has not reported success, so the standby has either its old or its new data. A whole cluster gets the users of the source with the new data, so the target may need other credentials now. `migrate run` without --refill tells";
-
-#[derive(Clone, Copy, Debug, Args)]
-pub struct Refill {
-    /// First fills the standby anew from a backup of the source. It keeps its data until that is loaded, and stays closed.
-    #[arg(long)]
-    refill: bool,
-    /// Refills although the source is another one or has another history, so that the standby may have the only copy of some writes.
-    #[arg(long, requires = "refill")]
-    accept_other_source: bool,
-}
 
 /// Prints what would block the move, or behave differently afterwards. Changes nothing.
 pub async fn check(
@@ -100,7 +88,7 @@ pub async fn run(
         Some(standby) if refill.refill => {
             let feed = Feed::start(&source, retry(|| source.revision()).await?, scratch)?;
             (
-                feed.beside(fill_anew(&mut findings, &standby, refill, scratch))
+                feed.beside(refill.run(&mut findings, &standby, scratch))
                     .await?,
                 Some(feed),
             )
@@ -166,29 +154,6 @@ async fn create(
         .await?;
     findings.report()?;
     retry(|| backup.restore(target, &settings)).await
-}
-
-async fn fill_anew(
-    findings: &mut Findings<'_>,
-    standby: &Store,
-    refill: Refill,
-    scratch: &Scratch,
-) -> Result<Store> {
-    let target = findings.target;
-    let view = retry(|| standby.view()).await?;
-    findings
-        .of_refill(standby, &view, refill.accept_other_source)
-        .await?;
-    let mut settings = settings_of(&view);
-    settings.name.clone_from(&standby.name);
-    let backup = retry(|| Backup::save(findings.source, scratch)).await?;
-    findings.of_backup(&backup, &settings).await?;
-    findings.report()?;
-    backup
-        .refill(target, &settings)
-        .await
-        .context(REFILL_UNKNOWN)?;
-    retry(|| target.get()).await.context(REFILL_UNKNOWN)
 }
 
 async fn has_opened(standby: &Store) -> Result<bool> {

@@ -32,6 +32,11 @@ pub struct Scratch {
 }
 
 impl Scratch {
+    pub(crate) fn folder(&self) -> Result<tempfile::TempDir> {
+        let dir = self.scratch_dir.clone().unwrap_or_else(std::env::temp_dir);
+        tempfile::tempdir_in(dir).context("cannot make a folder in --scratch-dir")
+    }
+
     /// A file without a name, which the system frees even if the command is killed.
     pub(crate) fn file(&self) -> Result<File> {
         let dir = self.scratch_dir.clone().unwrap_or_else(std::env::temp_dir);

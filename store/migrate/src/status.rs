@@ -64,6 +64,10 @@ pub async fn ensure_no_etcd(from: &SourceFlags) -> Result<()> {
             "the target serves, but etcd answers at {url} too. After a switch, it has old data; stop it for good"
         );
     }
+    say(format_args!(
+        "no etcd answers at {:?}; no other member was asked",
+        server.endpoints()
+    ));
     Ok(())
 }
 

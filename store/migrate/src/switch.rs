@@ -4,7 +4,6 @@ mod command;
 mod finish;
 mod guard;
 mod prepare;
-mod signals;
 mod stop;
 mod undo;
 
@@ -21,8 +20,8 @@ use tokio::time::{Instant, timeout};
 use self::command::Processes;
 pub use self::finish::finish_earlier;
 use self::finish::retire;
+use self::guard::Watched;
 use self::prepare::{Prepared, prepare};
-use self::signals::Signals;
 use self::stop::Stop;
 use crate::check::Accepted;
 use crate::etcd::Members;
@@ -30,6 +29,7 @@ use crate::fence::Fence;
 use crate::follower::Follower;
 use crate::leases::Ttls;
 use crate::report::{Waiting, failure, retry, say};
+use crate::signals::Signals;
 use crate::store::{digest, next};
 use crate::{Scratch, SourceFlags, Target};
 
@@ -139,15 +139,15 @@ impl Switch<'_> {
             signals.beside(follower.beside(self.fence_and_copy())),
         )
         .await;
-        let revision = match copied.unwrap_or_else(|_| {
+        let (revision, watched) = match copied.unwrap_or_else(|_| {
             Err(anyhow!(
                 "the last changes were not copied within --copy-timeout"
             ))
         }) {
-            Ok(revision) => revision,
+            Ok(copied) => copied,
             Err(error) => bail!("{error:#}. {}", self.undo_copy().await),
         };
-        self.stop(revision, &mut signals).await?;
+        self.stop(revision, watched, &mut signals).await?;
         self.open(revision, &mut signals).await?;
         say(format_args!(
             "the standby has opened at revision {revision}; writes paused for {:.2} s",
@@ -164,7 +164,7 @@ impl Switch<'_> {
     }
 
     /// Returns the last revision.
-    async fn fence_and_copy(&mut self) -> Result<i64> {
+    async fn fence_and_copy(&mut self) -> Result<(i64, Vec<Watched>)> {
         let follower = self.follower;
         say(
             "step 2 of 5: fencing the source. If this command ends early, run it again, or run `migrate cancel`",
@@ -181,13 +181,14 @@ impl Switch<'_> {
 
         say("step 3 of 5: copying the last changes");
         let revision = follower.catch_up().await?;
-        tokio::try_join!(
+        let clients = self
+            .members
+            .as_ref()
+            .map_or(&[][..], |members| &members.clients);
+        let ((), _, watched) = tokio::try_join!(
             follower.copy_leases(Ttls::OfNewLeases),
             follower.copy_compaction(),
-            async {
-                while retry(|| follower.users.compare_if_written()).await? {}
-                Ok(())
-            }
+            guard::baseline(follower, clients)
         )?;
         if let (Fence::Alarm { etcd, .. }, Some(members)) = (&self.fence, &self.members) {
             members
@@ -204,18 +205,28 @@ impl Switch<'_> {
                 bail!(reason);
             }
         }
+        follower.copy_users_version().await?;
         self.enter(Step::Finish, guard::expected(revision)).await?;
-        Ok(revision)
+        Ok((revision, watched))
     }
 
-    async fn stop(&mut self, revision: i64, signals: &mut Signals) -> Result<()> {
+    async fn stop(
+        &mut self,
+        revision: i64,
+        watched: Vec<Watched>,
+        signals: &mut Signals,
+    ) -> Result<()> {
         say("step 4 of 5: stopping the source");
         let clients = self
             .members
             .as_ref()
-            .map(|members| (members.clients.clone(), members.roster.clone()));
+            .map(|members| (watched, members.roster.clone()));
         let mut processes = Processes::default();
-        let stopped = signals.beside(self.options.stop.run(&mut processes, self.members.as_mut()));
+        let stopped = signals.beside(self.options.stop.run(
+            &mut processes,
+            &self.options.scratch,
+            self.members.as_mut(),
+        ));
         let guarded = guard::beside(self.follower, &self.fence, clients, revision, stopped).await;
         let is_breach = guarded.is_err();
         let finish = async {

@@ -43,16 +43,14 @@ impl SameUsers {
         self.version.load(Relaxed)
     }
 
-    /// Returns whether somebody has written since the last comparison.
-    pub async fn compare_if_written(&self) -> Result<bool> {
+    pub async fn compare_if_written(&self) -> Result<()> {
         let version = self.source.users_version().await?.with_context(changed)?;
         let mut has_compared = self.has_compared.lock().await;
-        let is_written = version != self.version();
-        if is_written {
+        if version != self.version() {
             self.compare_all().await?;
             *has_compared = true;
         }
-        Ok(is_written)
+        Ok(())
     }
 
     /// Also finds other passwords at the same version.

@@ -15,6 +15,11 @@ impl StoreCursor {
 }
 
 impl Users {
+    /// The auth revision in a [version](Users::version).
+    pub fn revision_of(version: u64) -> u64 {
+        version >> 1
+    }
+
     /// The auth revision alone would miss `auth enable`. Disabling raises it, so the version never falls.
     pub fn version(revision: u64, enabled: bool) -> u64 {
         revision.saturating_mul(2) | u64::from(enabled)

@@ -72,6 +72,10 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         case("a forced opening ends the watches", clients::forced_open),
         case("what clients will meet", clients::warnings),
         case("a cluster is filled anew", refills::cluster),
+        case(
+            "members with different auth revisions",
+            refills::auth_revisions,
+        ),
         case("a store is filled anew", refills::store),
         release::with_server(
             release::PREVIOUS,

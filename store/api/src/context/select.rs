@@ -64,7 +64,7 @@ impl Context {
         }
         let former = tenants.former_store(common_name).unwrap_or_else(|error| {
             tracing::error!(%error, "cannot read whether a client has had a store");
-            Some(FormerStore::Standby)
+            Some(FormerStore::Moved)
         });
         Arc::new(Context {
             former: former.map(|store| (common_name.into(), store)),
@@ -91,7 +91,7 @@ impl Context {
     pub fn refusal(&self) -> Option<Error> {
         match self.former_store() {
             _ if self.tenant.is_standby() => Some(Error::Standby),
-            Some(FormerStore::Standby) => Some(Error::Standby),
+            Some(FormerStore::Moved) => Some(Error::Standby),
             Some(FormerStore::Served) => Some(Error::PermissionDenied),
             None => None,
         }

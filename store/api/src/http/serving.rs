@@ -1,27 +1,34 @@
 //! `/serving`: whether a load balancer should send clients here. It is `/readyz`, and also fails for a standby.
 
-use http::{Method, Response, StatusCode};
+use http::{Method, Request, Response, StatusCode};
 use mainstay_apply::DEFAULT_STORE_NAME;
 
-use super::query_values;
+use super::may_be_former_tenant;
 use super::readyz::{self, CheckSelection};
 use crate::context::Context;
+use crate::logins::credentials::CertificateName;
 use crate::wire::grpc::{Body, text};
 
-/// The certificate selects the store. The host can name another one in the query parameter `store`.
-pub async fn respond(
+pub const PATH: &str = "/serving";
+
+/// The certificate selects the store. The host can name another one in the query parameter `store`. Each method counts as GET,
+/// because HAProxy sends OPTIONS by default.
+pub async fn respond<B>(
     context: &Context,
-    method: &Method,
-    query: &str,
-    is_host: bool,
+    request: &Request<B>,
+    is_client_url: bool,
 ) -> Response<Body> {
+    let query = request.uri().query().unwrap_or_default();
     // Its read brings this member up to date.
-    let ready = readyz::respond(context, method, query, CheckSelection::All("readyz")).await;
-    let name = query_values(query, "store").pop();
-    let serves = match name
-        .filter(|name| *name != context.tenant.settings().name)
-        .as_deref()
-    {
+    let ready = readyz::respond(context, &Method::GET, query, CheckSelection::All("readyz")).await;
+    let is_host = context.is_host() && !(is_client_url && may_be_former_tenant(context, request));
+    let name = url::form_urlencoded::parse(query.as_bytes())
+        .find_map(|(key, name)| (key == "store").then_some(name));
+    let serves = match name.as_deref() {
+        None if is_client_url && awaits_store(context, request) => false,
+        Some(name) if !context.tenant.is_default() && name == context.tenant.settings().name => {
+            context.refusal().is_none()
+        }
         Some(_) if !is_host => {
             return text(
                 StatusCode::FORBIDDEN,
@@ -42,4 +49,14 @@ pub async fn respond(
         StatusCode::SERVICE_UNAVAILABLE,
         "the store is a standby, or does not exist\n".to_owned(),
     )
+}
+
+/// Such a certificate may be that of a store that `migrate run` has yet to create.
+fn awaits_store<B>(context: &Context, request: &Request<B>) -> bool {
+    let registry = context.logins.registry();
+    let is_no_user =
+        |name: &CertificateName| !name.0.is_empty() && registry.user(&name.0).is_none();
+    context.tenant.is_default()
+        && registry.is_enabled()
+        && request.extensions().get().is_some_and(is_no_user)
 }

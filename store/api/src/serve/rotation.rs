@@ -3,7 +3,7 @@
 //! A client that lists both clusters and has a password needs more. etcd's Go client logs in before each stream, and sends each call to its next endpoint. The login always ends at the source,
 //! so the stream would always come to the standby. The standby therefore closes such a connection, and lets the next one wait.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -32,7 +32,8 @@ type Client = (u64, Option<IpAddr>);
 #[derive(Default)]
 pub struct SentAway {
     clients: Mutex<VecDeque<(Client, Instant)>>,
-    last_close: Mutex<Option<Instant>>,
+    /// For each store, when it may close its next connection.
+    next_closes: Mutex<HashMap<u64, Instant>>,
 }
 
 /// What a standby has refused on one connection.
@@ -69,7 +70,7 @@ impl SentAway {
             loop {
                 refusals.any.notified().await;
                 sleep(STAY_TIME).await;
-                sleep_until(self.next_close()).await;
+                sleep_until(self.next_close(context.tenant.id)).await;
                 if is_closed(context) {
                     return;
                 }
@@ -81,11 +82,13 @@ impl SentAway {
         }
     }
 
-    fn next_close(&self) -> Instant {
-        let mut last = self.last_close.lock();
+    fn next_close(&self, store: u64) -> Instant {
+        let mut closes = self.next_closes.lock();
         let now = Instant::now();
-        let next = last.map_or(now, |last| now.max(last + CLOSE_INTERVAL));
-        *last.insert(next)
+        closes.retain(|_, next| *next > now);
+        let own = closes.get(&store).copied().unwrap_or(now);
+        closes.insert(store, own + CLOSE_INTERVAL);
+        own
     }
 
     fn add(&self, context: &Context, address: Option<IpAddr>) {

@@ -14,7 +14,9 @@ use mainstay_proto::admin::{
     GrantedLease, LargestKey, MigrationResponse, ReplayRequest, SetStandbyRequest, Users,
     standby_state::Phase,
 };
-use mainstay_proto::entry::{OpenRaised, Replay, command::Body, store_change::Change};
+use mainstay_proto::entry::{
+    OpenRaised, RaiseAuthRevision, Replay, command::Body, store_change::Change,
+};
 use mainstay_snapshot::{Auth, Content};
 use tonic::Status;
 
@@ -192,6 +194,9 @@ pub async fn set_standby(
         if !old.can_enter(state.phase()) || (is_raised && !old.is_standby()) {
             return Err(Error::InvalidStandbyState.into());
         }
+        if tenant.is_default() && state.phase() != Phase::Following {
+            stores::cancel_refills(&context).await;
+        }
         let change = match is_raised {
             true => open_raised(&context, &tenant, request).await?,
             false => Change::SetStandby(request),
@@ -252,6 +257,7 @@ pub async fn replay(
             return Err(Error::RequestTooLarge.into());
         }
     }
+    let auth_revision = Users::revision_of(request.users_version);
     let body = Body::Replay(Replay {
         request: Some(request),
         current_at,
@@ -260,6 +266,14 @@ pub async fn replay(
         .visiting(tenant.clone())
         .propose(&metadata, body, 0)
         .await?;
+    if context.logins.has_signed_tokens() && auth_revision > tenant.auth.registry().revision() {
+        stores::require_format(&context, Format::Refills).await?;
+        let raise = Change::RaiseAuthRevision(RaiseAuthRevision {
+            store: tenant.id,
+            revision: auth_revision,
+        });
+        context.propose(&metadata, stores::body(raise), 0).await?;
+    }
     Ok(respond(&context, &tenant))
 }
 

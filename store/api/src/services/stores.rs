@@ -16,7 +16,9 @@ use mainstay_proto::etcdserverpb::{AlarmRequest, AlarmType, alarm_request::Alarm
 use mainstay_raft::{ClusterVersions, FormatError};
 use tonic::Status;
 
-pub use self::restore::{cancel_abandoned_restores, cancel_interrupted_restores, restore};
+pub use self::restore::{
+    cancel_abandoned_restores, cancel_interrupted_restores, cancel_refills, restore,
+};
 use super::{kv::wrong_outcome, maintenance::alarm_name, migration::followers};
 use crate::context::Context;
 use crate::error::Error;

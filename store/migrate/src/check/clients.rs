@@ -30,7 +30,10 @@ impl Findings<'_> {
         } else {
             ""
         };
-        self.note(format!("during the switch, writes to etcd fail with `corrupt cluster`{or_full}, and clients must repeat them"));
+        if etcd.endpoints.len() < members.clients.len() {
+            self.note("--from-endpoints lacks members of etcd; after the switch, `migrate status` sees only those that it names".to_owned());
+        }
+        self.note(format!("during the switch, writes to etcd fail with `corrupt cluster`{or_full}, and clients must repeat them. Its /health fails too, so a load balancer may drop it"));
 
         // The key of a lock or an election ends with the id of its lease.
         let locks_of = async |id: i64| {

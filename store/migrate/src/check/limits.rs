@@ -69,6 +69,31 @@ impl Findings<'_> {
         Ok(settings)
     }
 
+    /// A store has both copies for a time. For a whole cluster, only the new one counts.
+    pub async fn of_refill(&mut self, view: &View) -> Result<()> {
+        let bytes = self.of_source_without_standby().await?;
+        let (settings, replaced_bytes) = match self.target.name() {
+            DEFAULT => (None, view.store.bytes),
+            _ => (view.store.settings.clone(), 0),
+        };
+        let offer = self
+            .ask_target(CheckRequest {
+                settings,
+                ..CheckRequest::default()
+            })
+            .await?;
+        if offer.compacts.is_none() {
+            self.block("a refill needs members of 0.3 or later; upgrade the target".to_owned());
+        }
+        let room = offer.free_bytes.saturating_add(replaced_bytes).max(1);
+        self.of_size(
+            "the rest of the target's --quota-backend-bytes",
+            bytes,
+            room,
+        );
+        Ok(())
+    }
+
     pub(super) async fn of_standby_limits(&mut self, view: &View, free_bytes: i64) -> Result<()> {
         for state in view
             .store

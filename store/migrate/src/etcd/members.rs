@@ -64,6 +64,25 @@ impl Url {
 }
 
 impl Etcd {
+    /// The same etcd at the URLs of its members. Under the fence `/health` fails, so a load balancer may drop them.
+    pub async fn direct(&self) -> Result<Etcd> {
+        let answering = self
+            .members()
+            .await?
+            .urls
+            .into_iter()
+            .filter(|url| url.member.is_ok());
+        let client = self
+            .credentials
+            .clone()
+            .endpoints(answering.map(|url| url.text))
+            .build()?;
+        Ok(Etcd {
+            client,
+            ..self.clone()
+        })
+    }
+
     pub async fn members(&self) -> Result<Members> {
         let list = self.client.cluster().members().await.context(SOURCE)?;
         let advertised = list.members.iter().flat_map(|member| &member.client_urls);

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use futures::{StreamExt, stream::FuturesUnordered};
+use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use mainstay_client::Client;
 use mainstay_client::migration::etcd as calls;
 use mainstay_proto::admin::StandbyState;
@@ -16,6 +16,7 @@ use crate::etcd::{Etcd, Roster};
 use crate::fence::Fence;
 use crate::follower::Follower;
 use crate::planted::Fault;
+use crate::report::retry;
 use crate::store::Store;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
@@ -26,6 +27,31 @@ const USERS_WRITTEN: &str =
 const LIFTED: &str = "somebody has lifted the fence";
 
 type State = Result<Option<(ResponseHeader, u64)>, mainstay_client::Error>;
+
+/// A member of etcd. After old bugs, members can have the same users at different versions.
+pub struct Watched {
+    client: Client,
+    users_version: u64,
+}
+
+/// Reads the version at which each member has the users of the standby.
+pub async fn baseline(follower: &Follower, members: &[Client]) -> Result<Vec<Watched>> {
+    loop {
+        let compared = follower.users.version();
+        let states = join_all(members.iter().map(calls::users_version)).await;
+        retry(|| follower.users.compare_if_written()).await?;
+        if follower.users.version() == compared {
+            let watched = members.iter().zip(states).map(|(client, state)| Watched {
+                client: client.clone(),
+                users_version: state
+                    .ok()
+                    .flatten()
+                    .map_or(compared, |(_, version)| version),
+            });
+            return Ok(watched.collect());
+        }
+    }
+}
 
 /// The revision that the standby must have.
 pub fn expected(revision: i64) -> i64 {
@@ -40,7 +66,7 @@ pub fn expected(revision: i64) -> i64 {
 pub async fn beside<T>(
     follower: &Follower,
     fence: &Fence<'_>,
-    members: Option<(Vec<Client>, Roster)>,
+    members: Option<(Vec<Watched>, Roster)>,
     revision: i64,
     work: impl Future<Output = T>,
 ) -> Result<T> {
@@ -48,7 +74,7 @@ pub async fn beside<T>(
         _ if Fault::NoFence.is_planted() => return Ok(work.await),
         Fence::Alarm { etcd, .. } => tokio::select! {
             biased;
-            Err(breach) = watch_etcd(follower, etcd, members, revision) => return Err(breach),
+            Err(breach) = watch_etcd(etcd, members, revision) => return Err(breach),
             outcome = work => outcome,
         },
         Fence::Closed { store, closed, .. } => {
@@ -85,18 +111,18 @@ fn ensure_final(seen: i64, revision: i64) -> Result<()> {
 
 /// No test waits for an earlier one, because a member that is being stopped may never answer. That is no breach.
 async fn watch_etcd(
-    follower: &Follower,
     etcd: &Etcd,
-    members: Option<(Vec<Client>, Roster)>,
+    members: Option<(Vec<Watched>, Roster)>,
     revision: i64,
 ) -> Result<Infallible> {
-    let (members, roster) = members.context("the members of etcd are unknown")?;
+    let (watched, roster) = members.context("the members of etcd are unknown")?;
+    let members = Vec::from_iter(watched.iter().map(|member| member.client.clone()));
     let mut fence_ticks = interval(FENCE_INTERVAL);
     fence_ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let check = |state: State| match state {
+    let check = |state: State, expected: u64| match state {
         Ok(Some((header, users))) if header.cluster_id == etcd.status.cluster_id => {
             ensure_final(header.revision, revision)?;
-            ensure!(users == follower.users.version(), USERS_WRITTEN);
+            ensure!(users == expected, USERS_WRITTEN);
             Ok(())
         }
         Ok(None) => bail!(USERS_WRITTEN),
@@ -104,7 +130,7 @@ async fn watch_etcd(
         Ok(Some(_)) | Err(_) => Ok(()),
     };
     let mut without_pause = FuturesUnordered::from_iter(
-        members
+        watched
             .iter()
             .map(|member| ask_without_pause(member, &check)),
     );
@@ -127,13 +153,13 @@ async fn watch_etcd(
 
 /// A change of users is lost if etcd stops before a later call is answered, so one call is always on its way.
 async fn ask_without_pause(
-    member: &Client,
-    check: &impl Fn(State) -> Result<()>,
+    member: &Watched,
+    check: &impl Fn(State, u64) -> Result<()>,
 ) -> Result<Infallible> {
     loop {
-        let state = calls::users_version(member).await;
+        let state = calls::users_version(&member.client).await;
         let has_failed = state.is_err();
-        check(state)?;
+        check(state, member.users_version)?;
         if has_failed {
             sleep(RETRY_PAUSE).await;
         }

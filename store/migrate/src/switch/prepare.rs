@@ -35,7 +35,10 @@ pub async fn prepare(
     view: &View,
     options: &SwitchOptions,
 ) -> Result<Prepared> {
-    let source = Source::connect(from, target).await?;
+    let source = match Source::connect(from, target).await? {
+        Source::Etcd(etcd) => Source::Etcd(Box::new(etcd.direct().await?)),
+        store => store,
+    };
     if let Some(command) = &options.stop.stop_command {
         ensure!(
             !command.trim().is_empty() || matches!(source, Source::Mainstay(_)),

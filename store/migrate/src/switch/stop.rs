@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::command::Processes;
+use crate::Scratch;
 use crate::etcd::Members;
 use crate::planted::Fault;
 use crate::report::say;
@@ -38,13 +39,14 @@ impl Stop {
     pub(super) async fn run(
         &self,
         processes: &mut Processes,
+        scratch: &Scratch,
         members: Option<&mut Members>,
     ) -> Result<()> {
         let limit = |default: u32| Duration::from_secs(self.stop_timeout.unwrap_or(default).into());
         match &self.stop_command {
             _ if Fault::OpenWhileEtcdRuns.is_planted() => return Ok(()),
             Some(command) => {
-                let ended = timeout(limit(COMMAND_SECONDS), processes.run(command)).await;
+                let ended = timeout(limit(COMMAND_SECONDS), processes.run(command, scratch)).await;
                 ended.context("the stop command has not ended within --stop-timeout")??;
             }
             None if members.is_some() => {

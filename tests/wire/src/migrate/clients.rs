@@ -21,11 +21,11 @@ pub async fn closed_copy(options: &Options) -> Result<()> {
     scene.target.start_all().await?;
     let url = scene.target.endpoints();
     let statuses = format!(
-        "for path in serving serving?store=typo readyz health; do curl -so /dev/null -w '%{{http_code}} ' {url}/$path; done"
+        "for path in serving serving?store= 'serving -XOPTIONS' readyz health; do curl -so /dev/null -w '%{{http_code}} ' {url}/$path; done"
     );
-    scene.expect(&statuses, "200 503 200 200").await?;
+    scene.expect(&statuses, "200 503 200 200 200").await?;
     scene.run("mainstay migrate back back.db $TO").await?;
-    scene.expect(&statuses, "503 503 200 200").await?;
+    scene.expect(&statuses, "503 503 503 200 200").await?;
 
     let port = free_port()?;
     let (sender, mut connections) = watch::channel(0);
@@ -65,6 +65,14 @@ pub async fn deleted_stores(options: &Options) -> Result<()> {
         expect_error(client.put("a", "astray").await, text)?;
         expect_error(client.granted_ttl(1).await, text)?;
     }
+    scene.run("mainstay store delete b $TO_OLD").await?;
+    expect_error(
+        client_without_retries(&mut scene.source, "b")
+            .await?
+            .get("a")
+            .await,
+        CLOSED,
+    )?;
     scene.run("new user add d --no-password").await?;
     expect_content(&client_of(&mut scene.target, "d")?, "").await?;
     scene

@@ -27,7 +27,10 @@ pub async fn cluster(options: &Options) -> Result<()> {
             "--refill",
         )
         .await?;
-    scene.start(&refill, READY).await?;
+    scene.refused(&refill, "--accept-compacted-source").await?;
+    scene
+        .start("move run --refill --accept-compacted-source", READY)
+        .await?;
 
     scene.source = Cluster::start(&etcd_plan(&options.peers, 1)).await?;
     scene.refused(&refill, "--accept-other-source").await?;
@@ -50,7 +53,19 @@ pub async fn cluster(options: &Options) -> Result<()> {
             "only a standby that follows",
         )
         .await?;
-    expect_content(&plain_client(&scene.target)?, "b=2").await
+    expect_content(&plain_client(&scene.target)?, "b=2").await?;
+    scene
+        .refused(
+            "mainstay migrate back back.db $TO; move run --refill",
+            "--accept-other-source",
+        )
+        .await?;
+    let _follower = scene
+        .start("move run --refill --accept-other-source", READY)
+        .await?;
+    scene
+        .refused("mainstay migrate open --force $TO", "still answers")
+        .await
 }
 
 pub async fn store(options: &Options) -> Result<()> {
@@ -138,4 +153,36 @@ pub async fn of_previous_release(options: &Options) -> Result<()> {
         expect_content(&plain_client(&scene.target)?, "a=1 b=2 c=3").await?;
     }
     Ok(())
+}
+
+/// The members have the same users at different auth revisions, and the standby has the lowest.
+pub async fn auth_revisions(options: &Options) -> Result<()> {
+    const GRANT: &str = "old role grant-permission app read a";
+    let mut scene = Scene::of_cluster(options, &options.peers, 1).await?;
+    let key = scene.target.dir().join("jwt.key");
+    std::fs::write(&key, "a secret of at least thirty-two bytes")?;
+    scene.target.members[0].set_flags([format!(
+        "--auth-token=jwt,sign-method=HS256,priv-key={}",
+        key.display()
+    )]);
+    scene.run(&format!("old role add app; {GRANT}")).await?;
+    scene.make_standby().await?;
+    scene
+        .run(&format!(
+            "for name in m0 m1; do {GRANT}; old snapshot save $name.db; done"
+        ))
+        .await?;
+    scene.source = Cluster::new(&etcd_plan(&options.peers, 2))?;
+    scene
+        .restore(
+            &scene.source,
+            &format!("etcdutl snapshot restore $NAME.db {MEMBER_FLAGS}"),
+        )
+        .await?;
+    scene.source.start_all().await?;
+    scene.expect(SWITCH, OPENED).await?;
+    scene
+        .run("new auth status | grep 'AuthRevision: [45]'")
+        .await
+        .map(drop)
 }

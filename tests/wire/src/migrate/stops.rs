@@ -17,10 +17,15 @@ pub async fn failures(options: &Options) -> Result<()> {
     let mut scene = Scene::of_cluster(options, &options.peers, 1).await?;
     scene.source = Cluster::start(&etcd_plan(&options.peers, 3)).await?;
     scene.make_standby().await?;
+    scene.run(r#"echo 'test "$*" = "-n a get sts/etcd -o jsonpath={..whenScaled}" && echo Delete' >kubectl; chmod +x kubectl"#).await?;
     // A process that survived would keep the pipe of the output open.
     for (flags, text) in [
         ("'echo \"no end'", "has a mistake"),
         ("''", "is empty"),
+        (
+            "'for n in a; do timeout 60 kubectl -n $n scale --replicas 0 sts/etcd; done'",
+            "would delete the volumes",
+        ),
         ("sytemctl", LIFTED),
         ("'sleep 600 & false'", LIFTED),
         ("'sleep 600' --stop-timeout 1", LIFTED),

@@ -250,6 +250,21 @@ async fn cancel(node: &Node, store: u64) {
     }
 }
 
+/// Deletes new data of the default store that is still loading. Its member may be dead, and it counts for the quota.
+pub async fn cancel_refills(context: &Context) {
+    let tenants = context.applied_state.tenants();
+    let rows = Vec::from_iter(
+        tenants
+            .loading()
+            .map(|tenant| (tenant.id, tenant.settings())),
+    );
+    for (id, settings) in rows {
+        if settings.name == DEFAULT_STORE_NAME {
+            cancel(&context.node, id).await;
+        }
+    }
+}
+
 /// Deletes the stores that this member was restoring when it stopped. Call it before the member serves.
 pub fn cancel_interrupted_restores(context: &Context) -> impl Future<Output = ()> + Send + use<> {
     let (node, tenants) = (context.node.clone(), context.applied_state.tenants());

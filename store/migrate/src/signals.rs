@@ -1,4 +1,4 @@
-//! A signal must not end a switch while the source is fenced, before the switch has lifted the fence.
+//! A signal must not end a command before it has lifted its fence.
 
 use anyhow::{Result, bail};
 use futures::StreamExt;
@@ -40,7 +40,7 @@ impl Signals {
     pub async fn beside<T>(&mut self, work: impl Future<Output = Result<T>>) -> Result<T> {
         tokio::select! {
             biased;
-            Some(()) = self.0.next() => bail!("a signal has ended the switch"),
+            Some(()) = self.0.next() => bail!("a signal has ended the command"),
             done = work => done,
         }
     }

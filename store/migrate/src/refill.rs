@@ -1,0 +1,91 @@
+//! `migrate run --refill`: replaces the data of a standby, which could be the last good copy.
+
+use anyhow::{Context as _, Result, ensure};
+use clap::Args;
+use mainstay_client::Error;
+use mainstay_proto::admin::standby_state::Phase;
+use mainstay_proto::phases::Step;
+
+use crate::check::{Findings, settings_of};
+use crate::copy::Backup;
+use crate::fence::Fence;
+use crate::report::retry;
+use crate::source::Source;
+use crate::store::{Store, View};
+use crate::{Scratch, compare};
+
+const UNKNOWN: &str = "the refill has not reported success; `migrate run` without --refill tells whether the standby has its old or its new data. With the new data, it has the users of the source";
+
+#[derive(Clone, Copy, Debug, Args)]
+pub struct Refill {
+    /// First fills the standby anew from a backup of the source. It keeps its data until that is loaded, and stays closed.
+    #[arg(long)]
+    pub(crate) refill: bool,
+    /// Refills although the source has compacted the revision of the standby. Make sure that the source was not restored.
+    #[arg(long, requires = "refill")]
+    accept_compacted_source: bool,
+    /// Refills although the source is another one or was restored, so that the standby may have the only copy of some writes.
+    #[arg(long, requires = "refill")]
+    accept_other_source: bool,
+}
+
+impl Refill {
+    pub(crate) async fn run(
+        self,
+        findings: &mut Findings<'_>,
+        standby: &Store,
+        scratch: &Scratch,
+    ) -> Result<Store> {
+        let (source, target) = (findings.source, findings.target);
+        let view = retry(|| standby.view()).await?;
+        // Such a store begins to follow with each `migrate run`.
+        let has_gone_back = view.state.phase() == Phase::Closed && view.state.fence == 0;
+        ensure!(
+            view.state.phase() == Phase::Following || has_gone_back,
+            "only a standby that follows can be filled anew, but the target serves, is fenced or is in a switch; see `migrate status`"
+        );
+        ensure!(
+            !Fence::read(source, view.state.fence).await?.was_raised(),
+            "the source is still fenced; run `migrate cancel` first"
+        );
+        findings.of_refill(&view).await?;
+        findings.report()?;
+        self.ensure_nothing_is_lost(source, standby, &view).await?;
+
+        let mut settings = settings_of(&view);
+        settings.name.clone_from(&standby.name);
+        let backup = retry(|| Backup::save(source, scratch)).await?;
+        findings.of_backup(&backup, &settings).await?;
+        findings.report()?;
+        if has_gone_back {
+            standby.step(view.state, Step::Follow { source: 0 }).await?;
+        }
+        backup
+            .refill(target, &settings)
+            .await
+            .map_err(|error| match error.downcast_ref() {
+                Some(refusal @ Error::Refused { .. }) if !refusal.is_denied() => error,
+                _ => error.context(UNKNOWN),
+            })?;
+        retry(|| target.get()).await.context(UNKNOWN)
+    }
+
+    async fn ensure_nothing_is_lost(
+        self,
+        source: &Source,
+        standby: &Store,
+        view: &View,
+    ) -> Result<()> {
+        if self.accept_other_source {
+            return Ok(());
+        }
+        compare::origin(source, standby, view).await?;
+        let revision = view.store.revision;
+        ensure!(
+            compare::shows_last_write(source, standby, revision).await?
+                || self.accept_compacted_source,
+            "the source has compacted revision {revision}, so nothing shows that it has all writes of the standby. If it was restored from a backup, the standby may have the only copy of some. If not, add --accept-compacted-source"
+        );
+        Ok(())
+    }
+}
