@@ -213,7 +213,7 @@ mod tests {
             files: files_of_snapshot.collect(),
         };
         let opened = ReceivedSnapshot::open(Options::new(receiver.path()), &received, &info);
-        assert!(matches!(opened, Err(Error::NewerFormat { found: 4, .. })));
+        assert!(matches!(opened, Err(Error::NewerFormat { found: 5, .. })));
         assert!(received.exists());
     }
 }

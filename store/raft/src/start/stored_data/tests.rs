@@ -183,7 +183,7 @@ fn a_store_must_have_the_entries_that_the_log_has_purged() {
 
 #[test]
 fn a_log_with_a_newer_command_is_refused_unless_it_was_truncated() {
-    let data = Data::new().with_log(&[1, 1, 4, 1], None);
+    let data = Data::new().with_log(&[1, 1, 5, 1], None);
     assert_eq!(data.results(), ["newer"; 2]);
     wait(|done| data.open_log().truncate_after(Some(1), done));
     assert_eq!(data.results(), ["starts"; 2]);
