@@ -1,6 +1,6 @@
 //! `migrate cancel`: ends a switch before the standby opens.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use mainstay_client::migration::Failure;
 use mainstay_proto::admin::StandbyState;
 use mainstay_proto::phases::Step;
@@ -9,6 +9,7 @@ use crate::fence::Fence;
 use crate::report::{failure, say};
 use crate::source::Source;
 use crate::store::Store;
+use crate::switch::digest_of_endpoints;
 use crate::{SourceFlags, Target};
 
 const HAS_SERVED: &str = "the target has served clients, so the source may lack writes and must stay as it is; go back with a switch in the other direction, or with `migrate back`";
@@ -17,8 +18,7 @@ const STILL_FENCED: &str =
 const TARGET_LOST: &str = "cannot make sure that the standby stays closed. If it is lost for good and has never opened, run `etcdctl alarm disarm` at etcd, or `migrate open` at a Mainstay source";
 
 pub async fn cancel(from: &SourceFlags, target: &Target) -> Result<()> {
-    from.server()
-        .context("name the source with --from-endpoints")?;
+    let endpoints = digest_of_endpoints(from)?;
     let standby = target.get().await.map_err(|error| match failure(&error) {
         Failure::Unavailable => error.context(TARGET_LOST),
         _ => error,
@@ -37,6 +37,13 @@ pub async fn cancel(from: &SourceFlags, target: &Target) -> Result<()> {
     ensure!(
         [0, source.identity()].contains(&first.source),
         "the standby follows another cluster or store; check the --from- flags"
+    );
+    // Two etcds can have one cluster id.
+    ensure!(
+        !first.is_switching()
+            || [0, endpoints].contains(&first.endpoints)
+            || Fence::read(&source, first.fence).await?.was_raised(),
+        "this etcd does not have the fence, and the switch had other --from-endpoints; use those"
     );
     let mut was_raised = false;
     let mut number = first.fence;

@@ -246,6 +246,13 @@ impl<'a> Findings<'a> {
             self.blockers
                 .extend(accepted.of_clients(&store.view().await?, view));
         }
+        // Without --enable-v2, etcd has no such page.
+        if let (Some(members), false) = (&self.members, accepted.accept_v2_keys)
+            && let Ok(pages) = members.pages("/v2/keys").await
+            && pages.iter().any(|page| page.contains("\"nodes\""))
+        {
+            self.block("etcd has keys of its v2 API, which Mainstay does not have; move their clients to v3, and give `migrate switch` the flag --accept-v2-keys".to_owned());
+        }
         if let (Source::Etcd(etcd), true) = (self.source, self.has_auth) {
             let users = etcd.client.access().users().await.context(SOURCE)?;
             self.blockers.extend(accepted.of_users(&users, view));

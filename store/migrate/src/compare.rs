@@ -114,3 +114,35 @@ pub async fn last_write(follower: &Follower) -> Result<()> {
         ))),
     }
 }
+
+/// Compares what outlasts a compaction: a key that is older than the standby's revision must be in the standby.
+pub async fn old_keys(source: &Source, standby: &Store, revision: i64) -> Result<()> {
+    let sample = source
+        .client()
+        .get([0])
+        .onwards()
+        .limit(SAMPLED_KEYS)
+        .await
+        .context(SOURCE)?;
+    for kv in sample
+        .kvs
+        .iter()
+        .filter(|kv| kv.create_revision <= revision)
+    {
+        let found = standby
+            .visitor
+            .get(&kv.key)
+            .at_revision(revision)
+            .await
+            .context(TARGET)?;
+        let fits = found.first().is_some_and(|own| {
+            own == kv || (kv.mod_revision > revision && own.create_revision == kv.create_revision)
+        });
+        if !fits {
+            return Err(diverged(format!(
+                "they had other keys at revision {revision}"
+            )));
+        }
+    }
+    Ok(())
+}

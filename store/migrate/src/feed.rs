@@ -239,6 +239,6 @@ fn explain(error: FeedError) -> Error {
 
 pub fn diverged(evidence: String) -> Error {
     anyhow!(
-        "the standby is no copy of this source: {evidence}. Check the endpoints. If they are right, one side was restored. To give up the data of the standby, use `migrate run --refill --accept-other-source`"
+        "the standby is no copy of this source: {evidence}. Check the endpoints. If they are right, one side was restored. To give up the data of the standby, use `migrate run --refill --accept-other-source=REVISION`, with the standby's revision from `migrate status`"
     )
 }

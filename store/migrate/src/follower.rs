@@ -182,7 +182,7 @@ impl Follower {
             if let Source::Mainstay(store) = &self.source {
                 ensure!(
                     !retry(|| store.view()).await?.state.follows(),
-                    "the source has moved away. To follow its new home, use `migrate run --refill --accept-other-source`"
+                    "the source has moved away, or was restored as a standby. If no copy serves, this one may have the last writes. To follow one that serves, use `migrate run --refill --accept-other-source=REVISION`, with the standby's revision from `migrate status`"
                 );
             }
             self.copy_compaction().await?;

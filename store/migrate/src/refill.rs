@@ -21,12 +21,12 @@ pub struct Refill {
     /// First fills the standby anew from a backup of the source. It keeps its data until that is loaded, and stays closed.
     #[arg(long)]
     pub(crate) refill: bool,
-    /// Refills although the source has compacted the revision of the standby. Make sure that the source was not restored.
-    #[arg(long, requires = "refill")]
-    accept_compacted_source: bool,
-    /// Refills although the source is another one or was restored, so that the standby may have the only copy of some writes.
-    #[arg(long, requires = "refill")]
-    accept_other_source: bool,
+    /// Refills although the source has compacted this revision of the standby. Make sure that the source was not restored.
+    #[arg(long, requires = "refill", value_name = "REVISION")]
+    accept_compacted_source: Option<i64>,
+    /// Refills although the source is another one or was restored, and gives up the data of the standby at this revision.
+    #[arg(long, requires = "refill", value_name = "REVISION")]
+    accept_other_source: Option<i64>,
 }
 
 impl Refill {
@@ -38,10 +38,12 @@ impl Refill {
     ) -> Result<Store> {
         let (source, target) = (findings.source, findings.target);
         let view = retry(|| standby.view()).await?;
-        // Such a store begins to follow with each `migrate run`.
-        let has_gone_back = view.state.phase() == Phase::Closed && view.state.fence == 0;
+        // After `migrate back`, a store begins to follow with each `migrate run`. After a forced opening of its successor, it has
+        // writes that this one lacks.
+        let is_given_up = self.accept_other_source == Some(view.store.revision);
+        let is_left = view.state.phase() == Phase::Closed && (view.state.fence == 0 || is_given_up);
         ensure!(
-            view.state.phase() == Phase::Following || has_gone_back,
+            view.state.phase() == Phase::Following || is_left,
             "only a standby that follows can be filled anew, but the target serves, is fenced or is in a switch; see `migrate status`"
         );
         ensure!(
@@ -57,7 +59,7 @@ impl Refill {
         let backup = retry(|| Backup::save(source, scratch)).await?;
         findings.of_backup(&backup, &settings).await?;
         findings.report()?;
-        if has_gone_back {
+        if is_left {
             standby.step(view.state, Step::Follow { source: 0 }).await?;
         }
         backup
@@ -76,15 +78,17 @@ impl Refill {
         standby: &Store,
         view: &View,
     ) -> Result<()> {
-        if self.accept_other_source {
+        // A consent names the revision, so that a Job that starts again does not give up later data too.
+        let revision = view.store.revision;
+        if self.accept_other_source == Some(revision) {
             return Ok(());
         }
         compare::origin(source, standby, view).await?;
-        let revision = view.store.revision;
+        compare::old_keys(source, standby, revision).await?;
         ensure!(
             compare::shows_last_write(source, standby, revision).await?
-                || self.accept_compacted_source,
-            "the source has compacted revision {revision}, so nothing shows that it has all writes of the standby. If it was restored from a backup, the standby may have the only copy of some. If not, add --accept-compacted-source"
+                || self.accept_compacted_source == Some(revision),
+            "the source has compacted revision {revision}, so nothing shows that it has all writes of the standby. If it is another etcd or was restored, the standby may have the only copy of some. If not, add --accept-compacted-source={revision}"
         );
         Ok(())
     }

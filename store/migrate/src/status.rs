@@ -35,6 +35,14 @@ pub async fn status(from: &SourceFlags, target: &Target) -> Result<()> {
     if let Some(missing) = members::missing(&store).await? {
         say(format_args!("note: {missing}"));
     }
+    if let (Ok(source), Phase::Following) = (&source, view.state.phase()) {
+        let is_forgotten = Fence::read(source, view.state.fence).await?.was_raised()
+            && store.view().await?.state == view.state;
+        ensure!(
+            !is_forgotten,
+            "the source is fenced, but no switch is under way; run `migrate cancel`"
+        );
+    }
     if view.state.is_standby() {
         return Ok(());
     }
@@ -84,7 +92,14 @@ fn describe(view: &View) -> String {
         ..0 => ", lag unknown".to_owned(),
         millis => format!(", lag {:.1} s", millis as f64 / 1000.0),
     };
-    format!("{phase}, revision {}{lag}", view.store.revision)
+    let is_at_compaction =
+        view.state.is_standby() && view.details.compact_revision == view.store.revision;
+    let remark = if is_at_compaction {
+        "; a restore may have raised this revision, so the data can be old"
+    } else {
+        ""
+    };
+    format!("{phase}, revision {}{lag}{remark}", view.store.revision)
 }
 
 /// `fence` is the number of the target's fence, if it is known.

@@ -7,15 +7,16 @@ mod prepare;
 mod stop;
 mod undo;
 
+use std::convert::Infallible;
 use std::time::Duration;
 
-use anyhow::{Context as _, Error, Result, anyhow, bail};
+use anyhow::{Context as _, Error, Result, anyhow, bail, ensure};
 use clap::Args;
 use futures::future::try_join;
 use mainstay_client::migration::Failure;
 use mainstay_proto::admin::{StandbyState, standby_state::Phase};
 use mainstay_proto::phases::Step;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use self::command::Processes;
 pub use self::finish::finish_earlier;
@@ -28,7 +29,8 @@ use crate::etcd::Members;
 use crate::fence::Fence;
 use crate::follower::Follower;
 use crate::leases::Ttls;
-use crate::report::{Waiting, failure, retry, say};
+use crate::planted::Fault;
+use crate::report::{failure, retry, say};
 use crate::signals::Signals;
 use crate::store::{digest, next};
 use crate::{Scratch, SourceFlags, Target};
@@ -37,6 +39,7 @@ use crate::{Scratch, SourceFlags, Target};
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 /// For a look at a cluster that the outcome does not depend on.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(60);
 const MAY_BE_OPEN: &str =
     "the standby may have opened; keep the source fenced until `migrate status` tells";
 const STILL_FENCED: &str = "the standby is not open, and the source may be fenced; run `migrate switch` again, or `migrate cancel`";
@@ -55,13 +58,18 @@ pub struct SwitchOptions {
     scratch: Scratch,
 }
 
-pub async fn switch(from: &SourceFlags, target: &Target, options: &SwitchOptions) -> Result<()> {
+/// What the state of a standby keeps of --from-endpoints.
+pub fn digest_of_endpoints(from: &SourceFlags) -> Result<u64> {
     let mut urls = from
         .server()
         .context("name the source with --from-endpoints")?
         .endpoints();
     urls.sort();
-    let endpoints = digest(&urls.join(","));
+    Ok(digest(&urls.join(",")))
+}
+
+pub async fn switch(from: &SourceFlags, target: &Target, options: &SwitchOptions) -> Result<()> {
+    let endpoints = digest_of_endpoints(from)?;
     let standby = target.get().await?;
     if finish_earlier(from, target, &standby, Some(endpoints)).await? {
         return Ok(());
@@ -141,7 +149,7 @@ impl Switch<'_> {
         .await;
         let (revision, watched) = match copied.unwrap_or_else(|_| {
             Err(anyhow!(
-                "the last changes were not copied within --copy-timeout"
+                "the last changes were not copied within --copy-timeout. A stalled request could still fence the source, so look at `migrate status` later"
             ))
         }) {
             Ok(copied) => copied,
@@ -156,6 +164,10 @@ impl Switch<'_> {
         if let Fence::Closed { store, closed, .. } = self.fence
             && let Err(error) = retire(store, closed, &follower.standby).await
         {
+            ensure!(
+                !self.source_serves().await,
+                "the source and the target both serve; keep clients away from one of them"
+            );
             say(format_args!(
                 "note: run this command again with the members of the source, to tell the old copy that it has a successor: {error:#}"
             ));
@@ -260,26 +272,40 @@ impl Switch<'_> {
         say("step 5 of 5: opening the standby");
         let complete = self.state();
         let serving = next(complete, Step::Open)?;
-        let mut waiting = Waiting::default();
-        while let Err(error) = self
-            .follower
-            .standby
-            .set_at(complete, serving, guard::expected(revision))
+        let standby = &self.follower.standby;
+        let open = retry(|| standby.set_at(complete, serving, guard::expected(revision)));
+        // The user may give the target up for lost, and let the source serve again.
+        let guarded = async {
+            tokio::select! {
+                opened = timeout(OPEN_TIMEOUT, open) => opened.context("the target does not answer"),
+                Err(error) = self.until_source_returns() => Err(error),
+            }
+        };
+        signals
+            .beside(guarded)
             .await
-        {
-            waiting.after(error).await.map_err(explain_change)?;
-            let is_still_stopped = async {
-                match &mut self.members {
-                    Some(members) => self.options.stop.ensure_stopped(members).await,
-                    None => Ok(()),
-                }
-            };
-            signals
-                .beside(is_still_stopped)
-                .await
-                .context(MAY_BE_OPEN)?;
+            .context(MAY_BE_OPEN)?
+            .map(drop)
+            .map_err(explain_change)
+    }
+
+    async fn until_source_returns(&mut self) -> Result<Infallible> {
+        loop {
+            sleep(guard::FENCE_INTERVAL).await;
+            match &mut self.members {
+                _ if Fault::OpenWhileEtcdRuns.is_planted() => {}
+                Some(members) => self.options.stop.ensure_stopped(members).await?,
+                None => ensure!(!self.source_serves().await, "the source serves again"),
+            }
         }
-        Ok(())
+    }
+
+    async fn source_serves(&self) -> bool {
+        let Fence::Closed { store, .. } = self.fence else {
+            return false;
+        };
+        !Fault::NoFence.is_planted()
+            && matches!(timeout(LOOK_TIMEOUT, store.view()).await, Ok(Ok(view)) if !view.state.is_standby())
     }
 }
 

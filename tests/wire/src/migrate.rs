@@ -41,6 +41,10 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         case("late commands after two moves", late::after_a_chain),
         case("a source that is replaced or moves away", late::reused_name),
         case("a switch after a forced open", late::after_a_forced_open),
+        case(
+            "a source that is opened during step 5",
+            late::source_reopened,
+        ),
         case("limits of a store", refusals::limits),
         release::with_server(
             release::BEFORE_STANDBYS,

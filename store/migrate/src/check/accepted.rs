@@ -24,6 +24,9 @@ pub struct Accepted {
     /// Switches although a value is too large to be written again at the target.
     #[arg(long)]
     pub(super) accept_large_values: bool,
+    /// Switches although etcd has keys of its v2 API, which do not move.
+    #[arg(long)]
+    pub(super) accept_v2_keys: bool,
 }
 
 pub fn unreachable(members: &Members) -> Option<String> {

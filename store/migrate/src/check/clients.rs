@@ -35,6 +35,14 @@ impl Findings<'_> {
         }
         self.note(format!("during the switch, writes to etcd fail with `corrupt cluster`{or_full}, and clients must repeat them. Its /health fails too, so a load balancer may drop it"));
 
+        let list = etcd.client.cluster().members().await.context(SOURCE)?;
+        for learner in list.members.iter().filter(|member| member.is_learner) {
+            self.note(format!(
+                "the stop command must also stop the learner at {:?}",
+                learner.peer_urls
+            ));
+        }
+
         // The key of a lock or an election ends with the id of its lease.
         let locks_of = async |id: i64| {
             let suffix = format!("/{id:x}");

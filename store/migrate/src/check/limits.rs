@@ -85,6 +85,15 @@ impl Findings<'_> {
         if offer.compacts.is_none() {
             self.block("a refill needs members of 0.3 or later; upgrade the target".to_owned());
         }
+        let limits = settings_of(view);
+        self.of_size("the store's --quota", bytes, limits.quota_bytes);
+        if limits.memory_bytes > 0 {
+            self.of_size(
+                "the store's --memory",
+                self.memory_of_source().await?,
+                limits.memory_bytes,
+            );
+        }
         let room = offer.free_bytes.saturating_add(replaced_bytes).max(1);
         self.of_size(
             "the rest of the target's --quota-backend-bytes",

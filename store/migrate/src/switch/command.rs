@@ -19,7 +19,7 @@ const NO_SHELL: &str = "cannot run `sh`";
 const SETTLE_TIME: Duration = Duration::from_secs(3);
 
 /// Runs no part of the command.
-pub async fn check(command: &str) -> Result<()> {
+pub async fn check(command: &str, scratch: &Scratch) -> Result<()> {
     let parsed = Command::new("sh")
         .args(["-nc", command])
         .output()
@@ -33,6 +33,16 @@ pub async fn check(command: &str) -> Result<()> {
     ensure!(
         !(command.contains("/kubectl ") && command.contains(" scale ")),
         "the stop command must find `kubectl` in the PATH, so that the switch can see whether it would delete volumes"
+    );
+    // On a volume with `noexec`, the shell would skip the guard.
+    let folder = guard_volumes(&mut Command::new("sh"), scratch)?;
+    let mut probe = Command::new("sh");
+    probe
+        .args(["-c", "test -x \"$0/kubectl\" || ! command -v kubectl"])
+        .arg(folder.path());
+    ensure!(
+        probe.output().await.context(NO_SHELL)?.status.success(),
+        "the switch cannot see whether `kubectl` would delete volumes; choose a --scratch-dir in which programs may run"
     );
     Ok(())
 }

@@ -21,7 +21,7 @@ use crate::store::Store;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 /// Each member tests the fence. etcd logs a warning for each test.
-const FENCE_INTERVAL: Duration = Duration::from_millis(100);
+pub const FENCE_INTERVAL: Duration = Duration::from_millis(100);
 const USERS_WRITTEN: &str =
     "somebody has written to the users or roles of etcd, so they may have changed";
 const LIFTED: &str = "somebody has lifted the fence";

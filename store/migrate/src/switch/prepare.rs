@@ -44,7 +44,7 @@ pub async fn prepare(
             !command.trim().is_empty() || matches!(source, Source::Mainstay(_)),
             "--stop-command is empty"
         );
-        command::check(command).await?;
+        command::check(command, &options.scratch).await?;
     }
     // Clients wait already, and the earlier command has compared everything.
     let is_resumed = view.state.phase() != Phase::Following
@@ -65,6 +65,7 @@ pub async fn prepare(
     let follower =
         Follower::attach(source.clone(), standby, &newer, feed, &options.scratch).await?;
     let before = follower.state();
+    let users_before = follower.users.version();
     let members = follower
         .beside(async {
             if !is_resumed {
@@ -95,6 +96,10 @@ pub async fn prepare(
                 }
             }
             retry(|| follower.users.compare_if_written()).await?;
+ensure!(
+    members.is_none() || follower.users.version() == users_before,
+    "somebody has just written to the users of etcd, which would end the switch while etcd stops; pause that tool, and switch again"
+);
             reduce_lag(&follower).await?;
             Ok(members)
         })

@@ -161,3 +161,26 @@ pub async fn after_a_forced_open(options: &Options) -> Result<()> {
         .expect("move status --store b", "source: fenced, revision 2")
         .await
 }
+
+/// The target dies in step 4, and the host opens the source while the switch waits.
+pub async fn source_reopened(options: &Options) -> Result<()> {
+    let mut scene = two_hosts(options, 1).await?;
+    scene.start("move run --store b", READY).await?;
+    let mut switch = scene
+        .start(
+            "move switch --store b --stop-command 'until test -e go; do sleep 0.05; done'",
+            "step 4",
+        )
+        .await?;
+    scene.target.kill_all()?;
+    scene.run("touch go").await?;
+    switch.wait_for("step 5").await?;
+    scene
+        .run("mainstay migrate open --store b --force $TO_OLD")
+        .await?;
+    switch.wait_for("the source serves again").await?;
+    scene.target.start_all().await?;
+    scene
+        .expect("move status --store b", "target: standby")
+        .await
+}

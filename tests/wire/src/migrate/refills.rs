@@ -29,7 +29,7 @@ pub async fn cluster(options: &Options) -> Result<()> {
         .await?;
     scene.refused(&refill, "--accept-compacted-source").await?;
     scene
-        .start("move run --refill --accept-compacted-source", READY)
+        .start("move run --refill --accept-compacted-source=2", READY)
         .await?;
 
     scene.source = Cluster::start(&etcd_plan(&options.peers, 1)).await?;
@@ -40,7 +40,7 @@ pub async fn cluster(options: &Options) -> Result<()> {
         .await?;
     scene.run("old put b 2").await?;
     scene
-        .start("move run --refill --accept-other-source", READY)
+        .start("move run --refill --accept-other-source=5", READY)
         .await?;
     scene.target.kill_all()?;
     scene.start_standby().await?;
@@ -49,19 +49,19 @@ pub async fn cluster(options: &Options) -> Result<()> {
     scene.source = Cluster::start(&etcd_plan(&options.peers, 1)).await?;
     scene
         .refused(
-            "move run --refill --accept-other-source",
+            "move run --refill --accept-other-source=2",
             "only a standby that follows",
         )
         .await?;
     expect_content(&plain_client(&scene.target)?, "b=2").await?;
     scene
         .refused(
-            "mainstay migrate back back.db $TO; move run --refill",
+            "mainstay migrate back back.db $TO; move run --refill --accept-other-source=5",
             "--accept-other-source",
         )
         .await?;
     let _follower = scene
-        .start("move run --refill --accept-other-source", READY)
+        .start("move run --refill --accept-other-source=2", READY)
         .await?;
     scene
         .refused("mainstay migrate open --force $TO", "still answers")
@@ -83,10 +83,17 @@ pub async fn store(options: &Options) -> Result<()> {
         .await?;
     scene
         .refused(
-            "move run --store d --from-store b --refill --accept-other-source",
+            "move run --store d --from-store b --refill --accept-other-source=1",
             "only a standby",
         )
         .await?;
+    scene
+        .refused(
+            "mainstay store update b --quota 10 $TO; move run --store b --refill",
+            "--quota",
+        )
+        .await?;
+    scene.run("mainstay store update b --quota 1MB $TO").await?;
     scene.start("move run --store b --refill", READY).await?;
     tenant.access().delete_role("app").await?;
     tenant.access().add_role("app").await?;

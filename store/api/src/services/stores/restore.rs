@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use mainstay_apply::{DEFAULT_STORE_NAME, Tenant};
+use mainstay_apply::{DEFAULT_STORE_NAME, Quota, Tenant};
 use mainstay_intent::revision_after_restore;
 use mainstay_mvcc::{Format, LoadedRows};
 use mainstay_proto::admin::{RestoreStoreRequest, RestoreStoreResponse, Store};
@@ -70,6 +70,9 @@ pub async fn restore<B: IncomingBody>(
             let (file, source, replaced) = (file.try_clone().map_err(refusal)?, source.clone(), replaced.clone());
             let import = spawn_blocking(move || import(file, &source, keep_revision, replaced, &progress, sender));
             while let Some(rows) = groups.recv().await {
+                if request.standby && !is_default {
+                    check_share(&context)?;
+                }
                 let (keys, values) = rows.into_iter().unzip();
                 let change = Change::Restore(RestoredRows { store, keys, values });
                 match context.node.propose(body(change), context.deadline()).await {
@@ -107,6 +110,15 @@ async fn finish_refill(context: &Context, store: u64) -> Result<StoreRow, Error>
         .propose(finish, Instant::now() + REFILL_TIMEOUT)
         .await?;
     Ok(StoreRow::default())
+}
+
+/// As with its replays, a standby leaves a part of the cluster's quota to the other stores.
+fn check_share(context: &Context) -> Result<(), Error> {
+    let (size, quota) = context.size_and_quota();
+    if size > Quota::new(quota).for_standbys() {
+        return Err(Error::NoSpace);
+    }
+    Ok(())
 }
 
 /// A member whose disk is full stops.
