@@ -178,6 +178,18 @@ impl Presence {
         }
     }
 
+    /// Whether an etcd may still run. Silence counts as running.
+    #[deprecated(note = "use `look`")]
+    pub async fn is_running(&mut self) -> bool {
+        self.look().await != Sign::Gone
+    }
+
+    /// The page `/metrics`. The error is the reason.
+    #[deprecated(note = "use `page`")]
+    pub async fn metrics(&self) -> Result<String, String> {
+        self.page("/metrics").await
+    }
+
     /// A page such as `/metrics`. The error is the reason.
     pub async fn page(&self, path: &str) -> Result<String, String> {
         let page = timeout(self.dialler.timeout, self.get(path)).await;
