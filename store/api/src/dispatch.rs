@@ -9,12 +9,14 @@ pub mod request_log;
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use http::{
     Extensions, HeaderMap, HeaderName, HeaderValue, Method as HttpMethod, Request, Response,
     StatusCode, Version, header::CONTENT_TYPE,
 };
-use tokio::time::{Instant, timeout_at};
+use http_body_util::BodyExt;
+use tokio::time::{Instant, sleep, timeout_at};
 use tonic::{Code, Status};
 
 pub use grpc_request::{authenticate, header_bytes, waiting_call_bytes};
@@ -103,6 +105,9 @@ pub async fn grpc<B: IncomingBody>(
     {
         // Before all other checks: the client may have a token of the source, and must try its next endpoint.
         call.end_with(&status);
+        if rpc.method == Method::LeaseKeepAlive {
+            Box::pin(wait_for_first_message(request.into_body())).await;
+        }
         return grpc::error_response(&status);
     }
     // Pinned because the future is large, and would otherwise be stored twice: once for each branch
@@ -121,6 +126,15 @@ pub async fn grpc<B: IncomingBody>(
         Some(deadline) => timeout_at(deadline, response.as_mut())
             .await
             .unwrap_or_else(|_| grpc::error_response(&Error::DeadlineExceeded.into())),
+    }
+}
+
+/// If a stream ends before `KeepAliveOnce` of etcd's client has sent, that fails with `EOF`, and tries no other endpoint.
+async fn wait_for_first_message(mut body: impl IncomingBody) {
+    const LIMIT: Duration = Duration::from_millis(200);
+    tokio::select! {
+        _ = body.frame() => {}
+        () = sleep(LIMIT) => {}
     }
 }
 

@@ -8,8 +8,10 @@
 use bytes::Bytes;
 use mainstay_apply::{AppliedPosition, CommittedEntry, EntryPayload, encode};
 use mainstay_mvcc::Options;
+use mainstay_proto::entry::command::Body;
+use mainstay_proto::peer::Import;
 
-use crate::etcd_log::LogEntry;
+use crate::etcd_log::{LogEntry, for_each_entry};
 use crate::etcd_members::{Members, in_use};
 use crate::import::{ImportSummary, load};
 use crate::member::Member;
@@ -83,6 +85,24 @@ impl EtcdMigration {
         })
     }
 
+    /// What the member compares with the others.
+    pub fn describe(&self, files: &EtcdFiles, imported: &ImportSummary) -> Result<Import, Error> {
+        let voters = self.members.iter().filter(|member| !member.is_learner);
+        Ok(Import {
+            member: self.member,
+            voters: voters.map(|member| member.id).collect(),
+            digest: imported.state_digest.0,
+            unchanged_since: files.unchanged_since()?,
+            applied: files.applied.index,
+            commit: self.commit,
+            last_index: self
+                .entries
+                .last()
+                .map_or(files.applied.index, |entry| entry.index),
+            end_of_etcd: None,
+        })
+    }
+
     /// Creates a new store from the database. The directory in `options` must not exist.
     pub fn import(&self, files: &EtcdFiles, options: &Options) -> Result<ImportSummary, Error> {
         load(
@@ -97,6 +117,30 @@ impl EtcdMigration {
 }
 
 impl EtcdFiles {
+    /// The last applied entry that may have changed keys or users, or that the log does not have.
+    fn unchanged_since(&self) -> Result<u64, Error> {
+        let mut since = 0;
+        let mut previous = 0;
+        for_each_entry(&self.log_dir, |entry| {
+            if entry.index > self.applied.index {
+                return;
+            }
+            let is_harmless = matches!(
+                entry.command(),
+                Ok(None | Some((_, Body::Alarm(_) | Body::Compact(_) | Body::LeaseGrant(_))))
+            );
+            if !is_harmless || entry.index > previous + 1 {
+                since = entry.index.max(since);
+            }
+            previous = entry.index;
+        })?;
+        Ok(if previous == self.applied.index {
+            since
+        } else {
+            self.applied.index
+        })
+    }
+
     /// Whether this member is the only voter at the end of its log.
     pub fn is_only_voter(&self) -> Result<bool, Error> {
         let mut members = in_use::read(self)?;

@@ -38,6 +38,8 @@ pub struct ImportSummary {
     pub standbys: Vec<String>,
     /// Covers the other stores too.
     pub digest: Digest,
+    /// Only of what decides the result of a write: the keys, and the auth revision if authentication is on.
+    pub state_digest: Digest,
 }
 
 /// How a restored cluster differs from its backup.

@@ -52,6 +52,14 @@ pub fn cases(_: &Flags) -> Vec<Case> {
             "a second import leaves a member out",
             restores::second_import,
         ),
+        case(
+            "the members of an etcd have different data",
+            restores::different_etcds,
+        ),
+        case(
+            "a member is left from an import that was given up",
+            restores::abandoned_import,
+        ),
         alone(Beginning::Empty),
         alone(Beginning::SameBackup),
         alone(Beginning::Etcd),

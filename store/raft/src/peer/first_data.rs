@@ -4,6 +4,7 @@
 //! have the id of a cluster with other data. Therefore each member has a *mark* of the data with which its cluster began,
 //! and shows it on each connection. A member without a mark, from 0.2 or earlier, fits to all.
 
+mod imports;
 mod restores;
 
 use std::collections::BTreeMap;
@@ -18,6 +19,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use tokio::time::Instant;
 
+use self::imports::{Imports, conflict};
 use self::restores::{NOT_RESTORED, Restores, is_another};
 use super::connection::Connection;
 use super::frame::{MessageKind, put_frame, read_frame, send};
@@ -47,6 +49,7 @@ struct State {
     mark: Option<u64>,
     inherits: bool,
     restores: Restores,
+    imports: Imports,
     /// The members that have shown another mark, and when that was logged.
     strangers: BTreeMap<u64, Instant>,
 }
@@ -59,7 +62,8 @@ impl FirstData {
     }
 
     /// Marks the new directory of a member that has been in its cluster as an etcd.
-    pub fn save_ran_as_etcd(dir: &Path) -> io::Result<()> {
+    pub fn save_ran_as_etcd(dir: &Path, import: &peer::Import) -> io::Result<()> {
+        Imports::save_new(dir, import)?;
         small_file::set_number(&dir.join(MARK_FILE), Some(RAN_AS_ETCD))?;
         Restores::save_new(dir, None)
     }
@@ -69,6 +73,7 @@ impl FirstData {
             dir: Some(dir.to_owned()),
             mark: small_file::number(&dir.join(MARK_FILE))?,
             restores: Restores::load(dir)?,
+            imports: Imports::load(dir)?,
             ..State::default()
         }))))
     }
@@ -146,8 +151,12 @@ impl FirstData {
             format!(
                 "this member was restored or imported since the two last met, but member {member:x} was not"
             )
+        } else if let (Some(own), Some(other)) = (&own.import, &other.import)
+            && let Some(reason) = conflict(own, other)
+        {
+            reason
         } else {
-            self.0.lock().accept(member, other.restore);
+            self.0.lock().accept(member, &other);
             return Ok(());
         };
         let strangers = &mut self.0.lock().strangers;
@@ -178,11 +187,20 @@ impl State {
             mark: self.mark,
             restore: self.restores.own,
             expected_restore: self.restores.expected(member),
+            import: self.imports.own.clone(),
         }
     }
 
-    fn accept(&mut self, member: u64, restore: u64) {
+    fn accept(&mut self, member: u64, other: &peer::FirstData) {
         self.strangers.remove(&member);
+        if let Some(Err(error)) = other
+            .import
+            .as_ref()
+            .map(|import| self.imports.meet(import))
+        {
+            tracing::warn!(%error, "cannot save where the log of etcd has ended");
+        }
+        let restore = other.restore;
         // A first restore changes the mark. A full disk must not keep the members apart.
         if (restore != NOT_RESTORED || self.mark.is_none())
             && let Err(error) = self.restores.remember(member, restore)

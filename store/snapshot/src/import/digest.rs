@@ -37,11 +37,11 @@ impl Digest {
         }
     }
 
-    pub(super) fn add_keys(&mut self, keys: Keys) {
+    pub(super) fn add_keys(&mut self, keys: &Keys) {
         let hashes = keys
             .0
-            .into_iter()
-            .map(|(key, record)| key.wrapping_mul(u64::from(record) << 1 | 1));
+            .iter()
+            .map(|(key, record)| key.wrapping_mul(u64::from(*record) << 1 | 1));
         self.add(&hashes.fold(0, u64::wrapping_add).to_be_bytes());
     }
 }

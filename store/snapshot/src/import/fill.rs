@@ -39,6 +39,7 @@ pub(super) struct Filled {
     pub has_auth: bool,
     pub is_standby: bool,
     pub digest: Digest,
+    state_digest: Digest,
     /// The row that raises the revision has the empty key, which the file did not have.
     has_new_marker: bool,
 }
@@ -69,10 +70,18 @@ impl Filled {
         let auth = read_auth(scan, buckets)?;
         let has_auth = auth.enabled;
         digest.add_auth(&auth);
+        let mut state_digest = Digest(if has_auth { auth.revision } else { 0 });
         auth.into_store(&mut loader)?;
         let leases = import_leases(scan, buckets, &mut loader, &mut digest)?;
         let keys = find_bucket(buckets, schema::KEY)?;
-        let had_marker = import_keys(scan, keys, &mut loader, &mut digest, progress)?;
+        let had_marker = import_keys(
+            scan,
+            keys,
+            &mut loader,
+            [&mut digest, &mut state_digest],
+            progress,
+        )?;
+        state_digest.add(&loader.revision().to_be_bytes());
         for (id, key) in loader.leased_keys() {
             if !leases.contains(&id) {
                 let key = key.escape_ascii();
@@ -97,6 +106,7 @@ impl Filled {
             has_auth,
             is_standby,
             digest,
+            state_digest,
             has_new_marker: raise_by.is_some() && !had_marker,
         })
     }
@@ -112,6 +122,7 @@ impl Filled {
         }
         Ok(ImportSummary {
             digest: self.digest,
+            state_digest: self.state_digest,
             revision: loaded.revision,
             compact_revision: loaded.compact_revision,
             keys: loaded.keys - u64::from(self.has_new_marker),
@@ -164,7 +175,7 @@ fn import_keys(
     scan: &mut Scan<'_>,
     bucket: &Bucket,
     loader: &mut Loader,
-    digest: &mut Digest,
+    digests: [&mut Digest; 2],
     progress: &dyn Fn(u64),
 ) -> Result<bool, Error> {
     let mut has_marker = false;
@@ -183,7 +194,9 @@ fn import_keys(
             error => error.into(),
         })
     })?;
-    digest.add_keys(keys);
+    for digest in digests {
+        digest.add_keys(&keys);
+    }
     Ok(has_marker)
 }
 

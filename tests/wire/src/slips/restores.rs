@@ -1,5 +1,6 @@
 //! Members work together only if they began with the same data.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -73,6 +74,17 @@ impl<'a> Scene<'a> {
         Ok(())
     }
 
+    /// Kills all members, and starts these as the subject.
+    fn import(&mut self, members: Range<usize>) -> Result<()> {
+        self.cluster.kill_all()?;
+        self.cluster.members[members]
+            .iter_mut()
+            .try_for_each(|member| {
+                become_subject(self.options, member);
+                member.start()
+            })
+    }
+
     async fn expect_refusal(&mut self, at: usize) -> Result<()> {
         let member = &mut self.cluster.members[at];
         member.start()?;
@@ -124,6 +136,17 @@ impl<'a> Scene<'a> {
         );
         Ok(())
     }
+}
+
+fn return_files_of_etcd(member: &Member) -> Result<()> {
+    let dir = member.data().join("member");
+    std::fs::remove_dir_all(&dir)?;
+    Ok(std::fs::rename(dir.with_extension("etcd"), dir)?)
+}
+
+fn become_etcd(options: &Options, member: &mut Member) {
+    member.program = options.etcd();
+    member.set_flags([]);
 }
 
 fn become_subject(options: &Options, member: &mut Member) {
@@ -179,16 +202,51 @@ pub async fn second_import(options: &Options) -> Result<()> {
     let (mut scene, _) = begin(options, Beginning::Etcd).await?;
     scene.cluster.kill_all()?;
     for member in &mut scene.cluster.members[..2] {
-        std::fs::remove_dir_all(member.data().join("member"))?;
-        std::fs::rename(
-            member.data().join("member.etcd"),
-            member.data().join("member"),
-        )?;
+        return_files_of_etcd(member)?;
         member.start()?;
     }
     scene.expect_refusal(2).await?;
     scene.replace(2).await?;
     scene.expect_value("old").await
+}
+
+/// etcd does not notice that one member was restored from another backup.
+pub async fn different_etcds(options: &Options) -> Result<()> {
+    let mut scene = Scene::start(options, &options.etcd()).await?;
+    let old = scene.save("old").await?;
+    let new = scene.save("new").await?;
+    for (at, file) in [&new, &new, &old].into_iter().enumerate() {
+        scene
+            .restore(at, &options.program("etcdutl")?, file, &[])
+            .await?;
+        become_etcd(options, &mut scene.cluster.members[at]);
+    }
+    scene.cluster.start_all().await?;
+    scene.import(0..2)?;
+    become_subject(options, &mut scene.cluster.members[2]);
+    scene.expect_refusal(2).await?;
+    scene.replace(2).await?;
+    scene.expect_value("new").await
+}
+
+/// Members 1 and 2 are imported. Member 1 goes back, and writes with member 0, which has never met the imported ones.
+pub async fn abandoned_import(options: &Options) -> Result<()> {
+    let mut scene = Scene::start(options, &options.etcd()).await?;
+    scene.import(1..3)?;
+    logged_after(&scene.cluster.members[2], "ready to serve").await?;
+    scene.cluster.kill_all()?;
+    return_files_of_etcd(&scene.cluster.members[1])?;
+    for member in &mut scene.cluster.members[..2] {
+        become_etcd(options, member);
+        member.start()?;
+    }
+    scene.wait_for_leader().await?;
+    scene.ctl(0, "put k new").await?;
+    scene.import(0..1)?;
+    scene.expect_refusal(2).await?;
+    scene.import(0..2)?;
+    scene.replace(2).await?;
+    scene.expect_value("new").await
 }
 
 /// The flags of this member name only itself, as with kubeadm.

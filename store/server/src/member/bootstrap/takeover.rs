@@ -199,7 +199,10 @@ impl Dirs {
             true => {
                 FirstData::save_restored(&self.importing, imported.digest.0, files.applied.index)?
             }
-            false => FirstData::save_ran_as_etcd(&self.importing)?,
+            false => FirstData::save_ran_as_etcd(
+                &self.importing,
+                &migration.describe(&files, &imported)?,
+            )?,
         }
         let id = Identity {
             member: migration.member,

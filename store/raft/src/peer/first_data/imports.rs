@@ -1,0 +1,120 @@
+//! Compares members that have run as etcd. They have one mark, because each has stopped at another entry.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use mainstay_proto::peer::Import;
+use prost::Message;
+
+use crate::process::small_file;
+
+const FILE: &str = "imported";
+
+#[derive(Debug, Default)]
+pub struct Imports {
+    path: PathBuf,
+    pub own: Option<Import>,
+    /// Of the voters that this process has met.
+    last_indices: BTreeMap<u64, u64>,
+}
+
+impl Imports {
+    pub fn save_new(dir: &Path, own: &Import) -> io::Result<()> {
+        small_file::write(&dir.join(FILE), &own.encode_to_vec())
+    }
+
+    pub fn load(dir: &Path) -> io::Result<Imports> {
+        let path = dir.join(FILE);
+        let own = match fs::read(&path).and_then(|bytes| Ok(Import::decode(&bytes[..])?)) {
+            Ok(own) => Some(own),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            Err(error) => return Err(small_file::with_path(&path, &error)),
+        };
+        Ok(Imports {
+            path,
+            own,
+            ..Imports::default()
+        })
+    }
+
+    /// Once a majority has left etcd, that can commit nothing beyond their logs.
+    pub fn meet(&mut self, other: &Import) -> io::Result<()> {
+        let Some(own) = self
+            .own
+            .as_mut()
+            .filter(|own| own.end_of_etcd.is_none() && own.voters == other.voters)
+        else {
+            return Ok(());
+        };
+        self.last_indices.extend([
+            (own.member, own.last_index),
+            (other.member, other.last_index),
+        ]);
+        self.last_indices
+            .retain(|member, _| own.voters.contains(member));
+        if self.last_indices.len() <= own.voters.len() / 2 {
+            return Ok(());
+        }
+        own.end_of_etcd = self.last_indices.values().max().copied();
+        small_file::write(&self.path, &own.encode_to_vec())
+    }
+}
+
+/// Why the two must not work together.
+pub fn conflict(own: &Import, other: &Import) -> Option<String> {
+    for (early, late) in [(own, other), (other, own)] {
+        if early.end_of_etcd.is_some_and(|end| late.commit > end) {
+            return Some(format!(
+                "member {:x} is left from an earlier import, after which etcd has run again",
+                early.member
+            ));
+        }
+    }
+    let index = own.applied.min(other.applied);
+    let is_comparable = own.unchanged_since.max(other.unchanged_since) <= index;
+    (is_comparable && own.digest != other.digest).then(|| {
+        format!("as members of etcd, {:x} and {:x} had different keys or auth revisions at entry {index}", own.member, other.member)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn import(member: u64, unchanged_since: u64, applied: u64) -> Import {
+        Import {
+            member,
+            voters: vec![1, 2, 3],
+            digest: member,
+            unchanged_since,
+            applied,
+            commit: applied,
+            last_index: applied + 1,
+            end_of_etcd: None,
+        }
+    }
+
+    #[test]
+    fn digests_count_only_without_a_write_between_the_members() {
+        assert!(conflict(&import(1, 5, 7), &import(2, 7, 9)).is_some());
+        assert_eq!(conflict(&import(1, 5, 7), &import(2, 8, 9)), None);
+        assert_eq!(conflict(&import(1, 5, 7), &import(1, 5, 9)), None);
+    }
+
+    #[test]
+    fn etcd_cannot_have_committed_beyond_the_logs_of_an_imported_majority() {
+        let dir = tempfile::tempdir().unwrap();
+        Imports::save_new(dir.path(), &import(1, 5, 5)).unwrap();
+        let fits = |commit| {
+            let own = Imports::load(dir.path()).unwrap().own.unwrap();
+            conflict(&own, &import(3, commit, commit)).is_none()
+        };
+        let mut imports = Imports::load(dir.path()).unwrap();
+        let learner = import(4, 6, 6);
+        imports.meet(&learner).unwrap();
+        assert!(fits(100));
+        imports.meet(&import(2, 9, 9)).unwrap();
+        assert!(fits(10) && !fits(11));
+    }
+}
