@@ -109,6 +109,9 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
     let has_cluster = settings.joined || has_data || state.vote.is_some();
     let applied = parts.applier.applied();
     let first_data = parts.dialler.first_data.clone();
+    first_data
+        .open_store(&parts.applied_state)
+        .map_err(StartError::FirstData)?;
     let last_index = state.last.map_or(0, |last| last.index).max(applied.index());
     let is_just_restored = first_data.is_just_restored(last_index) && !settings.force_new_cluster;
     if !has_cluster {

@@ -100,6 +100,7 @@ impl EtcdMigration {
                 .last()
                 .map_or(files.applied.index, |entry| entry.index),
             end_of_etcd: None,
+            sample: None,
         })
     }
 

@@ -60,6 +60,10 @@ pub fn cases(_: &Flags) -> Vec<Case> {
             "a member is left from an import that was given up",
             restores::abandoned_import,
         ),
+        case(
+            "a rolling import meets a member with different data",
+            restores::different_in_rolling_import,
+        ),
         alone(Beginning::Empty),
         alone(Beginning::SameBackup),
         alone(Beginning::Etcd),

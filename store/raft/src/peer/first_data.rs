@@ -14,12 +14,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use mainstay_apply::AppliedState;
 use mainstay_proto::peer;
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::time::Instant;
 
-use self::imports::{Imports, conflict};
+use self::imports::{Imports, conflict, conflict_in_history};
 use self::restores::{NOT_RESTORED, Restores, is_another};
 use super::connection::Connection;
 use super::frame::{MessageKind, put_frame, read_frame, send};
@@ -76,6 +77,10 @@ impl FirstData {
             imports: Imports::load(dir)?,
             ..State::default()
         }))))
+    }
+
+    pub(crate) fn open_store(&self, state: &AppliedState) -> io::Result<()> {
+        self.0.lock().imports.open_store(state)
     }
 
     /// For a founder of a new cluster.
@@ -137,6 +142,7 @@ impl FirstData {
             .await?
             .ok_or(io::ErrorKind::UnexpectedEof)?;
         let other = peer::FirstData::decode(frame.payload)?;
+        let state = self.0.lock().imports.state.clone();
         let reason = if !self.fits(other.mark)? {
             format!(
                 "member {member:x} began {}, but this member began {}",
@@ -152,7 +158,8 @@ impl FirstData {
                 "this member was restored or imported since the two last met, but member {member:x} was not"
             )
         } else if let (Some(own), Some(other)) = (&own.import, &other.import)
-            && let Some(reason) = conflict(own, other)
+            && let Some(reason) =
+                conflict(own, other).or(conflict_in_history(own, other, state).await?)
         {
             reason
         } else {

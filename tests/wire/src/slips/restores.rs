@@ -146,7 +146,7 @@ fn return_files_of_etcd(member: &Member) -> Result<()> {
 
 fn become_etcd(options: &Options, member: &mut Member) {
     member.program = options.etcd();
-    member.set_flags([]);
+    member.drop_flag(IMPORT);
 }
 
 fn become_subject(options: &Options, member: &mut Member) {
@@ -211,7 +211,7 @@ pub async fn second_import(options: &Options) -> Result<()> {
 }
 
 /// etcd does not notice that one member was restored from another backup.
-pub async fn different_etcds(options: &Options) -> Result<()> {
+async fn etcds_that_differ(options: &Options) -> Result<Scene<'_>> {
     let mut scene = Scene::start(options, &options.etcd()).await?;
     let old = scene.save("old").await?;
     let new = scene.save("new").await?;
@@ -222,6 +222,27 @@ pub async fn different_etcds(options: &Options) -> Result<()> {
         become_etcd(options, &mut scene.cluster.members[at]);
     }
     scene.cluster.start_all().await?;
+    Ok(scene)
+}
+
+/// The member with the wrong data has the longer log when it meets the first one.
+pub async fn different_in_rolling_import(options: &Options) -> Result<()> {
+    let mut scene = etcds_that_differ(options).await?;
+    scene.cluster.members[1].stop()?;
+    scene.wait_for_leader().await?;
+    for _ in 0..3 {
+        scene.ctl(2, "put other value").await?;
+    }
+    scene.cluster.members[2].stop()?;
+    scene.import(1..3)?;
+    logged_after(&scene.cluster.members[2], "had different keys at revision").await?;
+    scene.import(0..2)?;
+    scene.replace(2).await?;
+    scene.expect_value("new").await
+}
+
+pub async fn different_etcds(options: &Options) -> Result<()> {
+    let mut scene = etcds_that_differ(options).await?;
     scene.import(0..2)?;
     become_subject(options, &mut scene.cluster.members[2]);
     scene.expect_refusal(2).await?;

@@ -4,17 +4,23 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use mainstay_proto::peer::Import;
+use mainstay_apply::AppliedState;
+use mainstay_mvcc::Store;
+use mainstay_proto::etcdserverpb::RangeRequest;
+use mainstay_proto::peer::{Import, Sample};
+use mainstay_threads::Work;
 use prost::Message;
 
 use crate::process::small_file;
 
 const FILE: &str = "imported";
+const WAY_OUT: &str = "Either may be right, and each still has the files of etcd in member.etcd. If no majority agrees, restore all members from the backup";
 
 #[derive(Debug, Default)]
 pub struct Imports {
     path: PathBuf,
     pub own: Option<Import>,
+    pub state: Option<AppliedState>,
     /// Of the voters that this process has met.
     last_indices: BTreeMap<u64, u64>,
 }
@@ -36,6 +42,20 @@ impl Imports {
             own,
             ..Imports::default()
         })
+    }
+
+    /// Takes the sample at the first start, before an entry is applied.
+    pub fn open_store(&mut self, state: &AppliedState) -> io::Result<()> {
+        let Some(own) = &mut self.own else {
+            return Ok(());
+        };
+        self.state = Some(state.clone());
+        if own.sample.is_some() || state.applied_index() > own.applied {
+            return Ok(());
+        }
+        let store = state.store();
+        own.sample = sample(&store, store.revision()).map_err(io::Error::other)?;
+        small_file::write(&self.path, &own.encode_to_vec())
     }
 
     /// Once a majority has left etcd, that can commit nothing beyond their logs.
@@ -61,6 +81,54 @@ impl Imports {
     }
 }
 
+/// `None` if the store does not have that revision.
+fn sample(store: &Store, revision: i64) -> Result<Option<Sample>, mainstay_mvcc::Error> {
+    if revision <= store.compact_revision().max(1) || revision > store.revision() {
+        return Ok(None);
+    }
+    let all = RangeRequest {
+        key: "\0".into(),
+        range_end: "\0".into(),
+        count_only: true,
+        revision,
+        ..Default::default()
+    };
+    // Members of etcd can delete the keys of a lease in different orders.
+    let changes = store.history(revision, revision, usize::MAX, false)?;
+    let checksum = changes.iter().fold(0, |sum, change| {
+        sum ^ crc32c::crc32c(&change.kv.encode_to_vec())
+    });
+    Ok(Some(Sample {
+        revision,
+        keys: store.range(&all)?.count,
+        checksum,
+    }))
+}
+
+/// Like [`conflict`], for a member that has left etcd earlier, and would get a snapshot from this one.
+pub async fn conflict_in_history(
+    own: &Import,
+    other: &Import,
+    state: Option<AppliedState>,
+) -> io::Result<Option<String>> {
+    let (Some(theirs), Some(state)) = (
+        other.sample,
+        state.filter(|state| state.applied_index() <= own.last_index),
+    ) else {
+        return Ok(None);
+    };
+    let ours = Work::Read
+        .spawn(move || sample(&state.store(), theirs.revision))
+        .await?
+        .map_err(io::Error::other)?;
+    Ok(ours.filter(|ours| *ours != theirs).map(|_| {
+        format!(
+            "as members of etcd, {:x} and {:x} had different keys at revision {}. {WAY_OUT}",
+            own.member, other.member, theirs.revision
+        )
+    }))
+}
+
 /// Why the two must not work together.
 pub fn conflict(own: &Import, other: &Import) -> Option<String> {
     for (early, late) in [(own, other), (other, own)] {
@@ -74,7 +142,7 @@ pub fn conflict(own: &Import, other: &Import) -> Option<String> {
     let index = own.applied.min(other.applied);
     let is_comparable = own.unchanged_since.max(other.unchanged_since) <= index;
     (is_comparable && own.digest != other.digest).then(|| {
-        format!("as members of etcd, {:x} and {:x} had different keys or auth revisions at entry {index}", own.member, other.member)
+        format!("as members of etcd, {:x} and {:x} had different keys or auth revisions at entry {index}. {WAY_OUT}", own.member, other.member)
     })
 }
 
@@ -92,6 +160,7 @@ mod tests {
             commit: applied,
             last_index: applied + 1,
             end_of_etcd: None,
+            sample: None,
         }
     }
 
