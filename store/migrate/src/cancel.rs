@@ -13,8 +13,7 @@ use crate::switch::digest_of_endpoints;
 use crate::{SourceFlags, Target};
 
 const HAS_SERVED: &str = "the target has served clients, so the source may lack writes and must stay as it is; go back with a switch in the other direction, or with `migrate back`";
-const STILL_FENCED: &str =
-    "the standby will not open, but the source may still be fenced, and must run for a cancel";
+const STILL_FENCED: &str = "the standby will not open, but the source may still be fenced, and must run for a cancel. Name its members in --from-endpoints: a load balancer drops a fenced etcd";
 const TARGET_LOST: &str = "cannot make sure that the standby stays closed. If it is lost for good and has never opened, run `etcdctl alarm disarm` at etcd, or `migrate open` at a Mainstay source";
 
 pub async fn cancel(from: &SourceFlags, target: &Target) -> Result<()> {

@@ -187,7 +187,7 @@ impl<'a> Findings<'a> {
                 "the target is no standby: it serves its clients. Choose a new store with --store, or restore a new cluster with --standby"
             ),
             Phase::Closed if !is_successor => bail!(
-                "the target is fenced for a switch away from it; finish or cancel that switch"
+                "the target is fenced for a switch away from it; finish or cancel that switch. If its successor was opened by force, use `migrate run --refill`"
             ),
             _ => self.of_source(view.state.fence).await?,
         }

@@ -55,25 +55,39 @@ pub async fn origin(source: &Source, standby: &Store, view: &View) -> Result<()>
     }
 }
 
-/// Like [`origin`] for the last write of the standby, without a feed. Returns false if the source has compacted it.
-pub async fn shows_last_write(source: &Source, standby: &Store, revision: i64) -> Result<bool> {
-    let last = standby
-        .visitor
-        .get([0])
-        .onwards()
-        .changed_since(revision)
-        .limit(1)
-        .at_revision(revision);
-    let own = last.await.context(TARGET)?;
-    let key = own.first().map_or(&[0][..], |kv| &kv.key);
-    match read(source.client().get(key).at_revision(revision))
-        .await
-        .context(SOURCE)?
-    {
-        Some(found) if own.first().is_some() && found.kvs != own.kvs => Err(diverged(format!(
-            "they have other writes in revision {revision}"
-        ))),
-        found => Ok(found.is_some()),
+/// Like [`origin`] for all keys. Returns false if the source has compacted the revision.
+pub async fn all_keys(source: &Source, standby: &Store, revision: i64) -> Result<bool> {
+    let mut from = vec![0];
+    loop {
+        let page = standby
+            .visitor
+            .get(&from)
+            .onwards()
+            .limit(SAMPLED_KEYS)
+            .at_revision(revision)
+            .await
+            .context(TARGET)?;
+        let end = page
+            .kvs
+            .last()
+            .map_or(vec![0], |last| [&last.key[..], &[0]].concat());
+        // Without an end, etcd would count all later keys for each page.
+        let same = source
+            .client()
+            .get(&from)
+            .until(&end)
+            .limit(SAMPLED_KEYS)
+            .at_revision(revision);
+        match read(same).await.context(SOURCE)? {
+            Some(found) if found.kvs.is_empty() && page.kvs.is_empty() => return Ok(true),
+            Some(found) if found.kvs == page.kvs => from = end,
+            Some(_) => {
+                return Err(diverged(format!(
+                    "they have other keys at revision {revision}"
+                )));
+            }
+            None => return Ok(false),
+        }
     }
 }
 
@@ -116,7 +130,8 @@ pub async fn last_write(follower: &Follower) -> Result<()> {
 }
 
 /// Compares what outlasts a compaction: a key that is older than the standby's revision must be in the standby.
-pub async fn old_keys(source: &Source, standby: &Store, revision: i64) -> Result<()> {
+/// Returns false if it finds no such key.
+pub async fn old_keys(source: &Source, standby: &Store, revision: i64) -> Result<bool> {
     let sample = source
         .client()
         .get([0])
@@ -144,5 +159,5 @@ pub async fn old_keys(source: &Source, standby: &Store, revision: i64) -> Result
             )));
         }
     }
-    Ok(())
+    Ok(sample.kvs.iter().any(|kv| kv.create_revision <= revision))
 }

@@ -44,7 +44,8 @@ impl Refill {
         let is_left = view.state.phase() == Phase::Closed && (view.state.fence == 0 || is_given_up);
         ensure!(
             view.state.phase() == Phase::Following || is_left,
-            "only a standby that follows can be filled anew, but the target serves, is fenced or is in a switch; see `migrate status`"
+            "only a standby that follows can be filled anew, but the target serves, is fenced or is in a switch; see `migrate status`. If its successor was opened by force, add --accept-other-source={}",
+            view.store.revision
         );
         ensure!(
             !Fence::read(source, view.state.fence).await?.was_raised(),
@@ -80,14 +81,31 @@ impl Refill {
     ) -> Result<()> {
         // A consent names the revision, so that a Job that starts again does not give up later data too.
         let revision = view.store.revision;
+        let compared = async {
+            compare::origin(source, standby, view).await?;
+            compare::all_keys(source, standby, revision).await
+        }
+        .await;
         if self.accept_other_source == Some(revision) {
+            // The revision would stay the same.
+            let is_needless = matches!(compared, Ok(true))
+                && source.revision().await? == revision
+                && revision > 1;
+            ensure!(
+                !is_needless || !view.state.follows(),
+                "the source has all keys of the standby; leave out --accept-other-source"
+            );
             return Ok(());
         }
-        compare::origin(source, standby, view).await?;
-        compare::old_keys(source, standby, revision).await?;
+        if compared? {
+            return Ok(());
+        }
         ensure!(
-            compare::shows_last_write(source, standby, revision).await?
-                || self.accept_compacted_source == Some(revision),
+            compare::old_keys(source, standby, revision).await?,
+            "the source has compacted revision {revision}, and no key shows that it is the same etcd. To give up the data of the standby, add --accept-other-source={revision}"
+        );
+        ensure!(
+            self.accept_compacted_source == Some(revision),
             "the source has compacted revision {revision}, so nothing shows that it has all writes of the standby. If it is another etcd or was restored, the standby may have the only copy of some. If not, add --accept-compacted-source={revision}"
         );
         Ok(())

@@ -76,6 +76,7 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         case("a forced opening ends the watches", clients::forced_open),
         case("what clients will meet", clients::warnings),
         case("a cluster is filled anew", refills::cluster),
+        case("a refill compares all keys", refills::hidden_difference),
         case(
             "members with different auth revisions",
             refills::auth_revisions,

@@ -47,7 +47,7 @@ pub async fn respond<B>(
     }
     text(
         StatusCode::SERVICE_UNAVAILABLE,
-        "the store is a standby, or does not exist. A certificate that names no user needs ?store=NAME or ?store=default\n".to_owned(),
+        "the store is a standby, or does not exist. With authentication, the certificate must name a user or a client of a store\n".to_owned(),
     )
 }
 

@@ -40,6 +40,14 @@ pub fn settings_of(view: &View) -> StoreSettings {
 }
 
 impl Findings<'_> {
+    pub async fn is_target_0_2(&mut self) -> Result<bool> {
+        Ok(self
+            .ask_target(CheckRequest::default())
+            .await?
+            .compacts
+            .is_none())
+    }
+
     /// Returns the settings of the store: those of the source, the user's choices, and the target's defaults.
     pub async fn of_new_store(&mut self, limits: Limits<'_>) -> Result<StoreSettings> {
         let bytes = self.of_source_without_standby().await?;

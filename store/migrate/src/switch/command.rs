@@ -31,9 +31,15 @@ pub async fn check(command: &str, scratch: &Scratch) -> Result<()> {
         String::from_utf8_lossy(&parsed.stderr).trim()
     );
     ensure!(
-        !(command.contains("/kubectl ") && command.contains(" scale ")),
-        "the stop command must find `kubectl` in the PATH, so that the switch can see whether it would delete volumes"
+        !command
+            .replace("\\\n", " ")
+            .split([';', '&', '|', '(', '\n'])
+            .any(scales_unseen),
+        "the stop command must scale with a plain `kubectl` from the PATH, so that the switch can see whether that would delete volumes. If it cannot, make sure that the StatefulSet has whenScaled: Retain, and put the command into a script"
     );
+    if !command.contains("kubectl") {
+        return Ok(());
+    }
     // On a volume with `noexec`, the shell would skip the guard.
     let folder = guard_volumes(&mut Command::new("sh"), scratch)?;
     let mut probe = Command::new("sh");
@@ -45,6 +51,21 @@ pub async fn check(command: &str, scratch: &Scratch) -> Result<()> {
         "the switch cannot see whether `kubectl` would delete volumes; choose a --scratch-dir in which programs may run"
     );
     Ok(())
+}
+
+/// True if one simple command scales, but may not find `kubectl.sh`, as with `sudo` or `ssh`.
+fn scales_unseen(command: &str) -> bool {
+    let keeps_path = |word: &str| {
+        [
+            "if", "then", "else", "do", "!", "{", "exec", "env", "timeout",
+        ]
+        .contains(&word)
+            || word.starts_with(|first: char| first.is_ascii_digit())
+            || (word.contains('=') && !word.starts_with("PATH="))
+    };
+    command.contains(" scale ")
+        && command.contains("--replicas")
+        && command.split_whitespace().find(|word| !keeps_path(word)) != Some("kubectl")
 }
 
 /// Puts `kubectl.sh` first into the PATH of the shell, for as long as the folder exists.
@@ -137,5 +158,28 @@ impl Processes {
             sleep(SETTLE_TIME).await;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_a_plain_kubectl_may_scale() {
+        let is_unseen =
+            |start| super::scales_unseen(&format!("{start} -n a scale sts etcd --replicas=0"));
+        for start in ["kubectl", " do timeout 60 kubectl", "KUBECONFIG=x kubectl"] {
+            assert!(!is_unseen(start), "{start}");
+        }
+        for start in [
+            "sudo kubectl",
+            "k3s kubectl",
+            "$K",
+            "/bin/kubectl",
+            "PATH=/bin kubectl",
+            "ssh a kubectl",
+            "oc",
+        ] {
+            assert!(is_unseen(start), "{start}");
+        }
     }
 }

@@ -14,6 +14,28 @@ use crate::stores::hosting::expect_content;
 
 const SWITCH: &str = "move switch --stop-command \"$STOP\"";
 
+/// Two etcds have one history, except for a value behind the first 100 keys.
+pub async fn hidden_difference(options: &Options) -> Result<()> {
+    let fill = |last: &str| {
+        format!(
+            "{{ echo; seq -f 'put k%g v' 120; echo; echo; }} | old txn; old put z {last}; old del k1"
+        )
+    };
+    let mut scene = Scene::of_cluster(options, &options.peers, 1).await?;
+    scene.run(&fill("kept")).await?;
+    scene.make_standby().await?;
+    scene
+        .refused("move run --refill --accept-other-source=4", "leave out")
+        .await?;
+    scene.source.kill_all()?;
+    std::fs::remove_dir_all(scene.source.data_dir(0))?;
+    scene.source.start_all().await?;
+    scene.run(&fill("other")).await?;
+    scene
+        .refused("move run --refill", "other keys at revision 4")
+        .await
+}
+
 /// One member misses the second refill, and gets it from the log.
 pub async fn cluster(options: &Options) -> Result<()> {
     let [refill] = page("migrate/troubleshooting")?;
