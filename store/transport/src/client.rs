@@ -9,6 +9,7 @@ use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::client::TlsStream;
 
+use crate::allowed_names::AllowedNames;
 use crate::certificate::Certificate;
 use crate::connect::perform_handshake;
 use crate::error::{Error, HandshakeError};
@@ -64,7 +65,7 @@ impl ClientTls {
             Some(trusted) => {
                 let algorithms = provider.signature_verification_algorithms;
                 let trust = Arc::new(TrustStore::new(&trusted, &[], algorithms, &[])?);
-                ServerVerifier::with_roots(&trust, &[], &provider)?
+                ServerVerifier::with_roots(&trust, &[], &provider, AllowedNames::default())?
             }
             None => ServerVerifier::accept_any(&provider),
         };

@@ -5,19 +5,19 @@ use std::sync::Arc;
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName};
+use rustls::{DigitallySignedStruct, DistinguishedName};
 use rustls::{Error as TlsError, SignatureScheme};
 
-use crate::certificate::Certificate;
+use crate::allowed_names::AllowedNames;
 use crate::chain::ChainVerifier;
 use crate::error::Error;
 use crate::policy::TlsPolicy;
+use crate::signatures;
 use crate::tls_files::FileContents;
 use crate::trust_store::{Purpose, TrustStore};
-use crate::{host_name, signatures};
 
 /// Verifies the chain, then checks that the certificate contains an allowed name.
 #[derive(Debug)]
@@ -26,8 +26,7 @@ struct ClientVerifier {
     algorithms: WebPkiSupportedAlgorithms,
     /// Sent to clients, so that they can choose the right certificate.
     subjects: Vec<DistinguishedName>,
-    common_names: Vec<String>,
-    hostnames: Vec<ServerName<'static>>,
+    names: AllowedNames,
 }
 
 impl ClientCertVerifier for ClientVerifier {
@@ -45,10 +44,8 @@ impl ClientCertVerifier for ClientVerifier {
         chain.verify(end_entity, intermediates, now, |webpki, intermediates| {
             webpki.verify_client_cert(end_entity, intermediates, now)
         })?;
-        match self.has_allowed_names(end_entity) {
-            true => Ok(ClientCertVerified::assertion()),
-            false => Err(CertificateError::ApplicationVerificationFailure.into()),
-        }
+        self.names.verify(end_entity)?;
+        Ok(ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -71,23 +68,6 @@ impl ClientCertVerifier for ClientVerifier {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.algorithms.supported_schemes()
-    }
-}
-
-impl ClientVerifier {
-    /// True if the certificate contains one of `common_names` and one of `hostnames`. An empty list is
-    /// not checked.
-    fn has_allowed_names(&self, end_entity: &CertificateDer<'_>) -> bool {
-        let has_common_name = self.common_names.is_empty()
-            || Certificate::read(end_entity)
-                .and_then(|certificate| certificate.common_name)
-                .is_some_and(|name| self.common_names.contains(&name));
-        let has_hostname = self.hostnames.is_empty()
-            || self
-                .hostnames
-                .iter()
-                .any(|name| host_name::verify(end_entity, name).is_ok());
-        has_common_name && has_hostname
     }
 }
 
@@ -114,17 +94,10 @@ pub(crate) fn build(
             .allow_unknown_revocation_status()
             .build()
     })?;
-    let mut hostnames = Vec::new();
-    for name in &policy.allowed_hostnames {
-        let name = ServerName::try_from(name.clone())
-            .map_err(|_| Error::Verifier(format!("{name:?} is not a host name")))?;
-        hostnames.push(name);
-    }
     Ok(Some(Arc::new(ClientVerifier {
         chain,
         algorithms: provider.signature_verification_algorithms,
         subjects: trust.subjects(),
-        common_names: policy.allowed_cns.clone(),
-        hostnames,
+        names: AllowedNames::of(policy)?,
     })))
 }

@@ -60,8 +60,13 @@ impl Tls {
         })
     }
 
-    /// True if a listener would accept the server of this connection as a client. `None` is a connection without TLS.
+    /// True if a listener would accept the server of this connection as a client, apart from the usage of its key.
+    /// `None` is a connection without TLS.
     pub fn accepts_as_client<S>(&self, stream: Option<&VerifiedStream<TlsStream<S>>>) -> bool {
+        if stream.is_some() && !self.0.policy.trust_any_server {
+            // The handshake has checked the same CAs and names.
+            return true;
+        }
         let chain = stream.map_or_else(Vec::new, |stream| peer_chain(stream.get_ref().get_ref().1));
         self.current()
             .client_verifier

@@ -9,6 +9,7 @@
 
 mod accept;
 mod address;
+mod allowed_names;
 mod certificate;
 mod certificate_monitor;
 mod chain;

@@ -9,6 +9,7 @@ use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName, UnixTime};
 use rustls::{CertificateError, DigitallySignedStruct, Error as TlsError, SignatureScheme};
 
+use crate::allowed_names::AllowedNames;
 use crate::chain::ChainVerifier;
 use crate::error::Error;
 use crate::trust_store::{Purpose, TrustStore};
@@ -29,7 +30,7 @@ enum Rule {
     /// pretends to be another.
     Any,
     /// Accepts a certificate that a trusted CA has signed.
-    Trusted(ChainVerifier<WebPkiServerVerifier>),
+    Trusted(ChainVerifier<WebPkiServerVerifier>, AllowedNames),
 }
 
 impl ServerVerifier {
@@ -44,6 +45,7 @@ impl ServerVerifier {
         trust: &Arc<TrustStore>,
         crls: &[CertificateRevocationListDer<'static>],
         provider: &Arc<CryptoProvider>,
+        names: AllowedNames,
     ) -> Result<Arc<ServerVerifier>, Error> {
         let chain = ChainVerifier::new(trust, Purpose::Server, |roots| {
             WebPkiServerVerifier::builder_with_provider(roots, provider.clone())
@@ -53,7 +55,7 @@ impl ServerVerifier {
         })?;
         Ok(Arc::new(ServerVerifier {
             algorithms: provider.signature_verification_algorithms,
-            rule: Rule::Trusted(chain),
+            rule: Rule::Trusted(chain, names),
         }))
     }
 }
@@ -67,7 +69,7 @@ impl ServerCertVerifier for ServerVerifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, TlsError> {
-        if let Rule::Trusted(chain) = &self.rule {
+        if let Rule::Trusted(chain, names) = &self.rule {
             chain.verify(end_entity, intermediates, now, |webpki, allowed| {
                 match webpki.verify_server_cert(
                     end_entity,
@@ -84,6 +86,7 @@ impl ServerCertVerifier for ServerVerifier {
                 }
             })?;
             host_name::verify(end_entity, server_name)?;
+            names.verify(end_entity)?;
         }
         Ok(ServerCertVerified::assertion())
     }

@@ -13,6 +13,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, Error as TlsError, InconsistentKeys, ServerConfig};
 use tokio::sync::watch;
 
+use crate::allowed_names::AllowedNames;
 use crate::certificate::{Certificate, CertificateRole, LoadedCertificate, public_key_of};
 use crate::client_verifier;
 use crate::error::{Error, HandshakeError};
@@ -152,6 +153,7 @@ impl LoadedConfig {
                 trust,
                 &contents.crls,
                 &provider,
+                AllowedNames::of(policy)?,
             )?),
             None => None,
         };

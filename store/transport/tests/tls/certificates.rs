@@ -141,11 +141,11 @@ async fn validity_purpose_and_names_are_checked() {
 }
 
 #[tokio::test]
-async fn a_server_counts_as_a_client_only_if_the_listener_would_accept_its_certificate() {
+async fn a_server_needs_an_allowed_name_and_then_counts_as_a_client() {
     for (allowed, for_clients, expected) in [
         ("member", true, true),
         ("other", true, false),
-        ("member", false, false),
+        ("member", false, true),
     ] {
         let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new("ca").unwrap());
         let files = |name, leaf| write_files(&authority, dir.path(), name, &leaf, &authority.pem());
@@ -165,7 +165,11 @@ async fn a_server_counts_as_a_client_only_if_the_listener_would_accept_its_certi
         };
         let client = open(files("client", Leaf::default()), policy);
         let (_accepted, stream) = handshake(&server, &client, "localhost").await;
-        assert_eq!(client.accepts_as_client(Some(&stream.unwrap())), expected);
+        let is_client = stream.map(|stream| client.accepts_as_client(Some(&stream)));
+        assert_eq!(
+            is_client,
+            expected.then_some(true).ok_or(HandshakeError::NotAllowed)
+        );
         assert!(!client.accepts_as_client::<()>(None));
     }
 }

@@ -54,7 +54,7 @@ fn try_url(tls: &Tls, url: &str) -> Result<()> {
     let result = check_dates(tls).and_then(|()| match tls.connect_to_self(&host) {
         // The allowed names may be those of the other members only.
         Err(HandshakeError::NotAllowed) => {
-            eprintln!("warning: the peer certificate has no name that this member allows; make sure that the others allow it");
+            eprintln!("warning: the peer certificate has no name that this member allows; make sure that the others allow it. Allowed names hold for --peer-cert-file too, not only for --peer-client-cert-file");
             Ok(())
         }
         result => Ok(result?),
