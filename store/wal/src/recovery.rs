@@ -181,7 +181,7 @@ fn prepare_dir(options: &Options) -> Result<(), Error> {
 }
 
 /// The numbers of the segments and of the spare files, ascending.
-fn list(options: &Options) -> Result<(Vec<u64>, Vec<u64>), Error> {
+pub(crate) fn list(options: &Options) -> Result<(Vec<u64>, Vec<u64>), Error> {
     let names = match options.storage.list(&options.dir) {
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
         names => names.map_err(|e| Error::io("list", &options.dir, e))?,
@@ -277,6 +277,13 @@ fn repair_tail(
             .map_err(io("allocate"))?;
     }
     if options.sync {
+        // After a failed sync, Linux keeps the pages in its cache, but never writes them unless they are written again.
+        for at in (valid.unproved_from..valid.end).step_by(PAGE) {
+            segment
+                .file
+                .write_at(window.get(at, PAGE)?, at)
+                .map_err(io("write"))?;
+        }
         segment.file.sync().map_err(io("sync"))?;
     }
     // In a recycled file, bytes without a header of this generation are old and not part of a torn batch.

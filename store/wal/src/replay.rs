@@ -27,6 +27,8 @@ pub(crate) struct ValidPart {
     pub end: u64,
     /// The durable offset in the newest valid batch; equal to `end` if the log was closed.
     pub recorded_durable_offset: u64,
+    /// No batch proves that the bytes from here on were synced.
+    pub unproved_from: u64,
     /// Why the next batch is invalid; `None` if the replay reached the end of the segment or the offset `limit`.
     pub error: Option<Error>,
     /// Size of the next batch if its header is valid, otherwise 0.
@@ -47,6 +49,7 @@ impl Replay {
         let mut valid = ValidPart {
             end: FIRST_BATCH,
             recorded_durable_offset: 0,
+            unproved_from: FIRST_BATCH,
             error: None,
             torn_bytes: 0,
         };
@@ -71,6 +74,7 @@ impl Replay {
             }
             self.apply_batch(segment, bytes, offset, visit)?;
             valid.end = offset + batch::padded(header.body_len) as u64;
+            valid.unproved_from = header.durable_offset.max(FIRST_BATCH);
             valid.recorded_durable_offset = if header.count == 0 {
                 valid.end
             } else {

@@ -1,5 +1,6 @@
 //! After a failed write or sync the log stops: it acknowledges nothing more and retries nothing.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -25,6 +26,8 @@ struct Switches {
     disk_full: AtomicBool,
     writes: AtomicUsize,
     syncs: AtomicUsize,
+    /// The pages that were written since the last sync, and those that a failed sync has left only in the cache.
+    pages: Mutex<(BTreeSet<u64>, BTreeSet<u64>)>,
     /// A sync waits while this is locked.
     sync_gate: Mutex<()>,
 }
@@ -82,13 +85,20 @@ impl File for FailingFile {
     }
     fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {
         self.switches.writes.fetch_add(1, Ordering::SeqCst);
+        let (dirty, lost) = &mut *self.switches.pages.lock();
+        for page in (offset..offset + buf.len() as u64).step_by(4096) {
+            dirty.insert(page);
+            lost.remove(&page);
+        }
         self.file.write_at(buf, offset)
     }
     fn sync(&self) -> io::Result<()> {
         self.switches.syncs.fetch_add(1, Ordering::SeqCst);
         drop(self.switches.sync_gate.lock());
+        let dirty = std::mem::take(&mut self.switches.pages.lock().0);
         // Like a real sync, this reports an error only once: the next sync would succeed.
         if self.switches.fail_sync.swap(false, Ordering::SeqCst) {
+            self.switches.pages.lock().1.extend(dirty);
             return Err(io::Error::other("input/output error"));
         }
         self.file.sync()
@@ -295,4 +305,29 @@ fn no_change_waits_for_a_disk_that_hangs() {
     );
     receive_durable.recv().unwrap().unwrap();
     assert_eq!(all(&wal), entries(1, 41..51, MIB));
+}
+
+#[test]
+fn a_start_writes_again_what_a_failed_sync_has_left_in_the_cache() {
+    // Without an entry, the sync of the closing batch fails.
+    for bytes in [Some(10), Some(20_000), None] {
+        let (dir, disk) = (tempdir().unwrap(), FailingDisk::default());
+        let start = || {
+            Wal::open(Options {
+                storage: Arc::new(disk.clone()),
+                ..options(dir.path())
+            })
+            .unwrap()
+        };
+        let wal = start();
+        append(&wal, entries(1, 0..3, 100));
+        disk.0.fail_sync.store(true, Ordering::SeqCst);
+        if let Some(bytes) = bytes {
+            wait(|done| wal.append(entries(1, 3..4, bytes), done)).unwrap_err();
+        }
+        wal.close();
+        assert!(!disk.0.pages.lock().1.is_empty());
+        let _wal = start();
+        assert_eq!(*disk.0.pages.lock(), Default::default(), "{bytes:?}");
+    }
 }
