@@ -22,12 +22,16 @@ var (
 	prefix    = flag.String("prefix", "", "the beginning of the keys")
 	token     = flag.String("token", "", "the token for the API server")
 	count     = flag.Int("count", 0, "the number of writers, of listed objects, of users, or of nodes")
+	victim    = flag.Int("victim", 0, "the process of the first endpoint")
+	signal    = flag.Int("signal", 0, "the signal for the victim")
 	duration  = flag.Duration("duration", 0, "the time of the load")
 )
 
 func main() {
 	flag.Parse()
 	switch flag.Arg(0) {
+	case "failover":
+		loseMember()
 	case "leases":
 		renewLeases()
 	case "lists":
@@ -37,7 +41,7 @@ func main() {
 	case "nodes":
 		runNodes()
 	default:
-		log.Fatalf("unknown load %q; use leases, lists, locks or nodes", flag.Arg(0))
+		log.Fatalf("unknown load %q; use failover, leases, lists, locks or nodes", flag.Arg(0))
 	}
 }
 

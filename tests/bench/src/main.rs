@@ -13,6 +13,7 @@ mod archive;
 mod certificates;
 mod chart;
 mod client;
+mod failover;
 mod kubernetes;
 mod large;
 mod library;
@@ -78,6 +79,8 @@ enum Command {
     Large(large::Options),
     /// Measure hundreds of stores in one cluster, and etcd with as many prefixes
     Stores(stores::Options),
+    /// Measure the pause and the failed calls when a member stops, dies or freezes
+    Failover(failover::Options),
     /// Measure the pause and the lag of a live migration from etcd
     Migrate,
     /// Count the locks that clients with passwords lose in a live migration
@@ -108,6 +111,7 @@ fn run(options: Options) -> Result<()> {
     let mut workloads: Vec<&Workload> = match options.command {
         Some(
             Command::Archive
+            | Command::Failover(_)
             | Command::Migrate
             | Command::MigrateLocks
             | Command::Client
@@ -141,6 +145,7 @@ fn run(options: Options) -> Result<()> {
     };
     let report = match &options.command {
         Some(Command::Archive) => return archive::run(options.rounds, options.scale),
+        Some(Command::Failover(failover)) => return failover::run(failover),
         Some(Command::Migrate) => return migrate::run(options.rounds, options.scale),
         Some(Command::MigrateLocks) => return migrate::locks::run(options.rounds),
         Some(Command::Large(large)) => return large::run(large),

@@ -70,10 +70,10 @@ impl RunningCluster {
         // A million keys need more than the default quota of 2 GiB.
         let mut flags = vec!["--quota-backend-bytes=8589934592".to_owned()];
         flags.extend(certificates.iter().flat_map(Certificates::member_flags));
-        let members = if setup == ClusterSetup::OneMember {
-            1
-        } else {
-            MEMBERS
+        let members = match setup {
+            ClusterSetup::OneMember => 1,
+            ClusterSetup::FiveMembers => 5,
+            _ => MEMBERS,
         };
         let config = ClusterConfig {
             program: product.program.clone(),

@@ -25,6 +25,7 @@ pub enum ClusterSetup {
     Unshared,
     /// Like `Empty`, with one member instead of three.
     OneMember,
+    FiveMembers,
     /// No data. Clients and peers use TLS with client certificates.
     Tls,
     /// A million keys, no TLS.
