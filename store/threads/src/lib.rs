@@ -61,3 +61,11 @@ pub const STACK_BYTES: usize = 8 << 20;
 pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
+
+/// The time for which this thread has had a core.
+pub fn cpu_time() -> std::time::Duration {
+    use rustix::time::{ClockId, clock_gettime};
+    clock_gettime(ClockId::ThreadCPUTime)
+        .try_into()
+        .unwrap_or_default()
+}

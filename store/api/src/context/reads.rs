@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use mainstay_apply::{Incomplete, Outcome};
 use mainstay_mvcc::{Store, work::ReadMemory};
-use mainstay_threads::{Permit, run_in_own_task};
-use rustix::time::{ClockId, clock_gettime};
+use mainstay_threads::{Permit, cpu_time, run_in_own_task};
 use tonic::Status;
 
 use super::Context;
@@ -22,10 +21,6 @@ use crate::limits::{STORE_LATE_READ_TIME, WORK_PER_SECOND_OF_CPU};
 pub enum Payer {
     Work,
     Renewals,
-}
-
-fn cpu_time() -> Duration {
-    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
 }
 
 impl Context {

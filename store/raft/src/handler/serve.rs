@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use crate::handler::Handler;
 use crate::handler::appends::serve_appends;
 use crate::handler::requests::serve_requests;
+use crate::membership::own_urls::DEFAULT_URL;
 use crate::membership::same_urls::same_urls;
 use crate::peer::connection::Connection;
 use crate::peer::dial::Target;
@@ -74,7 +75,7 @@ pub struct Origin {
     pub from: String,
     /// Its place among the connections of a listener. A spare that this member has opened has none.
     pub slot: Option<Slot>,
-    /// Whether the other side has shown a valid certificate.
+    /// Whether the other side has passed the checks of a listener with TLS.
     pub is_verified: bool,
 }
 
@@ -187,11 +188,19 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
             {
                 let target = client.target();
                 let urls = target.urls.get();
+                let its_urls = match target.urls.is_answered_by(other.process) {
+                    true => urls.clone(),
+                    false => spelled_like(&urls, other.peer_urls, target).await,
+                };
+                // The process has not said where it is. Its spare counts once it has answered at the member's URL.
+                if its_urls != urls && its_urls == [DEFAULT_URL] {
+                    return;
+                }
                 let offer = Offer {
                     connection,
                     process: other.process,
                     lacks_entries: other.last_index < known_index,
-                    urls: spelled_like(&urls, other.peer_urls, target).await,
+                    urls: its_urls,
                     is_verified,
                     accepted_at,
                 };

@@ -14,7 +14,7 @@ use crate::member_lists::Members;
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The default of `--initial-advertise-peer-urls`. After its first start, a member does not need the flag.
-const DEFAULT_URL: &str = "http://localhost:2380";
+pub const DEFAULT_URL: &str = "http://localhost:2380";
 
 /// Runs until the member stops.
 pub async fn warn_if_unlisted(

@@ -69,6 +69,14 @@ impl Urls {
         self.0.lock().current.clone()
     }
 
+    pub fn is_answered_by(&self, process: u64) -> bool {
+        let state = self.0.lock();
+        state
+            .answered
+            .as_ref()
+            .is_some_and(|(last, urls)| *last == process && *urls == state.current)
+    }
+
     /// Records the process that answers at the URLs. If the member has moved, the open connections may lead to its old copy, so
     /// they are closed. Until then they may be needed to commit the change.
     pub fn record_process(&self, process: u64) {
@@ -125,6 +133,13 @@ pub async fn dial_spare(target: &Target) -> Option<Connection> {
         try_routes(target, ConnectionKind::Spare, &mut url_error),
     )
     .await;
+    if let (Ok(None), Some(error)) = (&found, url_error)
+        && error.kind() == io::ErrorKind::PermissionDenied
+    {
+        target
+            .reachability
+            .record_no_spare(target.to, &error.to_string());
+    }
     Some(found.ok()??.0)
 }
 

@@ -133,9 +133,12 @@ async fn open(
     };
     // This member serves requests on a spare, so the other side must pass the checks of the listener.
     let check = |stream: Option<&_>| match &dialler.tls {
-        Some(tls) if kind == ConnectionKind::Spare && !tls.accepts_as_client(stream) => Err(
-            io::Error::other("the member has no certificate that allows requests"),
-        ),
+        Some(tls) if kind == ConnectionKind::Spare && !tls.accepts_as_client(stream) => {
+            Err(io::Error::new(
+                io::ErrorKind::PermissionDenied,
+                "the member has no certificate that allows requests",
+            ))
+        }
         _ => Ok(()),
     };
     if !address.tls {
@@ -232,7 +235,7 @@ mod tests {
     async fn a_later_release_finds_a_common_version_with_each_earlier_one() {
         assert_eq!(version_with(Some).await.unwrap(), 3);
         let this_release = |offer| Some(PROTOCOLS.respond(offer, ""));
-        assert_eq!(version_with(this_release).await.unwrap(), PROTOCOLS.newest);
+        assert_eq!(version_with(this_release).await.unwrap(), 3);
         let first_release = |offer| (offer == 1).then_some(1);
         assert_eq!(version_with(first_release).await.unwrap(), 1);
         let error = version_with(|_| Some(4)).await.unwrap_err().to_string();

@@ -58,6 +58,7 @@ struct State {
     has_connected: bool,
     /// The last connection was a spare.
     has_detour: bool,
+    has_logged_no_spare: bool,
     outage: Option<Outage>,
     /// Number of outages so far.
     outages: u64,
@@ -118,6 +119,16 @@ impl Reachability {
                 urls = urls.join(","),
                 reason,
                 "cannot connect to a member; using connections that it opens"
+            );
+        }
+    }
+
+    pub fn record_no_spare(&self, member: u64, reason: &str) {
+        if !std::mem::replace(&mut self.0.lock().has_logged_no_spare, true) {
+            tracing::info!(
+                member = format_args!("{member:x}"),
+                reason,
+                "a member gets no spare connection, so it must be able to connect to this one"
             );
         }
     }

@@ -30,7 +30,7 @@ pub struct Offer {
     pub lacks_entries: bool,
     /// The URLs of the member, if the process has these. Otherwise those of the process.
     pub urls: Vec<String>,
-    /// Whether the other side has shown a valid certificate.
+    /// Whether the other side has passed the checks of a listener with TLS.
     pub is_verified: bool,
     /// The other process has run after this time.
     pub accepted_at: Instant,
@@ -101,12 +101,12 @@ impl Spare {
         self.0.lock().unused.is_some()
     }
 
-    /// For an https URL, the spare must have come with a certificate.
+    /// For an https URL, the spare must have come with TLS.
     pub(super) fn take(&self, urls: &[String]) -> Option<Connection> {
         let mut state = self.0.lock();
         state.unused.take_if(|offer| offer.urls != urls);
-        let needs_certificate = urls.iter().any(|url| uses_tls(url));
-        let is_trusted = |offer: &mut Offer| offer.is_verified || !needs_certificate;
+        let needs_tls = urls.iter().any(|url| uses_tls(url));
+        let is_trusted = |offer: &mut Offer| offer.is_verified || !needs_tls;
         let mut connection = state.unused.take_if(is_trusted)?.connection;
         connection.close_with(state.current.as_ref()?.close.clone());
         Some(connection)

@@ -13,12 +13,15 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use hyper::rt::Executor;
-use mainstay_threads::client_task;
+use mainstay_threads::{client_task, cpu_time};
 use parking_lot::Mutex;
 
 use super::ConnectionState;
 use super::fair_lock::{FairLock, Network};
 use crate::limits::{UNAUTHENTICATED_CPU_BURST, UNAUTHENTICATED_CPU_DIVISOR};
+
+/// The pause of a virtual machine can count as CPU time. Probes usually wait for a second.
+const DEBT_MAX: Duration = Duration::from_millis(500);
 
 /// Limits the time of the unauthenticated connections of one kind of listener: client URLs or metrics URLs.
 pub struct CpuLimiter {
@@ -35,12 +38,14 @@ impl CpuLimiter {
         })
     }
 
-    /// Does some work and counts the time that it took.
+    /// Does some work and counts its CPU time. A thread that has lost its core has done no work.
     fn run<T>(&self, work: impl FnOnce() -> T) -> T {
         let start = Instant::now();
+        let before = cpu_time();
         let result = work();
+        let debt = cpu_time().saturating_sub(before) * UNAUTHENTICATED_CPU_DIVISOR;
         let mut available_at = self.available_at.lock();
-        *available_at = (*available_at).max(start) + start.elapsed() * UNAUTHENTICATED_CPU_DIVISOR;
+        *available_at = ((*available_at).max(start) + debt).min(Instant::now() + DEBT_MAX);
         result
     }
 
@@ -168,10 +173,24 @@ mod tests {
         }
     }
 
+    fn spin(time: Duration) {
+        let end = cpu_time() + time;
+        while cpu_time() < end {}
+    }
+
+    #[test]
+    fn waiting_is_no_work_and_the_debt_has_a_limit() {
+        let limiter = CpuLimiter::new();
+        limiter.run(|| std::thread::sleep(STEP * 100));
+        assert!(limiter.is_free());
+        limiter.run(|| spin(DEBT_MAX / 2));
+        assert!(limiter.delay() <= DEBT_MAX);
+    }
+
     /// Blocks the thread for a millisecond per poll.
     async fn busy(steps: usize) {
         for _ in 0..steps {
-            std::thread::sleep(STEP);
+            spin(STEP);
             tokio::task::yield_now().await;
         }
     }
@@ -186,7 +205,7 @@ mod tests {
         let expected = STEP * u32::try_from(steps).unwrap() * UNAUTHENTICATED_CPU_DIVISOR;
         assert!(started.elapsed() + 2 * UNAUTHENTICATED_CPU_BURST >= expected);
         let busy_until = Instant::now() + UNAUTHENTICATED_CPU_BURST * UNAUTHENTICATED_CPU_DIVISOR;
-        cpu_limiter.run(|| std::thread::sleep(UNAUTHENTICATED_CPU_BURST));
+        cpu_limiter.run(|| spin(UNAUTHENTICATED_CPU_BURST));
         assert!(*cpu_limiter.available_at.lock() >= busy_until);
         // The wait must not end by itself during the rest of the test.
         *cpu_limiter.available_at.lock() += Duration::from_secs(3600);
