@@ -13,6 +13,7 @@ use tokio::sync::Mutex;
 
 use crate::Scratch;
 use crate::copy::Backup;
+use crate::etcd::Etcd;
 use crate::report::{START_AGAIN, say};
 use crate::source::Source;
 use crate::store::{SOURCE, Store, View};
@@ -65,22 +66,35 @@ impl SameUsers {
     }
 
     async fn compare_all(&self) -> Result<()> {
+        let own = content(self.standby.users().await?);
         let of_source = match &self.source {
             Source::Mainstay(store) => store.users().await?,
-            Source::Etcd(_) => {
-                say(
-                    "comparing the users; etcd tells the hashes of their passwords only in a backup",
-                );
-                Backup::save(&self.source, &self.scratch).await?.users()?
-            }
+            Source::Etcd(etcd) => self.users_of_etcd(etcd, &own).await?,
         };
         let version = Users::version(of_source.revision, of_source.enabled);
-        ensure!(
-            content(of_source) == content(self.standby.users().await?),
-            changed()
-        );
+        ensure!(content(of_source) == own, changed());
         self.version.store(version, Relaxed);
         Ok(())
+    }
+
+    /// In etcd 3.4, each member has hashed a password with a salt of its own. So only one may have the hashes of the standby.
+    async fn users_of_etcd(&self, etcd: &Etcd, own: &Users) -> Result<Users> {
+        say("comparing the users; etcd tells the hashes of their passwords only in a backup");
+        let first = Backup::save(&self.source, &self.scratch).await?.users()?;
+        if content(first.clone()) == *own || !has_users(&etcd.client, own).await.context(SOURCE)? {
+            return Ok(first);
+        }
+        for client in etcd.members().await?.clients {
+            let mut member = Box::new(etcd.clone());
+            member.client = client;
+            let users = Backup::save(&Source::Etcd(member), &self.scratch)
+                .await?
+                .users()?;
+            if users.revision >= first.revision && content(users.clone()) == *own {
+                return Ok(users);
+            }
+        }
+        Ok(first)
     }
 }
 

@@ -99,8 +99,9 @@ pub const SUITES: &[Suite] = &[
         .with(&[Ip])
         .long_with(&[Micromamba]),
     suite(Full, "migrate", 20, 70, "mainstay-wire migrate").long("mainstay-wire migrate --long").after("etcd api-server"),
-    // The first run also builds three older versions of etcd.
-    suite(Full, "pasts", 40, 60, "mainstay-wire pasts --seeds 6").long("mainstay-wire pasts --seeds 100").after("etcd").with(&[Micromamba]),
+    // The first run also builds three older versions of etcd. In seed 85, each member has its own hash of a password.
+    suite(Full, "pasts", 40, 60, "mainstay-wire pasts --seeds 6 && mainstay-wire pasts --seed 85")
+        .long("mainstay-wire pasts --seeds 100").after("etcd").with(&[Micromamba]),
     suite(Full, "slips", 10, 40, "mainstay-wire slips").after("etcd old-servers"),
     suite(Ci, "member", 15, 50, "mainstay-wire member").long("mainstay-wire member --long").after("etcd").root_part("SRV records"),
     demanding(Ci, "auth", 15, 50, "mainstay-wire auth")
