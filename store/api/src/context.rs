@@ -4,7 +4,6 @@ mod reads;
 mod response_memory;
 mod select;
 mod shared;
-mod stop;
 mod strangers;
 mod turns;
 mod writes;

@@ -7,7 +7,6 @@ mod listeners;
 mod not_ready;
 mod running;
 pub mod start;
-mod stop;
 mod telemetry;
 mod threads;
 mod tls;

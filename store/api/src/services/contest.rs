@@ -159,14 +159,7 @@ impl Contender {
         tokio::select! {
             biased;
             refusal = auth_monitor.wait_until_denied(check_rights) => return Err(refusal.into()),
-            result = self.wait_for_earlier_keys() => match result {
-                Err(_) if self.context.has_stop_begun() => {
-                    // The client repeats the call with the same key, so that must be gone first.
-                    resign(self.context.clone(), self.metadata.clone(), &self.key, self.revision).await?;
-                    return Err(Error::TryAnotherMember.into());
-                }
-                result => result?,
-            },
+            result = self.wait_for_earlier_keys() => result?,
         }
         match self.still_has_key().await? {
             (header, true) => Ok(header),
@@ -294,7 +287,6 @@ pub async fn replace(
 pub fn with_code_unknown(status: Status) -> Status {
     match status.code() {
         Code::DeadlineExceeded | Code::Cancelled => status,
-        _ if status.message() == Error::TryAnotherMember.text() => status,
         _ => Status::new(Code::Unknown, status.message()),
     }
 }

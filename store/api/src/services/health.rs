@@ -13,7 +13,6 @@ use tonic_health::pb::{
 
 use super::leader;
 use crate::context::Context;
-use crate::error::Error;
 use crate::metadata::RequestMetadata;
 use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
 
@@ -40,8 +39,7 @@ pub async fn watch<B: IncomingBody>(
         status: status_of(&request).into(),
     };
     let first = futures::stream::iter([Ok(Bytes::from(response.encode_to_vec()))]);
-    let end = futures::stream::once(context.stop_begun()).map(|()| Err(Error::Stopped.into()));
-    let stream = first.chain(end);
+    let stream = first.chain(futures::stream::pending());
     Ok(leader::guard(context, metadata, Box::pin(stream)))
 }
 

@@ -10,11 +10,9 @@ use mainstay_transport::{
     Socket,
 };
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
-use tokio_util::sync::CancellationToken;
 
-use super::Connections;
 use super::handshake::{ClientStream, OpenError, OpenTimeouts, Security};
 
 /// Pause after a failed accept. The usual cause is a lack of file descriptors.
@@ -31,8 +29,7 @@ pub struct Acceptor {
     pub security: Security,
     pub limiter: ConnectionLimiter,
     pub timeouts: OpenTimeouts,
-    pub closed: CancellationToken,
-    pub connections: Connections,
+    pub closed: watch::Receiver<()>,
 }
 
 impl Acceptor {
@@ -43,9 +40,7 @@ impl Acceptor {
                 Ok((socket, from)) => {
                     let (slot, eviction) = self.limiter.admit(from);
                     let connection = self.clone().run(socket, from, slot, eviction);
-                    threads
-                        .spawn(self.connections.track_future(connection))
-                        .await;
+                    threads.spawn(connection).await;
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection");
@@ -117,7 +112,7 @@ impl Acceptor {
     }
 
     async fn serve<I>(
-        self,
+        mut self,
         stream: I,
         secure: bool,
         info: ConnectionInfo,
@@ -130,8 +125,8 @@ impl Acceptor {
             Listener::Metrics => Listener::Metrics,
         };
         let stop = async move {
-            // A token of its own, so that the connections share no lock.
-            let closed = self.closed.child_token().cancelled_owned();
+            // Nothing is sent on this channel; it closes when the listeners are closed.
+            let closed = async { while self.closed.changed().await.is_ok() {} };
             tokio::select! {
                 () = closed => {}
                 _ = close_requested => {}
