@@ -96,6 +96,16 @@ impl Tls {
         })))
     }
 
+    /// Whether a member with the same flags would allow the names in the certificates of this one.
+    pub fn allows_own_names(&self) -> Result<bool, Error> {
+        let names = AllowedNames::of(&self.0.policy)?;
+        let contents = FileContents::read(&self.0.files)?;
+        let pairs = contents.dialling.iter().chain([&contents.listening]);
+        Ok(pairs
+            .filter_map(|pair| pair.chain.first())
+            .all(|leaf| names.verify(leaf).is_ok()))
+    }
+
     pub fn side(&self) -> Side {
         self.0.side
     }

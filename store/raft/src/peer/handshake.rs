@@ -70,8 +70,17 @@ pub(super) async fn negotiate(
     };
     if offer.version > known.oldest && result.as_ref().is_err_and(is_closed) {
         offer.version = known.oldest;
-        return exchange_preambles(dialler.connect(url, offer.kind).await?, url, &offer, known)
-            .await;
+        let oldest =
+            exchange_preambles(dialler.connect(url, offer.kind).await?, url, &offer, known).await?;
+        // A restart or a proxy closes a connection too. Now that the member answers, a second refusal means something.
+        offer.version = known.newest;
+        let again =
+            exchange_preambles(dialler.connect(url, offer.kind).await?, url, &offer, known).await;
+        return if again.as_ref().is_err_and(is_closed) {
+            Ok(oldest)
+        } else {
+            again
+        };
     }
     result
 }
@@ -197,6 +206,8 @@ fn parse_url(url: &str) -> io::Result<PeerAddress> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
     use super::*;
 
     /// The version that a member with versions 1 to 3 uses with a member that responds like this.
@@ -235,9 +246,12 @@ mod tests {
     async fn a_later_release_finds_a_common_version_with_each_earlier_one() {
         assert_eq!(version_with(Some).await.unwrap(), 3);
         let this_release = |offer| Some(PROTOCOLS.respond(offer, ""));
-        assert_eq!(version_with(this_release).await.unwrap(), 3);
+        assert_eq!(version_with(this_release).await.unwrap(), PROTOCOLS.newest);
         let first_release = |offer| (offer == 1).then_some(1);
         assert_eq!(version_with(first_release).await.unwrap(), 1);
+        static HAS_CLOSED: AtomicBool = AtomicBool::new(false);
+        let after_a_reset = |offer| HAS_CLOSED.swap(true, Relaxed).then_some(offer);
+        assert_eq!(version_with(after_a_reset).await.unwrap(), 3);
         let error = version_with(|_| Some(4)).await.unwrap_err().to_string();
         assert!(
             error.contains("version 4, but this member knows only versions 1 to 3"),

@@ -170,6 +170,7 @@ async fn a_server_needs_an_allowed_name_and_then_counts_as_a_client() {
             is_client,
             expected.then_some(true).ok_or(HandshakeError::NotAllowed)
         );
+        assert_eq!(client.allows_own_names().unwrap(), expected);
         assert!(!client.accepts_as_client::<()>(None));
     }
 }

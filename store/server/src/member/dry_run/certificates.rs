@@ -31,6 +31,12 @@ fn check_peers(settings: &Settings, etcd: Option<&EtcdMigration>) -> Result<()> 
     let Some(tls) = tls::from_files(settings, Side::Peer)? else {
         return Ok(());
     };
+    // The allowed names may be those of the other members only.
+    if !tls.allows_own_names()? {
+        eprintln!(
+            "warning: the peer certificate has no name that this member allows; make sure that the others allow it. Allowed names hold for --peer-cert-file too, not only for --peer-client-cert-file"
+        );
+    }
     let listed = etcd.and_then(|etcd| etcd.members.iter().find(|member| member.id == etcd.member));
     let urls = listed.map_or(&settings.advertised_peer_urls, |member| &member.peer_urls);
     let mut errors = Vec::from_iter(urls.iter().filter_map(|url| try_url(&tls, url).err()));
@@ -52,11 +58,7 @@ fn try_url(tls: &Tls, url: &str) -> Result<()> {
         return Ok(());
     };
     let result = check_dates(tls).and_then(|()| match tls.connect_to_self(&host) {
-        // The allowed names may be those of the other members only.
-        Err(HandshakeError::NotAllowed) => {
-            eprintln!("warning: the peer certificate has no name that this member allows; make sure that the others allow it. Allowed names hold for --peer-cert-file too, not only for --peer-client-cert-file");
-            Ok(())
-        }
+        Err(HandshakeError::NotAllowed) => Ok(()),
         result => Ok(result?),
     });
     result.with_context(|| {
