@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"log"
 	"slices"
 	"strings"
 	"sync"
@@ -30,10 +31,16 @@ func holdLocks() {
 		session := must(concurrency.NewSession(client, concurrency.WithTTL(10)))
 		lock := concurrency.NewMutex(session, fmt.Sprint("lock", number))
 		check(lock.Lock(context.Background()))
+		began := time.Now()
+		go func() {
+			<-session.Done()
+			log.Printf("client %d has lost its session after %v", number, time.Since(began))
+		}()
 		sessions = append(sessions, session)
 		locks = append(locks, lock)
 	}
 	end := waitForStart().Add(*duration)
+	log.Print("the load begins")
 	pauses := make([]time.Duration, lockHolders)
 	var lost atomic.Int64
 	var holders sync.WaitGroup
@@ -45,6 +52,7 @@ func holdLocks() {
 				isHeld := writeUnder(session, locks[number])
 				pauses[number] = max(pauses[number], time.Since(began))
 				if !isHeld {
+					log.Printf("client %d has lost its lock", number)
 					lost.Add(1)
 					return
 				}

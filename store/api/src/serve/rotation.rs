@@ -18,8 +18,8 @@ use crate::rights::{self, InStandby, RpcKind};
 
 /// The client connects again at once.
 const RETURN_TIME: Duration = Duration::from_secs(1);
-/// The client tries a stream twice a second, and up to five members must be out at the same time.
-const HOLD_TIME: Duration = Duration::from_secs(3);
+/// The client tries a stream about once a second, and up to five members must be out at the same time.
+const HOLD_TIME: Duration = Duration::from_secs(6);
 /// etcd's client repeats a refused call for 2.5 s.
 const STAY_TIME: Duration = Duration::from_secs(1);
 /// Clients that list both clusters return each time, with a TLS handshake.
