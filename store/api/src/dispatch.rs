@@ -105,16 +105,9 @@ pub async fn grpc<B: IncomingBody>(
     {
         // Before all other checks: the client may have a token of the source, and must try its next endpoint.
         call.end_with(&status);
-        Box::pin(before_refusal(GrpcRequest {
-            response_encoding: encoding,
-            context,
-            connection,
-            rpc,
-            encoding,
-            call,
-            request,
-        }))
-        .await;
+        if rpc.method == Method::LeaseKeepAlive {
+            Box::pin(wait_for_first_message(request.into_body())).await;
+        }
         return grpc::error_response(&status);
     }
     // Pinned because the future is large, and would otherwise be stored twice: once for each branch
@@ -136,21 +129,11 @@ pub async fn grpc<B: IncomingBody>(
     }
 }
 
-/// Two refused calls need their first message.
-async fn before_refusal<B: IncomingBody>(refused: GrpcRequest<B>) {
+/// If a stream ends before `KeepAliveOnce` of etcd's client has sent, that fails with `EOF`, and tries no other endpoint.
+async fn wait_for_first_message(mut body: impl IncomingBody) {
     const LIMIT: Duration = Duration::from_millis(200);
-    let read = async {
-        match refused.rpc.method {
-            // If the stream ends before `KeepAliveOnce` of etcd's client has sent, that fails with `EOF`, and tries no other endpoint.
-            Method::LeaseKeepAlive => drop(refused.request.into_body().frame().await),
-            Method::Authenticate if refused.context.tenant.is_standby() => {
-                drop(refused.unary_with_metadata(auth::refuse_login).await)
-            }
-            _ => {}
-        }
-    };
     tokio::select! {
-        () = read => {}
+        _ = body.frame() => {}
         () = sleep(LIMIT) => {}
     }
 }

@@ -82,7 +82,7 @@ pub struct Logins {
     auth: Auth,
     applied_state: AppliedState,
     tokens: TokenKind,
-    pub(crate) passwords: Passwords,
+    passwords: Passwords,
     store_password_cost_max: u32,
     attempts_per_minute: u32,
     throttle: Throttle,

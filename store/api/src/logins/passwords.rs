@@ -9,7 +9,6 @@ use bytes::Bytes;
 use mainstay_threads::{FairPool, Owner, Pool, cores, names};
 use rand::TryRngCore;
 use rand::rngs::OsRng;
-use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
 use super::hashing_queues::{HashingQueue, HashingQueues};
@@ -19,7 +18,6 @@ use crate::limits::{HASHING_NICENESS, HASHING_THREADS, PASSWORD_BYTES};
 
 /// bcrypt uses at most this many bytes of a password.
 const BCRYPT_BYTES: usize = 72;
-const EARLY_CHECKS_MAX: usize = 128;
 const SALT_BYTES: usize = 16;
 /// The salt for unknown users. Their passwords are hashed too, so that the response takes as long
 /// as for existing users.
@@ -47,9 +45,7 @@ pub struct Passwords {
     owner: Owner,
     /// The queue for hashing the new passwords that root sets.
     new_passwords: Arc<HashingQueue>,
-    pub right: RightPasswords,
-    /// For the logins that a standby checks after it has refused them.
-    pub early_checks: Semaphore,
+    right: RightPasswords,
 }
 
 /// How many passwords are hashed at the same time: at most one per two cores.
@@ -77,7 +73,6 @@ impl Passwords {
             owner: Owner::Host,
             new_passwords: HashingQueues::new(1).queue(),
             right: RightPasswords::default(),
-            early_checks: Semaphore::new(EARLY_CHECKS_MAX),
         }
     }
 
@@ -90,7 +85,6 @@ impl Passwords {
             owner,
             new_passwords: HashingQueues::new(1).queue(),
             right: RightPasswords::default(),
-            early_checks: Semaphore::new(EARLY_CHECKS_MAX),
         }
     }
 

@@ -35,7 +35,6 @@ use super::kv::wrong_outcome;
 use crate::context::Context;
 use crate::error::Error;
 use crate::header;
-use crate::limits::PASSWORD_BYTES;
 use crate::logins::{self, NewToken, VerifiedPassword};
 use crate::metadata::RequestMetadata;
 
@@ -141,11 +140,6 @@ pub async fn authenticate(
     let password = logins::take_password(&mut request.password);
     let name = request.name;
     context.admin_barrier().await?;
-    context
-        .logins
-        .passwords
-        .right
-        .set_standby(context.tenant.is_standby());
     loop {
         let verified = context
             .logins
@@ -162,30 +156,6 @@ pub async fn authenticate(
             return Ok(response);
         }
     }
-}
-
-/// Refuses a login at a standby, and then checks its password. At the opening all clients log in at once, and their leases
-/// would not last for one hash each.
-pub async fn refuse_login(
-    context: Arc<Context>,
-    metadata: RequestMetadata,
-    mut request: AuthenticateRequest,
-) -> Result<AuthenticateResponse, Status> {
-    let password = logins::take_password(&mut request.password);
-    context.logins.passwords.right.set_standby(true);
-    if request.name.len() + password.len() <= PASSWORD_BYTES {
-        tokio::spawn(async move {
-            if let Ok(_permit) = context.logins.passwords.early_checks.try_acquire()
-                && let Err(error) = context
-                    .logins
-                    .verify(&request.name, &password, &metadata.credentials)
-                    .await
-            {
-                tracing::debug!(?error, "a login would fail after the opening too");
-            }
-        });
-    }
-    Err(Error::Standby.into())
 }
 
 /// Proposes an entry with the hash of a new token. Returns `None` if users have changed since the
