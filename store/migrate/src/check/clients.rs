@@ -17,7 +17,7 @@ const NAMED_LOCKS: usize = 5;
 impl Findings<'_> {
     pub(super) async fn of_clients(&mut self) -> Result<()> {
         if self.has_auth {
-            self.note("tokens are not copied, so clients with a password log in again".to_owned());
+            self.note("tokens are not copied, so clients with a password log in again. Each member needs about 0.1 s of a core for each user, so with many users, short leases can end".to_owned());
         }
         if self.source.compact_revision(0).await? > 1 {
             self.note("as after a restart, a watch without an event since the last compaction ends with `compacted`, and so does a waiting Lock or Campaign".to_owned());
