@@ -88,11 +88,14 @@ impl EtcdMigration {
     /// What the member compares with the others.
     pub fn describe(&self, files: &EtcdFiles, imported: &ImportSummary) -> Result<Import, Error> {
         let voters = self.members.iter().filter(|member| !member.is_learner);
+        let changes = files.last_changes()?;
         Ok(Import {
             member: self.member,
             voters: voters.map(|member| member.id).collect(),
             digest: imported.state_digest.0,
-            unchanged_since: files.unchanged_since()?,
+            unchanged_since: changes.applied,
+            auth_revision: Some(imported.auth_revision),
+            users_unchanged_since: changes.users,
             applied: files.applied.index,
             commit: self.commit,
             last_index: self
@@ -117,29 +120,48 @@ impl EtcdMigration {
     }
 }
 
+/// Indices of entries. One that the log does not have may have changed anything.
+#[derive(Default)]
+struct LastChanges {
+    /// The last applied entry that may have changed keys or users.
+    applied: u64,
+    /// Applied or not: etcd 3.4 saves some changes of users without their index.
+    users: u64,
+}
+
 impl EtcdFiles {
-    /// The last applied entry that may have changed keys or users, or that the log does not have.
-    fn unchanged_since(&self) -> Result<u64, Error> {
-        let mut since = 0;
+    fn last_changes(&self) -> Result<LastChanges, Error> {
+        let applied = self.applied.index;
+        let mut last = LastChanges::default();
         let mut previous = 0;
         for_each_entry(&self.log_dir, |entry| {
-            if entry.index > self.applied.index {
-                return;
-            }
-            let is_harmless = matches!(
-                entry.command(),
-                Ok(None | Some((_, Body::Alarm(_) | Body::Compact(_) | Body::LeaseGrant(_))))
-            );
-            if !is_harmless || entry.index > previous + 1 {
-                since = entry.index.max(since);
+            if entry.index > previous + 1 {
+                last.applied = last.applied.max(applied.min(entry.index - 1));
+                last.users = last.users.max(entry.index - 1);
             }
             previous = entry.index;
+            match entry.command().map(|command| command.map(|(_, body)| body)) {
+                Ok(None | Some(Body::Alarm(_) | Body::Compact(_) | Body::LeaseGrant(_))) => return,
+                Ok(Some(
+                    Body::Put(_)
+                    | Body::DeleteRange(_)
+                    | Body::Txn(_)
+                    | Body::LeaseRevoke(_)
+                    | Body::Authenticate(_),
+                )) => {}
+                _ => last.users = last.users.max(entry.index),
+            }
+            if entry.index <= applied {
+                last.applied = last.applied.max(entry.index);
+            }
         })?;
-        Ok(if previous == self.applied.index {
-            since
-        } else {
-            self.applied.index
-        })
+        if previous < applied {
+            return Ok(LastChanges {
+                applied,
+                users: applied,
+            });
+        }
+        Ok(last)
     }
 
     /// Whether this member is the only voter at the end of its log.

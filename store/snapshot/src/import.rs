@@ -40,6 +40,8 @@ pub struct ImportSummary {
     pub digest: Digest,
     /// Only of what decides the result of a write: the keys, and the auth revision if authentication is on.
     pub state_digest: Digest,
+    /// 0 without authentication.
+    pub auth_revision: u64,
 }
 
 /// How a restored cluster differs from its backup.

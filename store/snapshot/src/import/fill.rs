@@ -40,6 +40,7 @@ pub(super) struct Filled {
     pub is_standby: bool,
     pub digest: Digest,
     state_digest: Digest,
+    auth_revision: u64,
     /// The row that raises the revision has the empty key, which the file did not have.
     has_new_marker: bool,
 }
@@ -70,7 +71,8 @@ impl Filled {
         let auth = read_auth(scan, buckets)?;
         let has_auth = auth.enabled;
         digest.add_auth(&auth);
-        let mut state_digest = Digest(if has_auth { auth.revision } else { 0 });
+        let auth_revision = if has_auth { auth.revision } else { 0 };
+        let mut state_digest = Digest(auth_revision);
         auth.into_store(&mut loader)?;
         let leases = import_leases(scan, buckets, &mut loader, &mut digest)?;
         let keys = find_bucket(buckets, schema::KEY)?;
@@ -107,6 +109,7 @@ impl Filled {
             is_standby,
             digest,
             state_digest,
+            auth_revision,
             has_new_marker: raise_by.is_some() && !had_marker,
         })
     }
@@ -123,6 +126,7 @@ impl Filled {
         Ok(ImportSummary {
             digest: self.digest,
             state_digest: self.state_digest,
+            auth_revision: self.auth_revision,
             revision: loaded.revision,
             compact_revision: loaded.compact_revision,
             keys: loaded.keys - u64::from(self.has_new_marker),

@@ -17,7 +17,7 @@ const LOAD_TIME: Duration = Duration::from_secs(45);
 pub fn run(rounds: u32) -> Result<()> {
     let peers = peers::ensure(peers::ETCD)?;
     let mut table = "| users | lost locks | longest write, s |\n|---|---|---|\n".to_owned();
-    for users in [1, 100] {
+    for users in [1, 20, 100] {
         table += &row(&users.to_string(), rounds, 1, || measure(&peers, users))?;
     }
     println!("\n{table}");

@@ -141,7 +141,12 @@ pub fn conflict(own: &Import, other: &Import) -> Option<String> {
     }
     let index = own.applied.min(other.applied);
     let is_comparable = own.unchanged_since.max(other.unchanged_since) <= index;
-    (is_comparable && own.digest != other.digest).then(|| {
+    let has_other_users = own.users_unchanged_since.max(other.users_unchanged_since) <= index
+        && own
+            .auth_revision
+            .zip(other.auth_revision)
+            .is_some_and(|(ours, theirs)| ours != theirs);
+    (has_other_users || is_comparable && own.digest != other.digest).then(|| {
         format!("as members of etcd, {:x} and {:x} had different keys or auth revisions at entry {index}. {WAY_OUT}", own.member, other.member)
     })
 }
@@ -159,8 +164,30 @@ mod tests {
             applied,
             commit: applied,
             last_index: applied + 1,
-            end_of_etcd: None,
-            sample: None,
+            ..Import::default()
+        }
+    }
+
+    #[test]
+    fn auth_revisions_count_across_writes_of_keys() {
+        let early = Import {
+            auth_revision: Some(4),
+            ..import(1, 5, 7)
+        };
+        for (auth_revision, users_unchanged_since, fits) in [
+            (Some(4), 3, true),
+            (Some(6), 7, false),
+            (Some(0), 3, false),
+            (Some(6), 8, true),
+            (None, 0, true),
+        ] {
+            let late = Import {
+                auth_revision,
+                users_unchanged_since,
+                ..import(2, 9, 9)
+            };
+            assert_eq!(conflict(&early, &late).is_none(), fits, "{late:?}");
+            assert_eq!(conflict(&late, &early).is_none(), fits, "{late:?}");
         }
     }
 
