@@ -4,6 +4,7 @@ mod reads;
 mod response_memory;
 mod select;
 mod shared;
+mod stop;
 mod strangers;
 mod turns;
 mod writes;

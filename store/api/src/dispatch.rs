@@ -9,7 +9,6 @@ pub mod request_log;
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use http::{
     Extensions, HeaderMap, HeaderName, HeaderValue, Method as HttpMethod, Request, Response,
@@ -129,12 +128,10 @@ pub async fn grpc<B: IncomingBody>(
     }
 }
 
-/// If a stream ends before `KeepAliveOnce` of etcd's client has sent, that fails with `EOF`, and tries no other endpoint.
 async fn wait_for_first_message(mut body: impl IncomingBody) {
-    const LIMIT: Duration = Duration::from_millis(200);
     tokio::select! {
         _ = body.frame() => {}
-        () = sleep(LIMIT) => {}
+        () = sleep(lease::FIRST_MESSAGE_TIME) => {}
     }
 }
 
@@ -158,7 +155,7 @@ fn admit(
         .clients
         .count(rpc.kind != RpcKind::Unary, version);
     let needs_leader = needs_leader(headers);
-    if needs_leader && context.node.leader().is_none() {
+    if needs_leader && !context.node.has_leader_soon() {
         return Err(Error::NoLeader);
     }
     let credentials = Credentials::from_request(headers, extensions);

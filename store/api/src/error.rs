@@ -170,8 +170,9 @@ errors! {
     AlarmOfCluster => PermissionDenied, "mainstay: this alarm is of the cluster, and only its administrator can disarm it";
     NotInOtherStore => InvalidArgument, "mainstay: this call does not accept the header mainstay-store";
     RevisionMustRise => InvalidArgument, "mainstay: a backup that replaces a store cannot keep its revision";
-    // After this text, etcd's Go client repeats even a write, at its next endpoint.
+    // After these two texts, etcd's Go client repeats even a write, at its next endpoint.
     Standby => Unavailable, "there is no connection available";
+    TryAnotherMember => Unavailable, "there is no address available";
     StandbyDiverged => FailedPrecondition, "mainstay: the events do not continue the history of the standby";
     OtherStore => FailedPrecondition, "mainstay: another store has this name now";
     StoreSwitching => FailedPrecondition, "mainstay: the store is in a switch; end that with `migrate switch`, `cancel` or `open`, or see `store delete --help`";

@@ -321,6 +321,7 @@ impl Applier {
         self.load_cluster(&store)?;
         // The new store may contain their entries, which will then never be applied here.
         self.waiters.forget_all();
+        self.waiters.set_answered_term(self.applied.term());
         Ok(())
     }
 
@@ -366,6 +367,7 @@ impl Applier {
             }
             self.publish_position();
             self.waiters.reply_all(replies);
+            self.waiters.set_answered_term(self.applied.term());
         });
     }
 }

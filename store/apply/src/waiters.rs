@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use fnv::FnvHashMap;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use crate::{Reply, sync::Mutex};
 
@@ -16,7 +16,10 @@ type Shard = Mutex<FnvHashMap<u64, oneshot::Sender<Reply>>>;
 
 /// The waiting requests, by request number. Cheap to clone. The proposer limits how many requests wait.
 #[derive(Clone, Default)]
-pub struct Waiters(Arc<[Shard; SHARDS]>);
+pub struct Waiters {
+    shards: Arc<[Shard; SHARDS]>,
+    answered_term: watch::Sender<u64>,
+}
 
 impl Waiters {
     /// Must be called before the proposal, because the entry may be applied immediately. The
@@ -49,6 +52,17 @@ impl Waiters {
         }
     }
 
+    /// Each entry of an earlier term has been answered, or never will be applied. Unlike the applied term, this one rises only
+    /// after the replies.
+    pub fn answered_term(&self) -> watch::Receiver<u64> {
+        self.answered_term.subscribe()
+    }
+
+    pub(crate) fn set_answered_term(&self, term: u64) {
+        self.answered_term
+            .send_if_modified(|old| std::mem::replace(old, term) != term);
+    }
+
     /// Stops waiting: the request timed out or was never proposed.
     pub fn forget(&self, request_number: u64) {
         self.shard(request_number).lock().remove(&request_number);
@@ -56,12 +70,12 @@ impl Waiters {
 
     /// Closes the channels of all waiting requests.
     pub(crate) fn forget_all(&self) {
-        self.0.iter().for_each(|shard| shard.lock().clear());
+        self.shards.iter().for_each(|shard| shard.lock().clear());
     }
 
     /// Number of waiting requests.
     pub fn len(&self) -> usize {
-        self.0.iter().map(|shard| shard.lock().len()).sum()
+        self.shards.iter().map(|shard| shard.lock().len()).sum()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -69,7 +83,7 @@ impl Waiters {
     }
 
     fn shard(&self, request_number: u64) -> &Shard {
-        &self.0[request_number as usize % SHARDS]
+        &self.shards[request_number as usize % SHARDS]
     }
 }
 

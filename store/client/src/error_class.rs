@@ -27,8 +27,9 @@ const REFUSED_TEXTS: [&str; 4] = [
 pub(crate) const STANDBY_TEXT: &str = "there is no connection available";
 
 /// The member rejected the request before it proposed anything.
-const NOT_PROCESSED_TEXTS: [&str; 4] = [
+const NOT_PROCESSED_TEXTS: [&str; 5] = [
     STANDBY_TEXT,
+    "there is no address available",
     "etcdserver: too many requests",
     "etcdserver: not capable",
     "etcdserver: not leader",

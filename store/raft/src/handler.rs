@@ -16,7 +16,7 @@ use mainstay_apply::AppliedState;
 use mainstay_proto::peer;
 use mainstay_threads::Work;
 use openraft::async_runtime::WatchReceiver;
-use openraft::raft::{TransferLeaderRequest, VoteRequest};
+use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 use prost::Message;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -25,6 +25,7 @@ use crate::codec::{self, DecodeError};
 use crate::corruption::KeyHasher;
 use crate::health::Health;
 use crate::leadership::Leadership;
+use crate::leadership::loyalty::{Candidate, Channel};
 use crate::member_lists::list_members;
 use crate::membership::change::MembershipChanger;
 use crate::membership::versions::newer_append;
@@ -98,11 +99,17 @@ impl Handler {
         *self.raft_enabled.borrow()
     }
 
-    pub async fn handle(&self, kind: MessageKind, payload: bytes::Bytes) -> EncodedResponse {
+    pub async fn handle(
+        &self,
+        kind: MessageKind,
+        payload: bytes::Bytes,
+        channel: &Arc<Channel>,
+    ) -> EncodedResponse {
         if kind == MessageKind::Probe {
             let message = peer::ProbeRequest::decode(payload)?;
             let mut response = self.probe_responder.probe(message.member);
             response.health = Some(self.health.report());
+            response.leads = self.leadership.is_leader_of(self.leadership.term());
             let client = self.peers.existing(message.member);
             response.has_spare = client.map(|client| client.target().spare.is_present());
             let applied = self.applied_state.applied_index();
@@ -119,7 +126,7 @@ impl Handler {
             return Err(HandleError::NotJoined);
         }
         match kind {
-            MessageKind::Append => self.append(payload).await,
+            MessageKind::Append => self.append(payload, channel).await,
             MessageKind::Vote => self.vote(payload, false).await,
             MessageKind::PreVote => self.vote(payload, true).await,
             MessageKind::Transfer => self.transfer(payload).await,
@@ -133,7 +140,7 @@ impl Handler {
             }
             MessageKind::Forward => {
                 let message = peer::ForwardRequest::decode(payload)?;
-                let term = self.proposer.accept_forward(message.commands).await;
+                let term = self.proposer.accept_forward(message).await;
                 let response = peer::ForwardResponse {
                     accepted: term.is_some(),
                     term: term.unwrap_or(0),
@@ -222,9 +229,10 @@ impl Handler {
         }
     }
 
-    async fn append(&self, payload: bytes::Bytes) -> EncodedResponse {
+    async fn append(&self, payload: bytes::Bytes, channel: &Arc<Channel>) -> EncodedResponse {
         let request = self.decode_append(payload)?;
         let range = AppendRange::of(&request);
+        let vote = request.vote;
         // While a hung disk blocks raft's task, heartbeats must not pile up.
         let append = self.raft.append_entries(request);
         let result = timeout(self.health.election_timeout, append).await;
@@ -233,6 +241,7 @@ impl Handler {
         let response = AppendResponse::of(result, range);
         if response.confirms_leader() {
             self.leadership.record_leader_contact();
+            self.leadership.loyalty.record_heartbeat(vote, channel);
         }
         Ok(codec::encode_append_response(&response).encode_to_vec())
     }
@@ -249,12 +258,25 @@ impl Handler {
         let follows_newer_leader = own_vote.committed && own_vote.leader_id.term > last_term;
         request.leadership_transfer_from =
             (message.transfer && !follows_newer_leader).then_some(own_vote);
-        let response = if is_pre_vote {
+        let loyalty = &self.leadership.loyalty;
+        let candidate = Candidate {
+            last_log: request.last_log_id,
+            id: vote.leader_id.voted_for,
+        };
+        let is_loyal = request.leadership_transfer_from.is_none()
+            && candidate.id != own_vote.leader_id.voted_for
+            && self.leadership.is_loyal_again(own_vote);
+        let response = if is_loyal || (is_pre_vote && loyalty.backed() > Some(candidate)) {
+            Ok(VoteResponse::new(own_vote, None, false))
+        } else if is_pre_vote {
             self.raft.pre_vote(request).await
         } else {
             self.raft.vote(request).await
         };
         let response = response.map_err(|error| HandleError::Raft(error.to_string()))?;
+        if is_pre_vote && response.vote_granted {
+            loyalty.back(candidate);
+        }
         let response = peer::VoteResponse {
             vote: Some(codec::encode_vote(&response.vote)),
             last: response.last_log_id.as_ref().map(codec::encode_log_id),

@@ -32,6 +32,18 @@ pub struct Stall {
     pub longest_timeout: Duration,
 }
 
+/// The free space of this member, from much to little.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Room {
+    Plenty,
+    /// The log keeps as little as it can.
+    Scarce,
+    /// Only small writes may add data.
+    OnlyReserve,
+    /// No write may add data.
+    HalfOfReserve,
+}
+
 /// What this member knows about its own condition.
 pub struct Health {
     pub election_timeout: Duration,
@@ -44,6 +56,9 @@ pub struct Health {
     /// See [`peer::Health::has_quorum`].
     pub has_quorum: AtomicBool,
     pub is_disk_hung: AtomicBool,
+    pub is_stopping: AtomicBool,
+    /// Set by `storage/volume.rs`.
+    pub room: Mutex<Room>,
     /// See [`peer::TransferRequest::hand_overs`].
     pub hand_overs: AtomicU32,
     /// The term in which this member leads but must send nothing.
@@ -61,6 +76,8 @@ impl Health {
             hand_overs: AtomicU32::new(0),
             has_quorum: AtomicBool::new(false),
             is_disk_hung: AtomicBool::new(false),
+            is_stopping: AtomicBool::new(false),
+            room: Mutex::new(Room::Plenty),
             silent_term: watch::Sender::new(None),
             last_stall: Mutex::new(None),
         }
@@ -73,8 +90,18 @@ impl Health {
         peer::Health {
             delay_millis: millis(delay),
             election_timeout_millis: millis(self.election_timeout),
-            has_quorum: self.has_quorum.load(Ordering::Relaxed),
+            has_quorum: self.has_quorum.load(Ordering::Relaxed) && !self.is_stopping(),
+            is_stopping: self.is_stopping(),
+            is_volume_full: self.room() >= Room::OnlyReserve,
         }
+    }
+
+    pub fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::Relaxed)
+    }
+
+    pub fn room(&self) -> Room {
+        *self.room.lock()
     }
 
     /// True while this member waits for its disk and other members do not wait for theirs. Requests

@@ -7,11 +7,12 @@
 
 pub mod changes;
 pub mod elections;
+pub mod failover;
+pub mod loyalty;
 pub mod monitor;
 pub mod pauses;
 mod rare_metrics;
 pub mod successor;
-mod suspensions;
 pub mod transfer;
 
 use std::collections::BTreeSet;
@@ -24,15 +25,16 @@ use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
-use tokio::time::Instant;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
 
+use self::loyalty::Loyalty;
 use self::successor::Other;
-use self::suspensions::Suspensions;
 use crate::health::Health;
 use crate::peer::links::Contacts;
 use crate::peer::peers::Peers;
 use crate::storage::state_machine::Raft;
-use crate::types::TypeConfig;
+use crate::types::{TypeConfig, Vote};
 
 /// A leader no longer counts if nothing was heard from it for this many election timeouts. etcd's
 /// followers start an election after one to two election timeouts.
@@ -43,9 +45,10 @@ const SILENCE_ELECTION_TIMEOUTS: u32 = 2;
 /// not refuse a command that this member has already accepted from a follower.
 pub const WRITABLE_ELECTION_TIMEOUTS: f32 = 0.8;
 
-/// A leader answers lease requests by itself for at most this time after a quorum has confirmed it. A later leader gives each
-/// lease its full TTL, which is at least a second. So that leader has revoked nothing yet, whatever its timeouts are.
-const TRUSTED_AGE_MAX: Duration = Duration::from_millis(800);
+/// The pause before a request for the leader is tried again.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// No event tells when a new leader accepts requests. So for this time after a change, the pause is a tenth as long.
+const SETTLING_TIME: Duration = Duration::from_millis(100);
 
 type Watch<T> = WatchReceiverOf<TypeConfig, T>;
 
@@ -70,7 +73,9 @@ pub struct Leadership {
     changes: AtomicU64,
     /// The last term in which this member has started to transfer its leadership; 0 if it never has.
     transferred_term: AtomicU64,
-    suspensions: Suspensions,
+    /// When the leader, the term or the members have last changed.
+    changed_at: Mutex<Instant>,
+    pub loyalty: Loyalty,
     metrics: MetricsWatch,
     /// For waiting. It follows `metrics` a moment later.
     rare_metrics: MetricsWatch,
@@ -89,7 +94,8 @@ impl Leadership {
             heard_micros: AtomicU64::new(0),
             changes: AtomicU64::new(0),
             transferred_term: AtomicU64::new(0),
-            suspensions: Suspensions::new(),
+            changed_at: Mutex::new(Instant::now()),
+            loyalty: Loyalty::new(election_timeout),
             metrics: raft.server_metrics(),
             rare_metrics: rare_metrics::follow(raft.server_metrics()),
             peers,
@@ -108,6 +114,31 @@ impl Leadership {
             self.silence() < self.silence_max
         };
         (is_confirmed && !self.health.is_disk_hung()).then_some(leader)
+    }
+
+    /// Like `leader().is_some()`, but also true during a quick election.
+    pub fn has_leader_soon(&self) -> bool {
+        let has_heard =
+            self.heard_micros.load(Ordering::Relaxed) > 0 && self.silence() < self.silence_max;
+        self.leader().is_some()
+            || (!self.health.is_disk_hung()
+                && (has_heard || self.confirmed_within(self.silence_max)))
+    }
+
+    /// Once `failover.rs` has given up a leader, openraft votes for others until the term ends. So we refuse in its place.
+    pub fn is_loyal_again(&self, vote: Vote) -> bool {
+        self.loyalty.has_returned(vote) && self.silence() < self.health.election_timeout
+    }
+
+    /// Waits until another attempt to reach the leader may succeed.
+    pub async fn pause_before_retry(&self) {
+        let mut changes = self.watch();
+        changes.borrow_and_update();
+        let is_settling = self.changed_at.lock().elapsed() < SETTLING_TIME;
+        tokio::select! {
+            () = sleep(if is_settling { RETRY_PAUSE / 10 } else { RETRY_PAUSE }) => {}
+            Ok(()) = changes.changed() => {}
+        }
     }
 
     /// The leader according to raft, even if it no longer responds. Requests for the leader are sent to
@@ -213,7 +244,7 @@ impl Leadership {
         self.started.elapsed().saturating_sub(heard)
     }
 
-    fn confirmed_within(&self, limit: Duration) -> bool {
+    pub fn confirmed_within(&self, limit: Duration) -> bool {
         self.confirmed(|sent| sent.elapsed() < limit)
     }
 
@@ -221,19 +252,6 @@ impl Leadership {
     pub fn quorum_has_answered_within(&self, limit: Duration) -> bool {
         let now = Instant::now();
         self.is_quorum(|contacts| contacts.has_answered_within(limit, now))
-    }
-
-    /// True if this leader may answer a lease request without asking a quorum.
-    pub fn may_trust_its_clock(&self) -> bool {
-        let awake_since = self.suspensions.awake_since();
-        let age_max = self.unconfirmed_max.min(TRUSTED_AGE_MAX);
-        self.is_quorum(|contacts| {
-            let timeout = contacts.election_timeout;
-            let loyal_for = timeout.map_or(age_max, |it| it.mul_f32(WRITABLE_ELECTION_TIMEOUTS));
-            let is_recent =
-                |sent: Instant| sent > awake_since && sent.elapsed() < age_max.min(loyal_for);
-            contacts.ack.is_some_and(is_recent)
-        })
     }
 
     /// True if a quorum has accepted an append that this member sent at `begin` or later. Then
@@ -250,7 +268,7 @@ impl Leadership {
     }
 
     /// True if this member and those that pass the test are a quorum.
-    fn is_quorum(&self, test: impl Fn(Contacts) -> bool) -> bool {
+    pub fn is_quorum(&self, test: impl Fn(Contacts) -> bool) -> bool {
         let metrics = self.metrics.borrow_watched();
         let lists = metrics.membership_config.get_joint_config();
         quorum_of_each(lists, |id| {
@@ -295,6 +313,7 @@ pub async fn track_leader(
             let latest = metrics.borrow_watched();
             (latest.state, latest.vote, latest.current_leader)
         };
+        *leadership.changed_at.lock() = Instant::now();
         let current_term = vote.leader_id.term;
         term.store(current_term, Ordering::Relaxed);
         let leads = state == ServerState::Leader && vote.committed;

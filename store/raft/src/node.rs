@@ -93,6 +93,11 @@ impl Node {
         self.0.leadership.leader()
     }
 
+    /// True if there is a leader, or one was lost only a moment ago. etcd's clients give up a watch when they hear "no leader".
+    pub fn has_leader_soon(&self) -> bool {
+        self.0.leadership.has_leader_soon()
+    }
+
     pub fn is_leader(&self) -> bool {
         self.0.leadership.leading_term().is_some()
     }
@@ -289,6 +294,11 @@ impl Node {
         }
     }
 
+    /// From now on, no leader hands over to this member.
+    pub fn announce_stop(&self) {
+        self.0.health.is_stopping.store(true, Ordering::Relaxed);
+    }
+
     /// Call this before the member stops. If it leads and another member can take over, it transfers
     /// the leadership.
     pub async fn resign(&self) {
@@ -331,6 +341,7 @@ impl Node {
             late_heartbeats: self.0.pauses.late_heartbeats(),
             read_indexes: self.0.read_index.rounds(),
             slow_read_indexes: self.0.read_index.slow_rounds(),
+            is_volume_full: self.0.health.report().is_volume_full,
             peers: self.0.peers.metrics(),
         }
     }

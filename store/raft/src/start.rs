@@ -121,8 +121,13 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
     } else if !is_just_restored {
         first_data.take_part().map_err(StartError::FirstData)?;
     }
-    if applied.term() > 0 {
-        let raised = stored_data::raise_vote(&parts.wal, applied.term(), identity.member).await;
+    let last_term = state
+        .last
+        .filter(|_| settings.force_new_cluster)
+        .map_or(0, |last| last.term)
+        .max(applied.term());
+    if last_term > 0 {
+        let raised = stored_data::raise_vote(&parts.wal, last_term, identity.member).await;
         raised.map_err(StartError::Log)?;
     }
     // Without data, `--force-new-cluster` has no effect and the member starts normally, as in etcd.

@@ -6,3 +6,4 @@ pub mod log_compaction;
 pub mod raft_budget;
 pub mod snapshot;
 pub mod state_machine;
+pub mod volume;

@@ -13,7 +13,7 @@ mod truncated;
 mod writer;
 
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::thread;
 use std::time::Duration;
 
@@ -107,6 +107,17 @@ pub fn start(settings: &LogSettings) -> Guard {
         tracing::warn!("{warning}");
     }
     Guard(())
+}
+
+static IGNORES_RAFT_LIBRARY: OnceLock<()> = OnceLock::new();
+
+/// Call this before raft stops: openraft then logs an error for each request that is still on its way.
+pub fn ignore_raft_library() {
+    IGNORES_RAFT_LIBRARY.get_or_init(|| ());
+}
+
+fn is_ignored(target: &str) -> bool {
+    IGNORES_RAFT_LIBRARY.get().is_some() && target.starts_with(NOISY_CRATE)
 }
 
 /// Number of dropped lines since the process started.

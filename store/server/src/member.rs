@@ -7,6 +7,7 @@ mod listeners;
 mod not_ready;
 mod running;
 pub mod start;
+mod stop;
 mod telemetry;
 mod threads;
 mod tls;

@@ -6,16 +6,12 @@
 use std::cell::RefCell;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::Work;
 
 pub trait Machine: Send + Sync {
     /// Ends when the machine would have done such work.
     fn wait_for(&self, work: Work) -> Pin<Box<dyn Future<Output = ()> + Send>>;
-
-    /// The total time for which the machine was suspended. The monotonic clock has not counted it.
-    fn suspended_time(&self) -> Duration;
 }
 
 thread_local! {

@@ -26,6 +26,7 @@ mod read;
 mod record;
 mod recovery;
 mod replay;
+mod salvage;
 mod segment;
 mod segments;
 mod shared;
@@ -49,4 +50,5 @@ pub use options::{
     SEGMENT_BYTES_MAX, TAIL_BYTES_MAX,
 };
 pub use recovery::CheckedLog;
+pub use salvage::Salvage;
 pub use wal::Wal;

@@ -145,6 +145,20 @@ pub(crate) fn check(
     Err(loss)
 }
 
+/// Like [`check`], for a log whose segments cannot be trusted. Returns 0 without a mark.
+pub(crate) fn max_index_if_own(options: &MarkOptions, dir: &Path) -> Result<u64, Error> {
+    match (Mark::read(&options.path)?, read_id(dir)?) {
+        (None, None) => Ok(0),
+        (Some(mark), Some(id)) if mark.owner == options.owner && mark.log_id == id => {
+            Ok(mark.position.max_index)
+        }
+        _ => Err(Error::Foreign {
+            dir: dir.to_owned(),
+            mark: options.path.clone(),
+        }),
+    }
+}
+
 /// The id and the generation of the mark's segment must not differ, and one of them must be known.
 fn is_same_log(mark: &Mark, id: Option<u64>, segments: &[SegmentHeader]) -> bool {
     let generation = segments.iter().find_map(|header| {

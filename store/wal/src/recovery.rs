@@ -181,7 +181,7 @@ fn prepare_dir(options: &Options) -> Result<(), Error> {
 }
 
 /// The numbers of the segments and of the spare files, ascending.
-fn list(options: &Options) -> Result<(Vec<u64>, Vec<u64>), Error> {
+pub(crate) fn list(options: &Options) -> Result<(Vec<u64>, Vec<u64>), Error> {
     let names = match options.storage.list(&options.dir) {
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
         names => names.map_err(|e| Error::io("list", &options.dir, e))?,

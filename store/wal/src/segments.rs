@@ -16,6 +16,8 @@ use crate::{Error, Options};
 /// Size in bytes of the very first segment. It is not zeroed, which makes its syncs slower (see `spare.rs`). So the
 /// log moves on to a zeroed file as soon as one is ready.
 const FIRST_SEGMENT_BYTES: u64 = 1 << 20;
+/// While the log saves space.
+const SMALL_SEGMENT_BYTES: u64 = 4 << 20;
 
 /// All segments in order. New batches go to the last one, the active segment.
 pub(crate) struct Segments {
@@ -168,13 +170,24 @@ impl Segments {
         } else {
             bytes
         };
-        let is_small = self.active.segment.header.capacity < self.options.segment_bytes;
-        if bytes <= self.free_bytes() && !(is_small && !self.at_start() && self.spares.has_spare())
-        {
+        let capacity = self.active.segment.header.capacity;
+        let has_wrong_size = match self.spares.saves_space() {
+            // A large segment must end, so that a purge can free it.
+            true => capacity > self.wanted_capacity(),
+            false => capacity < self.options.segment_bytes && self.spares.has_spare(),
+        };
+        if bytes <= self.free_bytes() && (self.at_start() || !has_wrong_size) {
             return Ok(());
         }
         let bytes_needed = FIRST_BATCH + bytes_at_start as u64;
         self.roll(bytes_needed)
+    }
+
+    fn wanted_capacity(&self) -> u64 {
+        match self.spares.saves_space() {
+            true => self.options.segment_bytes.min(SMALL_SEGMENT_BYTES),
+            false => self.options.segment_bytes,
+        }
     }
 
     /// Syncs the active segment, then starts a new one of at least `bytes_needed`. The new header records where
@@ -184,8 +197,7 @@ impl Segments {
             self.sync()?;
         }
         let capacity = self
-            .options
-            .segment_bytes
+            .wanted_capacity()
             .max(bytes_needed.next_multiple_of(PAGE as u64));
         let spare = if capacity == self.options.segment_bytes {
             self.spares.take()

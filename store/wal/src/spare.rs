@@ -47,6 +47,7 @@ struct Pool {
     /// Whether the helper thread must check if a new spare file is needed.
     check_requested: bool,
     closing: bool,
+    saves_space: bool,
 }
 
 impl Spares {
@@ -62,9 +63,30 @@ impl Spares {
                 check_requested: ready.is_empty(),
                 ready,
                 closing: false,
+                saves_space: false,
             }),
             wake: Condvar::new(),
         }
+    }
+
+    pub fn saves_space(&self) -> bool {
+        self.pool.lock().saves_space
+    }
+
+    /// See [`crate::Wal::save_space`].
+    pub fn save_space(&self, is_on: bool) -> Result<(), Error> {
+        let mut pool = self.pool.lock();
+        if std::mem::replace(&mut pool.saves_space, is_on) && !is_on {
+            pool.check_requested = true;
+            self.wake.notify_one();
+        }
+        let unwanted = Vec::from_iter(pool.ready.extract_if(.., |_| is_on));
+        drop(pool);
+        unwanted.into_iter().try_for_each(|spare| {
+            self.storage
+                .remove(&spare.path)
+                .map_err(|e| Error::io("remove", &spare.path, e))
+        })
     }
 
     /// Whether [`Spares::take`] would find a spare file.
@@ -94,7 +116,9 @@ impl Spares {
     /// files or if its size is not `segment_bytes`. The directory is synced before the file can be overwritten.
     /// Without that sync, a power cut could leave a file that has the old name and the new content.
     pub fn recycle(&self, path: &Path, file: &Arc<dyn File>, capacity: u64) -> Result<(), Error> {
-        let keep = capacity == self.segment_bytes && self.pool.lock().ready.len() < SPARES_MAX;
+        let keep = capacity == self.segment_bytes
+            && !self.saves_space()
+            && self.pool.lock().ready.len() < SPARES_MAX;
         let spare_path = self.new_path();
         let result = if keep {
             self.storage
@@ -140,7 +164,7 @@ impl Spares {
                 return;
             }
             pool.check_requested = false;
-            let needed = pool.ready.is_empty();
+            let needed = pool.ready.is_empty() && !pool.saves_space;
             drop(pool);
             if needed {
                 self.add_zeroed();
@@ -158,7 +182,7 @@ impl Spares {
                     recycled: false,
                 });
             }
-            // The log was closed. The incomplete file is too short and is removed at the next start.
+            // If the log was closed, the incomplete file is too short and is removed at the next start.
             Ok(None) => {}
             Err(error) => {
                 tracing::warn!(file = %path.display(), %error, "cannot prepare a log segment");
@@ -174,6 +198,9 @@ impl Spares {
         while offset < self.segment_bytes {
             if self.pool.lock().closing {
                 return Ok(None);
+            }
+            if self.saves_space() {
+                return self.storage.remove(path).map(|()| None);
             }
             let left = usize::try_from(self.segment_bytes - offset).unwrap_or(ZERO_CHUNK);
             let chunk = zeros.get(..left.min(ZERO_CHUNK)).unwrap_or(&zeros);

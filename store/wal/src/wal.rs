@@ -24,6 +24,7 @@ pub struct Wal(Arc<Handle>);
 struct Handle {
     dir: std::path::PathBuf,
     shared: Arc<Shared>,
+    spares: Arc<Spares>,
     writer: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -105,10 +106,19 @@ impl Wal {
         };
         let handle = Handle {
             dir: options.dir,
+            spares: Arc::clone(&writer.segments.spares),
             shared,
             writer: Mutex::new(None),
         };
         Ok((Self(Arc::new(handle)), writer))
+    }
+
+    /// While this is on, the log has no spare files and writes small segments, whose syncs are slower.
+    ///
+    /// # Errors
+    /// If a spare file cannot be removed.
+    pub fn save_space(&self, is_on: bool) -> Result<(), Error> {
+        self.0.spares.save_space(is_on)
     }
 
     /// The directory of the segments.

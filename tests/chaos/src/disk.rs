@@ -139,7 +139,10 @@ impl Disk {
     /// # Errors
     /// For all errors except "no space left".
     pub fn fill(&self) -> anyhow::Result<u64> {
-        let mut file = fs::File::create(self.filler())?;
+        let mut file = fs::File::options()
+            .create(true)
+            .append(true)
+            .open(self.filler())?;
         let mut total = 0;
         // Smaller and smaller pieces, so that no free block remains.
         for size in [1 << 20, 4096, 512] {

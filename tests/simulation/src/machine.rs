@@ -53,7 +53,6 @@ struct Process {
 
 struct Hardware {
     state: Arc<Mutex<Host>>,
-    suspended: Mutex<Duration>,
 }
 
 impl simulated::Machine for Hardware {
@@ -70,17 +69,12 @@ impl simulated::Machine for Hardware {
             }
         })
     }
-
-    fn suspended_time(&self) -> Duration {
-        *self.suspended.lock()
-    }
 }
 
 impl Machine {
     pub fn new(climate: &Climate, host: usize, network: SharedNetwork, dir: &Path) -> Machine {
         let hardware = Hardware {
             state: Arc::new(Mutex::new(network.lock().weather.hosts[host])),
-            suspended: Mutex::default(),
         };
         Machine {
             host,
@@ -140,7 +134,6 @@ impl Machine {
             Power::Suspended => {
                 // A real clock would also advance a little before the machine stops.
                 process.missed.get_or_insert(MILLISECOND);
-                *self.hardware.suspended.lock() += tick;
             }
             Power::Killed | Power::Off => return self.crash(),
         }

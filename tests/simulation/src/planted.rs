@@ -3,11 +3,13 @@
 use anyhow::Result;
 use mainstay_raft::PlantedFault;
 
-pub const ALL: [(&str, PlantedFault); 4] = [
+pub const ALL: [(&str, PlantedFault); 6] = [
     ("read-without-quorum", PlantedFault::ReadWithoutQuorum),
     ("ack-before-sync", PlantedFault::AckBeforeSync),
     ("resend-forward", PlantedFault::ResendForward),
     ("never-silent", PlantedFault::NeverSilent),
+    ("repeat-unproved", PlantedFault::RepeatUnproved),
+    ("renew-without-quorum", PlantedFault::RenewWithoutQuorum),
 ];
 
 #[cfg(feature = "planted-faults")]

@@ -3,12 +3,14 @@
 //! equal.
 
 mod discovery;
+mod disks;
 mod intent;
 mod records;
 mod scenario;
 mod settings;
 mod steps;
 mod stopped;
+mod stopping;
 
 use std::path::Path;
 
@@ -36,6 +38,20 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
         compared_case("joining without being added", 1, steps::not_added),
         compared_case("member moves to another address", 3, steps::address),
         compared_case("last member forms a new cluster", 3, steps::survivor),
+        case("stopping: open calls are answered", stopping::open_calls),
+        case(
+            "stopping: streams and waiting locks move on",
+            stopping::endless_calls,
+        ),
+        case(
+            "disks: a forced start keeps the log up to its damage",
+            disks::damaged_log,
+        ),
+        case(
+            "disks: a delete and a compaction end a full volume",
+            disks::full_volume,
+        )
+        .needs("root", can_run_name_server),
         case("settings: size and quota", settings::size_and_quota),
         case(
             "settings: no compaction at the start",

@@ -12,6 +12,7 @@ use mainstay_raft::Node;
 use mainstay_threads::{ConnectionSpawner, FairPool, Pool, cores, names};
 use mainstay_transport::Tls;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::STORAGE_VERSION;
@@ -128,6 +129,7 @@ pub struct Shared {
     pub(super) stores: Mutex<HashMap<u64, StoreParts>>,
     pub(super) scan_threads: Arc<Pool>,
     pub(super) is_stopping: AtomicBool,
+    pub(super) stop_begun: watch::Sender<bool>,
 }
 
 impl Shared {
@@ -171,6 +173,7 @@ impl Shared {
             variables_page: PageCache::default(),
             scan_threads: Arc::new(Pool::new(names::SCAN, scan_threads)?),
             is_stopping: AtomicBool::new(false),
+            stop_begun: watch::Sender::new(false),
         }))
     }
 

@@ -103,6 +103,7 @@ impl From<ProposeError> for Error {
             ProposeError::TimeoutLeaderFail => Error::TimeoutLeaderFail,
             ProposeError::TooManyRequests => Error::TooManyRequests,
             ProposeError::TooLarge => Error::RequestTooLarge,
+            ProposeError::OwnVolumeFull => Error::TryAnotherMember,
             ProposeError::Stopped => Error::Stopped,
         }
     }

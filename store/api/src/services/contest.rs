@@ -159,7 +159,14 @@ impl Contender {
         tokio::select! {
             biased;
             refusal = auth_monitor.wait_until_denied(check_rights) => return Err(refusal.into()),
-            result = self.wait_for_earlier_keys() => result?,
+            result = self.wait_for_earlier_keys() => match result {
+                Err(_) if self.context.has_stop_begun() => {
+                    // The client repeats the call with the same key, so that must be gone first.
+                    resign(self.context.clone(), self.metadata.clone(), &self.key, self.revision).await?;
+                    return Err(Error::TryAnotherMember.into());
+                }
+                result => result?,
+            },
         }
         match self.still_has_key().await? {
             (header, true) => Ok(header),
@@ -287,6 +294,7 @@ pub async fn replace(
 pub fn with_code_unknown(status: Status) -> Status {
     match status.code() {
         Code::DeadlineExceeded | Code::Cancelled => status,
+        _ if status.message() == Error::TryAnotherMember.text() => status,
         _ => Status::new(Code::Unknown, status.message()),
     }
 }

@@ -13,6 +13,7 @@ use tonic_health::pb::{
 
 use super::leader;
 use crate::context::Context;
+use crate::error::Error;
 use crate::metadata::RequestMetadata;
 use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
 
@@ -39,7 +40,8 @@ pub async fn watch<B: IncomingBody>(
         status: status_of(&request).into(),
     };
     let first = futures::stream::iter([Ok(Bytes::from(response.encode_to_vec()))]);
-    let stream = first.chain(futures::stream::pending());
+    let end = futures::stream::once(context.stop_begun()).map(|()| Err(Error::Stopped.into()));
+    let stream = first.chain(end);
     Ok(leader::guard(context, metadata, Box::pin(stream)))
 }
 

@@ -1,9 +1,13 @@
 //! The Lease service. Granting and revoking are log entries. Renewals and queries go to the leader,
 //! because only the leader measures the remaining time of leases.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use futures::StreamExt;
+use futures::future::{join, join_all};
 use mainstay_apply::{Outcome, PermissionCheck};
 use mainstay_auth::Access;
 use mainstay_mvcc::work::KEY_MEMORY;
@@ -15,6 +19,7 @@ use mainstay_proto::etcdserverpb::{
 };
 use mainstay_raft::LeaseError;
 use prost::Message;
+use tokio::time::sleep;
 use tonic::Status;
 
 use super::{kv::wrong_outcome, leader};
@@ -26,6 +31,10 @@ use crate::{header, spans};
 
 /// The memory and the work for one lease of a list.
 const LISTED_LEASE_BYTES: usize = 64;
+/// A renewal waits for a quorum, so those of one stream must not wait in turn.
+const RENEWALS_AT_ONCE: usize = 16;
+/// If a stream ends before `KeepAliveOnce` of etcd's client has sent, that fails with `EOF`, and tries no other endpoint.
+pub const FIRST_MESSAGE_TIME: Duration = Duration::from_millis(200);
 
 /// Grants a lease. For id 0, this member chooses an id.
 pub async fn grant(
@@ -92,10 +101,24 @@ pub async fn keep_alive<B: IncomingBody>(
     metadata: RequestMetadata,
 ) -> Result<MessageStream, Status> {
     let (stream_context, stream_metadata) = (context.clone(), metadata.clone());
+    let stop = context.stop_begun();
+    let requests = async_stream::try_stream! {
+        let mut stop = pin!(join(stop, sleep(FIRST_MESSAGE_TIME)));
+        loop {
+            let request = tokio::select! {
+                request = messages.next::<LeaseKeepAliveRequest>() => request,
+                _ = &mut stop => Err(Error::Stopped.into()),
+            };
+            let Some(request) = request? else { break };
+            yield request.id;
+        }
+    };
     let responses = async_stream::try_stream! {
-        while let Some(request) = messages.next::<LeaseKeepAliveRequest>().await? {
-            let response = renew(&stream_context, &stream_metadata, request.id).await?;
-            yield Bytes::from(response.encode_to_vec());
+        for await ids in requests.ready_chunks(RENEWALS_AT_ONCE) {
+            let renewals = ids.into_iter().map(|id: Result<i64, Status>| async { renew(&stream_context, &stream_metadata, id?).await });
+            for response in join_all(renewals).await {
+                yield Bytes::from(response?.encode_to_vec());
+            }
         }
     };
     Ok(leader::guard(context, metadata, Box::pin(responses)))

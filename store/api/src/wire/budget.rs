@@ -122,6 +122,10 @@ pub struct Budget {
 }
 
 impl Budget {
+    pub fn has_unread_responses(&self) -> bool {
+        self.unread.bytes() > self.stalled.bytes()
+    }
+
     pub fn new(refusals: RefusalCounters) -> Arc<Budget> {
         for limit in names::ALL {
             refusals.counter(limit);

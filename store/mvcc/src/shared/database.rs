@@ -32,6 +32,8 @@ pub(crate) struct Database {
     pub removal_delays: RemovalDelays,
     /// Set while a backup keeps rows of a deleted store in the files.
     pub has_pinned_garbage: AtomicBool,
+    /// See [`crate::Store::save_space`].
+    pub saves_space: AtomicBool,
     /// Set when another database has replaced this one. Its files are removed when the last reader is gone.
     retired: AtomicBool,
     next_number: AtomicU64,
@@ -95,6 +97,7 @@ impl Background {
             removal_backlog: SharedBacklog::default(),
             removal_delays: RemovalDelays::default(),
             has_pinned_garbage: AtomicBool::new(false),
+            saves_space: AtomicBool::new(false),
             retired: AtomicBool::new(false),
             next_number: AtomicU64::new(0),
             turns: Mutex::default(),

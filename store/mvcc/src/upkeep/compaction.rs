@@ -114,8 +114,10 @@ fn begin_rewrite_if_due(inner: &Inner) -> Result<bool, Error> {
     let removed = inner.compactor.removed();
     // The counts of rows are those of all stores. So each of the many stores waits for garbage of its own.
     let may_be_due = inner.db.prefix.store() == DEFAULT_STORE || removed.is_worth_a_rewrite();
-    let is_due =
-        may_be_due && reclaim::is_due(removed, inner.db.row_counts()?, inner.logical_bytes());
+    let is_needed = inner.database().saves_space.load(Ordering::Relaxed)
+        && removed.helps_a_full_volume(inner.logical_bytes());
+    let is_due = is_needed
+        || (may_be_due && reclaim::is_due(removed, inner.db.row_counts()?, inner.logical_bytes()));
     if is_due {
         inner.compactor.forget_removed(removed);
     }

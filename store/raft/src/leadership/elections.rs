@@ -1,4 +1,4 @@
-//! Decides when this member starts an election.
+//! Decides when this member starts an election, unless `failover.rs` has done so earlier.
 //!
 //! A follower waits for one election timeout after it has heard from its leader, and then for a random time of a half to
 //! one timeout. In etcd the whole wait is one to two timeouts. After a start, when often no member leads, the random time
@@ -43,9 +43,19 @@ pub struct Elections {
 
 /// The vote of this member, and when a leader or a candidate last asked for it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct LastContact {
-    vote: Vote,
-    at: Option<Instant>,
+pub(super) struct LastContact {
+    pub vote: Vote,
+    pub at: Option<Instant>,
+}
+
+impl LastContact {
+    pub async fn read(raft: &Raft) -> Option<LastContact> {
+        let contact = read_state(raft, |state| LastContact {
+            vote: *state.vote_ref(),
+            at: state.vote_last_modified(),
+        });
+        contact.await
+    }
 }
 
 impl Elections {
@@ -75,13 +85,13 @@ impl Elections {
     async fn wait_and_attempt(&mut self) -> Option<()> {
         let mut changes = self.leadership.watch();
         changes.borrow_and_update();
-        let contact = self.last_contact().await?;
+        let contact = LastContact::read(&self.raft).await?;
         let due = self.due(contact);
         tokio::select! {
             () = self.sleep_until(due, contact) => {}
             changed = changes.changed() => return changed.ok(),
         }
-        if self.last_contact().await? == contact {
+        if LastContact::read(&self.raft).await? == contact {
             // A further attempt always has a pre-vote. Otherwise a member that lacks entries could raise its term for ever,
             // and outrun the only member that can win. So does the early attempt after a start, which must not depose a leader.
             let pre_vote =
@@ -131,13 +141,5 @@ impl Elections {
         let doublings = self.terms_without_leader.saturating_sub(SPLIT_TERMS);
         let longest = timeout * (1 << doublings.min(DOUBLINGS_MAX));
         self.waits_from + random::up_to(longest)
-    }
-
-    async fn last_contact(&self) -> Option<LastContact> {
-        let contact = read_state(&self.raft, |state| LastContact {
-            vote: *state.vote_ref(),
-            at: state.vote_last_modified(),
-        });
-        contact.await
     }
 }

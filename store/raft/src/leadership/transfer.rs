@@ -3,24 +3,27 @@
 //!
 //! After openraft has started a transfer, the leader accepts no commands for the rest of its term,
 //! even if nobody takes over. So if the transfer fails, the leader ends its term and starts a new
-//! election ([`LeadershipTransfer::regain_leadership`]).
+//! election ([`LeadershipTransfer::regain_leadership`]). And no transfer begins before its target has answered.
 
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures::StreamExt;
+use futures::stream::FuturesOrdered;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{TransferLeaderRequest, VoteRequest};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::leadership::{Leadership, committed_index, successor};
 use crate::member_lists::Members;
 use crate::storage::state_machine::Raft;
 use crate::types::{LogId, TypeConfig, Vote};
 
-/// How often to check whether the transfer has finished.
-const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+/// openraft sends no heartbeats during a transfer, and the followers elect after one silent timeout. So the target must ask for
+/// the vote of this member sooner.
+const VOTE_ELECTION_TIMEOUTS: f32 = 0.75;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
@@ -46,7 +49,16 @@ impl LeadershipTransfer {
         let Some(term) = self.leadership.leading_term() else {
             return Err(TransferError::NotLeader);
         };
-        let moved = self.transfer_to(target, 0).await;
+        if !self.members.is_voter(target) {
+            return Err(TransferError::BadTarget);
+        }
+        if target == self.members.own_id() {
+            return Ok(());
+        }
+        if !self.is_willing(target).await {
+            return Err(TransferError::Timeout);
+        }
+        let moved = self.transfer_to(term, target, 0).await;
         if moved == Err(TransferError::Timeout) && self.leadership.is_leader_of(term) {
             // Boxed: otherwise the type of the request's future is too deep for the compiler.
             let regain: Pin<Box<dyn Future<Output = ()> + Send + '_>> =
@@ -57,12 +69,17 @@ impl LeadershipTransfer {
     }
 
     /// See [`mainstay_proto::peer::TransferRequest::hand_overs`].
-    async fn transfer_to(&self, target: u64, hand_overs: u32) -> Result<(), TransferError> {
+    async fn transfer_to(
+        &self,
+        term: u64,
+        target: u64,
+        hand_overs: u32,
+    ) -> Result<(), TransferError> {
+        if !self.leadership.is_leader_of(term) || self.leadership.has_started_transfer(term) {
+            return Err(TransferError::NotLeader);
+        }
         if !self.members.is_voter(target) {
             return Err(TransferError::BadTarget);
-        }
-        if target == self.members.own_id() {
-            return Ok(());
         }
         // Do this before the transfer starts, so that every accepted command is also appended.
         self.leadership.stop_accepting_commands();
@@ -74,16 +91,37 @@ impl LeadershipTransfer {
         if trigger.transfer_leader(target).await.is_err() {
             return Err(TransferError::NotLeader);
         }
-        // openraft sends no heartbeats during a transfer, and the other followers start an election
-        // after 1.5 election timeouts (`elections.rs`). This deadline comes before that election.
-        let deadline = Instant::now() + self.election_timeout;
-        while Instant::now() < deadline {
-            if self.leadership.known_leader_id() == Some(target) {
-                return Ok(());
+        let began = Instant::now();
+        while self.leadership.known_leader_id() != Some(target) {
+            let is_lost = self
+                .leadership
+                .peers
+                .link(target)
+                .contacts()
+                .probe
+                .is_none();
+            let timeouts = match self.leadership.is_leader_of(term) {
+                true if is_lost => 0.0,
+                true => VOTE_ELECTION_TIMEOUTS,
+                false => 1.0,
+            };
+            if began.elapsed() >= self.election_timeout.mul_f32(timeouts) {
+                return Err(TransferError::Timeout);
             }
-            sleep(CHECK_INTERVAL).await;
+            self.leadership.pause_before_retry().await;
         }
-        Err(TransferError::Timeout)
+        Ok(())
+    }
+
+    /// True if the member answers now, and does not stop.
+    async fn is_willing(&self, target: u64) -> bool {
+        let Some(client) = self.leadership.peers.existing(target) else {
+            return false;
+        };
+        client
+            .probe()
+            .await
+            .is_ok_and(|response| !response.health.is_some_and(|health| health.is_stopping))
     }
 
     /// Makes this member lead again after a failed transfer. Normally a member gives no vote for some time
@@ -131,8 +169,11 @@ impl LeadershipTransfer {
     /// or cannot tell this member that it did, this member becomes a follower anyway.
     pub async fn give_up(&self, term: u64, target: u64) {
         let hand_overs = self.leadership.health.hand_overs.load(Ordering::Relaxed);
-        if self.transfer_to(target, hand_overs.saturating_add(1)).await
-            == Err(TransferError::Timeout)
+        if self.is_willing(target).await
+            && self
+                .transfer_to(term, target, hand_overs.saturating_add(1))
+                .await
+                == Err(TransferError::Timeout)
             && self.leadership.is_leader_of(term)
         {
             self.end_term(term, target).await;
@@ -142,7 +183,7 @@ impl LeadershipTransfer {
     /// Transfers the leadership if this member leads and another one can take over. If the transfer
     /// fails, this member continues to lead.
     pub async fn resign(&self) {
-        if let Some(target) = self.successor() {
+        if let Some(target) = self.successor().await {
             log_result(self.move_to(target).await, target);
         }
     }
@@ -150,18 +191,28 @@ impl LeadershipTransfer {
     /// Like [`LeadershipTransfer::resign`], for a member that stops. If the transfer fails, there
     /// is no leader until the others start an election.
     pub async fn resign_before_stop(&self) {
-        if let Some(target) = self.successor() {
-            log_result(self.transfer_to(target, 0).await, target);
+        if let Some(target) = self.successor().await {
+            log_result(
+                self.transfer_to(self.leadership.term(), target, 0).await,
+                target,
+            );
         }
     }
 
-    /// The best new leader, if this member leads.
-    fn successor(&self) -> Option<u64> {
+    /// The best new leader that is willing, if this member leads.
+    async fn successor(&self) -> Option<u64> {
         self.leadership.leading_term()?;
-        let others = self
+        let mut others = self
             .leadership
             .other_voters(&self.raft, committed_index(&self.raft));
-        successor::choose(&others, self.election_timeout, Instant::now()).map(|other| other.id)
+        let mut answers = FuturesOrdered::new();
+        while let Some(id) =
+            successor::choose(&others, self.election_timeout, Instant::now()).map(|best| best.id)
+        {
+            others.retain(|other| other.id != id);
+            answers.push_back(async move { self.is_willing(id).await.then_some(id) });
+        }
+        answers.filter_map(std::future::ready).next().await
     }
 }
 

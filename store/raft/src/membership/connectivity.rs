@@ -8,21 +8,17 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use mainstay_proto::peer;
 use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::newer_list::NewerList;
 use crate::peer::client::PeerClient;
-use crate::peer::frame::MessageKind;
 use crate::peer::peers::Peers;
 
 /// Longest interval of the requests to one member.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval is shorter if there would be fewer requests than this in an election timeout.
 const CHECKS_PER_ELECTION_TIMEOUT: u32 = 4;
-/// A member that takes longer to respond counts as unreachable.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// A member is healthy after it was reachable for this long (etcd's `HealthInterval`).
 const HEALTHY_AFTER: Duration = Duration::from_secs(5);
 
@@ -102,17 +98,7 @@ pub async fn run(
 
 /// Returns the id of the member, and whether it has answered.
 async fn probe(client: PeerClient) -> (u64, bool) {
-    let request = peer::ProbeRequest {
-        member: client.target().from,
-    };
-    let sent_at = Instant::now();
-    let response = client.call(MessageKind::Probe, &request, RESPONSE_TIMEOUT);
-    let response: Result<peer::ProbeResponse, _> = response.await;
-    client
-        .traffic()
-        .link
-        .record_probe(sent_at, response.as_ref().ok());
-    (client.target().to, response.is_ok())
+    (client.target().to, client.probe().await.is_ok())
 }
 
 #[cfg(test)]

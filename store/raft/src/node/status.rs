@@ -28,5 +28,6 @@ pub struct NodeMetrics {
     pub read_indexes: u64,
     /// Read index rounds that took longer than half a second.
     pub slow_read_indexes: u64,
+    pub is_volume_full: bool,
     pub peers: Vec<PeerMetrics>,
 }

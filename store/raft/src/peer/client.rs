@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use mainstay_proto::peer;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex as AsyncMutex, mpsc, oneshot};
@@ -18,8 +19,11 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::connection::{Activity, Connection};
 use super::dial::{Target, dial};
-use super::frame::{ConnectionKind, MessageKind, PART_BYTES, put_frame, read_frame, send};
+use super::frame::{
+    ConnectionKind, MessageKind, PART_BYTES, REMOVAL_NOTICE, put_frame, read_frame, send,
+};
 use super::{PeerError, SharedTraffic};
+use crate::process::removal::Removal;
 
 /// Maximum frames that wait to be written to one member. If there are more, callers wait.
 const QUEUE_FRAMES_MAX: usize = 1024;
@@ -32,6 +36,9 @@ const SILENCE_MAX: Duration = Duration::from_secs(2);
 /// The time limit of a request that may wait for a disk, or behind many bytes. It only keeps such requests from piling up:
 /// a connection on which nothing moves is closed much earlier, because its probes time out.
 pub const LONG_WAIT: Duration = Duration::from_secs(60);
+
+/// A member that takes longer to answer a probe counts as unreachable.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The control connection to one member. It is opened when first needed and again after a loss.
 /// Any thread may send requests. The calling thread encodes the request and decodes the response.
@@ -54,6 +61,7 @@ type Pending = Arc<Mutex<HashMap<u64, oneshot::Sender<Bytes>>>>;
 
 #[derive(Clone)]
 struct Link {
+    version: u8,
     frames: mpsc::Sender<BytesMut>,
     pending: Pending,
     next_id: Arc<AtomicU64>,
@@ -90,6 +98,20 @@ impl PeerClient {
         self.0.idle.lock().take()
     }
 
+    /// Asks how the member is, and records the result.
+    pub async fn probe(&self) -> Result<peer::ProbeResponse, PeerError> {
+        let request = peer::ProbeRequest {
+            member: self.0.target.from,
+        };
+        let sent_at = Instant::now();
+        let response = self.call(MessageKind::Probe, &request, PROBE_TIMEOUT).await;
+        self.0
+            .traffic
+            .link
+            .record_probe(sent_at, response.as_ref().ok());
+        response
+    }
+
     /// Sends a request and decodes the response. If the error is [`PeerError::Unreachable`], nothing
     /// was sent. With any other error, the member may have carried out the request. [`super::pace::Pace`] stretches `time_limit`.
     pub async fn call<A: prost::Message + Default>(
@@ -110,12 +132,29 @@ impl PeerClient {
         time_limit: Duration,
         cancelled: impl Future<Output = ()>,
     ) -> Result<A, PeerError> {
+        self.call_and_tell(kind, request, time_limit, cancelled, drop)
+            .await
+    }
+
+    /// Like `call_until`. Just before the request is sent, `on_send` gets the protocol version of its connection.
+    pub async fn call_and_tell<A: prost::Message + Default>(
+        &self,
+        kind: MessageKind,
+        request: &impl prost::Message,
+        time_limit: Duration,
+        cancelled: impl Future<Output = ()>,
+        on_send: impl FnOnce(u8),
+    ) -> Result<A, PeerError> {
         let member = self.0.target.to;
         let started = Instant::now();
         let sent = AtomicBool::new(false);
+        let on_send = |version: u8| {
+            sent.store(true, Ordering::Relaxed);
+            on_send(version);
+        };
         let time_limit = self.0.target.dialler.pace.stretch(time_limit);
         let result = tokio::select! {
-            result = timeout(time_limit, self.exchange(kind, request, &sent)) => {
+            result = timeout(time_limit, self.exchange(kind, request, on_send)) => {
                 result.unwrap_or_else(|_| {
                     self.close_silent_link();
                     Err(PeerError::Timeout { member })
@@ -149,7 +188,7 @@ impl PeerClient {
         &self,
         kind: MessageKind,
         request: &impl prost::Message,
-        sent: &AtomicBool,
+        on_send: impl FnOnce(u8),
     ) -> Result<Bytes, PeerError> {
         let lost = || PeerError::Lost {
             member: self.0.target.to,
@@ -166,7 +205,7 @@ impl PeerClient {
             id,
         };
         let permit = link.frames.reserve().await.map_err(|_| lost())?;
-        sent.store(true, Ordering::Relaxed);
+        on_send(link.version);
         permit.send(frame);
         response.await.map_err(|_| lost())
     }
@@ -209,7 +248,11 @@ impl PeerClient {
         let attempt = tokio::spawn(async move {
             let _dialling = dialling;
             let connection = dial(&self.0.target, ConnectionKind::Control).await?;
-            let link = open(connection, self.0.traffic.clone());
+            let link = open(
+                connection,
+                self.0.traffic.clone(),
+                self.0.target.removal.clone(),
+            );
             *self.0.link.lock() = Some(link.clone());
             Ok(link)
         });
@@ -228,10 +271,11 @@ impl Drop for RemoveOnDrop<'_> {
     }
 }
 
-fn open(connection: Connection, traffic: SharedTraffic) -> Link {
+fn open(connection: Connection, traffic: SharedTraffic, removal: Removal) -> Link {
     let (frames, queue) = mpsc::channel(QUEUE_FRAMES_MAX);
     let pending = Pending::default();
     let link = Link {
+        version: connection.version,
         frames,
         pending: pending.clone(),
         next_id: Arc::default(),
@@ -239,7 +283,7 @@ fn open(connection: Connection, traffic: SharedTraffic) -> Link {
         close: CancellationToken::new(),
     };
     let Connection { reader, writer, .. } = connection;
-    let read = read_responses(reader, pending.clone(), traffic.clone());
+    let read = read_responses(reader, pending.clone(), traffic.clone(), removal);
     let write = write_requests(writer, queue, traffic);
     // One task owns both halves, so if either fails, the connection closes and all waiting requests
     // fail.
@@ -259,10 +303,13 @@ async fn read_responses<R: tokio::io::AsyncRead + Unpin>(
     mut reader: R,
     pending: Pending,
     traffic: SharedTraffic,
+    removal: Removal,
 ) {
     while let Ok(Some(frame)) = read_frame(&mut reader).await {
         traffic.count_received(frame.payload.len());
-        if let Some(waiter) = pending.lock().remove(&frame.id) {
+        if frame.id == REMOVAL_NOTICE {
+            removal.record();
+        } else if let Some(waiter) = pending.lock().remove(&frame.id) {
             let _ = waiter.send(frame.payload);
         }
     }

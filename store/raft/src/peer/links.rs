@@ -29,6 +29,8 @@ pub struct Contacts {
     pub election_timeout: Option<Duration>,
     /// The last one that the member has reported; see [`peer::ProbeResponse::durable_index`].
     pub durable_index: u64,
+    /// The newest version of the protocol that the member knew at its last answer.
+    pub protocol: Option<u32>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -56,6 +58,7 @@ impl Link {
         let mut contacts = self.contacts.lock();
         if let Some(response) = response {
             contacts.durable_index = response.durable_index.unwrap_or(contacts.durable_index);
+            contacts.protocol = Some(response.versions.map_or(1, |versions| versions.protocol));
             let millis = response.health.map(|health| health.election_timeout_millis);
             contacts.election_timeout = millis
                 .filter(|millis| *millis > 0)

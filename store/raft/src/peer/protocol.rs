@@ -21,7 +21,7 @@ pub struct Protocols {
 /// `newest` of the previous release, or a rolling upgrade is not possible.
 pub const PROTOCOLS: Protocols = Protocols {
     oldest: 1,
-    newest: 3,
+    newest: 4,
 };
 
 /// From this version on, append and snapshot connections have signs of life while bytes arrive, and an append connection
@@ -29,6 +29,8 @@ pub const PROTOCOLS: Protocols = Protocols {
 pub const SIGNS_OF_LIFE: u8 = 2;
 /// From this version on, the members compare the marks of `first_data.rs`.
 pub const FIRST_DATA: u8 = 3;
+/// From this version on, a leader appends forwarded commands only in their term, and may be replaced at any moment.
+pub const FAST_FAILOVER: u8 = 4;
 
 /// Members connect several times per second, so each version is logged at most once in this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);

@@ -16,6 +16,10 @@ pub enum PlantedFault {
     ResendForward,
     /// A leader without a quorum goes on sending heartbeats.
     NeverSilent,
+    /// Proposes a write again as soon as a later term has begun, although its entry may still be committed.
+    RepeatUnproved,
+    /// A leader renews leases without asking a quorum.
+    RenewWithoutQuorum,
 }
 
 impl PlantedFault {

@@ -25,12 +25,12 @@ const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
 const REVOKES_MAX: usize = 1000;
 /// Pause before another request to the leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// Timeout of one request to the leader.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout of one request to the leader, which asks a quorum.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum concurrent lease requests from this member to the leader. Each request needs some microseconds
-/// on the consensus threads of both members. So, at this limit, the requests delay a heartbeat by about a
-/// millisecond.
-pub const FORWARDS_MAX: usize = 256;
+/// on the consensus threads of both members. So, at this limit, the requests delay a heartbeat by about two
+/// milliseconds.
+pub const FORWARDS_MAX: usize = 512;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum LeaseError {
@@ -158,7 +158,7 @@ pub async fn run_time(local: Arc<LocalLeases>, election_timeout: Duration) {
     // A renewal may take as long as the slowest round trip that still counts as healthy.
     let span = EXPIRY_INTERVAL + election_timeout / 2;
     loop {
-        if local.is_ready_to_renew().await && local.can_answer() {
+        if local.could_renew().await {
             local.applied_state.run_leases_for(span);
         }
         sleep(EXPIRY_INTERVAL).await;

@@ -1,7 +1,7 @@
 //! Brings a request from any member into the leader's log.
 //!
 //! The member that received the request waits until it has applied the entry itself, even if another
-//! member is the leader. A command is sent again only if it was certainly not appended, so that it is
+//! member is the leader. A command is sent again only if it was not appended, or its term has ended without it. So it is
 //! never applied twice. If the result is unknown, the client may get a timeout. Clients of etcd know that
 //! a request may have been executed in spite of a timeout.
 //!
@@ -11,6 +11,7 @@
 mod leading;
 mod proposal_state;
 mod request_limits;
+mod room;
 mod sending;
 #[cfg(test)]
 mod tests;
@@ -20,20 +21,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use mainstay_apply::{AppliedState, ApplyError, Outcome, Waiters};
+use mainstay_apply::{AppliedState, ApplyError, Outcome, Reply, Waiters};
 use mainstay_auth::Caller;
 use mainstay_proto::admin::ReplayRequest;
 use mainstay_proto::entry::command::Body;
 use mainstay_threads::Queue;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout_at};
+use tokio::sync::oneshot::error::TryRecvError;
+use tokio::time::{Instant, sleep_until};
 
-use self::proposal_state::ProposalState;
+use self::proposal_state::{End, ProposalState, Stage};
 use self::request_limits::{RequestLimits, RequestPermit};
 use crate::health::Health;
 use crate::leadership::Leadership;
 use crate::member_lists::Members;
 use crate::peer::peers::Peers;
+use crate::process::planted::PlantedFault;
 use crate::process::random;
 use crate::replication::admission::Admission;
 use crate::storage::raft_budget::RaftBudget;
@@ -66,6 +69,8 @@ pub enum ProposeError {
     TooManyRequests,
     #[error("the request is too large")]
     TooLarge,
+    #[error("the volume of this member is full, but a quorum of the others has room")]
+    OwnVolumeFull,
     #[error("the member is stopping")]
     Stopped,
     #[error(transparent)]
@@ -173,47 +178,75 @@ impl Proposer {
             self.failed.fetch_add(1, Ordering::Relaxed);
             return Err(ProposeError::NoLeader);
         }
+        self.ensure_room(&body)?;
         let request = self.next_request.fetch_add(1, Ordering::Relaxed);
         let bytes = self.encode(store, request, caller, body)?;
         let permit = self.limits.acquire(bytes.len())?;
+        loop {
+            let queued = QueuedRequest {
+                bytes: bytes.clone(),
+                state: ProposalState::default(),
+                _permit: permit.clone(),
+            };
+            match self.attempt(request, queued, deadline).await {
+                Ok(Some(reply)) => return reply.map_err(ProposeError::Apply),
+                Ok(None) => {}
+                Err(error) => {
+                    self.failed.fetch_add(1, Ordering::Relaxed);
+                    return Err(error);
+                }
+            }
+        }
+    }
+
+    /// `None` proves that no member will ever apply this attempt.
+    async fn attempt(
+        &self,
+        request: u64,
+        queued: QueuedRequest,
+        deadline: Instant,
+    ) -> Result<Option<Reply>, ProposeError> {
         let mut reply = self.waiters.register(request);
-        let state = ProposalState::default();
+        let mut answered_term = self.waiters.answered_term();
+        let state = queued.state.clone();
         let _cancel = CancelOnDrop {
             waiters: &self.waiters,
             request,
             state: &state,
         };
-        self.queue.push(QueuedRequest {
-            bytes,
-            state: state.clone(),
-            _permit: permit.clone(),
-        });
+        self.queue.push(queued);
         let mut has_seen_leader = false;
         loop {
-            let until = deadline.min(Instant::now() + STATE_CHECK_INTERVAL);
-            let error = match timeout_at(until, &mut reply).await {
-                Ok(Ok(reply)) => return reply.map_err(ProposeError::Apply),
-                // A snapshot has replaced the store, and may contain the entry.
-                Ok(Err(_)) => {
-                    reply = self.waiters.register(request);
-                    state.give_up_if_sent()
-                }
-                Err(_) => {
-                    let is_late = Instant::now() >= deadline || self.health.is_disk_hung();
-                    state.give_up(self.applied_state.applied_term(), is_late)
-                }
-            };
-            has_seen_leader |= self.leadership.leader().is_some();
-            if let Some(error) = error {
-                self.failed.fetch_add(1, Ordering::Relaxed);
-                let is_late = Instant::now() >= deadline;
-                return Err(match error {
-                    ProposeError::Timeout if is_late && !has_seen_leader => {
-                        ProposeError::TimeoutWithoutLeader
-                    }
-                    other => other,
-                });
+            tokio::select! {
+                biased;
+                reply = &mut reply => return match reply {
+                    Ok(reply) => Ok(Some(reply)),
+                    // A snapshot has replaced the store, and may contain the entry.
+                    Err(_) if state.cancel() != Stage::Queued => Err(ProposeError::Timeout),
+                    Err(_) => Ok(None),
+                },
+                Ok(()) = answered_term.changed() => {}
+                () = sleep_until(deadline.min(Instant::now() + STATE_CHECK_INTERVAL)) => {}
             }
+            has_seen_leader |= self.leadership.leader().is_some();
+            let is_late = Instant::now() >= deadline;
+            let term = match PlantedFault::RepeatUnproved.is_planted() {
+                true => self.leadership.term(),
+                false => *answered_term.borrow(),
+            };
+            let Some(end) = state.give_up(term, is_late || self.health.is_disk_hung()) else {
+                continue;
+            };
+            // The reply or the snapshot may have come just before the term.
+            return match (reply.try_recv(), end) {
+                (Ok(reply), _) => Ok(Some(reply)),
+                (Err(TryRecvError::Empty), End::TermIsOver) if !is_late => Ok(None),
+                (_, End::TermIsOver) => Err(ProposeError::TimeoutLeaderFail),
+                (_, End::Failed(ProposeError::Timeout)) if is_late && !has_seen_leader => {
+                    Err(ProposeError::TimeoutWithoutLeader)
+                }
+                (_, End::Failed(error)) => Err(error),
+            };
         }
     }
 

@@ -35,8 +35,6 @@ const ROUND_RETRY_DELAY: Duration = Duration::from_millis(500);
 const ROUND_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum parallel rounds.
 const ROUNDS_MAX: usize = 8;
-/// Pause before the next attempt if all rounds failed immediately, because there is no leader.
-const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// How often the leader checks whether a quorum has confirmed it for the current round.
 const ACK_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 /// Maximum waiting reads. More are refused immediately.
@@ -128,7 +126,7 @@ impl ReadIndex {
                 None => {
                     // These reads arrived before the next round starts, so they may join it.
                     self.waiting.change(|waiting| waiting.append(&mut readers));
-                    sleep(RETRY_PAUSE).await;
+                    self.leadership.pause_before_retry().await;
                 }
             }
         }

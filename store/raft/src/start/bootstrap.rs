@@ -92,6 +92,7 @@ impl ProbeResponder for BootstrapState {
             resumes_snapshots: true,
             has_spare: None,
             durable_index: None,
+            leads: false,
         }
     }
 }

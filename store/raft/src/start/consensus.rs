@@ -16,6 +16,7 @@ use crate::corruption::{CorruptionChecker, KeyHasher};
 use crate::handler::Handler;
 use crate::health::Health;
 use crate::leadership::elections::Elections;
+use crate::leadership::failover::Failover;
 use crate::leadership::monitor::Monitor;
 use crate::leadership::pauses::Pauses;
 use crate::leadership::transfer::LeadershipTransfer;
@@ -47,6 +48,7 @@ use crate::storage::snapshot::Source;
 use crate::storage::snapshot::pins::LogPins;
 use crate::storage::snapshot::transfers::Transfers;
 use crate::storage::state_machine::{Raft, StateMachine};
+use crate::storage::volume;
 
 /// Maximum entries in one append. The module `log` limits the size of an append in bytes.
 const APPEND_ENTRIES_MAX: u64 = 4096;
@@ -199,6 +201,7 @@ impl Consensus {
             wal: self.wal.clone(),
             pins: self.pins.clone(),
             peers: self.peers.clone(),
+            health: self.health.clone(),
             limits: settings.log_compaction,
             transfers: self.transfers.clone(),
             log_bytes_max: self.admission.log_bytes_max.clone(),
@@ -250,6 +253,20 @@ impl Consensus {
             self.health.clone(),
             settings.pre_vote,
         );
+        let failover = Failover {
+            raft: self.raft.clone(),
+            leadership: self.leadership.clone(),
+        };
+        if settings.log_compaction.free_percent_min > 0 {
+            let volume = volume::watch(
+                settings.store.dir.clone(),
+                state.clone(),
+                self.wal.clone(),
+                self.health.clone(),
+            );
+            tasks.spawn("watch the free space", volume);
+        }
+        tasks.spawn("replace a lost leader", failover.run());
         tasks.spawn("start elections", elections.run());
         tasks.spawn("measure pauses", measure_pauses);
         tasks.spawn("confirm reads", self.read_index.clone().run());

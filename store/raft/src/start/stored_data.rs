@@ -3,14 +3,14 @@
 //! for an empty one.
 //!
 //! The log and the store each check their own files. This module checks that they fit together.
-//! It changes nothing, so that a start with the right files is still possible after a refusal.
+//! A refusal changes nothing, so that a start with the right files is still possible.
 
 use std::io;
 use std::path::Path;
 
 use mainstay_apply::AppliedPosition;
 use mainstay_proto::peer;
-use mainstay_wal::{CheckedLog, Wal};
+use mainstay_wal::{CheckedLog, EntryId, Salvage, Wal};
 use prost::Message;
 use tokio::sync::oneshot;
 
@@ -37,10 +37,11 @@ pub enum DataError {
 const FORCE: &str = "start with --force-new-cluster to continue with what is left";
 const MOVE_LOG: &str =
     "move the log away, and start with --force-new-cluster to continue with the store";
+const SALVAGE: &str = "start with --force-new-cluster to continue with what lies before the damage";
 const RESTORE: &str = "restore a backup; `mainstay inspect` shows what is left";
 
 /// Reads the log and the store. With [`mainstay_wal::MarkOptions::accept_loss`], the member may
-/// continue with a store whose log is missing or older.
+/// continue with a store whose log is missing or older, and a damaged log is replaced.
 pub fn check_data(log: mainstay_wal::Options, store: &Path) -> Result<CheckedLog, DataError> {
     let accept_loss = log.mark.as_ref().is_some_and(|mark| mark.accept_loss);
     let has_mark = log.mark.as_ref().is_some_and(|mark| mark.path.exists());
@@ -51,7 +52,22 @@ pub fn check_data(log: mainstay_wal::Options, store: &Path) -> Result<CheckedLog
         .and_then(|store| store.applied.as_deref());
     let applied = AppliedPosition::decode(blob);
     let applied = applied.map_err(|error| DataError::Unreadable(error.to_string()))?;
-    let log = read_log(log)?;
+    if Salvage::is_unfinished(&log_dir) {
+        if !accept_loss {
+            return Err(DataError::Lost(
+                "the repair of a damaged raft log was interrupted".to_owned(),
+                FORCE,
+            ));
+        }
+        Salvage::finish(&log).map_err(log_error)?;
+    }
+    let log = match read_log(log.clone()) {
+        Err(DataError::Lost(damage, SALVAGE)) if accept_loss => {
+            salvage(&log, &applied, damage)?;
+            read_log(log)?
+        }
+        other => other?,
+    };
     let (log_dir, store) = (log_dir.display(), store.display());
 
     if let Some(purged) = log.purged()
@@ -85,6 +101,45 @@ pub fn check_data(log: mainstay_wal::Options, store: &Path) -> Result<CheckedLog
         tracing::warn!(%store, "the store is missing; rebuilding it from the log, which has every entry");
     }
     Ok(log)
+}
+
+fn salvage(
+    log: &mainstay_wal::Options,
+    applied: &AppliedPosition,
+    damage: String,
+) -> Result<(), DataError> {
+    let base = applied.log.map(|last| EntryId {
+        term: last.term,
+        index: last.index,
+    });
+    let salvage = Salvage::read(log, base).map_err(log_error)?;
+    let is_store_older = salvage
+        .purged
+        .is_some_and(|purged| purged.index > applied.index());
+    let Some(last) = salvage.last().filter(|_| !is_store_older) else {
+        return Err(DataError::Lost(damage, RESTORE));
+    };
+    if let Some(what) = salvage
+        .entries
+        .iter()
+        .find_map(|entry| newer_entry(entry.id.index, entry.kind, &entry.payload))
+    {
+        return Err(DataError::Newer(what));
+    }
+    let lost = match salvage.max_index > last.index {
+        true => format!(
+            "the entries {} to {} are lost",
+            last.index + 1,
+            salvage.max_index
+        ),
+        false => "no later one is known".to_owned(),
+    };
+    tracing::warn!(
+        damage,
+        "keeping the entries up to {} of a damaged log; {lost}",
+        last.index
+    );
+    salvage.replace_log(log).map_err(log_error)
 }
 
 /// Reads the log, and refuses it if it has an entry that this release cannot apply.
@@ -122,7 +177,7 @@ fn log_error(error: mainstay_wal::Error) -> DataError {
         Missing { .. } | Incomplete { .. } => DataError::Lost(what, FORCE),
         Foreign { .. } | NoMark { .. } => DataError::Lost(what, MOVE_LOG),
         Checksum { .. } | Malformed { .. } | MissingSegment { .. } => {
-            DataError::Lost(what, MOVE_LOG)
+            DataError::Lost(what, SALVAGE)
         }
         Version { .. } | UnknownRecord { .. } => DataError::Newer(what),
         _ => DataError::Unreadable(format!("raft log: {what}")),

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep};
 pub use self::limits::Limits;
 use self::limits::LogSize;
 use crate::codec::applied;
+use crate::health::{Health, Room};
 use crate::peer::peers::Peers;
 use crate::process::file_system::FileSystem;
 use crate::storage::snapshot::pins::LogPins;
@@ -32,6 +33,8 @@ const SIZE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The log keeps the entries for a follower that has answered within this time.
 const FOLLOWER_SILENCE_MAX: Duration = Duration::from_secs(2);
+/// If the log is lost, the store lacks only the writes of this time.
+const FLUSH_INTERVAL: Duration = Duration::from_secs(60);
 
 pub struct LogCompaction {
     pub raft: Raft,
@@ -41,6 +44,7 @@ pub struct LogCompaction {
     pub transfers: Arc<Transfers>,
     pub peers: Arc<Peers>,
     pub limits: Limits,
+    pub health: Arc<Health>,
     /// Tells `admission` the current limit of the log.
     pub log_bytes_max: Arc<AtomicU64>,
 }
@@ -52,6 +56,8 @@ impl LogCompaction {
     pub async fn run(self) {
         let (mut requested, mut logged) = (0, self.purged());
         let (mut checked_at, mut size) = (Instant::now(), self.size().await);
+        let mut flush_at = Instant::now() + FLUSH_INTERVAL;
+        let mut flush_upto = 0;
         loop {
             sleep(SIZE_CHECK_INTERVAL).await;
             // openraft postpones a purge while it is sending one of the entries.
@@ -85,7 +91,14 @@ impl LogCompaction {
             self.log_bytes_max.store(limit, Relaxed);
             if must_purge_upto > requested || checked_at.elapsed() >= CHECK_INTERVAL {
                 checked_at = Instant::now();
-                match self.compact(must_purge_upto, requested, size).await {
+                if checked_at >= flush_at {
+                    flush_at = checked_at + FLUSH_INTERVAL;
+                    flush_upto = self.applied_state.applied_index();
+                }
+                match self
+                    .compact(must_purge_upto, flush_upto, requested, size)
+                    .await
+                {
                     Ok(upto) => requested = upto,
                     Err(Stopped) => return,
                 }
@@ -100,6 +113,9 @@ impl LogCompaction {
     }
 
     async fn size(&self) -> LogSize {
+        if self.health.room() != Room::Plenty {
+            return LogSize::SMALLEST;
+        }
         let (store, wal) = (self.applied_state.store(), self.wal.clone());
         let measure = move || (store.table_bytes(), FileSystem::of(wal.dir()).ok());
         let measured = Work::Compute.spawn(measure).await;
@@ -121,6 +137,7 @@ impl LogCompaction {
     async fn compact(
         &self,
         must_purge_upto: u64,
+        flush_upto: u64,
         requested: u64,
         size: LogSize,
     ) -> Result<u64, Stopped> {
@@ -132,7 +149,7 @@ impl LogCompaction {
             return Ok(requested);
         };
         if applied.saturating_sub(flushed) > self.limits.unflushed_entries_max
-            || must_purge_upto > flushed
+            || must_purge_upto.max(flush_upto) > flushed
         {
             let store_to_flush = store.clone();
             let result = Work::Write.spawn(move || store_to_flush.flush()).await;

@@ -41,9 +41,10 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> tracing_subscriber::Layer<S> for La
 
     fn on_event(&self, event: &Event<'_>, context: Context<'_, S>) {
         let (place, kind, now) = (event.metadata(), kind_of(event), Instant::now());
-        if self
-            .rate_limit()
-            .admit(place, kind, now, || message_of(event))
+        if !super::is_ignored(place.target())
+            && self
+                .rate_limit()
+                .admit(place, kind, now, || message_of(event))
         {
             let mut fields = Fields::default();
             event.record(&mut fields);

@@ -201,6 +201,7 @@ fn open_wal(
     let checked = mainstay_raft::check_data(options, &dir.store)?;
     dir.prepare()?;
     let wal = Wal::open_checked(checked).context("raft log")?;
+    mainstay_raft::make_room_for_start(&wal).context("raft log")?;
     let recovered = wal.state().recovered;
     tracing::info!(?recovered, "raft log opened");
     Ok(wal)

@@ -11,8 +11,9 @@ use anyhow::{Context as _, Result, bail};
 use mainstay_api::{Api, Context, Limits, Listener, Protocols};
 use mainstay_raft::PeerListener;
 use mainstay_transport::{ConnectionLimiter, ListenAddress, ListenSocket, Tls};
-use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::task::TaskTracker;
 
 use crate::settings::{AutoCompaction, ListenUrl, Settings};
 
@@ -141,8 +142,11 @@ pub fn limits(settings: &Settings) -> Limits {
 /// current requests.
 pub struct ActiveListeners {
     accepting: JoinSet<()>,
-    _open: watch::Sender<()>,
+    _closes: DropGuard,
 }
+
+/// The open connections of all client listeners.
+pub type Connections = TaskTracker;
 
 /// The listening sockets for clients, metrics and probes, before they accept connections.
 pub struct ClientListeners {
@@ -170,10 +174,14 @@ impl ClientListeners {
 }
 
 /// Starts accepting clients.
-pub fn serve(listeners: ClientListeners, context: &Arc<Context>) -> ActiveListeners {
+pub fn serve(
+    listeners: ClientListeners,
+    context: &Arc<Context>,
+    connections: &Connections,
+) -> ActiveListeners {
     let limits = ListenerLimits::new(&context.refusals, context.limits.connections);
     let api = Api::new(context.clone());
-    let (open, closed) = watch::channel(());
+    let closed = CancellationToken::new();
     let mut accepting = JoinSet::new();
     let client_protocols = match listeners.http.is_empty() {
         true => Protocols::All,
@@ -198,13 +206,14 @@ pub fn serve(listeners: ClientListeners, context: &Arc<Context>) -> ActiveListen
                 limiter: limiter.clone(),
                 timeouts: limits.timeouts.clone(),
                 closed: closed.clone(),
+                connections: connections.clone(),
             };
             accepting.spawn(acceptor.accept(socket, context.client_threads.clone()));
         }
     }
     ActiveListeners {
         accepting,
-        _open: open,
+        _closes: closed.drop_guard(),
     }
 }
 

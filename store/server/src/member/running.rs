@@ -6,23 +6,21 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use mainstay_api::{NotReady, RefusalCounters};
-use mainstay_apply::AppliedState;
 use mainstay_intent::{Intent, Mode};
 use mainstay_raft::{
     Dialler, FirstData, Identity, Node, REMOVAL_SHUTDOWN_DELAY, Removal, StartError, identity,
 };
-use mainstay_wal::Wal;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::bootstrap::intent;
 use super::bootstrap::local_member::{self, ActiveMember, LocalMember, LocalMemberError};
 use super::components::{self, Components, PeerWiring};
-use super::listeners::ClientListeners;
+use super::listeners::{ClientListeners, Connections};
 use super::threads::Threads;
 use super::tls::TlsConfigs;
 use super::upkeep::{cluster_version, compactor, corruption};
-use super::{listeners, not_ready, telemetry};
+use super::{listeners, not_ready, stop, telemetry};
 use crate::data_dir::DataDir;
 use crate::logging;
 use crate::process::signals::ShutdownSignals;
@@ -261,12 +259,15 @@ impl RunningMember<'_> {
             spans: telemetry.spans(),
             incarnation,
         })?;
-        let serving = self.serve(&node, listeners, &context);
+        let connections = Connections::new();
+        let serving = self.serve(&node, listeners, &context, &connections);
         let outcome = self.run_until_stopped(serving, &node, signals).await;
-        if let Err(error) = &outcome {
-            panics::abort_if_shutdown_hangs(error);
+        match &outcome {
+            Ok(StopReason::Removed) => {}
+            Ok(_) => stop::finish_work(&context, &connections, signals).await,
+            Err(error) => panics::abort_if_shutdown_hangs(error),
         }
-        close(&node, &applied_state, wal, outcome.is_ok()).await;
+        stop::close(&context, wal, outcome.is_ok()).await;
         context.stop_scans().await;
         telemetry.end().await;
         outcome
@@ -325,6 +326,7 @@ impl RunningMember<'_> {
         node: &Node,
         listeners: ClientListeners,
         context: &Arc<mainstay_api::Context>,
+        connections: &Connections,
     ) -> Result<()> {
         let settings = self.settings;
         let caught_up = async {
@@ -351,7 +353,7 @@ impl RunningMember<'_> {
             let probes = serve_not_ready(&listeners, self.watched_intent, reason);
             not_ready::during_step(corruption::check_at_start(node), probes).await?;
         }
-        let clients = listeners::serve(listeners, context);
+        let clients = listeners::serve(listeners, context, connections);
         let applied_state = context.applied_state.clone();
         let compacting = compactor::run(
             settings.auto_compaction,
@@ -416,24 +418,4 @@ fn log_removed(member: u64) {
         member,
         "the member has been permanently removed from the cluster"
     );
-}
-
-/// Transfers leadership, then closes watches, raft, the store and the log. After a failure the store is not
-/// flushed, because the disk may have failed.
-async fn close(node: &Node, applied_state: &AppliedState, wal: Wal, healthy: bool) {
-    if healthy {
-        node.resign().await;
-    }
-    for tenant in applied_state.tenants().all() {
-        tenant.hub.close();
-    }
-    node.stop().await;
-    if healthy {
-        let store = applied_state.store();
-        let flushed = spawn_blocking(move || store.prepare_to_close()).await;
-        if let Ok(Err(error)) = flushed {
-            tracing::warn!(%error, "cannot flush the store; the next start will apply more log entries");
-        }
-    }
-    wal.close();
 }

@@ -3,10 +3,10 @@
 
 use std::path::Path;
 
-use mainstay_wal::{Error, Wal};
+use mainstay_wal::{Error, Salvage, Wal};
 use tempfile::tempdir;
 
-use crate::support::{all, append, entries, open, options, segments};
+use crate::support::{all, append, entries, id, open, options, segments, wait};
 
 const PAGE: usize = 4096;
 
@@ -148,4 +148,54 @@ fn an_entry_that_is_damaged_while_the_log_is_open_is_never_returned() {
         matches!(error, Error::Checksum { offset: 8320, .. }),
         "{error}"
     );
+}
+
+#[test]
+fn a_salvage_keeps_the_entries_that_continue_the_store() {
+    // The second segment has the entries 30 to 59. Without a page, it is missing.
+    for (page, in_store, expected) in [
+        (Some(6), None, 0..40),
+        (Some(6), Some(9), 10..40),
+        (Some(6), Some(40), 0..0),
+        (Some(6), Some(41), 42..80),
+        (None, Some(9), 10..30),
+        (None, Some(70), 71..80),
+    ] {
+        let dir = tempdir().unwrap();
+        let files = write_log(dir.path(), 40);
+        match page {
+            Some(page) => flip(&files[1], page * PAGE + 41, 2),
+            None => std::fs::remove_file(&files[1]).unwrap(),
+        }
+        let contents = |dir: &Path| {
+            Vec::from_iter(
+                segments(dir)
+                    .iter()
+                    .map(|file| std::fs::read(file).unwrap()),
+            )
+        };
+        let before = contents(dir.path());
+        let salvage =
+            Salvage::read(&options(dir.path()), in_store.map(|index| id(1, index))).unwrap();
+        assert_eq!(salvage.max_index, 79);
+        salvage.replace_log(&options(dir.path())).unwrap();
+        assert_eq!(all(&open(dir.path())), entries(1, expected, 60));
+        assert!(contents(&dir.path().join("damaged-1")) == before);
+    }
+}
+
+#[test]
+fn a_salvage_does_not_continue_entries_that_the_damaged_part_has_replaced() {
+    let dir = tempdir().unwrap();
+    let wal = open(dir.path());
+    append(&wal, entries(1, 0..4, 60));
+    wait(|done| wal.truncate_after(Some(1), done)).unwrap();
+    append(&wal, entries(2, 2..4, 60));
+    append(&wal, entries(2, 4..6, 60));
+    wal.close();
+    for page in [2, 3] {
+        flip(&segments(dir.path())[0], page * PAGE + 41, 2);
+    }
+    let salvage = Salvage::read(&options(dir.path()), None).unwrap();
+    assert_eq!(salvage.entries, entries(1, 0..4, 60));
 }

@@ -4,6 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use anyhow::bail;
+use mainstay_harness::process::wait_async;
 use mainstay_model::{Outcome, Request};
 use rand::{SeedableRng, rngs::StdRng};
 use tokio::time::sleep;
@@ -66,6 +67,12 @@ pub async fn run(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
 
 async fn wait_for_exit(session: &mut Session) -> anyhow::Result<()> {
     let member = &mut session.cluster.members[VICTIM];
+    // The member frees the space of its log, so that must be taken too.
+    let has_exited = async || {
+        session.cluster.disks[VICTIM].fill()?;
+        Ok(member.exit_status().is_some())
+    };
+    wait_async("the member stops", STOP_TIMEOUT, sleep, has_exited).await?;
     let status = member.wait_exit(STOP_TIMEOUT, sleep).await?;
     println!("member {VICTIM} exited with {status}");
     if status.success() {

@@ -157,7 +157,15 @@ async fn roll(session: &mut Session, program: &Path) -> anyhow::Result<()> {
 async fn restart(session: &mut Session, index: usize, program: &Path) -> anyhow::Result<()> {
     session.cluster.members[index].program = program.to_owned();
     session.cluster.recover().await?;
-    wait_for_writes(session).await
+    wait_for_writes(session).await?;
+    // Each release loses its leader among each mix of followers.
+    for leader in [0, 2] {
+        make_leader(session, leader).await?;
+        session.cluster.members[leader].kill()?;
+        wait_for_writes(session).await?;
+        session.cluster.recover().await?;
+    }
+    Ok(())
 }
 
 pub(super) async fn wait_for_writes(session: &Session) -> anyhow::Result<()> {

@@ -1,9 +1,12 @@
 //! Compares the events of all members, and passes them to the checkers of `mainstay-model`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use anyhow::{Context, Result, bail, ensure};
 use mainstay_model::real_time::SeenRevisions;
 use mainstay_model::{
-    Event, EventKind, History, MemberLog, Operation, Rule, Timeline, guided, lease, ownership,
+    Body, Event, EventKind, History, MemberLog, Operation, Request, Rule, Timeline, guided, lease,
+    ownership,
 };
 use mainstay_mvcc::Change;
 
@@ -71,6 +74,18 @@ impl Events {
 
     /// Checks linearizability, and that no lease ends early.
     pub fn check(&self, operations: Vec<Operation>) -> Result<()> {
+        let mut puts = BTreeSet::new();
+        for Event { kv, .. } in self
+            .events
+            .iter()
+            .filter(|event| event.kind == EventKind::Put)
+        {
+            ensure!(
+                puts.insert((&kv.key, &kv.value)),
+                "a write was applied twice: {kv:?}"
+            );
+        }
+        check_revoked_leases(&operations)?;
         let log = MemberLog {
             member: 0,
             label: "all members".to_owned(),
@@ -99,4 +114,27 @@ impl Events {
             None => Ok(()),
         }
     }
+}
+
+/// The operations are in the order of their ends. No id is granted twice.
+fn check_revoked_leases(operations: &[Operation]) -> Result<()> {
+    let mut revoked_at = BTreeMap::new();
+    for operation in operations {
+        match (
+            &operation.request,
+            operation.response().map(|response| &response.body),
+        ) {
+            (Request::LeaseRevoke { id }, Some(_)) => {
+                revoked_at.insert(id, operation.ret);
+            }
+            (Request::LeaseKeepAlive { id }, Some(Body::LeaseKeepAlive { ttl: 1.. })) => {
+                ensure!(
+                    revoked_at.get(id).is_none_or(|at| *at > operation.call),
+                    "a revoked lease was renewed: {operation}"
+                );
+            }
+            _ => {}
+        }
+    }
+    Ok(())
 }

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use anyhow::Result;
+use mainstay_model::Request;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -10,8 +11,8 @@ use crate::checks::progress::Majority;
 use crate::climate::{Climate, pick};
 use crate::load::roles::Bulk;
 use crate::run::Run;
-use crate::weather::HUNG;
 use crate::weather::faults::{Fault, HostFault, LinkFault};
+use crate::weather::{HUNG, NewConnections};
 
 const SPELLS: u32 = 10;
 
@@ -25,6 +26,9 @@ pub fn run(seed: u64, dir: &Path) -> Result<()> {
 
 fn spell(run: &mut Run, random: &mut StdRng) -> Result<()> {
     let (hosts, timeout) = (run.cluster.hosts(), run.cluster.climate.timeout);
+    if let Some(leader) = run.cluster.leader().filter(|_| random.random_bool(0.15)) {
+        false_death(run, random, leader)?;
+    }
     let any = pick(random, &hosts);
     let victim = pick(random, &[any, run.cluster.leader().unwrap_or(any)]);
     let mut faults = run.faults.clone();
@@ -54,6 +58,31 @@ fn spell(run: &mut Run, random: &mut StdRng) -> Result<()> {
             run.expect_no_stall(&majority)?;
         }
     }
+    Ok(())
+}
+
+/// Most members get resets and refusals from a leader that lives. It is asked for a lease that another member has revoked.
+fn false_death(run: &mut Run, random: &mut StdRng, leader: usize) -> Result<()> {
+    let hosts = run.cluster.hosts();
+    let short_wait = run.cluster.climate.timeout / 2;
+    let patience = std::mem::replace(&mut run.load.patience, short_wait);
+    let id = random.random_range(1 << 40..i64::MAX);
+    run.call(leader, Request::LeaseGrant { id, ttl: 10 })?;
+    let misled = hosts
+        .iter()
+        .filter(|host| **host != leader && random.random_bool(0.8));
+    let links = misled
+        .flat_map(|host| [(leader, *host), (*host, leader)])
+        .collect();
+    let mut faults = run.faults.clone();
+    faults.push(Fault::Links(
+        LinkFault::Firewall(NewConnections::Refused),
+        links,
+    ));
+    run.set_faults(faults);
+    run.call(pick(random, &hosts), Request::LeaseRevoke { id })?;
+    run.call(leader, Request::LeaseKeepAlive { id })?;
+    run.load.patience = patience;
     Ok(())
 }
 

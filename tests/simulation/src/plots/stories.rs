@@ -2,6 +2,7 @@
 //! of random weather. m0 leads at the beginning.
 
 mod disks;
+mod failover;
 mod leases;
 
 use std::path::Path;
@@ -59,6 +60,11 @@ pub const ALL: &[Story] = &[
     ("quick-restart-of-all", |_| {}, |run| restart_of_all(run, SECOND / 10, SECOND * 3 / 2)),
     ("slow-restart-of-all", |_| {}, |run| restart_of_all(run, SECOND * 2, SECOND)),
     ("delay-follows-leader", |_| {}, delay_follows_leader),
+    ("killed-leaders", |_| {}, |run| failover::lose_leaders(run, Power::Killed, SECOND * 3 / 10)),
+    ("killed-leaders-of-five", |it| it.initial_members = 5, |run| failover::lose_leaders(run, Power::Killed, SECOND * 3 / 10)),
+    ("frozen-leaders", |_| {}, |run| failover::lose_leaders(run, Power::Paused, SECOND * 13 / 10)),
+    ("one-bad-link-at-a-time", |_| {}, failover::one_bad_link_at_a_time),
+    ("dead-successor", |it| it.initial_members = 5, failover::dead_successor),
 ];
 
 pub fn run(name: &str, seed: u64, dir: &Path) -> Result<()> {

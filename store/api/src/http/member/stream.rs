@@ -67,6 +67,7 @@ pub fn lines(
     let (slot, mut eviction) = context.member_feed.limiter.admit(client);
     slot.activate();
     let mut latest = subscribe(context);
+    let mut stop = Box::pin(context.stop_begun());
     async_stream::stream! {
         let _slot = slot;
         loop {
@@ -76,6 +77,7 @@ pub fn lines(
             tokio::select! {
                 changed = latest.changed() => if changed.is_err() { return },
                 _ = &mut eviction => return,
+                () = &mut stop => return,
             }
         }
     }

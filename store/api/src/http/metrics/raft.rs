@@ -76,6 +76,11 @@ fn proposals(context: &Context, text: &mut MetricsText) {
     )
     .value(metrics.late_heartbeats);
     text.gauge(
+        "mainstay_volume_full",
+        "1 while this member refuses writes, because only the reserve of its volume is free.",
+    )
+    .value(u64::from(metrics.is_volume_full));
+    text.gauge(
         "mainstay_raft_last_index",
         "Index of the last entry in this member's log.",
     )

@@ -63,6 +63,13 @@ impl CallMetrics {
         call
     }
 
+    pub fn is_any_open(&self) -> bool {
+        self.methods.iter().any(|method| {
+            let ended: u64 = method.handled.iter().map(|count| count.load(Relaxed)).sum();
+            ended < method.started.load(Relaxed)
+        })
+    }
+
     /// The counters of a method.
     pub fn method(&self, method: usize) -> Option<&MethodCounters> {
         self.methods.get(method)

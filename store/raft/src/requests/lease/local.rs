@@ -1,7 +1,5 @@
-//! Handles lease requests on this member, if it leads. Before the member responds, it waits until it has
-//! applied everything that was committed when the request arrived, as in etcd. Otherwise it could
-//! say that a lease does not exist, although a faster follower has already applied the grant and
-//! responded to its client.
+//! Handles lease requests on this member, if it leads. Each one is confirmed like a linearizable read. Otherwise the member
+//! could renew a lease that a later leader has revoked, or deny one whose grant a faster follower has applied.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,11 +13,14 @@ use tokio::time::timeout;
 
 use crate::leadership::{Leadership, committed_index};
 use crate::peer::pace::Pace;
+use crate::process::planted::PlantedFault;
 use crate::requests::read_index::ReadIndex;
-use crate::storage::state_machine::{Raft, read_state};
+use crate::storage::state_machine::Raft;
 
 /// How long a request waits for committed entries to be applied. After that, the member responds "not leading".
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+/// A quorum that has answered within this time would probably answer again.
+const RECENT: Duration = Duration::from_millis(200);
 
 pub struct LocalLeases {
     pub raft: Raft,
@@ -36,32 +37,33 @@ impl LocalLeases {
     /// Renews a lease. Returns its new time to live in seconds; 0 if it does not exist, -1 if it
     /// has expired and is about to be revoked.
     pub async fn renew(&self, store: u64, id: i64) -> peer::LeaseRenewResponse {
-        if !self.is_ready_to_renew().await {
-            return peer::LeaseRenewResponse::default();
+        // The lease must not expire while its renewal waits for the quorum.
+        let unconfirmed = self.renew_now(store, id);
+        if !unconfirmed.leading
+            || (unconfirmed.ttl > 0 && PlantedFault::RenewWithoutQuorum.is_planted())
+        {
+            return unconfirmed;
         }
-        let response = self.renew_now(store, id);
-        // Raft's metrics may be slightly old, so ask raft's task before reporting that a lease does not exist.
-        if !response.leading || response.ttl != 0 {
-            return response;
-        }
-        match self.catch_up().await {
+        match self.confirm().await {
             true => self.renew_now(store, id),
             false => peer::LeaseRenewResponse::default(),
         }
     }
 
-    /// There are many renewals, so this reads the commit index from raft's metrics instead of asking raft's task.
-    pub(super) async fn is_ready_to_renew(&self) -> bool {
-        if !self.is_confirmed().await {
-            return false;
+    /// Whether a renewal would probably succeed. A healthy leader knows that without a further round.
+    pub(super) async fn could_renew(&self) -> bool {
+        if !self.leadership.confirmed_within(RECENT) {
+            return self.confirm().await;
         }
-        let committed = committed_index(&self.raft).unwrap_or(0);
-        committed <= self.applied_state.applied_index() || self.wait_until_applied(committed).await
+        self.can_answer()
+            && self
+                .wait_until_applied(committed_index(&self.raft).unwrap_or(0))
+                .await
     }
 
     /// Returns the remaining seconds (-1 if there is no such lease) and the granted seconds.
     pub async fn ttl(&self, store: u64, id: i64) -> peer::LeaseTtlResponse {
-        if !self.is_confirmed().await || !self.catch_up().await || !self.can_answer() {
+        if !self.confirm().await {
             return peer::LeaseTtlResponse::default();
         }
         let times = self
@@ -77,7 +79,7 @@ impl LocalLeases {
 
     /// Returns the lease ids, ordered by remaining time.
     pub async fn list(&self, store: u64) -> peer::LeaseListResponse {
-        if !self.is_confirmed().await || !self.catch_up().await || !self.can_answer() {
+        if !self.confirm().await {
             return peer::LeaseListResponse::default();
         }
         // Sorting a million leases would block this thread for almost a second.
@@ -93,14 +95,15 @@ impl LocalLeases {
         }
     }
 
-    /// True if this member leads, and no other leader can have revoked a lease before this call.
-    async fn is_confirmed(&self) -> bool {
-        self.leadership.leading_term().is_some()
-            && (self.leadership.may_trust_its_clock()
-                || self.read_index.index_as_leader().await.is_some())
+    /// True if this member leads, and has applied all that any leader had committed before this call.
+    async fn confirm(&self) -> bool {
+        match self.read_index.index_as_leader().await {
+            Some(index) => self.wait_until_applied(index).await && self.can_answer(),
+            None => false,
+        }
     }
 
-    pub(super) fn can_answer(&self) -> bool {
+    fn can_answer(&self) -> bool {
         self.answering_term().is_some()
     }
 
@@ -136,19 +139,6 @@ impl LocalLeases {
             Renewal::NotLeader => return peer::LeaseRenewResponse::default(),
         };
         peer::LeaseRenewResponse { leading: true, ttl }
-    }
-
-    /// Waits until everything that is committed now has been applied. Returns false on a timeout.
-    async fn catch_up(&self) -> bool {
-        let committed = read_state(&self.raft, |state| {
-            let committed = state.cluster_committed();
-            committed.map_or(0, |committed| committed.index())
-        });
-        match timeout(self.pace.stretch(CATCH_UP_TIMEOUT), committed).await {
-            Ok(Some(index)) => self.wait_until_applied(index).await,
-            // Raft has stopped or is busy.
-            Ok(None) | Err(_) => false,
-        }
     }
 
     /// Returns false on a timeout.

@@ -7,9 +7,11 @@ use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use mainstay_auth::Caller;
 use mainstay_proto::entry::command::Body;
+use mainstay_proto::peer::ForwardRequest;
 use mainstay_threads::Work;
 use openraft::errors::{ClientWriteError, Fatal};
 use openraft::raft::{WriteOption, WriteResult};
+use openraft::vote::leader_id_std::CommittedLeaderId;
 use tokio::time::timeout;
 
 use super::Proposer;
@@ -50,7 +52,7 @@ impl Proposer {
         let Some(_permit) = self.acquire_budget(sizes(&commands)).await else {
             return;
         };
-        let Ok(mut results) = self.write(commands).await else {
+        let Ok(mut results) = self.write(term, commands).await else {
             return;
         };
         while let Some(result) = results.next().await {
@@ -62,9 +64,12 @@ impl Proposer {
 
     /// Appends the commands of a follower's frame and returns the term. Returns `None` if this
     /// member does not lead, or raft refused the commands. The follower then sends them again.
-    pub async fn accept_forward(&self, commands: Vec<Bytes>) -> Option<u64> {
-        let term = self.leadership.leading_term()?;
-        let commands = check_forwarded(commands).await?;
+    pub async fn accept_forward(&self, request: ForwardRequest) -> Option<u64> {
+        let term = self
+            .leadership
+            .leading_term()
+            .filter(|own| request.term.is_none_or(|term| term == *own))?;
+        let commands = check_forwarded(request.commands).await?;
         let permit = timeout(
             FORWARD_BUDGET_TIMEOUT,
             self.acquire_budget(sizes(&commands)),
@@ -73,7 +78,7 @@ impl Proposer {
         let permit = permit.ok()??;
         // The leadership may have changed in the meantime.
         let term = self.leadership.leading_term().filter(|now| *now == term)?;
-        let mut results = self.write(commands).await.ok()?;
+        let mut results = self.write(term, commands).await.ok()?;
         // openraft may refuse the commands although `leading_term` says that this member leads, for
         // example before it has counted the first responses to a new leader. openraft refuses either
         // the whole batch or nothing. It decides before it answers the next call. So after the empty call
@@ -95,11 +100,13 @@ impl Proposer {
         Some(term)
     }
 
+    /// Raft refuses the commands in any other term.
     pub(super) async fn write(
         &self,
+        term: u64,
         commands: Vec<Command>,
     ) -> Result<WriteResults, Fatal<TypeConfig>> {
-        let option = WriteOption::default();
+        let option = WriteOption::expect_leader(CommittedLeaderId::new(term));
         self.raft.client_write_many(commands, option).await
     }
 

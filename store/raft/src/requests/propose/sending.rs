@@ -10,10 +10,12 @@ use mainstay_proto::peer;
 use openraft::errors::ClientWriteError;
 use tokio::time::sleep;
 
+use super::proposal_state::Stage;
 use super::{Proposer, QueuedRequest};
 use crate::leadership::KnownLeader;
 use crate::peer::client::{LONG_WAIT, PeerClient};
 use crate::peer::frame::{BATCH_BYTES_MAX, MessageKind};
+use crate::peer::protocol::FAST_FAILOVER;
 use crate::process::planted::PlantedFault;
 use crate::types::Command;
 
@@ -23,8 +25,6 @@ const BATCH_ENTRIES_MAX: usize = 2048;
 /// transferred its leadership, it refuses late frames, and their commands can go to the new leader. The
 /// wait is short, because a crashed leader never responds.
 const LATE_RESPONSE_TIMEOUT: Duration = Duration::from_millis(100);
-/// Pause before the next attempt if there was no leader, or if the leader refused the commands.
-const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 impl Proposer {
     /// Sends requests from the queue to the leader, until the member stops.
@@ -41,7 +41,7 @@ impl Proposer {
     fn return_to_queue(&self, batch: Vec<QueuedRequest>) {
         self.queue.change(|queue| {
             for request in batch.into_iter().rev() {
-                if request.state.return_to_queue() {
+                if request.state.advance(Stage::Queued) {
                     queue.push_front(request);
                 }
             }
@@ -85,7 +85,7 @@ impl Proposer {
 
     async fn requeue_then_back_off(&self, batch: Vec<QueuedRequest>) {
         self.return_to_queue(batch);
-        sleep(RETRY_PAUSE).await;
+        self.leadership.pause_before_retry().await;
     }
 
     async fn append(
@@ -104,37 +104,33 @@ impl Proposer {
             return self.return_to_queue(batch);
         };
         // Drop requests that were cancelled in the meantime.
-        batch.retain(|request| request.state.start_sending());
+        batch.retain(|request| request.state.advance(Stage::Bound(term)));
         if batch.is_empty() {
             return;
-        }
-        for request in &batch {
-            request.state.set_term(term);
         }
         let commands: Vec<Command> = batch
             .iter()
             .map(|request| Command(request.bytes.clone()))
             .collect();
-        let Ok(mut results) = self.write(commands).await else {
-            for request in batch {
-                request.state.set_lost();
-            }
-            return;
+        let Ok(mut results) = self.write(term, commands).await else {
+            return advance_all(&batch, Stage::Unknown);
         };
         let proposer = self.clone();
         tokio::spawn(async move {
             let mut refused = Vec::new();
             for request in batch {
                 match results.next().await {
-                    Some(Ok(Ok(_))) => {}
+                    // A discarded entry may still be committed. Its waiter finds that out.
+                    Some(Ok(Ok(_) | Err(ClientWriteError::LogEntryDiscarded(_)))) => {}
                     Some(Ok(Err(ClientWriteError::ForwardToLeader(_)))) => refused.push(request),
-                    _ => request.state.set_lost(),
+                    _ => {
+                        request.state.advance(Stage::Unknown);
+                    }
                 }
             }
             drop(permit);
             if !refused.is_empty() {
-                sleep(RETRY_PAUSE).await;
-                proposer.return_to_queue(refused);
+                proposer.requeue_after_delay(refused).await;
             }
         });
     }
@@ -142,37 +138,54 @@ impl Proposer {
     async fn forward(&self, client: PeerClient, leader: KnownLeader, batch: Vec<QueuedRequest>) {
         let message = peer::ForwardRequest {
             commands: batch.iter().map(|request| request.bytes.clone()).collect(),
+            term: Some(leader.term),
         };
         let leader_lost = async {
             self.leadership.wait_until_changed(leader).await;
             sleep(LATE_RESPONSE_TIMEOUT).await;
         };
-        let response: Result<peer::ForwardResponse, _> = client
-            .call_until(MessageKind::Forward, &message, LONG_WAIT, leader_lost)
-            .await;
-        match response {
-            Ok(response) if response.accepted => {
-                for request in batch {
-                    request.state.set_term(response.term);
-                }
+        let on_send = |version: u8| {
+            if version >= FAST_FAILOVER {
+                advance_all(&batch, Stage::Bound(leader.term));
             }
+        };
+        let response: Result<peer::ForwardResponse, _> = client
+            .call_and_tell(
+                MessageKind::Forward,
+                &message,
+                LONG_WAIT,
+                leader_lost,
+                on_send,
+            )
+            .await;
+        let sent_in = |term: u64| {
+            batch
+                .iter()
+                .for_each(|request| request.state.end_sending(term))
+        };
+        match response {
+            Ok(response) if response.accepted => sent_in(response.term),
             Ok(_) => self.requeue_after_delay(batch).await,
             Err(error) if error.never_sent() || PlantedFault::ResendForward.is_planted() => {
                 self.requeue_after_delay(batch).await
             }
             Err(error) => {
                 tracing::debug!(%error, "the result of forwarded requests is unknown");
-                for request in batch {
-                    request.state.set_term(leader.term);
-                }
+                sent_in(leader.term);
             }
         }
     }
 
     /// Call this on a separate task, so that the pause does not block the task that reads the queue.
     async fn requeue_after_delay(&self, batch: Vec<QueuedRequest>) {
-        sleep(RETRY_PAUSE).await;
+        self.leadership.pause_before_retry().await;
         self.return_to_queue(batch);
+    }
+}
+
+fn advance_all(batch: &[QueuedRequest], stage: Stage) {
+    for request in batch {
+        request.state.advance(stage);
     }
 }
 
@@ -183,7 +196,7 @@ fn take_batch(queue: &mut VecDeque<QueuedRequest>) -> Vec<QueuedRequest> {
         && bytes < BATCH_BYTES_MAX
         && let Some(request) = queue.pop_front()
     {
-        if request.state.start_sending() {
+        if request.state.advance(Stage::Sending) {
             bytes = bytes.saturating_add(request.bytes.len());
             batch.push(request);
         }

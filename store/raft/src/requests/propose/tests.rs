@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::ProposeError;
 use crate::members::{Member, cluster, wait_until};
 
 const PUT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -47,13 +46,18 @@ fn writes_through_followers_continue_as_soon_as_there_is_a_new_leader() {
             is_full || node.leadership.known_leader_id() != Some(leader.node.member_id())
         });
     }
+    let count = members.len() + writes.len();
     for response in writes {
-        let result = response.recv().unwrap();
-        assert!(
-            matches!(result, Ok(_) | Err(ProposeError::TimeoutLeaderFail)),
-            "{result:?}"
-        );
+        response.recv().unwrap().unwrap();
     }
+    let revisions = followers
+        .iter()
+        .map(|follower| follower.node.0.applied_state.store().revision());
+    assert_eq!(
+        revisions.max(),
+        Some(1 + count as i64),
+        "each write is applied once"
+    );
     for follower in followers {
         follower.put("after", PUT_TIMEOUT).unwrap();
     }

@@ -20,7 +20,7 @@ pub struct Limits {
     /// Maximum size of the log of a small store, and on a disk that is nearly full. A limit on the number of
     /// entries is not enough, because a few large entries could fill the disk.
     pub log_bytes_max: u64,
-    /// A disk is nearly full if less than this is free.
+    /// A disk is nearly full if less than this is free. With 0, the member never looks at its free space.
     pub free_percent_min: u64,
 }
 
@@ -53,6 +53,12 @@ impl Limits {
 }
 
 impl LogSize {
+    pub const SMALLEST: LogSize = LogSize {
+        bytes_max: 32 << 20,
+        waits_for_absent: false,
+        is_disk_full: true,
+    };
+
     /// The limit while a snapshot of this size is being sent.
     pub fn for_snapshot(&self, snapshot_bytes: u64) -> u64 {
         match self.is_disk_full {

@@ -91,8 +91,8 @@ pub const STORAGE: &[Flag] = &[
         "How much history compaction keeps. For `periodic`, a duration or a number of hours. For \
          `revision`, a number of revisions. 0 turns automatic compaction off."),
     flag("snapshot-count", "10000", Uint, "ENTRIES",
-        "The store is flushed to disk after this many log entries. A restart applies about this \
-         many again."),
+        "The store is flushed to disk after ten times this many log entries, and at least once a minute. \
+         A restart applies the rest again."),
     flag("snapshot-catchup-entries", "5000", Uint, "ENTRIES",
         "The log keeps this many applied entries for followers. A follower that is further behind \
          can need a snapshot. The log may use 256 MiB for each 5,000 entries, at most 8 GiB."),

@@ -10,9 +10,11 @@ use mainstay_transport::{
     Socket,
 };
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
+use super::Connections;
 use super::handshake::{ClientStream, OpenError, OpenTimeouts, Security};
 
 /// Pause after a failed accept. The usual cause is a lack of file descriptors.
@@ -29,7 +31,8 @@ pub struct Acceptor {
     pub security: Security,
     pub limiter: ConnectionLimiter,
     pub timeouts: OpenTimeouts,
-    pub closed: watch::Receiver<()>,
+    pub closed: CancellationToken,
+    pub connections: Connections,
 }
 
 impl Acceptor {
@@ -40,7 +43,9 @@ impl Acceptor {
                 Ok((socket, from)) => {
                     let (slot, eviction) = self.limiter.admit(from);
                     let connection = self.clone().run(socket, from, slot, eviction);
-                    threads.spawn(connection).await;
+                    threads
+                        .spawn(self.connections.track_future(connection))
+                        .await;
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection");
@@ -112,7 +117,7 @@ impl Acceptor {
     }
 
     async fn serve<I>(
-        mut self,
+        self,
         stream: I,
         secure: bool,
         info: ConnectionInfo,
@@ -125,8 +130,8 @@ impl Acceptor {
             Listener::Metrics => Listener::Metrics,
         };
         let stop = async move {
-            // Nothing is sent on this channel; it closes when the listeners are closed.
-            let closed = async { while self.closed.changed().await.is_ok() {} };
+            // A token of its own, so that the connections share no lock.
+            let closed = self.closed.child_token().cancelled_owned();
             tokio::select! {
                 () = closed => {}
                 _ = close_requested => {}

@@ -1,0 +1,65 @@
+//! Stops a member whose listeners have closed, and have told their clients to go away.
+
+use std::time::Duration;
+
+use mainstay_api::Context;
+use mainstay_wal::Wal;
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep};
+
+use super::listeners::Connections;
+use crate::logging;
+use crate::process::signals::ShutdownSignals;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(5);
+/// A client that has neither left nor called for this long does not read its connection.
+const IDLE_TIME: Duration = Duration::from_millis(500);
+
+/// Hands over the leadership, and answers the calls that the member has accepted.
+pub async fn finish_work(
+    context: &Context,
+    connections: &Connections,
+    signals: &mut ShutdownSignals,
+) {
+    context.node.announce_stop();
+    context.node.resign().await;
+    context.end_streams();
+    tokio::select! {
+        () = wait_for_clients(context, connections) => {}
+        signal = signals.recv() => tracing::info!(signal, "stopping without waiting for open calls"),
+    }
+    // A hand-over to this member may have been under way.
+    context.node.resign().await;
+}
+
+async fn wait_for_clients(context: &Context, connections: &Connections) {
+    let deadline = context.deadline();
+    let mut busy_at = Instant::now();
+    while !connections.is_empty() && busy_at.elapsed() < IDLE_TIME {
+        if Instant::now() >= deadline {
+            return tracing::warn!(
+                connections = connections.len(),
+                "closing connections whose calls have not ended in time"
+            );
+        }
+        if context.has_open_calls() && context.node.has_leader_soon() {
+            busy_at = Instant::now();
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Closes raft, the store and the log. After a failure the store is not flushed, because the disk may have failed.
+pub async fn close(context: &Context, wal: Wal, is_healthy: bool) {
+    context.end_streams();
+    logging::ignore_raft_library();
+    context.node.stop().await;
+    if is_healthy {
+        let store = context.applied_state.store();
+        let flushed = spawn_blocking(move || store.prepare_to_close()).await;
+        if let Ok(Err(error)) = flushed {
+            tracing::warn!(%error, "cannot flush the store; the next start will apply more log entries");
+        }
+    }
+    wal.close();
+}

@@ -1,0 +1,105 @@
+//! The ways out of a damaged log and of a full volume.
+
+use std::fs;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use etcd_client::{AlarmAction, AlarmType, Client, DeleteOptions, GetOptions};
+use mainstay_harness::process::wait_async;
+use rand::rngs::StdRng;
+use rand::{RngCore, SeedableRng};
+use tokio::time::sleep;
+
+use crate::cluster::{Cluster, Plan};
+use crate::disk::Disk;
+use crate::options::Options;
+
+const WAIT: Duration = Duration::from_secs(120);
+
+async fn restart(cluster: &mut Cluster) -> Result<Client> {
+    cluster.kill_all()?;
+    cluster.start_all().await?;
+    Ok(Client::connect([cluster.members[0].client_url()], None).await?)
+}
+
+pub async fn damaged_log(options: &Options) -> Result<()> {
+    let mut cluster = Cluster::new(&Plan::new(options.subject(), "subject", 1))?;
+    let mut client = restart(&mut cluster).await?;
+    for number in 0..20 {
+        client.put(format!("key-{number}"), "value", None).await?;
+    }
+    cluster.kill_all()?;
+    let member = &mut cluster.members[0];
+    for file in member.data().join("member/wal").read_dir()? {
+        let path = file?.path();
+        let mut bytes = fs::read(&path)?;
+        if let Some(at) = bytes
+            .windows(6)
+            .take(1 << 20)
+            .position(|text| text == b"key-12")
+        {
+            bytes[at] ^= 1;
+            fs::write(path, bytes)?;
+        }
+    }
+    member.start()?;
+    ensure!(!member.wait_exit(WAIT, sleep).await?.success());
+    member.set_flags(["--force-new-cluster".to_owned()]);
+    restart(&mut cluster).await?;
+    let log = cluster.members[0].log_since_start()?;
+    ensure!(
+        log.contains("are lost") && log.contains("damaged-1"),
+        "{log}"
+    );
+    cluster.members[0].drop_flag("--force-new-cluster");
+    let keys = restart(&mut cluster)
+        .await?
+        .get("key", Some(GetOptions::new().with_prefix()))
+        .await?
+        .count();
+    ensure!(keys == 12, "{keys} keys are left");
+    Ok(())
+}
+
+/// Only a fifth of the data is deleted.
+pub async fn full_volume(options: &Options) -> Result<()> {
+    let mut cluster = Cluster::new(&Plan::new(options.subject(), "subject", 1))?;
+    let disk = Disk::mount(&cluster.dir().join("volume"), 250 << 20)?;
+    cluster.members[0].set_data(&disk.path().join("data"));
+    let mut client = restart(&mut cluster).await?;
+    let mut value = vec![0; 500_000];
+    StdRng::seed_from_u64(1).fill_bytes(&mut value);
+    for number in 0.. {
+        if let Err(error) = client
+            .put(format!("{}/{number}", number % 5), &*value, None)
+            .await
+        {
+            ensure!(
+                number > 100 && error.to_string().contains("space exceeded"),
+                "put {number}: {error}"
+            );
+            break;
+        }
+    }
+    let mut client = restart(&mut cluster).await?;
+    ensure!(
+        client
+            .alarm(AlarmAction::Get, AlarmType::None, None)
+            .await?
+            .alarms()
+            .is_empty()
+    );
+    let deleted = client
+        .delete("0/", Some(DeleteOptions::new().with_prefix()))
+        .await?;
+    client
+        .compact(deleted.header().context("no header")?.revision(), None)
+        .await?;
+    for _ in 0..10 {
+        wait_async("a put succeeds", WAIT, sleep, async || {
+            Ok(client.put("again", &*value, None).await.is_ok())
+        })
+        .await?;
+    }
+    Ok(())
+}

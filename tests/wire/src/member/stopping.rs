@@ -1,0 +1,103 @@
+//! A member that stops finishes what it has accepted.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use etcd_client::{Client, GetOptions, LockOptions};
+use futures::future::try_join_all;
+use mainstay_harness::member::Member;
+use mainstay_harness::process::wait_async;
+use tokio::time::sleep;
+
+use crate::cluster::{Cluster, Plan};
+use crate::options::Options;
+use crate::plain_http::metric;
+use crate::tls::client::put;
+
+const WAIT: Duration = Duration::from_secs(60);
+
+async fn expect_clean_exit(member: &mut Member) -> Result<()> {
+    ensure!(member.wait_exit(WAIT, sleep).await?.success());
+    let errors = member.log_lines(|line| {
+        line.contains(r#""level":"error""#) || line.contains("not ended in time")
+    });
+    ensure!(errors.is_empty(), "{errors:?}");
+    Ok(())
+}
+
+/// The other two members are frozen until the stop has begun.
+pub async fn open_calls(options: &Options) -> Result<()> {
+    let plan = Plan::new(options.subject(), "subject", 3).flag("--election-timeout=5000");
+    let mut cluster = Cluster::start(&plan).await?;
+    for _ in 0..3 {
+        let channel = cluster.connect(0).await?.channel;
+        cluster.members[1..]
+            .iter_mut()
+            .try_for_each(Member::pause)?;
+        let stop = async {
+            let are_pending = async || {
+                Ok(
+                    metric(cluster.http_endpoint(0), "etcd_server_proposals_pending").await?
+                        >= Some(10.0),
+                )
+            };
+            wait_async("the puts wait", WAIT, sleep, are_pending).await?;
+            cluster.members[0].terminate()?;
+            let has_begun = async || Ok(cluster.members[0].log_since_start()?.contains("stopping"));
+            wait_async("the stop begins", WAIT, sleep, has_begun).await?;
+            cluster.members[1..].iter_mut().try_for_each(Member::resume)
+        };
+        let (puts, stopped) =
+            tokio::join!(try_join_all((0..10).map(|_| put(&channel, "key"))), stop);
+        stopped?;
+        puts?;
+        expect_clean_exit(&mut cluster.members[0]).await?;
+        cluster.start_all().await?;
+        cluster.members.rotate_left(1);
+    }
+    Ok(())
+}
+
+pub async fn endless_calls(options: &Options) -> Result<()> {
+    let mut cluster = Cluster::start(&Plan::new(options.subject(), "subject", 3)).await?;
+    let mut client = Client::connect([cluster.members[0].client_url()], None).await?;
+    let mut other = Client::connect([cluster.members[1].client_url()], None).await?;
+    other.lock("lock", None).await?;
+    let lease = client.lease_grant(600, None).await?.id();
+    let (_keeper, mut renewals) = client.lease_keep_alive(lease).await?;
+    let _watch = client.watch("key", None).await?;
+    let mut contenders = async || {
+        anyhow::Ok(
+            other
+                .get("lock", Some(GetOptions::new().with_prefix()))
+                .await?
+                .count(),
+        )
+    };
+    let stop = async {
+        wait_async("the lock waits", WAIT, sleep, async || {
+            Ok(contenders().await? == 2)
+        })
+        .await?;
+        cluster.members[0].terminate()
+    };
+    let (locked, stopped) = tokio::join!(
+        client.lock("lock", Some(LockOptions::new().with_lease(lease))),
+        stop
+    );
+    stopped?;
+    for (answer, text) in [
+        (format!("{locked:?}"), "there is no address available"),
+        (format!("{:?}", renewals.message().await), "server stopped"),
+    ] {
+        ensure!(
+            answer.contains("Unavailable") && answer.contains(text),
+            "{answer}"
+        );
+    }
+    ensure!(
+        contenders().await? == 1,
+        "the key of the waiting lock has stayed"
+    );
+    expect_clean_exit(&mut cluster.members[0]).await
+}
