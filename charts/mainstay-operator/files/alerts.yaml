@@ -72,7 +72,9 @@ groups:
         annotations:
           summary: "Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} will reach its quota within four hours at the current growth."
       - alert: MainstayDiskFull
-        expr: mainstay_disk_free_bytes{job="mainstay"} / mainstay_disk_size_bytes{job="mainstay"} < 0.1
+        expr: >-
+          mainstay_disk_free_bytes{job="mainstay"} / mainstay_disk_size_bytes{job="mainstay"} < 0.1
+          or mainstay_disk_free_bytes{job="mainstay"} / mainstay_disk_size_bytes{job="mainstay"} and mainstay_volume_full{job="mainstay"} == 1
         for: 5m
         labels:
           severity: critical

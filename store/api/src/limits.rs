@@ -51,7 +51,7 @@ pub const WORK_PER_SECOND_OF_CPU: f64 = (256 << 20) as f64;
 pub const STORE_RENEWAL_WORK: usize = 4 << 10;
 
 /// Lease calls to the leader: of one store, and the size of their pool.
-pub const STORE_LEASE_CALLS: usize = 32;
+pub const STORE_LEASE_CALLS: usize = 64;
 pub const LEASE_CALLS: usize = 256;
 
 /// A store with very low limits may still have open calls with this memory, and this many watch streams.

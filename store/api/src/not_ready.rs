@@ -2,6 +2,7 @@
 //! that the process is alive but not ready, and why. All other requests are refused.
 
 use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::Arc;
 
 use ::http::{Request, Response, StatusCode};
@@ -10,9 +11,9 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tonic::{Code, Status};
 
 use crate::dispatch;
+use crate::error::Error;
 use crate::http::member::{self, InactiveMember};
 use crate::limits::{HEADER_LIST_BYTES, HTTP1_BUFFER_BYTES};
 use crate::wire::grpc::{self, Body, text};
@@ -36,8 +37,8 @@ impl NotReady {
     }
 }
 
-/// Serves one accepted connection until its client closes it.
-pub async fn serve_not_ready<I>(io: I, state: Arc<NotReady>)
+/// Serves one accepted connection until its client closes it. When `stop` is ready, the client is asked to do so.
+pub async fn serve_not_ready<I>(io: I, state: Arc<NotReady>, stop: impl Future<Output = ()>)
 where
     I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
@@ -54,7 +55,14 @@ where
         let response = respond(&request, &state);
         async move { Ok::<_, Infallible>(response) }
     });
-    let served = builder.serve_connection(TokioIo::new(io), service).await;
+    let mut connection = pin!(builder.serve_connection(TokioIo::new(io), service));
+    let served = tokio::select! {
+        served = connection.as_mut() => served,
+        () = stop => {
+            connection.as_mut().graceful_shutdown();
+            connection.await
+        }
+    };
     if let Err(error) = served {
         tracing::debug!(%error, "a connection failed while the process was not ready");
     }
@@ -63,8 +71,7 @@ where
 fn respond<B>(request: &Request<B>, state: &NotReady) -> Response<Body> {
     let reason = state.reason.as_str();
     if dispatch::is_grpc(request) {
-        let why = format!("mainstay: not a member: {reason}");
-        return grpc::error_response(&Status::new(Code::Unavailable, why));
+        return grpc::error_response(&Error::TryAnotherMember.into());
     }
     let path = request.uri().path();
     if path == "/livez" || path.starts_with("/livez/") {

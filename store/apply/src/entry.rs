@@ -102,6 +102,7 @@ fn format_of(store: u64, body: &Body) -> Format {
         Body::StoreChange(request) => match request.change {
             Some(
                 Change::OpenRaised(_)
+                | Change::RaiseRevisions(_)
                 | Change::RaiseAuthRevision(_)
                 | Change::BeginRefill(_)
                 | Change::FinishRefill(_),

@@ -36,6 +36,7 @@ mod position;
 mod publish;
 mod put;
 mod quota;
+mod raise;
 mod read;
 mod refill;
 mod replay;

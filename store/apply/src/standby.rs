@@ -68,8 +68,7 @@ impl Applier {
         Ok(Outcome::Done)
     }
 
-    /// The state is a row of the default store, so this takes two commits. The first one keeps the applied position, and
-    /// changes nothing when a restart repeats it.
+    /// The state is a row of the default store, so this takes two commits.
     pub(crate) fn open_raised(
         &mut self,
         open: &OpenRaised,
@@ -81,15 +80,7 @@ impl Applier {
             .serving(request.store)
             .ok_or(StoreRefusal::Changed)?;
         if target.tenant.check_standby_change(request)? {
-            let store = target.tenant.store();
-            let bytes_before = store.logical_bytes();
-            let mut batch = target.writer.begin();
-            batch.raise_format(Format::Refills);
-            batch.raise_revision(open.revision)?;
-            batch.commit(self.applied.encode())?;
-            target.tenant.hub.reset(store.clone());
-            self.writers.bytes += store.logical_bytes() - bytes_before;
-            self.writers.standby_format = Format::Refills;
+            self.raise_revision(request.store, open.revision)?;
         }
         self.set_standby(request, applied)
     }

@@ -61,6 +61,7 @@ impl Applier {
             }
             Change::FinishRefill(id) => return self.finish_refill(*id, applied),
             Change::RaiseAuthRevision(raise) => return self.raise_auth_revision(raise, applied),
+            Change::RaiseRevisions(raise) => return self.raise_revisions(raise, applied),
             Change::OpenRaised(open) => return self.open_raised(open, applied),
             Change::Restore(rows) => return self.restore(command, rows, applied),
             Change::SetStandby(request) => return self.set_standby(request, applied),

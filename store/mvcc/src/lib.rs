@@ -45,6 +45,7 @@ pub use shared::removal_backlog::RemovalBacklog;
 pub use shared::removal_delays::RemovalDelay;
 pub use shared::stats::{Size, Stats};
 pub use store::Store;
+pub use upkeep::full_volume::MERGE_BYTES_MAX;
 pub use write::batch::{Batch, Writer};
 pub use write::long_delete::{LongDelete, LongDeleteResult};
 pub use write::mutation::Mutation;

@@ -185,14 +185,6 @@ impl Store {
         waits::prepare_to_close(self.inner())
     }
 
-    /// While this is on, a compaction in any store of the database gives its disk space back even if that is little.
-    pub fn save_space(&self, is_on: bool) {
-        self.inner()
-            .database()
-            .saves_space
-            .store(is_on, Ordering::Relaxed);
-    }
-
     /// Calls `callback` when the compactions so far have given their disk space back. Garbage that is small in
     /// comparison with the store stays. See [`Store::when_compacted`] for the rules of the callback.
     pub fn when_reclaimed(&self, callback: impl FnOnce(Result<(), Error>) + Send + 'static) {

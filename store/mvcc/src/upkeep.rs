@@ -6,5 +6,6 @@ mod compaction;
 #[cfg(test)]
 mod compaction_tests;
 mod deleted_stores;
+pub(crate) mod full_volume;
 mod reclaim;
 pub(crate) mod removal;

@@ -41,7 +41,9 @@ pub enum Room {
     /// Only small writes may add data.
     OnlyReserve,
     /// No write may add data.
-    HalfOfReserve,
+    NoneForData,
+    /// A flush would fail, and RocksDB would then refuse deletes too.
+    NoneForFlush,
 }
 
 /// What this member knows about its own condition.
@@ -59,6 +61,8 @@ pub struct Health {
     pub is_stopping: AtomicBool,
     /// Set by `storage/volume.rs`.
     pub room: Mutex<Room>,
+    /// Of the other members without which there is no quorum.
+    pub room_of_others: Mutex<Room>,
     /// See [`peer::TransferRequest::hand_overs`].
     pub hand_overs: AtomicU32,
     /// The term in which this member leads but must send nothing.
@@ -78,6 +82,7 @@ impl Health {
             is_disk_hung: AtomicBool::new(false),
             is_stopping: AtomicBool::new(false),
             room: Mutex::new(Room::Plenty),
+            room_of_others: Mutex::new(Room::Plenty),
             silent_term: watch::Sender::new(None),
             last_stall: Mutex::new(None),
         }
@@ -93,6 +98,7 @@ impl Health {
             has_quorum: self.has_quorum.load(Ordering::Relaxed) && !self.is_stopping(),
             is_stopping: self.is_stopping(),
             is_volume_full: self.room() >= Room::OnlyReserve,
+            refuses_small_writes: self.room() >= Room::NoneForData,
         }
     }
 

@@ -63,7 +63,7 @@ pub struct KnownLeader {
 }
 
 pub struct Leadership {
-    own_id: u64,
+    pub own_id: u64,
     silence_max: Duration,
     unconfirmed_max: Duration,
     started: Instant,
@@ -79,8 +79,8 @@ pub struct Leadership {
     metrics: MetricsWatch,
     /// For waiting. It follows `metrics` a moment later.
     rare_metrics: MetricsWatch,
-    peers: Arc<Peers>,
-    health: Arc<Health>,
+    pub peers: Arc<Peers>,
+    pub health: Arc<Health>,
 }
 
 impl Leadership {

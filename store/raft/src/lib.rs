@@ -77,5 +77,5 @@ pub use start::join::{JoinError, join};
 pub use start::stored_data::{DataError, check_data};
 pub use start::{Parts, Settings, StartError, start};
 pub use storage::log_compaction::Limits as LogCompactionLimits;
-pub use storage::volume::make_room_for_start;
+pub use storage::volume::{make_room_for_start, release_start_space};
 pub use types::Peer;

@@ -98,6 +98,11 @@ impl Node {
         self.0.leadership.has_leader_soon()
     }
 
+    /// True while this member refuses writes to keep the reserve of its volume.
+    pub fn is_volume_full(&self) -> bool {
+        self.0.health.report().is_volume_full
+    }
+
     pub fn is_leader(&self) -> bool {
         self.0.leadership.leading_term().is_some()
     }
@@ -341,7 +346,7 @@ impl Node {
             late_heartbeats: self.0.pauses.late_heartbeats(),
             read_indexes: self.0.read_index.rounds(),
             slow_read_indexes: self.0.read_index.slow_rounds(),
-            is_volume_full: self.0.health.report().is_volume_full,
+            is_volume_full: self.is_volume_full(),
             peers: self.0.peers.metrics(),
         }
     }

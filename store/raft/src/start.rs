@@ -134,6 +134,12 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
     if settings.force_new_cluster && has_data {
         let result = force_new::remove_other_members(&parts.wal, applied, identity.member).await;
         result.map_err(StartError::ForceNew)?;
+        if stored_data::loss::is_unfinished(&settings.store.dir) {
+            let raised = force_new::raise_revisions(&parts.wal, &parts.applied_state).await;
+            raised
+                .and_then(|()| stored_data::loss::finish(&settings.store.dir))
+                .map_err(StartError::ForceNew)?;
+        }
     }
     let listeners = std::mem::take(&mut parts.peer_listeners);
     let observer = parts.observer.clone();

@@ -170,6 +170,11 @@ impl Error {
         }
     }
 
+    /// Whether the disk has failed a read.
+    pub fn is_bad_sector(&self) -> bool {
+        matches!(self, Self::Io { op: "read", source, .. } if rustix::io::Errno::from_io_error(source) == Some(rustix::io::Errno::IO))
+    }
+
     /// Wraps the error that stopped the log in [`Error::Poisoned`], which all later callers get.
     pub(crate) fn poison(self) -> Self {
         match self {

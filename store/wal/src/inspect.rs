@@ -2,6 +2,7 @@
 //! After an invalid batch, the reader searches page by page for the next valid one.
 
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -63,11 +64,30 @@ pub fn inspect(dir: &Path, mut report: impl FnMut(LogItem)) -> Result<(), Error>
         }
     }
     sequences.sort_unstable();
+    let mut previous = None;
     for sequence in sequences {
+        if let Some(last) = previous
+            .replace(sequence)
+            .filter(|last| last + 1 != sequence)
+        {
+            let error = Error::MissingSegment {
+                file: FileName::Segment(last + 1).path(dir),
+            };
+            report(LogItem::Damage { error, next: None });
+        }
         let file = FileName::Segment(sequence).path(dir);
         match read(&file) {
             Ok(bytes) => report_segment(&file, sequence, &bytes, &mut report),
-            Err(error) => report(LogItem::Damage { error, next: None }),
+            Err(error) => {
+                if let Some(bytes) = error
+                    .is_bad_sector()
+                    .then(|| readable_pages(&file))
+                    .flatten()
+                {
+                    report_segment(&file, sequence, &bytes, &mut report);
+                }
+                report(LogItem::Damage { error, next: None });
+            }
         }
     }
     Ok(())
@@ -84,6 +104,18 @@ fn read(file: &Path) -> Result<Bytes, Error> {
         file: file.to_owned(),
         source: Arc::new(source),
     })
+}
+
+/// The other pages become zeros.
+fn readable_pages(path: &Path) -> Option<Bytes> {
+    let file = fs::File::open(path).ok()?;
+    let mut bytes = vec![0; usize::try_from(file.metadata().ok()?.len()).ok()?];
+    for (offset, page) in (0..).step_by(PAGE).zip(bytes.chunks_mut(PAGE)) {
+        if file.read_exact_at(page, offset).is_err() {
+            page.fill(0);
+        }
+    }
+    Some(bytes.into())
 }
 
 /// The last entry of a log according to its valid batches; `None` if the log is empty.
@@ -279,8 +311,6 @@ impl Walk<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::FileExt;
-
     use super::*;
     use crate::{Entry, Options, Wal};
 

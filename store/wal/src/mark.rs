@@ -113,28 +113,16 @@ pub(crate) fn check(
     segments: &[SegmentHeader],
     end: Option<Position>,
 ) -> Result<Option<Mark>, Error> {
-    let mark = Mark::read(&options.path)?;
-    let loss = match (mark, end) {
-        (None, None) => return Ok(None),
-        // A release without marks has written this log, or the first start was interrupted.
-        (None, Some(_)) if read_id(dir)?.is_none() => return Ok(None),
-        (None, Some(_)) => {
-            return Err(Error::NoMark {
-                mark: options.path.clone(),
-                id_file: dir.join(ID_FILE),
-            });
-        }
-        (Some(_), None) => Error::Missing {
+    let loss = match end {
+        None if Mark::read(&options.path)?.is_none() => return Ok(None),
+        None => Error::Missing {
             dir: dir.to_owned(),
         },
-        (Some(mark), Some(end)) => {
-            if mark.owner != options.owner || !is_same_log(&mark, read_id(dir)?, segments) {
-                let (dir, mark) = (dir.to_owned(), options.path.clone());
-                return Err(Error::Foreign { dir, mark });
-            }
-            match missing_part(dir, mark.position, end) {
+        Some(end) => {
+            let mark = own_mark(options, dir, segments)?;
+            match mark.and_then(|mark| missing_part(dir, mark.position, end)) {
                 Some(loss) => loss,
-                None => return Ok(Some(mark)),
+                None => return Ok(mark),
             }
         }
     };
@@ -145,14 +133,32 @@ pub(crate) fn check(
     Err(loss)
 }
 
-/// Like [`check`], for a log whose segments cannot be trusted. Returns 0 without a mark.
-pub(crate) fn max_index_if_own(options: &MarkOptions, dir: &Path) -> Result<u64, Error> {
+/// Like [`check`], with the headers of a damaged log that can still be read. Returns 0 without a mark.
+pub(crate) fn max_index_if_own(
+    options: &MarkOptions,
+    dir: &Path,
+    segments: &[SegmentHeader],
+) -> Result<u64, Error> {
+    let mark = own_mark(options, dir, segments)?;
+    Ok(mark.map_or(0, |mark| mark.position.max_index))
+}
+
+fn own_mark(
+    options: &MarkOptions,
+    dir: &Path,
+    segments: &[SegmentHeader],
+) -> Result<Option<Mark>, Error> {
     match (Mark::read(&options.path)?, read_id(dir)?) {
-        (None, None) => Ok(0),
-        (Some(mark), Some(id)) if mark.owner == options.owner && mark.log_id == id => {
-            Ok(mark.position.max_index)
+        // A release without marks has written this log, or the first start was interrupted.
+        (None, None) => Ok(None),
+        (None, Some(_)) => Err(Error::NoMark {
+            mark: options.path.clone(),
+            id_file: dir.join(ID_FILE),
+        }),
+        (Some(mark), id) if mark.owner == options.owner && is_same_log(&mark, id, segments) => {
+            Ok(Some(mark))
         }
-        _ => Err(Error::Foreign {
+        (Some(_), _) => Err(Error::Foreign {
             dir: dir.to_owned(),
             mark: options.path.clone(),
         }),

@@ -8,13 +8,15 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
+use crate::batch::PAGE;
 use crate::recovery::list;
-use crate::segment::FileName;
+use crate::segment::{FIRST_BATCH, FileName, SegmentHeader};
 use crate::{Entry, EntryId, Error, LogItem, LogRecord, Options, Wal, inspect, mark};
 
 const BEING_WRITTEN: &str = "salvage.tmp";
 const WRITTEN: &str = "salvage.written";
 const OLD_IS_ASIDE: &str = "salvage.ready";
+const OLD: &str = "old";
 
 /// What can be kept of a damaged log. No file has been changed yet.
 #[derive(Default)]
@@ -36,10 +38,11 @@ impl Salvage {
     /// # Errors
     /// If the log is not that of its mark.
     pub fn read(options: &Options, base: Option<EntryId>) -> Result<Salvage, Error> {
+        let headers = readable_headers(options)?;
         let marked = options
             .mark
             .as_ref()
-            .map(|mark| mark::max_index_if_own(mark, &options.dir));
+            .map(|mark| mark::max_index_if_own(mark, &options.dir, &headers));
         let mut salvage = Salvage {
             base,
             max_index: marked.unwrap_or(Ok(0))?,
@@ -47,6 +50,15 @@ impl Salvage {
         };
         inspect(&options.dir, |item| match item {
             LogItem::Record { record, .. } => salvage.add(record),
+            // A header has no records. A batch on a page that cannot be read is reported by itself.
+            LogItem::Damage {
+                next: Some(FIRST_BATCH),
+                ..
+            }
+            | LogItem::Damage {
+                error: Error::Io { .. },
+                ..
+            } => {}
             LogItem::Damage { .. } => salvage.has_ended |= !salvage.entries.is_empty(),
             LogItem::Segment { .. } | LogItem::End { .. } => {}
         })?;
@@ -60,6 +72,12 @@ impl Salvage {
 
     fn add(&mut self, record: LogRecord) {
         match record {
+            // Without its header, a recycled segment can show its earlier content.
+            LogRecord::Entry { id, .. }
+                if self
+                    .entries
+                    .last()
+                    .is_some_and(|last| id.index <= last.id.index && id.term <= last.id.term) => {}
             LogRecord::Entry { id, kind, payload } => {
                 self.max_index = self.max_index.max(id.index);
                 self.truncate_after(id.index.checked_sub(1));
@@ -89,6 +107,10 @@ impl Salvage {
     /// # Errors
     /// If a system call fails.
     pub fn replace_log(self, options: &Options) -> Result<(), Error> {
+        for number in list(options)?.1 {
+            let spare = FileName::Spare(number).path(&options.dir);
+            fs::remove_file(&spare).map_err(|e| Error::io("remove", &spare, e))?;
+        }
         let dir = options.dir.join(BEING_WRITTEN);
         if dir.exists() {
             fs::remove_dir_all(&dir).map_err(|e| Error::io("remove", &dir, e))?;
@@ -125,11 +147,15 @@ impl Salvage {
         let dir = &options.dir;
         let new = dir.join(OLD_IS_ASIDE);
         if dir.join(WRITTEN).exists() {
-            let aside = unused_folder(dir);
-            fs::create_dir(&aside).map_err(|e| Error::io("create directory", &aside, e))?;
-            move_segments(options, dir, &aside)?;
-            tracing::warn!(folder = %aside.display(), "saved the damaged log; delete it when you no longer need it");
+            let old = dir.join(WRITTEN).join(OLD);
+            fs::create_dir_all(&old).map_err(|e| Error::io("create directory", &old, e))?;
+            move_segments(options, dir, &old)?;
             rename(options, &dir.join(WRITTEN), &new)?;
+        }
+        if new.join(OLD).exists() {
+            let aside = unused_folder(dir);
+            rename(options, &new.join(OLD), &aside)?;
+            tracing::warn!(folder = %aside.display(), "saved the damaged log; delete it when you no longer need it");
         }
         move_segments(options, &new, dir)?;
         mark::remove_id(dir)?;
@@ -143,6 +169,21 @@ impl Salvage {
         }
         fs::remove_dir_all(&new).map_err(|e| Error::io("remove", &new, e))
     }
+}
+
+fn readable_headers(options: &Options) -> Result<Vec<SegmentHeader>, Error> {
+    let read = |sequence: u64| {
+        let path = FileName::Segment(sequence).path(&options.dir);
+        let mut page = [0; PAGE];
+        options
+            .storage
+            .open(&path)
+            .ok()?
+            .read_at(&mut page, 0)
+            .ok()?;
+        SegmentHeader::decode(&page, &path).ok()
+    };
+    Ok(list(options)?.0.into_iter().filter_map(read).collect())
 }
 
 fn unused_folder(dir: &Path) -> PathBuf {

@@ -18,6 +18,8 @@ use crate::{Error, Options};
 const FIRST_SEGMENT_BYTES: u64 = 1 << 20;
 /// While the log saves space.
 const SMALL_SEGMENT_BYTES: u64 = 4 << 20;
+const CREATE: &str = "create";
+const ALLOCATE: &str = "allocate";
 
 /// All segments in order. New batches go to the last one, the active segment.
 pub(crate) struct Segments {
@@ -176,11 +178,18 @@ impl Segments {
             true => capacity > self.wanted_capacity(),
             false => capacity < self.options.segment_bytes && self.spares.has_spare(),
         };
-        if bytes <= self.free_bytes() && (self.at_start() || !has_wrong_size) {
+        let fits = bytes <= self.free_bytes();
+        if fits && (self.at_start() || !has_wrong_size) {
             return Ok(());
         }
-        let bytes_needed = FIRST_BATCH + bytes_at_start as u64;
-        self.roll(bytes_needed)
+        match self.roll(FIRST_BATCH + bytes_at_start as u64) {
+            // The log is unchanged.
+            Err(Error::NoSpace {
+                op: CREATE | ALLOCATE,
+                ..
+            }) if fits => Ok(()),
+            result => result,
+        }
     }
 
     fn wanted_capacity(&self) -> u64 {
@@ -284,9 +293,12 @@ fn create_file(options: &Options, spares: &Spares, capacity: u64) -> Result<Spar
     let file = options
         .storage
         .create(&path)
-        .map_err(|e| Error::io("create", &path, e))?;
-    file.allocate(capacity)
-        .map_err(|e| Error::io("allocate", &path, e))?;
+        .map_err(|e| Error::io(CREATE, &path, e))?;
+    if let Err(error) = file.allocate(capacity) {
+        // A part of the file may have got its blocks.
+        let removed = options.storage.remove(&path);
+        return Err(Error::io(ALLOCATE, &path, removed.err().unwrap_or(error)));
+    }
     Ok(Spare {
         path,
         file,

@@ -52,6 +52,11 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
             disks::full_volume,
         )
         .needs("root", can_run_name_server),
+        case(
+            "disks: a member starts on a volume that another program has filled",
+            disks::filled_by_another_program,
+        )
+        .needs("root", can_run_name_server),
         case("settings: size and quota", settings::size_and_quota),
         case(
             "settings: no compaction at the start",

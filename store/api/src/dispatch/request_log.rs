@@ -191,8 +191,9 @@ pub fn log_refusal(
     } else if let Some((error, limit)) = LIMITS.iter().find(is_status) {
         context.record_refusal(*error);
         let user = User(context, credentials);
+        let is_volume = *error == Error::NoSpace && context.node.is_volume_full();
         log_limit(
-            limit,
+            if is_volume { "volume" } else { limit },
             credentials.remote(),
             Some((&user, rpc.name, &request)),
         );

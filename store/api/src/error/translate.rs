@@ -103,7 +103,7 @@ impl From<ProposeError> for Error {
             ProposeError::TimeoutLeaderFail => Error::TimeoutLeaderFail,
             ProposeError::TooManyRequests => Error::TooManyRequests,
             ProposeError::TooLarge => Error::RequestTooLarge,
-            ProposeError::OwnVolumeFull => Error::TryAnotherMember,
+            ProposeError::TryAnotherMember => Error::TryAnotherMember,
             ProposeError::Stopped => Error::Stopped,
         }
     }

@@ -25,6 +25,7 @@ use tonic::Status;
 use super::{kv::wrong_outcome, leader};
 use crate::context::{Context, Payer, Permit, Reserved};
 use crate::error::Error;
+use crate::limits::STORE_LEASE_CALLS;
 use crate::metadata::RequestMetadata;
 use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
 use crate::{header, spans};
@@ -32,7 +33,7 @@ use crate::{header, spans};
 /// The memory and the work for one lease of a list.
 const LISTED_LEASE_BYTES: usize = 64;
 /// A renewal waits for a quorum, so those of one stream must not wait in turn.
-const RENEWALS_AT_ONCE: usize = 16;
+const RENEWALS_AT_ONCE: usize = 512;
 /// If a stream ends before `KeepAliveOnce` of etcd's client has sent, that fails with `EOF`, and tries no other endpoint.
 pub const FIRST_MESSAGE_TIME: Duration = Duration::from_millis(200);
 
@@ -113,8 +114,12 @@ pub async fn keep_alive<B: IncomingBody>(
             yield request.id;
         }
     };
+    let at_once = match context.tenant.is_default() {
+        true => RENEWALS_AT_ONCE,
+        false => STORE_LEASE_CALLS,
+    };
     let responses = async_stream::try_stream! {
-        for await ids in requests.ready_chunks(RENEWALS_AT_ONCE) {
+        for await ids in requests.ready_chunks(at_once) {
             let renewals = ids.into_iter().map(|id: Result<i64, Status>| async { renew(&stream_context, &stream_metadata, id?).await });
             for response in join_all(renewals).await {
                 yield Bytes::from(response?.encode_to_vec());

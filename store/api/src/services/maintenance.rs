@@ -106,6 +106,12 @@ pub async fn status(
     errors.extend(alarms.iter().flatten().map(alarm_text));
     let (raft_index, raft_applied_index) = if context.tenant.is_default() && !is_stranger {
         errors.extend(crate::index_limit::excess(&context));
+        if context.node.is_volume_full() {
+            errors.push(
+                "mainstay: the volume of this member is nearly full, so it refuses writes"
+                    .to_owned(),
+            );
+        }
         (context.node.metrics().committed_index, status.applied_index)
     } else {
         // The index of the log would count the writes of all stores.

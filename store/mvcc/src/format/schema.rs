@@ -36,7 +36,7 @@ pub enum Format {
     First = 1,
     Stores = 2,
     Standbys = 3,
-    /// The default store was filled anew, or a standby has opened with a raised revision.
+    /// The default store was filled anew, or a revision was raised in place.
     Refills = 4,
 }
 

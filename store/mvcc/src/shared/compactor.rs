@@ -436,6 +436,17 @@ impl Compactor {
         self.work.lock().removed
     }
 
+    /// For garbage that no compaction of this process has counted.
+    pub fn assume_removed(&self, bytes: u64) {
+        let mut work = self.work.lock();
+        work.removed.bytes = work.removed.bytes.max(bytes);
+    }
+
+    pub fn check_for_rewrite(&self) {
+        self.work.lock().rewrite.request_check();
+        self.doorbell.ring();
+    }
+
     pub fn forget_removed(&self, removed: Removed) {
         let mut work = self.work.lock();
         work.removed.bytes -= removed.bytes;

@@ -33,7 +33,9 @@ pub(crate) struct Database {
     /// Set while a backup keeps rows of a deleted store in the files.
     pub has_pinned_garbage: AtomicBool,
     /// See [`crate::Store::save_space`].
-    pub saves_space: AtomicBool,
+    pub scarce_bytes: Mutex<Option<u64>>,
+    /// The space for a rewrite, in MiB, that was last reported as lacking.
+    pub reported_need: AtomicU64,
     /// Set when another database has replaced this one. Its files are removed when the last reader is gone.
     retired: AtomicBool,
     next_number: AtomicU64,
@@ -97,7 +99,8 @@ impl Background {
             removal_backlog: SharedBacklog::default(),
             removal_delays: RemovalDelays::default(),
             has_pinned_garbage: AtomicBool::new(false),
-            saves_space: AtomicBool::new(false),
+            scarce_bytes: Mutex::new(None),
+            reported_need: AtomicU64::new(u64::MAX),
             retired: AtomicBool::new(false),
             next_number: AtomicU64::new(0),
             turns: Mutex::default(),

@@ -16,7 +16,7 @@ use crate::{
         inner::Inner,
     },
     upkeep::{
-        checkpoint, reclaim,
+        checkpoint, full_volume, reclaim,
         removal::{progress, remove},
     },
 };
@@ -60,6 +60,13 @@ fn write_checkpoint(inner: &Inner) -> Result<bool, Error> {
         return Ok(true);
     };
     inner.compactor.checkpoint_schedule.begin();
+    if !full_volume::has_room_for_checkpoint(inner) {
+        inner
+            .compactor
+            .checkpoint_schedule
+            .finish(inner.shared.read().index.tree.len());
+        return Ok(true);
+    }
     let checkpoint_revision = checkpoint::write(inner, database)?;
     inner
         .compactor
@@ -114,10 +121,12 @@ fn begin_rewrite_if_due(inner: &Inner) -> Result<bool, Error> {
     let removed = inner.compactor.removed();
     // The counts of rows are those of all stores. So each of the many stores waits for garbage of its own.
     let may_be_due = inner.db.prefix.store() == DEFAULT_STORE || removed.is_worth_a_rewrite();
-    let is_needed = inner.database().saves_space.load(Ordering::Relaxed)
-        && removed.helps_a_full_volume(inner.logical_bytes());
-    let is_due = is_needed
-        || (may_be_due && reclaim::is_due(removed, inner.db.row_counts()?, inner.logical_bytes()));
+    let is_due = match full_volume::free_bytes(inner) {
+        Some(free) => full_volume::is_rewrite_due(inner, free)?,
+        None => {
+            may_be_due && reclaim::is_due(removed, inner.db.row_counts()?, inner.logical_bytes())
+        }
+    };
     if is_due {
         inner.compactor.forget_removed(removed);
     }

@@ -10,10 +10,6 @@ use crate::{db::RowCounts, shared::compactor::Removed};
 const GARBAGE_BYTES_MIN: u64 = 16 << 20;
 
 impl Removed {
-    pub fn helps_a_full_volume(self, logical_bytes: u64) -> bool {
-        self.bytes >= (logical_bytes / 100).max(1 << 20)
-    }
-
     pub fn is_worth_a_rewrite(self) -> bool {
         self.bytes >= GARBAGE_BYTES_MIN
     }

@@ -7,16 +7,20 @@
 
 use std::io;
 
-use mainstay_apply::AppliedPosition;
+use mainstay_apply::{AppliedPosition, AppliedState};
+use mainstay_auth::Caller;
+use mainstay_proto::entry::{RaiseRevisions, StoreChange, command::Body, store_change::Change};
 use mainstay_proto::peer;
 use mainstay_wal::{Entry, EntryId, Wal};
 use prost::Message;
 use tokio::sync::oneshot;
 
-use crate::codec::KIND_MEMBERSHIP;
+use crate::codec::{KIND_COMMAND, KIND_MEMBERSHIP};
 
 /// Bytes of log entries to read at a time.
 const READ_BYTES_MAX: usize = 4 << 20;
+/// More revisions than a log can have.
+const RAISE: i64 = 1_000_000_000;
 
 /// Appends a membership with only the member `own_id` and returns once it is on disk. Does nothing if
 /// the member is already alone.
@@ -68,6 +72,38 @@ pub async fn remove_other_members(
         "this member now forms a cluster alone"
     );
     Ok(())
+}
+
+/// Clients may have seen the revisions of lost entries. This makes their watches fail as compacted, so that they read anew.
+pub async fn raise_revisions(wal: &Wal, state: &AppliedState) -> io::Result<()> {
+    let tenants = state.tenants();
+    let revisions = tenants
+        .all()
+        .map(|tenant| (tenant.id, tenant.store().revision()));
+    let (stores, revisions) = revisions.unzip();
+    let change = Change::RaiseRevisions(RaiseRevisions {
+        by: RAISE,
+        stores,
+        revisions,
+    });
+    let body = Body::StoreChange(StoreChange {
+        change: Some(change),
+    });
+    let log = wal.state();
+    let last = log.last.or(log.purged).ok_or(io::ErrorKind::NotFound)?;
+    let entry = Entry {
+        id: EntryId {
+            index: last.index + 1,
+            ..last
+        },
+        kind: KIND_COMMAND,
+        payload: mainstay_apply::encode(0, 0, Caller::Member, -1, body)
+            .map_err(io::Error::other)?,
+    };
+    tracing::warn!(
+        "raising the revision by {RAISE} and compacting there, because writes may be lost"
+    );
+    wait_until_durable(|done| wal.append(vec![entry], done)).await
 }
 
 /// The last membership in the log, or else the applied one.

@@ -164,9 +164,9 @@ impl PeerClient {
         };
         let result = match result {
             // Nothing was sent, so the caller may safely ask another member.
-            Err(PeerError::Timeout { .. } | PeerError::Cancelled { .. })
-                if !sent.load(Ordering::Relaxed) =>
-            {
+            Err(
+                PeerError::Timeout { .. } | PeerError::Cancelled { .. } | PeerError::Lost { .. },
+            ) if !sent.load(Ordering::Relaxed) => {
                 let source = io::Error::new(io::ErrorKind::TimedOut, "no connection in time");
                 Err(PeerError::Unreachable { member, source })
             }

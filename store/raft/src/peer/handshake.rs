@@ -246,7 +246,7 @@ mod tests {
     async fn a_later_release_finds_a_common_version_with_each_earlier_one() {
         assert_eq!(version_with(Some).await.unwrap(), 3);
         let this_release = |offer| Some(PROTOCOLS.respond(offer, ""));
-        assert_eq!(version_with(this_release).await.unwrap(), PROTOCOLS.newest);
+        assert_eq!(version_with(this_release).await.unwrap(), 3);
         let first_release = |offer| (offer == 1).then_some(1);
         assert_eq!(version_with(first_release).await.unwrap(), 1);
         static HAS_CLOSED: AtomicBool = AtomicBool::new(false);

@@ -69,8 +69,8 @@ pub enum ProposeError {
     TooManyRequests,
     #[error("the request is too large")]
     TooLarge,
-    #[error("the volume of this member is full, but a quorum of the others has room")]
-    OwnVolumeFull,
+    #[error("this member has not sent the request, because it stops or its volume is full")]
+    TryAnotherMember,
     #[error("the member is stopping")]
     Stopped,
     #[error(transparent)]
@@ -183,6 +183,9 @@ impl Proposer {
         let bytes = self.encode(store, request, caller, body)?;
         let permit = self.limits.acquire(bytes.len())?;
         loop {
+            if self.is_stranded() {
+                return Err(ProposeError::TryAnotherMember);
+            }
             let queued = QueuedRequest {
                 bytes: bytes.clone(),
                 state: ProposalState::default(),
@@ -197,6 +200,12 @@ impl Proposer {
                 }
             }
         }
+    }
+
+    /// True if this member stops, and will apply nothing more.
+    fn is_stranded(&self) -> bool {
+        self.health.is_stopping()
+            && !(self.leadership.has_leader_soon() && self.members.peer(self.own_id).is_some())
     }
 
     /// `None` proves that no member will ever apply this attempt.
@@ -229,7 +238,8 @@ impl Proposer {
                 () = sleep_until(deadline.min(Instant::now() + STATE_CHECK_INTERVAL)) => {}
             }
             has_seen_leader |= self.leadership.leader().is_some();
-            let is_late = Instant::now() >= deadline;
+            let is_stranded = self.is_stranded();
+            let is_late = is_stranded || Instant::now() >= deadline;
             let term = match PlantedFault::RepeatUnproved.is_planted() {
                 true => self.leadership.term(),
                 false => *answered_term.borrow(),
@@ -241,6 +251,9 @@ impl Proposer {
             return match (reply.try_recv(), end) {
                 (Ok(reply), _) => Ok(Some(reply)),
                 (Err(TryRecvError::Empty), End::TermIsOver) if !is_late => Ok(None),
+                (_, End::Failed(ProposeError::NoLeader)) if is_stranded => {
+                    Err(ProposeError::TryAnotherMember)
+                }
                 (_, End::TermIsOver) => Err(ProposeError::TimeoutLeaderFail),
                 (_, End::Failed(ProposeError::Timeout)) if is_late && !has_seen_leader => {
                     Err(ProposeError::TimeoutWithoutLeader)

@@ -262,7 +262,7 @@ impl Consensus {
                 settings.store.dir.clone(),
                 state.clone(),
                 self.wal.clone(),
-                self.health.clone(),
+                self.leadership.clone(),
             );
             tasks.spawn("watch the free space", volume);
         }

@@ -5,12 +5,14 @@
 //! The log and the store each check their own files. This module checks that they fit together.
 //! A refusal changes nothing, so that a start with the right files is still possible.
 
+pub(crate) mod loss;
+
 use std::io;
 use std::path::Path;
 
 use mainstay_apply::AppliedPosition;
 use mainstay_proto::peer;
-use mainstay_wal::{CheckedLog, EntryId, Salvage, Wal};
+use mainstay_wal::{CheckedLog, Wal};
 use prost::Message;
 use tokio::sync::oneshot;
 
@@ -37,6 +39,7 @@ pub enum DataError {
 const FORCE: &str = "start with --force-new-cluster to continue with what is left";
 const MOVE_LOG: &str =
     "move the log away, and start with --force-new-cluster to continue with the store";
+const NO_MARK: &str = "find the log of this member, and delete its file log-id";
 const SALVAGE: &str = "start with --force-new-cluster to continue with what lies before the damage";
 const RESTORE: &str = "restore a backup; `mainstay inspect` shows what is left";
 
@@ -52,22 +55,12 @@ pub fn check_data(log: mainstay_wal::Options, store: &Path) -> Result<CheckedLog
         .and_then(|store| store.applied.as_deref());
     let applied = AppliedPosition::decode(blob);
     let applied = applied.map_err(|error| DataError::Unreadable(error.to_string()))?;
-    if Salvage::is_unfinished(&log_dir) {
-        if !accept_loss {
-            return Err(DataError::Lost(
-                "the repair of a damaged raft log was interrupted".to_owned(),
-                FORCE,
-            ));
-        }
-        Salvage::finish(&log).map_err(log_error)?;
+    if loss::is_unfinished(store) && !accept_loss {
+        let what = "a start with --force-new-cluster has given up entries, and was interrupted";
+        return Err(DataError::Lost(what.to_owned(), FORCE));
     }
-    let log = match read_log(log.clone()) {
-        Err(DataError::Lost(damage, SALVAGE)) if accept_loss => {
-            salvage(&log, &applied, damage)?;
-            read_log(log)?
-        }
-        other => other?,
-    };
+    let log = loss::read_or_salvage(log, store, &applied, accept_loss)?;
+    let store_dir = store;
     let (log_dir, store) = (log_dir.display(), store.display());
 
     if let Some(purged) = log.purged()
@@ -87,7 +80,8 @@ pub fn check_data(log: mainstay_wal::Options, store: &Path) -> Result<CheckedLog
     let has_applied_without_vote = applied.log.is_some() && !log.has_vote();
     let lacks_log = (has_store_without_log || has_applied_without_vote) && !is_restored(&applied);
     let has_entries = applied.log.is_some() || log.last().is_some();
-    if accept_loss && !has_entries && (lacks_log || has_mark && !log.exists()) {
+    let has_lost_log = lacks_log || has_mark && !log.exists();
+    if accept_loss && !has_entries && has_lost_log {
         let what = format!("neither the log in {log_dir} nor the store in {store} has an entry");
         return Err(DataError::Lost(what, RESTORE));
     }
@@ -97,67 +91,32 @@ pub fn check_data(log: mainstay_wal::Options, store: &Path) -> Result<CheckedLog
         );
         return Err(DataError::Lost(what, FORCE));
     }
+    if accept_loss && has_lost_log {
+        loss::begin(store_dir)?;
+    }
     if checked_store.is_none() && log.last().is_some() {
         tracing::warn!(%store, "the store is missing; rebuilding it from the log, which has every entry");
     }
     Ok(log)
 }
 
-fn salvage(
-    log: &mainstay_wal::Options,
-    applied: &AppliedPosition,
-    damage: String,
-) -> Result<(), DataError> {
-    let base = applied.log.map(|last| EntryId {
-        term: last.term,
-        index: last.index,
-    });
-    let salvage = Salvage::read(log, base).map_err(log_error)?;
-    let is_store_older = salvage
-        .purged
-        .is_some_and(|purged| purged.index > applied.index());
-    let Some(last) = salvage.last().filter(|_| !is_store_older) else {
-        return Err(DataError::Lost(damage, RESTORE));
-    };
-    if let Some(what) = salvage
-        .entries
-        .iter()
-        .find_map(|entry| newer_entry(entry.id.index, entry.kind, &entry.payload))
-    {
-        return Err(DataError::Newer(what));
-    }
-    let lost = match salvage.max_index > last.index {
-        true => format!(
-            "the entries {} to {} are lost",
-            last.index + 1,
-            salvage.max_index
-        ),
-        false => "no later one is known".to_owned(),
-    };
-    tracing::warn!(
-        damage,
-        "keeping the entries up to {} of a damaged log; {lost}",
-        last.index
-    );
-    salvage.replace_log(log).map_err(log_error)
-}
-
-/// Reads the log, and refuses it if it has an entry that this release cannot apply.
-fn read_log(options: mainstay_wal::Options) -> Result<CheckedLog, DataError> {
+/// Reads the log. The inner error is for an entry that this release cannot apply.
+fn read_log(
+    options: mainstay_wal::Options,
+) -> Result<Result<CheckedLog, DataError>, mainstay_wal::Error> {
     let mut first_newer: Option<(u64, String)> = None;
     let log = CheckedLog::read(options, |id, kind, payload| {
         // An entry with the same or a lower index replaces the earlier ones.
         if first_newer.as_ref().is_none_or(|(at, _)| id.index <= *at) {
             first_newer = newer_entry(id.index, kind, payload).map(|what| (id.index, what));
         }
-    });
-    let log = log.map_err(log_error)?;
-    match first_newer {
+    })?;
+    Ok(match first_newer {
         Some((index, what)) if log.last().is_some_and(|last| index <= last.index) => {
             Err(DataError::Newer(what))
         }
         _ => Ok(log),
-    }
+    })
 }
 
 /// Whether the store is still at [`crate::InitialCluster::initial_position`]. No other store is:
@@ -175,7 +134,8 @@ fn log_error(error: mainstay_wal::Error) -> DataError {
     let what = error.to_string();
     match error {
         Missing { .. } | Incomplete { .. } => DataError::Lost(what, FORCE),
-        Foreign { .. } | NoMark { .. } => DataError::Lost(what, MOVE_LOG),
+        Foreign { .. } => DataError::Lost(what, MOVE_LOG),
+        NoMark { .. } => DataError::Lost(what, NO_MARK),
         Checksum { .. } | Malformed { .. } | MissingSegment { .. } => {
             DataError::Lost(what, SALVAGE)
         }

@@ -88,10 +88,13 @@ impl LogCompaction {
                     limit = u64::MAX;
                 }
             }
-            self.log_bytes_max.store(limit, Relaxed);
+            // On a full volume, a log that cannot shrink must still take a delete.
+            self.log_bytes_max
+                .store(limit.max(self.limits.log_bytes_max), Relaxed);
             if must_purge_upto > requested || checked_at.elapsed() >= CHECK_INTERVAL {
                 checked_at = Instant::now();
-                if checked_at >= flush_at {
+                // After a few flushes RocksDB begins a merge, for which there may be no space.
+                if checked_at >= flush_at && self.health.room() < Room::OnlyReserve {
                     flush_at = checked_at + FLUSH_INTERVAL;
                     flush_upto = self.applied_state.applied_index();
                 }
@@ -148,9 +151,9 @@ impl LogCompaction {
             sleep(CHECK_INTERVAL).await;
             return Ok(requested);
         };
-        if applied.saturating_sub(flushed) > self.limits.unflushed_entries_max
-            || must_purge_upto.max(flush_upto) > flushed
-        {
+        let is_due = applied.saturating_sub(flushed) > self.limits.unflushed_entries_max
+            || must_purge_upto.max(flush_upto) > flushed;
+        if is_due && self.health.room() < Room::NoneForFlush {
             let store_to_flush = store.clone();
             let result = Work::Write.spawn(move || store_to_flush.flush()).await;
             if let Ok(Err(error)) = result {

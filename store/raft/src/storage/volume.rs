@@ -1,112 +1,147 @@
 //! Keeps a reserve of free space, with which a delete and a compaction get a member out of a full volume.
 //!
-//! First the log gives up its spare segments and flushed entries. Then `requests/propose/room.rs` refuses writes.
+//! First the log gives up its spare segments and flushed entries. Then `requests/propose/room.rs` refuses writes. Another
+//! program can still take the reserve, so nothing optional is written unless it fits, and a file holds the space for a start.
 
-use std::path::{Path, PathBuf};
+mod space;
+
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use mainstay_apply::AppliedState;
 use mainstay_mvcc::Store;
 use mainstay_threads::Work;
-use mainstay_wal::{SEGMENT_BYTES, Wal};
+use mainstay_wal::Wal;
 use tokio::time::sleep;
 
-use crate::health::{Health, Room};
-use crate::process::file_system::FileSystem;
+pub use self::space::release_start_space;
+use self::space::{RESERVE_MIN, SCARCE_BYTES, Space, free_bytes, hold_start_space};
+use crate::health::Room;
+use crate::leadership::{Leadership, quorum_of_each};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// For the log, and for the writes between two checks.
-const RESERVE_MIN: u64 = 32 << 20;
-/// RocksDB writes merged files before it deletes the old ones.
-const MERGE_BYTES_MAX: u64 = 384 << 20;
-/// With less than this beyond the reserve, the log saves space.
-const SCARCE_BYTES: u64 = 2 * SEGMENT_BYTES;
-/// With this much, it may grow again.
-const PLENTY_BYTES: u64 = 5 * SEGMENT_BYTES;
-
-#[derive(Clone, Copy)]
-struct Space {
-    free: u64,
-    reserve: u64,
-}
-
-impl Space {
-    fn room(self, previous: Room) -> Room {
-        let wanted = if previous == Room::Plenty {
-            SCARCE_BYTES
-        } else {
-            PLENTY_BYTES
-        };
-        match self.free {
-            free if free < self.reserve / 2 => Room::HalfOfReserve,
-            free if free < self.reserve => Room::OnlyReserve,
-            free if free < self.reserve + wanted => Room::Scarce,
-            _ => Room::Plenty,
-        }
-    }
-}
-
-/// `None` if the file system does not tell. Some report a size of 0.
-fn free_bytes(dir: &Path) -> Option<u64> {
-    FileSystem::of(dir)
-        .ok()
-        .filter(|disk| disk.size > 0)
-        .map(|disk| disk.free)
-}
 
 /// Call this before the store opens, because that writes files.
 pub fn make_room_for_start(wal: &Wal) -> Result<(), mainstay_wal::Error> {
     wal.save_space(free_bytes(wal.dir()).is_some_and(|free| free < SCARCE_BYTES))
 }
 
+/// `None` if the member does not answer.
+pub fn reported_room(leadership: &Leadership, id: u64) -> Option<Room> {
+    if id == leadership.own_id {
+        return Some(leadership.health.room());
+    }
+    let health = leadership
+        .peers
+        .link(id)
+        .contacts()
+        .probe?
+        .health
+        .unwrap_or_default();
+    Some(match (health.refuses_small_writes, health.is_volume_full) {
+        (true, _) => Room::NoneForData,
+        (false, true) => Room::OnlyReserve,
+        (false, false) => Room::Plenty,
+    })
+}
+
+/// The room of the best quorum that answers. Without one, space is not what stops the writes.
+fn room_of_quorum(leadership: &Leadership) -> Room {
+    let voters = leadership.voters();
+    let has_quorum = |limit: &Room| {
+        quorum_of_each(&voters, |id| {
+            id == leadership.own_id
+                || reported_room(leadership, id).is_some_and(|room| room <= *limit)
+        })
+    };
+    [Room::Plenty, Room::OnlyReserve, Room::NoneForData]
+        .into_iter()
+        .find(has_quorum)
+        .unwrap_or(Room::Plenty)
+}
+
 /// Runs until the member stops.
-pub async fn watch(store_dir: PathBuf, state: AppliedState, wal: Wal, health: Arc<Health>) {
+pub async fn watch(store_dir: PathBuf, state: AppliedState, wal: Wal, leadership: Arc<Leadership>) {
+    let mut volume = Volume {
+        store_dir,
+        wal,
+        room: Room::Plenty,
+        smallest_store: u64::MAX,
+        holds_start_space: false,
+    };
     loop {
-        let (dir, store, wal) = (store_dir.clone(), state.store(), wal.clone());
-        let previous = health.room();
-        match Work::Compute
-            .spawn(move || check(&dir, &store, &wal, previous))
-            .await
-        {
-            Ok(room) => *health.room.lock() = room,
+        let store = state.store();
+        match Work::Compute.spawn(move || volume.check(&store)).await {
+            Ok(checked) => volume = checked,
             Err(_) => return,
         }
+        *leadership.health.room.lock() = volume.room;
+        *leadership.health.room_of_others.lock() = room_of_quorum(&leadership);
         sleep(CHECK_INTERVAL).await;
     }
 }
 
-fn check(store_dir: &Path, store: &Store, wal: &Wal, previous: Room) -> Room {
-    let bytes = store.size().files_bytes.unsigned_abs();
-    let unflushed = bytes.saturating_sub(store.table_bytes());
-    let of_store = free_bytes(store_dir).map(|free| Space {
-        free: free.saturating_sub(unflushed),
-        reserve: RESERVE_MIN + bytes.min(MERGE_BYTES_MAX),
-    });
-    let of_log = free_bytes(wal.dir()).map(|free| Space {
-        free,
-        reserve: RESERVE_MIN,
-    });
-    let Some(space) = of_log
-        .into_iter()
-        .chain(of_store)
-        .max_by_key(|space| space.room(previous))
-    else {
-        return previous;
-    };
-    let room = space.room(previous);
-    store.save_space(room != Room::Plenty);
-    if let Err(error) = wal.save_space(room != Room::Plenty) {
-        tracing::warn!(%error, "cannot free the spare segments of the log");
+struct Volume {
+    store_dir: PathBuf,
+    wal: Wal,
+    room: Room,
+    /// In bytes, since only the reserve is left.
+    smallest_store: u64,
+    holds_start_space: bool,
+}
+
+impl Volume {
+    fn check(mut self, store: &Store) -> Volume {
+        let Some(free) = free_bytes(&self.store_dir) else {
+            return self;
+        };
+        if !self.holds_start_space {
+            self.holds_start_space =
+                hold_start_space(&self.store_dir, free).unwrap_or_else(|error| {
+                    tracing::warn!(%error, "cannot reserve the space for the next start");
+                    true
+                });
+        }
+        let bytes = store.size().files_bytes.unsigned_abs();
+        let was_full = self.room >= Room::OnlyReserve;
+        self.smallest_store = if was_full {
+            self.smallest_store.min(bytes)
+        } else {
+            bytes
+        };
+        let of_store = Space {
+            free,
+            unflushed: bytes.saturating_sub(store.table_bytes()),
+            reserve: RESERVE_MIN + bytes.min(mainstay_mvcc::MERGE_BYTES_MAX),
+            added: bytes - self.smallest_store,
+        };
+        let of_log = free_bytes(self.wal.dir()).map_or(Room::Plenty, |free| {
+            let space = Space {
+                free,
+                reserve: RESERVE_MIN,
+                ..Space::default()
+            };
+            // If the log has a volume of its own, a flush is what frees it.
+            space.room(self.room).min(Room::NoneForData)
+        });
+        self.room = of_store.room(self.room).max(of_log);
+        let is_scarce = self.room != Room::Plenty;
+        if let Err(error) = store.save_space(is_scarce.then_some(of_store.after_flush())) {
+            tracing::warn!(%error, "cannot count the garbage of the store");
+        }
+        if let Err(error) = self.wal.save_space(is_scarce) {
+            tracing::warn!(%error, "cannot free the spare segments of the log");
+        }
+        match (was_full, self.room >= Room::OnlyReserve) {
+            (false, true) => tracing::warn!(
+                free_bytes = of_store.after_flush(),
+                reserve_bytes = of_store.reserve,
+                "the volume of this member has little space, so it refuses writes; delete keys and compact, or enlarge the volume"
+            ),
+            (true, false) => tracing::info!("the volume of this member has space for writes again"),
+            _ => {}
+        }
+        self
     }
-    match (previous >= Room::OnlyReserve, room >= Room::OnlyReserve) {
-        (false, true) => tracing::warn!(
-            free_bytes = space.free,
-            reserve_bytes = space.reserve,
-            "the volume of this member has little space, so it refuses writes; delete keys and compact, or enlarge the volume"
-        ),
-        (true, false) => tracing::info!("the volume of this member has space for writes again"),
-        _ => {}
-    }
-    room
 }

@@ -198,6 +198,7 @@ fn open_wal(
         accept_loss: settings.force_new_cluster,
     });
     faults.plant_wal(&mut options);
+    mainstay_raft::release_start_space(&dir.store).context("the reserve of the volume")?;
     let checked = mainstay_raft::check_data(options, &dir.store)?;
     dir.prepare()?;
     let wal = Wal::open_checked(checked).context("raft log")?;

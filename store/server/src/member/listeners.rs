@@ -4,6 +4,7 @@
 mod connection;
 mod handshake;
 mod limits;
+mod linger;
 
 use std::sync::Arc;
 
@@ -17,8 +18,8 @@ use tokio_util::task::TaskTracker;
 
 use crate::settings::{AutoCompaction, ListenUrl, Settings};
 
-pub use connection::ACCEPT_PAUSE;
 use connection::Acceptor;
+pub use connection::{ACCEPT_PAUSE, FIRST_REQUEST_TIME};
 pub use handshake::{ClientStream, OpenTimeouts, Security};
 use limits::ListenerLimits;
 pub use limits::{not_ready_limiter, peer_limiter};
@@ -145,8 +146,21 @@ pub struct ActiveListeners {
     _closes: DropGuard,
 }
 
-/// The open connections of all client listeners.
-pub type Connections = TaskTracker;
+impl Drop for ActiveListeners {
+    fn drop(&mut self) {
+        // They end when they have taken the connections that wait in the kernel.
+        self.accepting.detach_all();
+    }
+}
+
+/// The connections of all client listeners.
+#[derive(Clone, Default)]
+pub struct Connections {
+    /// A listener counts too.
+    pub open: TaskTracker,
+    /// Their clients are reading the last responses.
+    pub lingering: TaskTracker,
+}
 
 /// The listening sockets for clients, metrics and probes, before they accept connections.
 pub struct ClientListeners {
@@ -208,7 +222,8 @@ pub fn serve(
                 closed: closed.clone(),
                 connections: connections.clone(),
             };
-            accepting.spawn(acceptor.accept(socket, context.client_threads.clone()));
+            let accept = acceptor.accept(socket, context.client_threads.clone());
+            accepting.spawn(connections.open.track_future(accept));
         }
     }
     ActiveListeners {

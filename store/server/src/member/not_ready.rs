@@ -12,13 +12,17 @@ use std::time::Duration;
 
 use mainstay_api::{NotReady, RefusalCounters};
 use mainstay_transport::{RemoteAddress, Socket};
-use tokio::task::JoinSet;
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
-use super::listeners::{self, ACCEPT_PAUSE, BoundListener, ClientStream, OpenTimeouts, Security};
+use super::listeners::{
+    self, ACCEPT_PAUSE, BoundListener, ClientStream, FIRST_REQUEST_TIME, OpenTimeouts, Security,
+};
 
 /// A step of the start is slow if it takes longer than this. Probes wait five seconds for a response.
 const SLOW_STEP: Duration = Duration::from_secs(1);
+/// The time that a client has to leave its connection.
+const LEAVE_TIME: Duration = Duration::from_secs(1);
 
 /// Runs one step of the start. The step must not block this thread. If the step is slow, also runs `serve_probes` until
 /// the step ends.
@@ -37,13 +41,14 @@ pub async fn during_step<T>(
     }
 }
 
-/// Serves these listeners. Never returns; dropping the future closes the connections.
+/// Serves these listeners. Never returns; dropping the future sends the clients away.
 pub async fn serve(listeners: &[&BoundListener], state: NotReady) {
     tracing::warn!(reason = state.reason, "not ready");
     let state = Arc::new(state);
     let limiter = listeners::not_ready_limiter();
     let timeouts = OpenTimeouts::new(&RefusalCounters::default());
-    let mut connections = JoinSet::new();
+    let ended = CancellationToken::new();
+    let _ends = ended.clone().drop_guard();
     loop {
         let (socket, from, security) = match accept(listeners).await {
             Ok(accepted) => accepted,
@@ -55,28 +60,35 @@ pub async fn serve(listeners: &[&BoundListener], state: NotReady) {
         };
         let (slot, evicted) = limiter.admit(from);
         let (state, timeouts) = (state.clone(), timeouts.clone());
+        let stop = after(ended.clone(), FIRST_REQUEST_TIME);
+        let too_late = after(ended.clone(), LEAVE_TIME);
         let serving = async move {
             match security.open(socket, from, &timeouts).await {
                 Ok(ClientStream::Plain(socket)) => {
-                    mainstay_api::serve_not_ready(socket, state).await
+                    mainstay_api::serve_not_ready(socket, state, stop).await
                 }
                 Ok(ClientStream::Secure(accepted)) => {
-                    mainstay_api::serve_not_ready(accepted.stream, state).await;
+                    mainstay_api::serve_not_ready(accepted.stream, state, stop).await;
                 }
                 Err(reason) => {
                     tracing::debug!(%from, %reason, "a connection was closed before its first request")
                 }
             }
         };
-        connections.spawn(async move {
+        tokio::spawn(async move {
             let _slot = slot;
             tokio::select! {
                 () = serving => {}
+                () = too_late => {}
                 _ = evicted => {}
             }
         });
-        while connections.try_join_next().is_some() {}
     }
+}
+
+async fn after(event: CancellationToken, delay: Duration) {
+    event.cancelled().await;
+    sleep(delay).await;
 }
 
 /// Accepts the next connection on any of the listeners.

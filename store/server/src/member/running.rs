@@ -259,13 +259,23 @@ impl RunningMember<'_> {
             spans: telemetry.spans(),
             incarnation,
         })?;
-        let connections = Connections::new();
+        let connections = Connections::default();
         let serving = self.serve(&node, listeners, &context, &connections);
-        let outcome = self.run_until_stopped(serving, &node, signals).await;
-        match &outcome {
-            Ok(StopReason::Removed) => {}
-            Ok(_) => stop::finish_work(&context, &connections, signals).await,
-            Err(error) => panics::abort_if_shutdown_hangs(error),
+        let until_finished = async {
+            let reason = self.run_until_stopped(serving, &node, signals).await?;
+            let finished = stop::finish_work(&context, &connections, signals);
+            match reason {
+                StopReason::Removed => tokio::join!(finished, sleep(REMOVAL_SHUTDOWN_DELAY)).0,
+                _ => finished.await,
+            }
+            Ok(reason)
+        };
+        let outcome = tokio::select! {
+            outcome = until_finished => outcome,
+            reason = node.wait_for_failure() => Err(anyhow::Error::msg(reason)),
+        };
+        if let Err(error) = &outcome {
+            panics::abort_if_shutdown_hangs(error);
         }
         stop::close(&context, wal, outcome.is_ok()).await;
         context.stop_scans().await;
@@ -282,8 +292,7 @@ impl RunningMember<'_> {
     ) -> Result<StopReason> {
         tokio::select! {
             ended = serving => ended.map(|()| StopReason::Signal),
-            removed = self.wait_for_removal(node) => removed.map(|()| StopReason::Removed),
-            reason = node.wait_for_failure() => Err(anyhow::Error::msg(reason)),
+            () = node.wait_until_removed() => self.save_removed().map(|()| StopReason::Removed),
             () = wait_for_changed_intent(self.watched_intent, Some(self.identity.cluster)) => Ok(StopReason::IntentChanged),
             signal = signals.recv() => {
                 tracing::info!(signal, "stopping");
@@ -395,15 +404,6 @@ impl RunningMember<'_> {
             ended = clients.run() => ended.context("client listeners"),
             never = limiting => never,
         }
-    }
-
-    /// Returns after this member was removed, has transferred its leadership and has sent its last responses.
-    async fn wait_for_removal(&self, node: &Node) -> Result<()> {
-        node.wait_until_removed().await;
-        self.save_removed()?;
-        node.resign().await;
-        sleep(REMOVAL_SHUTDOWN_DELAY).await;
-        Ok(())
     }
 
     fn save_removed(&self) -> Result<()> {

@@ -35,14 +35,16 @@ pub async fn finish_work(
 async fn wait_for_clients(context: &Context, connections: &Connections) {
     let deadline = context.deadline();
     let mut busy_at = Instant::now();
-    while !connections.is_empty() && busy_at.elapsed() < IDLE_TIME {
+    while !connections.open.is_empty() && busy_at.elapsed() < IDLE_TIME {
         if Instant::now() >= deadline {
             return tracing::warn!(
-                connections = connections.len(),
+                connections = connections.open.len(),
                 "closing connections whose calls have not ended in time"
             );
         }
-        if context.has_open_calls() && context.node.has_leader_soon() {
+        if !connections.lingering.is_empty()
+            || (context.has_open_calls() && context.node.has_leader_soon())
+        {
             busy_at = Instant::now();
         }
         sleep(CHECK_INTERVAL).await;

@@ -154,6 +154,7 @@ fn an_entry_that_is_damaged_while_the_log_is_open_is_never_returned() {
 fn a_salvage_keeps_the_entries_that_continue_the_store() {
     // The second segment has the entries 30 to 59. Without a page, it is missing.
     for (page, in_store, expected) in [
+        (Some(0), None, 0..80),
         (Some(6), None, 0..40),
         (Some(6), Some(9), 10..40),
         (Some(6), Some(40), 0..0),

@@ -1,7 +1,7 @@
 //! The ways out of a damaged log and of a full volume.
 
-use std::fs;
 use std::time::Duration;
+use std::{fs, io};
 
 use anyhow::{Context, Result, ensure};
 use etcd_client::{AlarmAction, AlarmType, Client, DeleteOptions, GetOptions};
@@ -55,9 +55,12 @@ pub async fn damaged_log(options: &Options) -> Result<()> {
     let keys = restart(&mut cluster)
         .await?
         .get("key", Some(GetOptions::new().with_prefix()))
-        .await?
-        .count();
-    ensure!(keys == 12, "{keys} keys are left");
+        .await?;
+    ensure!(keys.count() == 12, "{} keys are left", keys.count());
+    ensure!(
+        keys.header().context("no header")?.revision() > 21,
+        "revisions are used twice"
+    );
     Ok(())
 }
 
@@ -101,5 +104,33 @@ pub async fn full_volume(options: &Options) -> Result<()> {
         })
         .await?;
     }
+    Ok(())
+}
+
+pub async fn filled_by_another_program(options: &Options) -> Result<()> {
+    let mut cluster = Cluster::new(&Plan::new(options.subject(), "subject", 1))?;
+    let disk = Disk::mount(&cluster.dir().join("volume"), 120 << 20)?;
+    cluster.members[0].set_data(&disk.path().join("data"));
+    let mut client = restart(&mut cluster).await?;
+    client.put("key", "value", None).await?;
+    let mut other = fs::File::create(disk.path().join("other"))?;
+    wait_async(
+        "the status shows the full volume",
+        WAIT,
+        sleep,
+        async || {
+            ensure!(io::copy(&mut io::repeat(0), &mut other).is_err());
+            Ok(client.status().await?.errors().concat().contains("volume"))
+        },
+    )
+    .await?;
+    ensure!(io::copy(&mut io::repeat(0), &mut other).is_err());
+    let mut client = restart(&mut cluster).await?;
+    ensure!(client.delete("key", None).await?.deleted() == 1);
+    other.set_len(0)?;
+    wait_async("a put succeeds", WAIT, sleep, async || {
+        Ok(client.put("key", [0; 2000], None).await.is_ok())
+    })
+    .await?;
     Ok(())
 }

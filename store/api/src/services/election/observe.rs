@@ -11,6 +11,7 @@ use prost::Message;
 use tonic::Status;
 
 use crate::context::{Context, Reserved};
+use crate::error::Error;
 use crate::metadata::RequestMetadata;
 use crate::services::auth_monitor::AuthMonitor;
 use crate::services::contest::{self, with_code_unknown};
@@ -30,7 +31,11 @@ pub async fn observe<B: IncomingBody>(
     let leaders = follow(context.clone(), metadata.clone(), prefix.clone());
     let first_key = contest::first_key_request(&prefix);
     let leaders = auth_monitor.guard(move |check| check.range(&first_key), Box::pin(leaders));
-    let leaders = leaders.map(|leader| leader.map_err(with_code_unknown));
+    let member = context.clone();
+    let leaders = leaders.map(move |leader| match leader {
+        Err(_) if member.has_stop_begun() => Err(Error::Stopped.into()),
+        other => other.map_err(with_code_unknown),
+    });
     Ok(leader::guard(context, metadata, Box::pin(leaders)))
 }
 

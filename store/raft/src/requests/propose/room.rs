@@ -6,7 +6,7 @@ use mainstay_proto::entry::command::Body;
 use super::{ProposeError, Proposer};
 use crate::health::Room;
 use crate::leadership::quorum_of_each;
-use crate::peer::links::Contacts;
+use crate::storage::volume::reported_room;
 
 /// Enough for a lock, and for the key that kube-apiserver puts before each compaction.
 const SMALL_BYTES: usize = 1 << 10;
@@ -16,28 +16,19 @@ impl Proposer {
         let is_large = body.encoded_len() > SMALL_BYTES;
         let adds_data =
             cost(body) > 0 || (is_large && matches!(body, Body::Replay(_) | Body::StoreChange(_)));
-        let is_full = self.health.room()
-            >= if is_large {
-                Room::OnlyReserve
-            } else {
-                Room::HalfOfReserve
-            };
-        if !adds_data || !(is_full || is_large) {
+        let limit = if is_large {
+            Room::OnlyReserve
+        } else {
+            Room::NoneForData
+        };
+        // The others must store what this member accepts.
+        if !adds_data || self.health.room().max(*self.health.room_of_others.lock()) < limit {
             return Ok(());
         }
-        let is_reported_full = |contacts: Contacts| Some(contacts.probe?.health?.is_volume_full);
-        if !is_full {
-            // The others must store what this member accepts.
-            let quorum_may_have_room = self
-                .leadership
-                .is_quorum(|other| is_reported_full(other) != Some(true));
-            return quorum_may_have_room
-                .then_some(())
-                .ok_or(ApplyError::NoSpace.into());
-        }
-        let has_room = |id: u64| is_reported_full(self.peers.link(id).contacts()) == Some(false);
+        let has_room =
+            |id: u64| reported_room(&self.leadership, id).is_some_and(|room| room < limit);
         Err(match quorum_of_each(&self.leadership.voters(), has_room) {
-            true => ProposeError::OwnVolumeFull,
+            true => ProposeError::TryAnotherMember,
             false => ApplyError::NoSpace.into(),
         })
     }

@@ -190,3 +190,26 @@ fn a_log_with_a_newer_command_is_refused_unless_it_was_truncated() {
     wait(|done| data.open_log().append(vec![command(2, 1)], done));
     assert_eq!(data.results(), ["starts"; 2]);
 }
+
+#[test]
+fn after_a_forced_loss_only_force_starts_until_the_member_is_alone() {
+    let losses: [fn(&Path); 3] = [
+        |segment| fs::remove_file(segment).unwrap(),
+        |segment| fs::write(segment, "").unwrap(),
+        |segment| fs::write(segment, &fs::read(segment).unwrap()[..9 * 4096]).unwrap(),
+    ];
+    for lose in losses {
+        let data = Data::new().with_log(&[1; 9], None).with_store(applied(5));
+        drop(Wal::open(data.options(false)).unwrap());
+        lose(&data.path("wal/0000000000000001.wal"));
+        let forced = check_data(data.options(true), &data.path("store")).unwrap();
+        wait(|done| {
+            Wal::open_checked(forced)
+                .unwrap()
+                .save_vote(Default::default(), done)
+        });
+        assert_eq!(data.results(), ["lost", "starts"]);
+        loss::finish(&data.path("store")).unwrap();
+        assert_eq!(data.results(), ["starts"; 2]);
+    }
+}

@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use mainstay_apply::CommittedEntry;
 use mainstay_mvcc::{Options, POINTER_FILE};
-use mainstay_raft::{describe, identity};
+use mainstay_raft::{DataError, describe, identity};
 use mainstay_snapshot::{Cancel, export, export_without_version, origin, trailer};
 use mainstay_wal::{MarkOptions, Wal};
 
@@ -63,7 +63,14 @@ impl Stopped {
         let mut log_options = mainstay_wal::Options::new(log_copy);
         (log_options.sync, log_options.zero_next_segment) = (false, false);
         log_options.mark = copy_mark(&member, scratch.path())?;
-        let wal = Wal::open(log_options).with_context(|| copy_of(&log_dir))?;
+        let opened = Wal::open(log_options.clone()).map_err(|error| {
+            // The check of a start also tells how much of a damaged log can be kept.
+            match mainstay_raft::check_data(log_options, &store_copy) {
+                Err(DataError::Lost(what, _)) => anyhow::Error::msg(what),
+                _ => error.into(),
+            }
+        });
+        let wal = opened.with_context(|| copy_of(&log_dir))?;
         let opened = replay::open(&Options::new(store_copy));
         let (store, mut applier) = opened.with_context(|| copy_of(&member.join(STORE)))?;
 

@@ -11,17 +11,23 @@ use mainstay_transport::{
 };
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::oneshot;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::Connections;
 use super::handshake::{ClientStream, OpenError, OpenTimeouts, Security};
+use super::linger::Linger;
 
 /// Pause after a failed accept. The usual cause is a lack of file descriptors.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// When a connection limit closes an active connection, its current requests get this much time to finish.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// At a stop, a listener still takes this many connections that the kernel has made.
+const LATE_CONNECTIONS_MAX: u32 = 128;
+/// hyper drops a connection that is told to stop before it has read a request.
+pub const FIRST_REQUEST_TIME: Duration = Duration::from_millis(100);
 
 /// Accepts the connections of one listener and serves them.
 #[derive(Clone)]
@@ -37,16 +43,23 @@ pub struct Acceptor {
 
 impl Acceptor {
     pub async fn accept(self, listener: ListenSocket, threads: ConnectionSpawner) {
-        loop {
-            let accepted = listener.accept().await;
+        let mut late_connections = 0;
+        while late_connections < LATE_CONNECTIONS_MAX {
+            let accepted = tokio::select! {
+                biased;
+                accepted = listener.accept() => accepted,
+                () = self.closed.cancelled() => return,
+            };
+            late_connections += u32::from(self.closed.is_cancelled());
             match accepted.and_then(|(socket, from)| Ok((socket.detach()?, from))) {
                 Ok((socket, from)) => {
                     let (slot, eviction) = self.limiter.admit(from);
                     let connection = self.clone().run(socket, from, slot, eviction);
                     threads
-                        .spawn(self.connections.track_future(connection))
+                        .spawn(self.connections.open.track_future(connection))
                         .await;
                 }
+                Err(_) if self.closed.is_cancelled() => return,
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection");
                     sleep(ACCEPT_PAUSE).await;
@@ -129,11 +142,17 @@ impl Acceptor {
             Listener::Client { protocols, .. } => Listener::Client { secure, protocols },
             Listener::Metrics => Listener::Metrics,
         };
+        let stream = Linger::new(
+            stream,
+            self.closed.clone(),
+            self.connections.lingering.clone(),
+        );
+        let opened = Instant::now();
         let stop = async move {
             // A token of its own, so that the connections share no lock.
             let closed = self.closed.child_token().cancelled_owned();
             tokio::select! {
-                () = closed => {}
+                () = closed => sleep_until(opened + FIRST_REQUEST_TIME).await,
                 _ = close_requested => {}
             }
         };

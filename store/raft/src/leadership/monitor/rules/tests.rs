@@ -31,7 +31,7 @@ fn other(id: u64, voter: Voter, now: Instant) -> Other {
     let health = peer::Health {
         delay_millis: if let Fine(delay) = voter { delay } else { 0 },
         has_quorum: !matches!(voter, Isolated),
-        election_timeout_millis: 0,
+        ..peer::Health::default()
     };
     let probe = AnsweredProbe {
         sent_at: now - round_trip,
@@ -43,6 +43,7 @@ fn other(id: u64, voter: Voter, now: Instant) -> Other {
         id,
         contacts: Contacts {
             ack: None,
+            protocol: None,
             durable_index: 0,
             election_timeout: None,
             stalled_since: None,
