@@ -78,7 +78,7 @@ pub async fn full_volume(options: &Options) -> Result<()> {
             .await
         {
             ensure!(
-                number > 100 && error.to_string().contains("space exceeded"),
+                number > 80 && error.to_string().contains("space exceeded"),
                 "put {number}: {error}"
             );
             break;

@@ -166,8 +166,13 @@ impl<'a> Listing<'a> {
     }
 
     pub async fn delete(&mut self, name: &str) -> Result<(), Error> {
-        if let Some(store) = self.get(name) {
-            if moves_away(store) {
+        if self.get(name).is_some() {
+            // The shared list may be older than the move.
+            let stores = self.session.client.stores().list().await?;
+            if stores
+                .iter()
+                .any(|store| store.settings.name == name && moves_away(store))
+            {
                 return Err(Error::StoreMoves);
             }
             let read_at = self.list.read_at.take();
