@@ -149,11 +149,7 @@ impl Handler {
             }
             MessageKind::LeaseRenew => {
                 let message = peer::LeaseRenewRequest::decode(payload)?;
-                Ok(self
-                    .leases
-                    .renew(message.store, message.id)
-                    .await
-                    .encode_to_vec())
+                Ok(self.leases.renew(&message).await.encode_to_vec())
             }
             MessageKind::LeaseTtl => {
                 let message = peer::LeaseTtlRequest::decode(payload)?;

@@ -208,14 +208,14 @@ impl Node {
         self.0.transfer.move_to(target).await
     }
 
-    /// Renews a lease. Returns its new time to live in seconds; 0 if the lease does not exist.
+    /// Renews leases with one round of the quorum. Returns the new time to live of each in seconds; 0 if it does not exist.
     pub async fn lease_renew(
         &self,
         store: u64,
-        id: i64,
+        ids: &[i64],
         deadline: Instant,
-    ) -> Result<i64, LeaseError> {
-        self.0.lease_calls.renew(store, id, deadline).await
+    ) -> Result<Vec<i64>, LeaseError> {
+        self.0.lease_calls.renew(store, ids, deadline).await
     }
 
     /// Returns the remaining and the granted time to live of a lease, in seconds. The remaining time is -1

@@ -35,7 +35,10 @@ pub async fn call(node: Node, state: AppliedState, request: Request, limit: Dura
     let result = match request {
         Request::Range(range) => read(&node, &state, range.key, deadline).await,
         Request::LeaseKeepAlive { id } => {
-            let ttl = node.lease_renew(DEFAULT_STORE, id, deadline).await;
+            let ttl = node
+                .lease_renew(DEFAULT_STORE, &[id], deadline)
+                .await
+                .map(|ttls| ttls[0]);
             let revision = state.store().revision();
             ttl.map(|ttl| (revision, Body::LeaseKeepAlive { ttl }))
                 .map_err(unknown)

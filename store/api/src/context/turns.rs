@@ -241,12 +241,12 @@ impl Context {
         }
     }
 
-    /// Waits until the store may send a renewal to the leader.
-    pub async fn wait_to_renew(&self) -> Option<Permit> {
+    /// Waits until the store may send so many renewals to the leader.
+    pub async fn wait_to_renew(&self, count: usize) -> Option<Permit> {
         let (share, rate) = (self.share.as_ref()?, || self.work_per_second());
         share
             .renewal_work
-            .ticket(STORE_RENEWAL_WORK, rate())
+            .ticket(count * STORE_RENEWAL_WORK, rate())
             .wait(rate)
             .await;
         self.wait_for_lease_call(false).await

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt;
-use futures::future::{join, join_all};
+use futures::future::join;
+use futures::stream::TryReadyChunksError;
+use futures::{StreamExt, TryStreamExt};
 use mainstay_apply::{Outcome, PermissionCheck};
 use mainstay_auth::Access;
 use mainstay_mvcc::work::KEY_MEMORY;
@@ -19,13 +20,13 @@ use mainstay_proto::etcdserverpb::{
 };
 use mainstay_raft::LeaseError;
 use prost::Message;
+use tokio::task::coop::unconstrained;
 use tokio::time::sleep;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::{kv::wrong_outcome, leader};
 use crate::context::{Context, Payer, Permit, Reserved};
 use crate::error::Error;
-use crate::limits::STORE_LEASE_CALLS;
 use crate::metadata::RequestMetadata;
 use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
 use crate::{header, spans};
@@ -33,7 +34,7 @@ use crate::{header, spans};
 /// The memory and the work for one lease of a list.
 const LISTED_LEASE_BYTES: usize = 64;
 /// A renewal waits for a quorum, so those of one stream must not wait in turn.
-const RENEWALS_AT_ONCE: usize = 512;
+const RENEWALS_AT_ONCE: usize = 1024;
 /// If a stream ends before `KeepAliveOnce` of etcd's client has sent, that fails with `EOF`, and tries no other endpoint.
 pub const FIRST_MESSAGE_TIME: Duration = Duration::from_millis(200);
 
@@ -114,16 +115,26 @@ pub async fn keep_alive<B: IncomingBody>(
             yield request.id;
         }
     };
-    let at_once = match context.tenant.is_default() {
-        true => RENEWALS_AT_ONCE,
-        false => STORE_LEASE_CALLS,
-    };
     let responses = async_stream::try_stream! {
-        for await ids in requests.ready_chunks(at_once) {
-            let renewals = ids.into_iter().map(|id: Result<i64, Status>| async { renew(&stream_context, &stream_metadata, id?).await });
-            for response in join_all(renewals).await {
-                yield Bytes::from(response?.encode_to_vec());
+        let mut groups = pin!(requests.try_ready_chunks(RENEWALS_AT_ONCE));
+        // Otherwise tokio's budget would end a group after 128 steps.
+        while let Some(group) = unconstrained(groups.next()).await {
+            let (mut ids, end): (Vec<i64>, Result<(), Status>) = match group {
+                Ok(ids) => (ids, Ok(())),
+                Err(TryReadyChunksError(ids, status)) => (ids, Err(status)),
+            };
+            ids.shrink_to_fit();
+            let mut parts = ids.chunks(RENEWALS_AT_ONCE);
+            while let Some(part) = parts.next() {
+                match renew(&stream_context, &stream_metadata, part).await {
+                    // The leases before the forbidden one get their answers.
+                    Err(status) if part.len() > 1 && status.code() == Code::PermissionDenied => parts = ids.chunks(1),
+                    renewed => for response in renewed? {
+                        yield Bytes::from(response.encode_to_vec());
+                    },
+                }
             }
+            end?;
         }
     };
     Ok(leader::guard(context, metadata, Box::pin(responses)))
@@ -132,26 +143,33 @@ pub async fn keep_alive<B: IncomingBody>(
 async fn renew(
     context: &Context,
     metadata: &RequestMetadata,
-    id: i64,
-) -> Result<LeaseKeepAliveResponse, Status> {
-    let _turn = context.wait_to_renew().await;
+    ids: &[i64],
+) -> Result<impl Iterator<Item = LeaseKeepAliveResponse>, Status> {
+    let _turn = context.wait_to_renew(ids.len()).await;
     context.ensure_not_standby()?;
-    let permit = permit_keys_of_leases(context, metadata, Access::Write, vec![id]).await?;
+    let permit = permit_keys_of_leases(context, metadata, Access::Write, ids.to_vec()).await?;
     context.ensure_auth_unchanged(permit)?;
     // As in etcd, read the revision before the renewal. The keys of the lease can change in the
     // meantime, and a client that continues from this revision must not miss these changes.
     let header = context.header();
-    let _span = metadata.start_span("lease_renew", || spans::lease(id));
-    let ttl = context
+    let _spans = Vec::from_iter(
+        ids.iter()
+            .filter_map(|id| metadata.start_span("lease_renew", || spans::lease(*id))),
+    );
+    let ttls = context
         .node
-        .lease_renew(context.tenant.id, id, context.deadline())
+        .lease_renew(context.tenant.id, ids, context.deadline())
         .await
         .map_err(Error::from)?;
-    Ok(LeaseKeepAliveResponse {
-        header: Some(header),
-        id,
-        ttl,
-    })
+    Ok(ids
+        .iter()
+        .copied()
+        .zip(ttls)
+        .map(move |(id, ttl)| LeaseKeepAliveResponse {
+            header: Some(header),
+            id,
+            ttl,
+        }))
 }
 
 /// Returns the remaining time of a lease, or -1 if it does not exist.

@@ -48,22 +48,36 @@ pub struct LeaseCalls {
 }
 
 impl LeaseCalls {
-    /// Renews a lease. Returns its new time to live in seconds; 0 if it does not exist.
-    pub async fn renew(&self, store: u64, id: i64, deadline: Instant) -> Result<i64, LeaseError> {
-        loop {
-            let local = self.local.renew(store, id).await;
+    /// See [`crate::Node::lease_renew`].
+    pub async fn renew(
+        &self,
+        store: u64,
+        ids: &[i64],
+        deadline: Instant,
+    ) -> Result<Vec<i64>, LeaseError> {
+        let mut ttls = Vec::with_capacity(ids.len());
+        while let Some([id, more_ids @ ..]) = ids.get(ttls.len()..) {
+            let request = peer::LeaseRenewRequest {
+                id: *id,
+                store,
+                more_ids: more_ids.to_vec(),
+            };
+            let local = self.local.renew(&request).await;
             let response = if local.leading {
                 local
             } else {
-                let request = peer::LeaseRenewRequest { id, store };
                 self.ask_leader(MessageKind::LeaseRenew, request).await
             };
             match response {
-                response if response.leading && response.ttl >= 0 => return Ok(response.ttl),
+                response if response.leading && response.ttl >= 0 => {
+                    ttls.push(response.ttl);
+                    ttls.extend(response.more_ttls.into_iter().take_while(|ttl| *ttl >= 0));
+                }
                 _ if Instant::now() >= deadline => return Err(LeaseError::NoLeader),
                 _ => sleep(RETRY_PAUSE).await,
             }
         }
+        Ok(ttls)
     }
 
     /// Returns the remaining seconds (-1 if there is no such lease) and the granted seconds.

@@ -34,20 +34,17 @@ pub struct LocalLeases {
 }
 
 impl LocalLeases {
-    /// Renews a lease. Returns its new time to live in seconds; 0 if it does not exist, -1 if it
-    /// has expired and is about to be revoked.
-    pub async fn renew(&self, store: u64, id: i64) -> peer::LeaseRenewResponse {
-        // The lease must not expire while its renewal waits for the quorum.
-        let unconfirmed = self.renew_now(store, id);
-        if !unconfirmed.leading
-            || (unconfirmed.ttl > 0 && PlantedFault::RenewWithoutQuorum.is_planted())
-        {
-            return unconfirmed;
-        }
-        match self.confirm().await {
-            true => self.renew_now(store, id),
-            false => peer::LeaseRenewResponse::default(),
-        }
+    /// A time to live is 0 if the lease does not exist, and -1 if it has expired and is about to be revoked.
+    pub async fn renew(&self, request: &peer::LeaseRenewRequest) -> peer::LeaseRenewResponse {
+        // A lease must not expire while its renewal waits for the quorum.
+        let response = match self.renew_now(request) {
+            Some(early) if early.ttl > 0 && PlantedFault::RenewWithoutQuorum.is_planted() => {
+                Some(early)
+            }
+            Some(_) if self.confirm().await => self.renew_now(request),
+            _ => None,
+        };
+        response.unwrap_or_default()
     }
 
     /// Whether a renewal would probably succeed. A healthy leader knows that without a further round.
@@ -121,24 +118,28 @@ impl LocalLeases {
         Some(self.applied_state.tenants().get(store)?.leases.clone())
     }
 
-    fn renew_now(&self, store: u64, id: i64) -> peer::LeaseRenewResponse {
-        if !self.can_answer() {
-            return peer::LeaseRenewResponse::default();
-        }
-        let tenant = self.applied_state.tenants().get(store).cloned();
+    fn renew_now(&self, request: &peer::LeaseRenewRequest) -> Option<peer::LeaseRenewResponse> {
+        self.answering_term()?;
+        let tenant = self.applied_state.tenants().get(request.store).cloned();
         // The member that asks ends the stream when it has applied the same.
         if tenant.as_ref().is_some_and(|tenant| tenant.is_standby()) {
-            return peer::LeaseRenewResponse::default();
+            return None;
         }
-        let renewal = tenant.map(|tenant| tenant.leases.timers().renew(id));
-        let ttl = match renewal.unwrap_or(Renewal::Unknown) {
-            Renewal::Renewed(ttl) => ttl,
-            Renewal::Unknown => 0,
+        let renew = |id: &i64| match tenant
+            .as_ref()
+            .map(|tenant| tenant.leases.timers().renew(*id))
+        {
+            Some(Renewal::Renewed(ttl)) => Some(ttl),
+            Some(Renewal::Unknown) | None => Some(0),
             // Expired but not revoked yet: the caller waits for the revocation, as in etcd.
-            Renewal::Expired => -1,
-            Renewal::NotLeader => return peer::LeaseRenewResponse::default(),
+            Some(Renewal::Expired) => Some(-1),
+            Some(Renewal::NotLeader) => None,
         };
-        peer::LeaseRenewResponse { leading: true, ttl }
+        Some(peer::LeaseRenewResponse {
+            leading: true,
+            ttl: renew(&request.id)?,
+            more_ttls: request.more_ids.iter().map_while(renew).collect(),
+        })
     }
 
     /// Returns false on a timeout.
