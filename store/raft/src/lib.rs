@@ -74,6 +74,7 @@ pub use requests::propose::{ProposeError, WAITING_REQUESTS_MAX};
 pub use requests::read_index::ReadError;
 pub use start::bootstrap::BootstrapError;
 pub use start::join::{JoinError, join};
+pub use start::stored_data::loss::is_unfinished as is_being_forced;
 pub use start::stored_data::{DataError, check_data};
 pub use start::{Parts, Settings, StartError, start};
 pub use storage::log_compaction::Limits as LogCompactionLimits;

@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::bootstrap::{Bootstrap, BootstrapError, BootstrapState};
 use self::consensus::Consensus;
+use self::stored_data::loss;
 use crate::handler::listen::{PeerListener, accept, accept_simulated};
 use crate::handler::serve::PeerServer;
 use crate::handler::spares::keep_spares;
@@ -131,16 +132,21 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
         raised.map_err(StartError::Log)?;
     }
     // Without data, `--force-new-cluster` has no effect and the member starts normally, as in etcd.
-    if settings.force_new_cluster && has_data {
-        let result = force_new::remove_other_members(&parts.wal, applied, identity.member).await;
-        result.map_err(StartError::ForceNew)?;
-        if stored_data::loss::is_unfinished(&settings.store.dir) {
-            let raised = force_new::raise_revisions(&parts.wal, &parts.applied_state).await;
-            raised
-                .and_then(|()| stored_data::loss::finish(&settings.store.dir))
-                .map_err(StartError::ForceNew)?;
-        }
+    let is_forced = settings.force_new_cluster && has_data;
+    let has_lost_entries = is_forced && loss::is_unfinished(&settings.store.dir);
+    if is_forced {
+        let force = async {
+            force_new::ensure_nobody_has_more(&parts.wal, applied, &settings, &parts.dialler)
+                .await?;
+            force_new::remove_other_members(&parts.wal, applied, identity.member).await?;
+            if has_lost_entries {
+                force_new::raise_revisions(&parts.wal, &parts.applied_state).await?;
+            }
+            Ok(())
+        };
+        force.await.map_err(StartError::ForceNew)?;
     }
+    let log_end = parts.wal.state().last.map_or(0, |last| last.index);
     let listeners = std::mem::take(&mut parts.peer_listeners);
     let observer = parts.observer.clone();
     let simulated_network = parts.dialler.simulated.clone();
@@ -170,6 +176,7 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
             observer,
         ),
         last_caller: Default::default(),
+        alone_since: force_new::alone_since(&consensus.raft, identity.member).await,
         stop: stop.clone(),
     });
     consensus.spawn(&settings, &tasks);
@@ -207,5 +214,12 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
         let elect = consensus.raft.trigger().elect(false).await;
         elect.map_err(|error| StartError::Raft(error.to_string()))?;
     }
-    Ok(consensus.into_node(&settings, tasks, stop))
+    let node = consensus.into_node(&settings, tasks, stop);
+    if has_lost_entries {
+        let flushed = force_new::flush_when_applied(&node, log_end).await;
+        flushed
+            .and_then(|()| loss::finish(&settings.store.dir))
+            .map_err(StartError::ForceNew)?;
+    }
+    Ok(node)
 }

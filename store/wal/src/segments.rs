@@ -18,6 +18,8 @@ use crate::{Error, Options};
 const FIRST_SEGMENT_BYTES: u64 = 1 << 20;
 /// While the log saves space.
 const SMALL_SEGMENT_BYTES: u64 = 4 << 20;
+/// If no larger one fits on the volume.
+const SMALLEST_SEGMENT_BYTES: u64 = 256 << 10;
 const CREATE: &str = "create";
 const ALLOCATE: &str = "allocate";
 
@@ -182,12 +184,18 @@ impl Segments {
         if fits && (self.at_start() || !has_wrong_size) {
             return Ok(());
         }
-        match self.roll(FIRST_BATCH + bytes_at_start as u64) {
+        let needed = (FIRST_BATCH + bytes_at_start as u64).next_multiple_of(PAGE as u64);
+        let wanted = self.wanted_capacity();
+        let smallest = needed.max(SMALLEST_SEGMENT_BYTES);
+        match self.roll(needed.max(wanted)) {
             // The log is unchanged.
             Err(Error::NoSpace {
                 op: CREATE | ALLOCATE,
                 ..
-            }) if fits => Ok(()),
+            }) if fits || smallest < wanted => match fits {
+                true => Ok(()),
+                false => self.roll(smallest),
+            },
             result => result,
         }
     }
@@ -199,15 +207,12 @@ impl Segments {
         }
     }
 
-    /// Syncs the active segment, then starts a new one of at least `bytes_needed`. The new header records where
+    /// Syncs the active segment, then starts a new one. The new header records where
     /// the previous segment ends.
-    fn roll(&mut self, bytes_needed: u64) -> Result<(), Error> {
+    fn roll(&mut self, capacity: u64) -> Result<(), Error> {
         if self.durable_offset < self.end {
             self.sync()?;
         }
-        let capacity = self
-            .wanted_capacity()
-            .max(bytes_needed.next_multiple_of(PAGE as u64));
         let spare = if capacity == self.options.segment_bytes {
             self.spares.take()
         } else {

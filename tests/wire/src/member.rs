@@ -6,6 +6,7 @@ mod discovery;
 mod disks;
 mod intent;
 mod records;
+mod renewals;
 mod scenario;
 mod settings;
 mod steps;
@@ -38,6 +39,10 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
         compared_case("joining without being added", 1, steps::not_added),
         compared_case("member moves to another address", 3, steps::address),
         compared_case("last member forms a new cluster", 3, steps::survivor),
+        case(
+            "renewals of one stream share their rounds",
+            renewals::share_rounds,
+        ),
         case("stopping: open calls are answered", stopping::open_calls),
         case(
             "stopping: streams and waiting locks move on",
@@ -46,6 +51,10 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
         case(
             "disks: a forced start keeps the log up to its damage",
             disks::damaged_log,
+        ),
+        case(
+            "disks: a forced start yields to members with more data, and uses no revision twice",
+            disks::forced_after_loss,
         ),
         case(
             "disks: a delete and a compaction end a full volume",

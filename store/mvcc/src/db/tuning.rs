@@ -41,6 +41,8 @@ pub(super) fn rocks_options(options: &Options) -> Result<RocksOptions, Error> {
     rocks.set_max_background_jobs(i32::try_from(options.background_threads).unwrap_or(i32::MAX));
     rocks.set_disable_auto_compactions(options.manual_background);
     rocks.set_max_open_files(options.open_files_max.into());
+    // The default of 4 MiB would take the last free space of a full volume, and so fail the start.
+    rocks.set_manifest_preallocation_size(64 << 10);
     rocks.set_allow_concurrent_memtable_write(false);
     rocks.set_enable_write_thread_adaptive_yield(false);
     rocks.set_target_file_size_base(TABLE_BYTES);

@@ -42,6 +42,9 @@ pub struct PeerServer {
     pub snapshots: Arc<receive::Receiver>,
     /// Who has last connected, also from another cluster.
     pub last_caller: Mutex<Option<LastCaller>>,
+    /// The entry that makes this member the only voter. If it was forced, the old cluster may have another entry with its id, and
+    /// would append to it. So no peer is heard until it is applied.
+    pub alone_since: Option<u64>,
     pub stop: CancellationToken,
 }
 
@@ -111,6 +114,16 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
             return;
         }
     };
+    if let Some(index) = server.alone_since
+        && timeout(
+            PREAMBLE_TIMEOUT,
+            server.handler.applied_state.wait_applied(index),
+        )
+        .await
+        .is_err()
+    {
+        return;
+    }
     let was_removed = |from| server.handler.applied_state.is_removed(from);
     let is_removed = preamble.cluster == server.cluster && was_removed(preamble.from);
     let response = Preamble {

@@ -6,21 +6,31 @@
 //! log. Applying the new entry permanently removes the other members.
 
 use std::io;
+use std::time::Duration;
 
+use futures::future::join_all;
 use mainstay_apply::{AppliedPosition, AppliedState};
 use mainstay_auth::Caller;
 use mainstay_proto::entry::{RaiseRevisions, StoreChange, command::Body, store_change::Change};
 use mainstay_proto::peer;
+use mainstay_threads::Work;
 use mainstay_wal::{Entry, EntryId, Wal};
 use prost::Message;
 use tokio::sync::oneshot;
+use tokio::time::timeout;
 
 use crate::codec::{KIND_COMMAND, KIND_MEMBERSHIP};
+use crate::membership::own_urls::DEFAULT_URL;
+use crate::node::Node;
+use crate::peer::handshake::{Dialler, fetch_members};
+use crate::start::Settings;
+use crate::storage::state_machine::{Raft, read_state};
 
 /// Bytes of log entries to read at a time.
 const READ_BYTES_MAX: usize = 4 << 20;
 /// More revisions than a log can have.
 const RAISE: i64 = 1_000_000_000;
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Appends a membership with only the member `own_id` and returns once it is on disk. Does nothing if
 /// the member is already alone.
@@ -29,19 +39,14 @@ pub async fn remove_other_members(
     applied: &AppliedPosition,
     own_id: u64,
 ) -> io::Result<()> {
-    let state = wal.state();
-    let last_applied = applied.log.map(|log| EntryId {
-        term: log.term,
-        index: log.index,
-    });
-    let by_index = |id: &EntryId| id.index;
-    let candidates = [state.last, state.purged, last_applied];
-    let Some(last) = candidates.into_iter().flatten().max_by_key(by_index) else {
-        return Err(io::Error::other("there is no data to start a cluster with"));
-    };
+    let last = last_entry(wal, applied)?;
     // A store from a backup or a snapshot has no log. The log then starts after the last entry that
     // the store contains.
-    if state.last.is_none_or(|entry| entry.index < last.index) {
+    if wal
+        .state()
+        .last
+        .is_none_or(|entry| entry.index < last.index)
+    {
         wait_until_durable(|done| wal.purge(last, done)).await?;
     }
     let membership = last_membership(wal, applied, last.index)?;
@@ -104,6 +109,81 @@ pub async fn raise_revisions(wal: &Wal, state: &AppliedState) -> io::Result<()> 
         "raising the revision by {RAISE} and compacting there, because writes may be lost"
     );
     wait_until_durable(|done| wal.append(vec![entry], done)).await
+}
+
+/// The next raise begins at the revision of the flushed store.
+pub async fn flush_when_applied(node: &Node, index: u64) -> io::Result<()> {
+    let state = &node.0.applied_state;
+    tokio::select! {
+        () = state.wait_applied(index) => {}
+        failure = node.wait_for_failure() => return Err(io::Error::other(failure)),
+    }
+    let store = state.store();
+    let flushed = Work::Write.spawn(move || store.flush()).await;
+    flushed.map_err(io::Error::other)?.map_err(io::Error::other)
+}
+
+/// Refuses to remove a running member with a later log. A copy at another address removes nobody, because nobody connects to it.
+pub async fn ensure_nobody_has_more(
+    wal: &Wal,
+    applied: &AppliedPosition,
+    settings: &Settings,
+    dialler: &Dialler,
+) -> io::Result<()> {
+    let last = last_entry(wal, applied)?;
+    let nodes = last_membership(wal, applied, last.index)?.nodes;
+    let own = settings.identity;
+    let is_listed =
+        |url: &String| url == DEFAULT_URL || nodes.iter().any(|node| node.peer_urls.contains(url));
+    if !settings.advertised_urls.iter().any(is_listed) {
+        return Ok(());
+    }
+    let urls = nodes
+        .iter()
+        .filter(|node| node.id != own.member)
+        .flat_map(|node| &node.peer_urls);
+    let answers = urls.map(|url| async move {
+        let answer = timeout(ANSWER_TIMEOUT, fetch_members(dialler, url))
+            .await
+            .ok()?
+            .ok()?;
+        let end = answer
+            .last_log
+            .map_or((last.term, answer.applied_index), |end| {
+                (end.term, end.index)
+            });
+        (answer.cluster == own.cluster && end > (last.term, last.index)).then_some(url)
+    });
+    match join_all(answers).await.into_iter().flatten().next() {
+        None => Ok(()),
+        Some(url) => Err(io::Error::other(format!(
+            "the member at {url} runs, and has entries that this one lacks. If there is a quorum, start this member without the flag, or replace it. \
+             Otherwise stop all members, and force the one with the longest log"
+        ))),
+    }
+}
+
+/// The index of the newest membership, if `own_id` is its only voter.
+pub async fn alone_since(raft: &Raft, own_id: u64) -> Option<u64> {
+    let index = read_state(raft, move |state| {
+        let membership = state.membership_state.effective();
+        let is_alone = membership.voter_ids().eq([own_id]);
+        membership.log_id().filter(|_| is_alone).map(|id| id.index)
+    });
+    index.await?
+}
+
+fn last_entry(wal: &Wal, applied: &AppliedPosition) -> io::Result<EntryId> {
+    let state = wal.state();
+    let last_applied = applied.log.map(|log| EntryId {
+        term: log.term,
+        index: log.index,
+    });
+    let last = [state.last, state.purged, last_applied]
+        .into_iter()
+        .flatten()
+        .max_by_key(|id| id.index);
+    last.ok_or_else(|| io::Error::other("there is no data to start a cluster with"))
 }
 
 /// The last membership in the log, or else the applied one.

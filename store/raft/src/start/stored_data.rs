@@ -47,7 +47,11 @@ const RESTORE: &str = "restore a backup; `mainstay inspect` shows what is left";
 /// continue with a store whose log is missing or older, and a damaged log is replaced.
 pub fn check_data(log: mainstay_wal::Options, store: &Path) -> Result<CheckedLog, DataError> {
     let accept_loss = log.mark.as_ref().is_some_and(|mark| mark.accept_loss);
-    let has_mark = log.mark.as_ref().is_some_and(|mark| mark.path.exists());
+    let mark = log
+        .mark
+        .as_ref()
+        .map(|mark| mark.path.clone())
+        .filter(|path| path.exists());
     let log_dir = log.dir.clone();
     let checked_store = mainstay_mvcc::check(store).map_err(|error| store_error(store, error))?;
     let blob = checked_store
@@ -80,7 +84,8 @@ pub fn check_data(log: mainstay_wal::Options, store: &Path) -> Result<CheckedLog
     let has_applied_without_vote = applied.log.is_some() && !log.has_vote();
     let lacks_log = (has_store_without_log || has_applied_without_vote) && !is_restored(&applied);
     let has_entries = applied.log.is_some() || log.last().is_some();
-    let has_lost_log = lacks_log || has_mark && !log.exists();
+    let mark_without_log = mark.filter(|_| !log.exists());
+    let has_lost_log = lacks_log || mark_without_log.is_some();
     if accept_loss && !has_entries && has_lost_log {
         let what = format!("neither the log in {log_dir} nor the store in {store} has an entry");
         return Err(DataError::Lost(what, RESTORE));
@@ -93,6 +98,11 @@ pub fn check_data(log: mainstay_wal::Options, store: &Path) -> Result<CheckedLog
     }
     if accept_loss && has_lost_log {
         loss::begin(store_dir)?;
+        // After an interruption, it would refuse the new log.
+        if let Some(path) = mark_without_log {
+            std::fs::remove_file(&path)
+                .map_err(|error| DataError::Unreadable(format!("{}: {error}", path.display())))?;
+        }
     }
     if checked_store.is_none() && log.last().is_some() {
         tracing::warn!(%store, "the store is missing; rebuilding it from the log, which has every entry");

@@ -64,6 +64,46 @@ pub async fn damaged_log(options: &Options) -> Result<()> {
     Ok(())
 }
 
+pub async fn forced_after_loss(options: &Options) -> Result<()> {
+    let mut cluster = Cluster::start(&Plan::new(options.subject(), "subject", 3)).await?;
+    let mut client = Client::connect([cluster.members[1].client_url()], None).await?;
+    cluster.members[0].terminate()?;
+    cluster.members[0].wait_exit(WAIT, sleep).await?;
+    let mut written = client.put("key", "value", None).await?;
+    let member = &mut cluster.members[0];
+    let log = member.data().join("member/wal");
+    member.set_flags(["--force-new-cluster".to_owned()]);
+    // First with its log, then without.
+    for _ in 0..2 {
+        member.start()?;
+        ensure!(!member.wait_exit(WAIT, sleep).await?.success());
+        ensure!(
+            member
+                .log_since_start()?
+                .contains("has entries that this one lacks")
+        );
+        fs::remove_dir_all(&log)?;
+    }
+    ensure!(client.get("key", None).await?.count() == 1);
+
+    cluster.kill_all()?;
+    cluster.members.truncate(1);
+    for _ in 0..2 {
+        let before = written.header().context("no header")?.revision();
+        written = restart(&mut cluster)
+            .await?
+            .put("key", "value", None)
+            .await?;
+        ensure!(
+            written.header().context("no header")?.revision() > before,
+            "revision {before} is used twice"
+        );
+        cluster.kill_all()?;
+        fs::remove_dir_all(&log)?;
+    }
+    Ok(())
+}
+
 /// Only a fifth of the data is deleted.
 pub async fn full_volume(options: &Options) -> Result<()> {
     let mut cluster = Cluster::new(&Plan::new(options.subject(), "subject", 1))?;
@@ -126,6 +166,10 @@ pub async fn filled_by_another_program(options: &Options) -> Result<()> {
     .await?;
     ensure!(io::copy(&mut io::repeat(0), &mut other).is_err());
     let mut client = restart(&mut cluster).await?;
+    // More than a small segment holds.
+    for _ in 0..45 {
+        client.delete([1; 100_000], None).await?;
+    }
     ensure!(client.delete("key", None).await?.deleted() == 1);
     other.set_len(0)?;
     wait_async("a put succeeds", WAIT, sleep, async || {

@@ -178,6 +178,7 @@ impl Proposer {
 
     /// Call this on a separate task, so that the pause does not block the task that reads the queue.
     async fn requeue_after_delay(&self, batch: Vec<QueuedRequest>) {
+        advance_all(&batch, Stage::Queued);
         self.leadership.pause_before_retry().await;
         self.return_to_queue(batch);
     }

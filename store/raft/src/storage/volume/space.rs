@@ -59,32 +59,34 @@ impl Space {
 pub fn free_bytes(dir: &Path) -> Option<u64> {
     let stats = statvfs(dir).ok().filter(|stats| stats.f_blocks > 0)?;
     let blocks = if rustix::process::geteuid().is_root() {
-        stats.f_bfree
+        // ext4 counts blocks as free that it keeps for itself.
+        let kept = (stats.f_blocks / 50).min(4096);
+        stats.f_bavail.max(stats.f_bfree.saturating_sub(kept))
     } else {
         stats.f_bavail
     };
     Some(blocks.saturating_mul(stats.f_frsize))
 }
 
-/// Returns false if only a part of the space was free.
+/// Leaves at least half of the space for deletes and rewrites. Returns false if the file is not complete.
 pub fn hold_start_space(store_dir: &Path, free: u64) -> io::Result<bool> {
     let file = File::options()
         .create(true)
         .append(true)
         .open(store_dir.with_file_name(START_FILE))?;
     let held = file.metadata()?.len();
-    let wanted = START_BYTES.min(held + free.saturating_sub(MIB));
+    let wanted = START_BYTES.min(held.midpoint(free));
     if wanted > held {
         fallocate(&file, FallocateFlags::empty(), held, wanted - held)?;
     }
-    Ok(wanted == START_BYTES)
+    Ok(wanted.max(held) >= START_BYTES)
 }
 
 /// Call this before a start writes anything.
 pub fn release_start_space(store_dir: &Path) -> io::Result<()> {
     let path = store_dir.with_file_name(START_FILE);
     match free_bytes(&path) {
-        Some(..START_BYTES) => fs::remove_file(path),
+        Some(..RESERVE_MIN) => fs::remove_file(path),
         _ => Ok(()),
     }
 }

@@ -159,6 +159,10 @@ fn read_entries(wal: &Wal, from: u64, last: u64) -> Result<Vec<CommittedEntry>> 
 fn check_complete(member: &Path, log_dir: &Path) -> Result<()> {
     let pointer = member.join(STORE).join(POINTER_FILE);
     fs::metadata(&pointer).with_context(|| format!("no store: {}", pointer.display()))?;
+    ensure!(
+        !mainstay_raft::is_being_forced(&member.join(STORE)),
+        "a start with --force-new-cluster has given up entries, and has not ended; repeat it, or save from another member"
+    );
     let mut files = fs::read_dir(log_dir).into_iter().flatten().flatten();
     ensure!(
         files.any(|file| is_own_segment(&file.file_name().to_string_lossy())),
