@@ -16,6 +16,7 @@ const COMPACTED: &str = "etcd_debugging_mvcc_compact_revision ";
 
 const DISK_SIZE: &str = "mainstay_disk_size_bytes ";
 const DISK_FREE: &str = "mainstay_disk_free_bytes ";
+const VOLUME_FULL: &str = "mainstay_volume_full ";
 
 const RELEASE: &str = "mainstay_build_info{version=\"";
 const FORMAT: &str = "mainstay_format_in_use ";
@@ -44,6 +45,7 @@ pub struct Metrics {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Disk {
     pub size: u64,
+    /// 0 while the member refuses writes. Its reserve can be a large part of a small volume.
     pub free: u64,
 }
 
@@ -79,7 +81,10 @@ fn parse(metrics: &str) -> Metrics {
     let disk = || {
         Some(Disk {
             size: gauge(metrics, DISK_SIZE)? as u64,
-            free: gauge(metrics, DISK_FREE)? as u64,
+            free: match gauge(metrics, VOLUME_FULL) {
+                Some(1.0) => 0,
+                _ => gauge(metrics, DISK_FREE)? as u64,
+            },
         })
     };
     let release = metrics
@@ -140,6 +145,10 @@ mod tests {
         assert_eq!(found.compacted, 7);
         let (size, free) = (1_000_000_000, 250_000_000);
         assert_eq!(found.disk, Some(Disk { size, free }));
+        for (is_full, free) in [(0, free), (1, 0)] {
+            let found = parse(&format!("{text}mainstay_volume_full {is_full}\n"));
+            assert_eq!(found.disk, Some(Disk { size, free }));
+        }
     }
 
     #[test]

@@ -19,12 +19,12 @@ pub fn check_healthy(cluster: &Cluster) -> Result<()> {
     expect(cluster, "doctor", &["Nothing is wrong.", PLANNER_NOTE])
 }
 
-/// The only member has exited because its volume was full. `doctor` reports the full volume, and the
+/// The only member refuses writes, because its volume is full. `doctor` reports the full volume, and the
 /// output of `report` contains the member's log.
 pub fn check_full_volume(cluster: &Cluster) -> Result<()> {
     expect(cluster, "doctor", &["VolumeFull", PLANNER_NOTE])?;
     let pod = format!("pod: {}", cluster.pod(0));
-    let log = ["kind: Log", &pod, "No space left on device"];
+    let log = ["kind: Log", &pod, "so it refuses writes"];
     expect(cluster, "report", &log)
 }
 

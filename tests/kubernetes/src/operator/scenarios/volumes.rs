@@ -1,9 +1,10 @@
 //! Volumes that grow, a volume that becomes full, and a StorageClass that does not allow expansion.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use mainstay_chaos::convert;
+use mainstay_harness::process::wait_until;
 use rand::distr::{Alphanumeric, SampleString};
 use serde_json::json;
 
@@ -18,6 +19,7 @@ const LARGER: &str = "512Mi";
 const LARGER_BYTES: u64 = 512 << 20;
 /// How many MiB the test tries to write: more than the default volume size of `Cluster::apply`.
 const MIB_TO_WRITE: u32 = 300;
+const FILL_TIME: Duration = Duration::from_secs(240);
 
 /// All claims grow while the pods run, and members that are added later get volumes of the new size.
 pub fn grow(cluster: &Cluster) -> Result<()> {
@@ -30,8 +32,8 @@ pub fn grow(cluster: &Cluster) -> Result<()> {
     expect_same_pods(&before, &cluster.pods()?)
 }
 
-/// Clients fill a volume that does not grow automatically. The member exits, and the status reports the reason, whether or
-/// not the member can start again. After the user raises the size, the cluster is ready.
+/// Clients fill a volume that does not grow automatically. The member refuses writes, and the status reports the reason.
+/// After the user raises the size, the cluster is ready.
 pub fn fill_volume(kubectl: &Kubectl) -> Result<()> {
     let cluster = Cluster::new(kubectl, "full");
     let storage = json!({"storageClassName": provisioner::SIZED_CLASS});
@@ -41,19 +43,24 @@ pub fn fill_volume(kubectl: &Kubectl) -> Result<()> {
     // The value is random, because the database compresses repetitive text. Such text would need little space
     // on the volume, so the quota would be exceeded before the volume is full.
     let value = Alphanumeric.sample_string(&mut rand::rng(), 1 << 20);
-    let result = content::with_connection(&cluster, async |connection| {
-        for number in 0..MIB_TO_WRITE {
-            let put = convert::put(&format!("more/{number}"), &value, 0, false);
-            connection.kv().put(put).await?;
-        }
-        Ok(())
-    });
-    let Err(error) = result else {
-        bail!("writing {MIB_TO_WRITE} MiB to a volume of 256 MiB succeeded");
-    };
-    cluster
-        .wait_condition("Degraded", "VolumeFull", &["full-0", "storage.maxSize"])
-        .with_context(|| format!("after a write failed: {error:#}"))?;
+    let mut number = 0;
+    // After a refusal, the member can free some space of its log.
+    wait_until("the status reports the full volume", FILL_TIME, || {
+        content::with_connection(&cluster, async |connection| {
+            while number < MIB_TO_WRITE {
+                let put = convert::put(&format!("more/{number}"), &value, 0, false);
+                match connection.kv().put(put).await {
+                    Ok(_) => number += 1,
+                    Err(status) if status.message().contains("space exceeded") => return Ok(()),
+                    Err(status) => return Err(status.into()),
+                }
+            }
+            bail!("writing {MIB_TO_WRITE} MiB to a volume of 256 MiB succeeded")
+        })?;
+        let reasons = cluster.field("msc", cluster.name, "{.status.conditions[*].reason}")?;
+        Ok(reasons.contains("VolumeFull"))
+    })?;
+    cluster.wait_condition("Degraded", "VolumeFull", &["full-0", "storage.maxSize"])?;
     plugin::check_full_volume(&cluster)?;
     cluster.patch(&json!({"storage": {"size": LARGER}}))?;
     let took = cluster.wait_ready(1)?;
