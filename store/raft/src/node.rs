@@ -209,6 +209,7 @@ impl Node {
     }
 
     /// Renews leases with one round of the quorum. Returns the new time to live of each in seconds; 0 if it does not exist.
+    /// Only the first lease is certain to have an answer: one that waited for the others would promise time that has passed.
     pub async fn lease_renew(
         &self,
         store: u64,

@@ -15,7 +15,7 @@ use crate::fairness::{Bucket, Share};
 use crate::gauge::Held;
 use crate::limits::{
     INLINE_RESPONSE_BYTES, STORE_BYTES_PER_SECOND, STORE_CALL_BYTES_MIN, STORE_EVENT_WORK,
-    STORE_LEASE_CALLS, STORE_RENEWAL_WORK, STORE_WATCH_STREAMS_MIN, WAITING_CALL_BYTES,
+    STORE_RENEWAL_WORK, STORE_WATCH_STREAMS_MIN, WAITING_CALL_BYTES,
 };
 use crate::rights::Method;
 use crate::wire::grpc::MessageStream;
@@ -249,17 +249,13 @@ impl Context {
             .ticket(count * STORE_RENEWAL_WORK, rate())
             .wait(rate)
             .await;
-        self.wait_for_lease_call(false).await
+        self.wait_for_lease_calls(count.div_ceil(mainstay_raft::RENEWALS_PER_CALL))
+            .await
     }
 
-    /// All stores share the calls to the leader. It sorts one list of leases at a time, so a store may ask for only one.
-    pub async fn wait_for_lease_call(&self, is_list: bool) -> Option<Permit> {
+    /// All stores share the calls to the leader.
+    pub async fn wait_for_lease_calls(&self, amount: usize) -> Option<Permit> {
         self.share.as_ref()?;
-        let amount = if is_list {
-            STORE_LEASE_CALLS / 2 + 1
-        } else {
-            1
-        };
         Some(self.pools.lease_calls.take(self.budget.owner, amount).await)
     }
 

@@ -27,12 +27,15 @@ use tonic::{Code, Status};
 use super::{kv::wrong_outcome, leader};
 use crate::context::{Context, Payer, Permit, Reserved};
 use crate::error::Error;
+use crate::limits::STORE_LEASE_CALLS;
 use crate::metadata::RequestMetadata;
 use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
 use crate::{header, spans};
 
 /// The memory and the work for one lease of a list.
 const LISTED_LEASE_BYTES: usize = 64;
+/// The leader sorts one list at a time, so a store may ask for only one.
+const LIST_CALLS: usize = STORE_LEASE_CALLS / 2 + 1;
 /// A renewal waits for a quorum, so those of one stream must not wait in turn.
 const RENEWALS_AT_ONCE: usize = 1024;
 /// If a stream ends before `KeepAliveOnce` of etcd's client has sent, that fails with `EOF`, and tries no other endpoint.
@@ -124,14 +127,21 @@ pub async fn keep_alive<B: IncomingBody>(
                 Err(TryReadyChunksError(ids, status)) => (ids, Err(status)),
             };
             ids.shrink_to_fit();
-            let mut parts = ids.chunks(RENEWALS_AT_ONCE);
-            while let Some(part) = parts.next() {
+            let mut answered = 0;
+            let mut part_size = ids.len();
+            while let Some(part) = ids[answered..].chunks(part_size.max(1)).next() {
                 match renew(&stream_context, &stream_metadata, part).await {
                     // The leases before the forbidden one get their answers.
-                    Err(status) if part.len() > 1 && status.code() == Code::PermissionDenied => parts = ids.chunks(1),
-                    renewed => for response in renewed? {
-                        yield Bytes::from(response.encode_to_vec());
-                    },
+                    Err(status) if part.len() > 1 && status.code() == Code::PermissionDenied => part_size = 1,
+                    renewed => {
+                        let responses = renewed?;
+                        answered += responses.len();
+                        // A leader of an earlier release answers only one, so it must not get all the rest each time.
+                        part_size = 2 * responses.len();
+                        for response in responses {
+                            yield Bytes::from(response.encode_to_vec());
+                        }
+                    }
                 }
             }
             end?;
@@ -144,7 +154,7 @@ async fn renew(
     context: &Context,
     metadata: &RequestMetadata,
     ids: &[i64],
-) -> Result<impl Iterator<Item = LeaseKeepAliveResponse>, Status> {
+) -> Result<impl ExactSizeIterator<Item = LeaseKeepAliveResponse>, Status> {
     let _turn = context.wait_to_renew(ids.len()).await;
     context.ensure_not_standby()?;
     let permit = permit_keys_of_leases(context, metadata, Access::Write, ids.to_vec()).await?;
@@ -179,7 +189,7 @@ pub async fn time_to_live(
     request: LeaseTimeToLiveRequest,
 ) -> Result<Reserved<LeaseTimeToLiveResponse>, Status> {
     let _ = context.permit_user(&metadata).await?;
-    let turn = context.wait_for_lease_call(false).await;
+    let turn = context.wait_for_lease_calls(1).await;
     let deadline = context.deadline();
     let (ttl, granted_ttl) = context
         .node
@@ -230,7 +240,7 @@ pub async fn leases(
     let bytes = context.tenant.leases.count() * LISTED_LEASE_BYTES;
     context.wait_for_work(bytes).await;
     let memory = context.response_limits.reserve(bytes).await;
-    let turn = context.wait_for_lease_call(true).await;
+    let turn = context.wait_for_lease_calls(LIST_CALLS).await;
     let ids = lease_ids(&context).await?;
     drop(turn);
     let permit = permit_keys_of_leases(&context, &metadata, Access::Read, ids.clone()).await?;

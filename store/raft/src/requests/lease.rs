@@ -28,9 +28,11 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// Timeout of one request to the leader, which asks a quorum.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum concurrent lease requests from this member to the leader. Each request needs some microseconds
-/// on the consensus threads of both members. So, at this limit, the requests delay a heartbeat by about two
+/// on the consensus threads of both members. So, at this limit, the requests delay a heartbeat by a few
 /// milliseconds.
 pub const FORWARDS_MAX: usize = 512;
+/// So many renewals of one request count as a request of their own.
+pub const RENEWALS_PER_CALL: usize = 32;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum LeaseError {
@@ -55,29 +57,32 @@ impl LeaseCalls {
         ids: &[i64],
         deadline: Instant,
     ) -> Result<Vec<i64>, LeaseError> {
-        let mut ttls = Vec::with_capacity(ids.len());
-        while let Some([id, more_ids @ ..]) = ids.get(ttls.len()..) {
-            let request = peer::LeaseRenewRequest {
-                id: *id,
-                store,
-                more_ids: more_ids.to_vec(),
-            };
+        let Some((id, more_ids)) = ids.split_first() else {
+            return Ok(Vec::new());
+        };
+        let request = peer::LeaseRenewRequest {
+            id: *id,
+            store,
+            more_ids: more_ids.to_vec(),
+        };
+        let calls = ids.len().div_ceil(RENEWALS_PER_CALL).min(FORWARDS_MAX) as u32;
+        loop {
             let local = self.local.renew(&request).await;
             let response = if local.leading {
                 local
             } else {
-                self.ask_leader(MessageKind::LeaseRenew, request).await
+                self.ask_leader(MessageKind::LeaseRenew, calls, request.clone())
+                    .await
             };
             match response {
                 response if response.leading && response.ttl >= 0 => {
-                    ttls.push(response.ttl);
-                    ttls.extend(response.more_ttls.into_iter().take_while(|ttl| *ttl >= 0));
+                    let ttls = std::iter::once(response.ttl).chain(response.more_ttls);
+                    return Ok(ttls.take_while(|ttl| *ttl >= 0).collect());
                 }
                 _ if Instant::now() >= deadline => return Err(LeaseError::NoLeader),
                 _ => sleep(RETRY_PAUSE).await,
             }
         }
-        Ok(ttls)
     }
 
     /// Returns the remaining seconds (-1 if there is no such lease) and the granted seconds.
@@ -92,8 +97,12 @@ impl LeaseCalls {
             let response = if local.leading {
                 local
             } else {
-                self.ask_leader(MessageKind::LeaseTtl, peer::LeaseTtlRequest { id, store })
-                    .await
+                self.ask_leader(
+                    MessageKind::LeaseTtl,
+                    1,
+                    peer::LeaseTtlRequest { id, store },
+                )
+                .await
             };
             match response {
                 response if response.leading => return Ok((response.ttl, response.granted_ttl)),
@@ -110,7 +119,7 @@ impl LeaseCalls {
             let response = if local.leading {
                 local
             } else {
-                self.ask_leader(MessageKind::LeaseList, peer::LeaseListRequest { store })
+                self.ask_leader(MessageKind::LeaseList, 1, peer::LeaseListRequest { store })
                     .await
             };
             match response {
@@ -125,6 +134,7 @@ impl LeaseCalls {
     async fn ask_leader<A: prost::Message + Default + 'static>(
         &self,
         kind: MessageKind,
+        calls: u32,
         request: impl prost::Message + 'static,
     ) -> A {
         let leadership = self.local.leadership.clone();
@@ -138,7 +148,7 @@ impl LeaseCalls {
             return A::default();
         }
         let client = self.peers.client(leader.id, &node);
-        let permit = self.forwards.clone().acquire_owned();
+        let permit = self.forwards.clone().acquire_many_owned(calls);
         let response = run_in_own_task(async move {
             let _permit = timeout(REQUEST_TIMEOUT, permit).await.ok()?.ok()?;
             let leader_lost = leadership.wait_until_changed(leader);
