@@ -107,6 +107,9 @@ impl Handler {
     ) -> EncodedResponse {
         if kind == MessageKind::Probe {
             let message = peer::ProbeRequest::decode(payload)?;
+            if message.announces_removal {
+                self.proposer.prepare_for_removal().await;
+            }
             let mut response = self.probe_responder.probe(message.member);
             response.health = Some(self.health.report());
             response.leads = self.leadership.is_leader_of(self.leadership.term());

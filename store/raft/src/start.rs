@@ -140,7 +140,7 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
                 .await?;
             force_new::remove_other_members(&parts.wal, applied, identity.member).await?;
             if has_lost_entries {
-                force_new::raise_revisions(&parts.wal, &parts.applied_state).await?;
+                force_new::raise_revisions(&parts.wal, applied, &parts.applied_state).await?;
             }
             Ok(())
         };

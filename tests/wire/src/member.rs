@@ -45,6 +45,10 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
         ),
         case("stopping: open calls are answered", stopping::open_calls),
         case(
+            "stopping: a removal leaves no write in doubt",
+            stopping::removals,
+        ),
+        case(
             "stopping: streams and waiting locks move on",
             stopping::endless_calls,
         ),

@@ -31,6 +31,7 @@ use crate::member_lists::{Members, list_members};
 use crate::peer::frame::MessageKind;
 use crate::peer::peers::Peers;
 use crate::process::removal::Removal;
+use crate::requests::propose::leaving::FINISH_TIMEOUT;
 use crate::storage::state_machine::Raft;
 use crate::types::{Membership, Peer, StoredMembership};
 
@@ -212,12 +213,35 @@ impl MembershipChanger {
                 Ok(raft_change) => raft_change,
                 Err(refusal) => return ChangeOutcome::Refused(refusal),
             };
+            if let MembershipChange::Remove { id } = change {
+                self.announce_removal(*id).await;
+            }
             let remaining = deadline.saturating_duration_since(Instant::now());
             match timeout(remaining, self.append(&stored, raft_change)).await {
                 Ok(Some(outcome)) => return outcome,
                 Ok(None) => sleep(RETRY_PAUSE).await,
                 Err(_) => return ChangeOutcome::Unknown,
             }
+        }
+    }
+
+    /// Lets a running member finish its writes. One that does not answer is removed all the same.
+    async fn announce_removal(&self, id: u64) {
+        let Some(client) = self
+            .peers
+            .existing(id)
+            .filter(|_| self.connectivity.is_reachable(id))
+        else {
+            return;
+        };
+        let request = peer::ProbeRequest {
+            member: self.members.own_id(),
+            announces_removal: true,
+        };
+        let response =
+            client.call::<peer::ProbeResponse>(MessageKind::Probe, &request, FINISH_TIMEOUT);
+        if let Err(error) = response.await {
+            tracing::debug!(%error, "cannot announce a removal");
         }
     }
 

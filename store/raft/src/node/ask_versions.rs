@@ -18,7 +18,10 @@ impl Node {
     /// Asks every voter and learner for its versions. Takes up to a second if one does not respond.
     pub async fn ask_versions(&self) -> ClusterVersions {
         let own_id = self.member_id();
-        let request = &peer::ProbeRequest { member: own_id };
+        let request = &peer::ProbeRequest {
+            member: own_id,
+            announces_removal: false,
+        };
         let responses = self
             .other_members()
             .into_iter()

@@ -80,7 +80,11 @@ pub async fn remove_other_members(
 }
 
 /// Clients may have seen the revisions of lost entries. This makes their watches fail as compacted, so that they read anew.
-pub async fn raise_revisions(wal: &Wal, state: &AppliedState) -> io::Result<()> {
+pub async fn raise_revisions(
+    wal: &Wal,
+    applied: &AppliedPosition,
+    state: &AppliedState,
+) -> io::Result<()> {
     let tenants = state.tenants();
     let revisions = tenants
         .all()
@@ -94,8 +98,7 @@ pub async fn raise_revisions(wal: &Wal, state: &AppliedState) -> io::Result<()> 
     let body = Body::StoreChange(StoreChange {
         change: Some(change),
     });
-    let log = wal.state();
-    let last = log.last.or(log.purged).ok_or(io::ErrorKind::NotFound)?;
+    let last = last_entry(wal, applied)?;
     let entry = Entry {
         id: EntryId {
             index: last.index + 1,
@@ -212,7 +215,7 @@ fn last_membership(
     peer::Membership::decode(encoded).map_err(io::Error::other)
 }
 
-async fn wait_until_durable(
+pub(crate) async fn wait_until_durable(
     start: impl FnOnce(mainstay_wal::Callback) -> Result<(), mainstay_wal::Error>,
 ) -> io::Result<()> {
     let (sender, receiver) = oneshot::channel();

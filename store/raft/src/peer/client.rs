@@ -102,6 +102,7 @@ impl PeerClient {
     pub async fn probe(&self) -> Result<peer::ProbeResponse, PeerError> {
         let request = peer::ProbeRequest {
             member: self.0.target.from,
+            announces_removal: false,
         };
         let sent_at = Instant::now();
         let response = self.call(MessageKind::Probe, &request, PROBE_TIMEOUT).await;

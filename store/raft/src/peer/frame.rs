@@ -288,7 +288,10 @@ mod tests {
             &mut out,
             MessageKind::Probe,
             1,
-            &peer::ProbeRequest { member: 9 },
+            &peer::ProbeRequest {
+                member: 9,
+                announces_removal: false,
+            },
         );
         let mut cut = &out[..out.len() - 1];
         assert!(read_frame(&mut cut).await.is_err());

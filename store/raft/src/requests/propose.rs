@@ -9,6 +9,7 @@
 //! thread takes it from there. A follower forwards commands to the leader in batches, one batch per frame.
 
 mod leading;
+pub mod leaving;
 mod proposal_state;
 mod request_limits;
 mod room;
@@ -26,6 +27,7 @@ use mainstay_auth::Caller;
 use mainstay_proto::admin::ReplayRequest;
 use mainstay_proto::entry::command::Body;
 use mainstay_threads::Queue;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::time::{Instant, sleep_until};
@@ -106,6 +108,7 @@ pub struct Proposer {
     limits: Arc<RequestLimits>,
     /// Number of requests that failed or timed out.
     failed: AtomicU64,
+    removal_announced: Mutex<Option<Instant>>,
 }
 
 /// What a proposer needs.
@@ -145,6 +148,7 @@ impl Proposer {
             next_request: AtomicU64::new(random::number()),
             limits: Arc::default(),
             failed: AtomicU64::new(0),
+            removal_announced: Mutex::default(),
         }
     }
 
@@ -183,7 +187,7 @@ impl Proposer {
         let bytes = self.encode(store, request, caller, body)?;
         let permit = self.limits.acquire(bytes.len())?;
         loop {
-            if self.is_stranded() {
+            if self.is_stranded() || self.expects_removal() {
                 return Err(ProposeError::TryAnotherMember);
             }
             let queued = QueuedRequest {

@@ -152,6 +152,7 @@ impl Bootstrap {
     async fn probe(&self, members: &[(u64, Peer)]) -> Vec<Option<peer::ProbeResponse>> {
         let request = peer::ProbeRequest {
             member: self.identity.member,
+            announces_removal: false,
         };
         let others = members.iter().filter(|(id, _)| *id != self.identity.member);
         join_all(others.map(|(id, node)| {

@@ -14,9 +14,9 @@ use mainstay_apply::AppliedPosition;
 use mainstay_proto::peer;
 use mainstay_wal::{CheckedLog, Wal};
 use prost::Message;
-use tokio::sync::oneshot;
 
 use crate::membership::versions::newer_entry;
+use crate::offline::force_new::wait_until_durable;
 
 /// Why a member does not start with its data. The files are unchanged.
 #[derive(Debug, thiserror::Error)]
@@ -178,12 +178,7 @@ pub(crate) async fn raise_vote(wal: &Wal, term: u64, own_id: u64) -> io::Result<
         node: own_id,
         committed: false,
     };
-    let (done, durable) = oneshot::channel();
-    let done = Box::new(|result| drop(done.send(result)));
-    let queued = wal.save_vote(vote.encode_to_vec().into(), done);
-    queued.map_err(io::Error::other)?;
-    let result = durable.await.map_err(io::Error::other)?;
-    result.map_err(io::Error::other)
+    wait_until_durable(|done| wal.save_vote(vote.encode_to_vec().into(), done)).await
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use etcd_client::{Client, GetOptions, LockOptions};
 use futures::future::try_join_all;
 use mainstay_harness::member::Member;
@@ -100,4 +100,57 @@ pub async fn endless_calls(options: &Options) -> Result<()> {
         "the key of the waiting lock has stayed"
     );
     expect_clean_exit(&mut cluster.members[0]).await
+}
+
+/// Returns how many puts have succeeded.
+async fn put_until_refused(mut client: Client, key: &str) -> Result<i64> {
+    let mut count = 0;
+    loop {
+        match client.put(key, "value", None).await {
+            Ok(_) => count += 1,
+            Err(error) if error.to_string().contains("timed out") => return Err(error.into()),
+            Err(_) => return Ok(count),
+        }
+    }
+}
+
+pub async fn removals(options: &Options) -> Result<()> {
+    let plan = Plan::new(options.subject(), "subject", 4).flag("--strict-reconfig-check=false");
+    let mut cluster = Cluster::start(&plan).await?;
+    let mut other = Client::connect([cluster.members[0].client_url()], None).await?;
+    for member in &mut cluster.members[1..] {
+        let mut client = Client::connect([member.client_url()], None).await?;
+        let id = client
+            .status()
+            .await?
+            .header()
+            .context("no header")?
+            .member_id();
+        let key = id.to_string();
+        let version = async |client: &mut Client| {
+            anyhow::Ok(
+                client
+                    .get(&*key, None)
+                    .await?
+                    .kvs()
+                    .first()
+                    .map_or(0, |row| row.version()),
+            )
+        };
+        let remove = async {
+            wait_async("the puts run", WAIT, sleep, async || {
+                Ok(version(&mut other).await? > 100)
+            })
+            .await?;
+            anyhow::Ok(other.member_remove(id).await?)
+        };
+        let puts = try_join_all((0..20).map(|_| put_until_refused(client.clone(), &key)));
+        let (counts, _) = tokio::try_join!(puts, remove)?;
+        ensure!(
+            version(&mut other).await? == counts.iter().sum::<i64>(),
+            "a failed put was applied"
+        );
+        ensure!(member.wait_exit(WAIT, sleep).await?.success());
+    }
+    Ok(())
 }

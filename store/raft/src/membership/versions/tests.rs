@@ -157,7 +157,10 @@ fn a_member_tells_its_versions_and_does_not_store_a_newer_command() {
             crate::peer::peers::Peers::new(dialler, node.cluster_id(), LEARNER, Removal::default());
         let own = Members::new(LEARNER, &node.0.raft).peer(node.member_id());
         let client = peers.client(node.member_id(), &own.unwrap());
-        let probe = peer::ProbeRequest { member: LEARNER };
+        let probe = peer::ProbeRequest {
+            member: LEARNER,
+            announces_removal: false,
+        };
         let response: peer::ProbeResponse = client
             .call(MessageKind::Probe, &probe, LIMIT)
             .await
