@@ -66,6 +66,11 @@ impl CheckedLog {
         let options = options.normalized();
         let (sequences, spare_numbers) = list(&options)?;
         let segments = open_all(&options, &sequences)?;
+        // The cache may have pages whose sync has failed. If their blocks were only reserved, ext4 loses every further write to
+        // these pages too, although its sync succeeds.
+        if let Some(last) = segments.last() {
+            last.file.drop_from_cache();
+        }
         let mut log = CheckedLog {
             options,
             replay: Replay::default(),

@@ -93,7 +93,7 @@ impl File for DiskFile {
     }
 
     fn drop_from_cache(&self) {
-        // If this fails, the log is only slower.
+        // Linux refuses this advice only for pipes and for invalid arguments.
         let _ = fadvise(&self.0, 0, None, Advice::DontNeed);
     }
 }

@@ -28,6 +28,8 @@ struct Switches {
     syncs: AtomicUsize,
     /// The pages that were written since the last sync, and those that a failed sync has left only in the cache.
     pages: Mutex<(BTreeSet<u64>, BTreeSet<u64>)>,
+    /// As in ext4, writing those pages again does not help until they have left the cache.
+    is_cache_stale: AtomicBool,
     /// A sync waits while this is locked.
     sync_gate: Mutex<()>,
 }
@@ -88,7 +90,9 @@ impl File for FailingFile {
         let (dirty, lost) = &mut *self.switches.pages.lock();
         for page in (offset..offset + buf.len() as u64).step_by(4096) {
             dirty.insert(page);
-            lost.remove(&page);
+            if !self.switches.is_cache_stale.load(Ordering::SeqCst) {
+                lost.remove(&page);
+            }
         }
         self.file.write_at(buf, offset)
     }
@@ -102,6 +106,9 @@ impl File for FailingFile {
             return Err(io::Error::other("input/output error"));
         }
         self.file.sync()
+    }
+    fn drop_from_cache(&self) {
+        self.switches.is_cache_stale.store(false, Ordering::SeqCst);
     }
 }
 
@@ -327,6 +334,7 @@ fn a_start_writes_again_what_a_failed_sync_has_left_in_the_cache() {
         }
         wal.close();
         assert!(!disk.0.pages.lock().1.is_empty());
+        disk.0.is_cache_stale.store(true, Ordering::SeqCst);
         let _wal = start();
         assert_eq!(*disk.0.pages.lock(), Default::default(), "{bytes:?}");
     }
