@@ -201,13 +201,21 @@ async fn publish(node: &Node, state: &AppliedState, name: String, timeout: Durat
             });
             node.propose(nothing, Instant::now() + timeout * 20)
         };
-        loop {
+        let two_writes = async || loop {
             sleep(Duration::from_secs(1)).await;
             if write().await.is_ok() && write().await.is_ok() {
                 break;
             }
+        };
+        let grace = timeout + Duration::from_secs(1);
+        let began = Instant::now();
+        two_writes().await;
+        if began.elapsed() > grace {
+            // The connection has stalled, and may have lost that attempt. The next one begins after five timeouts.
+            sleep(timeout * 5).await;
+            two_writes().await;
         }
-        sleep(timeout + Duration::from_secs(1)).await;
+        sleep(grace).await;
     };
     tokio::select! {
         () = node.publish(name.clone(), Vec::new()) => Ok(()),
