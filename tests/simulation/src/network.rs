@@ -10,7 +10,7 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::sync::mpsc::UnboundedSender;
 
-pub use self::pipe::BUFFER_BYTES;
+pub use self::pipe::{BUFFER_BYTES, RETRY_PAUSE_MIN};
 use self::pipe::{Path, Pipe};
 use self::socket::Socket;
 use crate::climate::HOSTS;

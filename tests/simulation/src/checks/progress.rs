@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::climate::HOSTS;
 use crate::cluster::Cluster;
-use crate::network::BUFFER_BYTES;
+use crate::network::{BUFFER_BYTES, RETRY_PAUSE_MIN};
 use crate::weather::faults::pairs;
 use crate::weather::{HUNG, NewConnections, Power};
 
@@ -73,14 +73,14 @@ impl Majority {
             log_bytes + member.state.store().table_bytes()
         });
         let bytes = 2.0 * (sizes.max().unwrap_or(0) + bytes_in_flight) as f64;
-        let links = pairs(&self.0)
-            .into_iter()
-            .map(|(a, b)| cluster.weather.links[a][b]);
-        let bytes_per_second = links
-            .map(|link| link.bytes_per_second)
-            .min()
-            .unwrap_or(u64::MAX);
-        Duration::from_secs_f64(bytes / bytes_per_second as f64)
+        let times = pairs(&self.0).into_iter().map(|(a, b)| {
+            let link = cluster.weather.links[a][b];
+            // In each tick, a loss can make the sender pause.
+            let pause = RETRY_PAUSE_MIN + cluster.weather.round_trip(a, b);
+            let slowdown = 1.0 + link.loss * pause.div_duration_f64(cluster.climate.tick);
+            Duration::from_secs_f64(bytes * slowdown / link.bytes_per_second as f64)
+        });
+        times.max().unwrap_or_default()
             + self.step_time(cluster).mul_f64(bytes / BUFFER_BYTES as f64)
     }
 

@@ -19,7 +19,7 @@ const PACKET_BYTES: usize = 1400;
 /// So many transmissions pass while no acknowledgement comes back.
 const UNACKNOWLEDGED_MAX: u32 = 10;
 /// The limits of Linux for the pause before a retransmission.
-const RETRY_PAUSE_MIN: Duration = Duration::from_millis(200);
+pub const RETRY_PAUSE_MIN: Duration = Duration::from_millis(200);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(120);
 
 #[derive(Default)]
