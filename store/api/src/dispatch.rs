@@ -184,6 +184,7 @@ async fn route<B: IncomingBody>(request: GrpcRequest<B>) -> Response<Body> {
         Method::Range => request.unary_encoded(kv::range).await,
         Method::Txn => request.unary_large(kv::txn).await,
         Method::Watch => Box::pin(request.stream(watch::watch)).await,
+        Method::LeaseKeepAlive => Box::pin(request.stream(lease::keep_alive)).await,
         _ => Box::pin(route_infrequent(request)).await,
     }
 }
@@ -195,7 +196,6 @@ async fn route_infrequent<B: IncomingBody>(request: GrpcRequest<B>) -> Response<
         Method::Compact => request.unary_with_metadata(kv::compact).await,
         Method::LeaseGrant => request.unary_with_metadata(lease::grant).await,
         Method::LeaseRevoke => request.unary_with_metadata(lease::revoke).await,
-        Method::LeaseKeepAlive => request.stream(lease::keep_alive).await,
         Method::LeaseTimeToLive => request.unary_large(lease::time_to_live).await,
         Method::LeaseLeases => request.unary_large(lease::leases).await,
         Method::MemberAdd => request.unary(cluster::member_add).await,
@@ -275,7 +275,9 @@ async fn route_infrequent<B: IncomingBody>(request: GrpcRequest<B>) -> Response<
             response
         }
         // These methods never get here: `route` handles them itself.
-        Method::Range | Method::Put | Method::Txn | Method::Watch => Box::pin(route(request)).await,
+        Method::Range | Method::Put | Method::Txn | Method::Watch | Method::LeaseKeepAlive => {
+            Box::pin(route(request)).await
+        }
     }
 }
 

@@ -69,7 +69,7 @@ pub use process::observer::Observer;
 pub use process::planted::PlantedFault;
 pub use process::removal::{Removal, SHUTDOWN_DELAY as REMOVAL_SHUTDOWN_DELAY};
 pub use process::tasks::Tasks;
-pub use requests::lease::{LeaseError, RENEWALS_PER_CALL};
+pub use requests::lease::{LeaseError, calls_of_renewals};
 pub use requests::propose::{ProposeError, WAITING_REQUESTS_MAX};
 pub use requests::read_index::ReadError;
 pub use start::bootstrap::BootstrapError;

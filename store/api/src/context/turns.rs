@@ -249,7 +249,7 @@ impl Context {
             .ticket(count * STORE_RENEWAL_WORK, rate())
             .wait(rate)
             .await;
-        self.wait_for_lease_calls(count.div_ceil(mainstay_raft::RENEWALS_PER_CALL))
+        self.wait_for_lease_calls(mainstay_raft::calls_of_renewals(count))
             .await
     }
 

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join;
 use futures::stream::TryReadyChunksError;
-use futures::{StreamExt, TryStreamExt};
+use futures::{FutureExt, StreamExt, TryStreamExt};
 use mainstay_apply::{Outcome, PermissionCheck};
 use mainstay_auth::Access;
 use mainstay_mvcc::work::KEY_MEMORY;
@@ -21,7 +20,7 @@ use mainstay_proto::etcdserverpb::{
 use mainstay_raft::LeaseError;
 use prost::Message;
 use tokio::task::coop::unconstrained;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep_until};
 use tonic::{Code, Status};
 
 use super::{kv::wrong_outcome, leader};
@@ -108,7 +107,8 @@ pub async fn keep_alive<B: IncomingBody>(
     let (stream_context, stream_metadata) = (context.clone(), metadata.clone());
     let stop = context.stop_begun();
     let requests = async_stream::try_stream! {
-        let mut stop = pin!(join(stop, sleep(FIRST_MESSAGE_TIME)));
+        let earliest_end = Instant::now() + FIRST_MESSAGE_TIME;
+        let mut stop = pin!(stop.then(|()| sleep_until(earliest_end)));
         loop {
             let request = tokio::select! {
                 request = messages.next::<LeaseKeepAliveRequest>() => request,

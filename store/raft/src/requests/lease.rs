@@ -1,6 +1,7 @@
 //! Lease requests, which only the leader can answer, and the revocation of expired leases by the
 //! leader.
 
+mod groups;
 pub mod local;
 
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use mainstay_threads::run_in_own_task;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
+use self::groups::Groups;
 use crate::member_lists::Members;
 use crate::peer::frame::MessageKind;
 use crate::peer::peers::Peers;
@@ -31,8 +33,12 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// on the consensus threads of both members. So, at this limit, the requests delay a heartbeat by a few
 /// milliseconds.
 pub const FORWARDS_MAX: usize = 512;
-/// So many renewals of one request count as a request of their own.
-pub const RENEWALS_PER_CALL: usize = 32;
+const RENEWALS_PER_CALL: usize = 32;
+
+/// A request with so many renewals counts as this number of requests.
+pub fn calls_of_renewals(count: usize) -> usize {
+    count.div_ceil(RENEWALS_PER_CALL).min(FORWARDS_MAX)
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum LeaseError {
@@ -41,12 +47,14 @@ pub enum LeaseError {
 }
 
 /// Sends lease requests to the leader, which may be this member.
+#[derive(Clone)]
 pub struct LeaseCalls {
     pub local: Arc<LocalLeases>,
     pub members: Arc<Members>,
     pub peers: Arc<Peers>,
     /// Has [`FORWARDS_MAX`] permits.
     pub forwards: Arc<Semaphore>,
+    pub groups: Groups,
 }
 
 impl LeaseCalls {
@@ -57,31 +65,46 @@ impl LeaseCalls {
         ids: &[i64],
         deadline: Instant,
     ) -> Result<Vec<i64>, LeaseError> {
+        if let [id] = ids
+            && let Some(ttl) = self.renew_in_group(store, *id).await
+        {
+            return Ok(vec![ttl]);
+        }
+        loop {
+            let answered = self.try_renew(store, ids).await.into_iter();
+            let ttls = Vec::from_iter(answered.take_while(|ttl| *ttl >= 0));
+            if !ttls.is_empty() || ids.is_empty() {
+                return Ok(ttls);
+            }
+            if Instant::now() >= deadline {
+                return Err(LeaseError::NoLeader);
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// The times to live of the first leases, as in [`LocalLeases::renew`]. Empty if no leader has answered.
+    async fn try_renew(&self, store: u64, ids: &[i64]) -> Vec<i64> {
         let Some((id, more_ids)) = ids.split_first() else {
-            return Ok(Vec::new());
+            return Vec::new();
         };
         let request = peer::LeaseRenewRequest {
             id: *id,
             store,
             more_ids: more_ids.to_vec(),
         };
-        let calls = ids.len().div_ceil(RENEWALS_PER_CALL).min(FORWARDS_MAX) as u32;
-        loop {
-            let local = self.local.renew(&request).await;
-            let response = if local.leading {
-                local
-            } else {
-                self.ask_leader(MessageKind::LeaseRenew, calls, request.clone())
-                    .await
-            };
-            match response {
-                response if response.leading && response.ttl >= 0 => {
-                    let ttls = std::iter::once(response.ttl).chain(response.more_ttls);
-                    return Ok(ttls.take_while(|ttl| *ttl >= 0).collect());
-                }
-                _ if Instant::now() >= deadline => return Err(LeaseError::NoLeader),
-                _ => sleep(RETRY_PAUSE).await,
-            }
+        let mut response = self.local.renew(&request).await;
+        if !response.leading {
+            let calls = calls_of_renewals(ids.len()) as u32;
+            response = self
+                .ask_leader(MessageKind::LeaseRenew, calls, request)
+                .await;
+        }
+        match response.leading {
+            true => std::iter::once(response.ttl)
+                .chain(response.more_ttls)
+                .collect(),
+            false => Vec::new(),
         }
     }
 

@@ -293,6 +293,7 @@ impl Consensus {
                 members: self.members.clone(),
                 peers: self.peers.clone(),
                 forwards: Arc::new(Semaphore::new(lease::FORWARDS_MAX)),
+                groups: Arc::default(),
             },
             corruption: CorruptionChecker {
                 members: self.members,

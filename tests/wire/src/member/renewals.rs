@@ -50,6 +50,21 @@ pub async fn share_rounds(options: &Options) -> Result<()> {
         }
         let used = rounds(&cluster).await? - before;
         ensure!(used < 70.0, "member {at} has used {used} rounds");
+        let alone = async |id| {
+            let request = futures::stream::iter([LeaseKeepAliveRequest { id }]);
+            let mut responses = client.clone().lease_keep_alive(request).await?;
+            let response = responses
+                .get_mut()
+                .message()
+                .await?
+                .context("no response")?;
+            ensure!(
+                (response.id, response.ttl) == (id, id * 1000),
+                "{response:?}"
+            );
+            Ok(())
+        };
+        futures::future::try_join_all(ids.clone().take(500).map(alone)).await?;
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ const REFUSAL_TIME: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Proposer {
-    /// Sends new writes to other members, and waits for the open ones.
+    /// Refuses new writes, and waits for the open ones.
     pub async fn prepare_for_removal(&self) {
         let began = Instant::now();
         *self.removal_announced.lock() = Some(began);
