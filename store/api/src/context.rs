@@ -86,7 +86,11 @@ impl Context {
         let (applied_state, settings) = (parts.applied_state.clone(), parts.logins.clone());
         let shared = Shared::new(parts)?;
         Ok(Arc::new(Context {
-            budget: Budget::new(shared.refusals.clone()),
+            budget: Budget::of_host(
+                shared.refusals.clone(),
+                &shared.limits,
+                shared.is_memory_needed(Owner::Host, applied_state.default_tenant()),
+            ),
             response_limits: ResponseLimits::new(shared.pools.responses.clone(), Owner::Host),
             tenant: applied_state.default_tenant().clone(),
             logins: Arc::new(Logins::new(applied_state, settings)),

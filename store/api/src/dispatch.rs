@@ -192,7 +192,7 @@ async fn route<B: IncomingBody>(request: GrpcRequest<B>) -> Response<Body> {
 async fn route_infrequent<B: IncomingBody>(request: GrpcRequest<B>) -> Response<Body> {
     match request.rpc.method {
         Method::RangeStream => request.stream(kv::range_stream).await,
-        Method::DeleteRange => request.unary_large(kv::delete_range).await,
+        Method::DeleteRange => request.unary_encoded(kv::delete_range).await,
         Method::Compact => request.unary_with_metadata(kv::compact).await,
         Method::LeaseGrant => request.unary_with_metadata(lease::grant).await,
         Method::LeaseRevoke => request.unary_with_metadata(lease::revoke).await,

@@ -21,6 +21,8 @@ use crate::store_limits::StoreLimit;
 #[derive(Default)]
 pub struct Share {
     pub request_rate: RequestRate,
+    /// The requests of watch streams are never refused, so their queue must not delay the others.
+    pub watch_rate: RequestRate,
     /// Short requests and responses wait only for each other, so that a long list delays no health check.
     pub short_bytes: Bucket,
     /// All requests and responses, and backups.

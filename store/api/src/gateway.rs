@@ -17,7 +17,6 @@ mod websocket;
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use http::{HeaderName, HeaderValue, Method, Request, Response, header};
 use http_body_util::BodyDataStream;
@@ -28,6 +27,7 @@ use crate::wire::budget::ConnectionState;
 use crate::wire::grpc::{Body, Disconnected, IncomingBody};
 use call::{GatewayCall, GatewayResponse, ObjectStream};
 use input::TextStream;
+use response_reader::Part;
 
 pub use websocket::UpgradeTask;
 
@@ -99,22 +99,16 @@ async fn stream_response(mut objects: ObjectStream) -> Response<Body> {
             response
         }
         Some(Ok(first)) => {
-            let first = futures::stream::iter([line(&first)]);
-            ok_response(Body::chunks(first.chain(lines(objects))))
+            let first = futures::stream::iter([first]);
+            ok_response(Body::chunks(
+                first.chain(lines(objects)).map(|part| part.bytes),
+            ))
         }
     }
 }
 
-fn lines(objects: ObjectStream) -> impl Stream<Item = Bytes> + Send + Unpin {
-    objects.map(|object| match object {
-        Ok(object) => line(&object),
-        Err(status) => errors::line(&status),
-    })
-}
-
-/// Formats one message of a stream.
-fn line(object: &Bytes) -> Bytes {
-    [b"{\"result\":", object.as_ref(), b"}\n"].concat().into()
+fn lines(objects: ObjectStream) -> impl Stream<Item = Part> + Send + Unpin {
+    objects.map(|part| part.unwrap_or_else(|status| errors::line(&status).into()))
 }
 
 fn ok_response(body: Body) -> Response<Body> {
@@ -134,6 +128,7 @@ fn error_response(status: &Status) -> Response<Body> {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use http_body_util::BodyExt;
 
     use super::*;
@@ -150,23 +145,23 @@ mod tests {
     }
 
     fn objects(items: Vec<Result<Bytes, Status>>) -> ObjectStream {
-        Box::pin(futures::stream::iter(items))
+        Box::pin(futures::stream::iter(items).map(|item| item.map(Part::from)))
     }
 
     #[tokio::test]
     async fn errors_of_rpcs_differ_from_errors_of_the_gateway() {
         let rpc_response = crate::wire::grpc::error_response(&Status::not_found("x"));
-        let mut messages = response_reader::ResponseReader::new(rpc_response);
-        let error = messages.next().await.unwrap().unwrap_err();
+        let mut messages = response_reader::ResponseReader::new(rpc_response, None);
+        let error = messages.next().await.unwrap().err().unwrap();
         assert!(is_from_rpc(&error));
         assert!(!is_from_rpc(&Status::not_found("x")));
     }
 
     #[tokio::test]
-    async fn each_message_of_a_stream_is_a_line() {
+    async fn an_error_follows_the_lines_before_it() {
         let items = vec![
-            Ok("{}".into()),
-            Ok("{\"a\":1}".into()),
+            Ok("{\"result\":{}}\n".into()),
+            Ok("{\"result\":{\"a\":1}}\n".into()),
             Err(Status::aborted("x")),
         ];
         let response = stream_response(objects(items)).await;

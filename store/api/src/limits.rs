@@ -151,7 +151,7 @@ pub const STREAM_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
 pub const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 
 /// Bytes of one stream that can wait in the send buffer.
-pub const SEND_BUFFER_BYTES: usize = 512 * 1024;
+pub const SEND_BUFFER_BYTES: usize = 48 * 1024;
 
 /// The maximum number of streams of one connection that the client has reset and the server has not
 /// accepted yet. Above it, the server closes the connection (CVE-2023-44487). The default of h2 is
@@ -197,9 +197,6 @@ pub const STORE_EVENT_WORK: usize = 512;
 
 /// A connection that opens more streams is closed, unless it is authenticated and the member has the memory for them.
 pub const STREAMS_MIN: usize = 10_000;
-
-/// The streams of one connection may use half of the memory for responses. Each needs about 20 KiB.
-const RESPONSE_BYTES_PER_STREAM: usize = 40 << 10;
 
 /// A message or JSON object up to this size, compressed or not, is decoded before its client is
 /// authenticated. Longer ones are read only with a valid token or certificate.
@@ -262,36 +259,28 @@ pub const REQUEST_HEAD_TIME: Duration = Duration::from_secs(30);
 pub const SHORT_HEAD_BYTES: usize = 4 * 1024;
 pub const HEAD_GROWTH: usize = 5;
 
-/// Responses of at least this size are monitored until their client has read them.
-pub const LARGE_RESPONSE_BYTES: usize = MIB;
-/// The same for the connections of a store.
-pub const STORE_MONITORED_BYTES: usize = 8 << 10;
-
-/// `UNREAD_BYTES` is a limit for the unread responses of all connections together. Above it, all
-/// clients must read within `UNREAD_TIME_SHORT`, and large responses wait. If one connection has
-/// more than `UNREAD_CONNECTION_BYTES` of unread responses, its client must read within the same time.
-pub const UNREAD_BYTES: usize = 64 * MIB;
-pub const UNREAD_CONNECTION_BYTES: usize = 32 * MIB;
-
-/// The unread bytes of stalled streams: of all connections together. One connection may use
-/// `UNREAD_CONNECTION_BYTES` of it. Above these limits, streams are reset.
-pub const STALLED_STREAM_BYTES: usize = 64 * MIB;
+/// A connection with this much unread data is monitored.
+pub const MONITORED_BYTES: usize = 8 << 10;
 
 /// If more than `PAUSE_BYTES` of responses for a client have become ready since it last read anything,
 /// its next requests wait until it reads. `PAUSE_BYTES_UNDER_PRESSURE` applies instead while the unread
-/// responses of all connections together exceed `UNREAD_BYTES`.
+/// responses of a store exceed [`Limits::unread_bytes`].
 pub const PAUSE_BYTES: usize = 4 * MIB;
 pub const PAUSE_BYTES_UNDER_PRESSURE: usize = MIB / 4;
 
-/// A client with at least `LARGE_RESPONSE_BYTES` of unread responses must read `UNREAD_PROGRESS_BYTES`
-/// within `UNREAD_TIME`, or its connection is closed. The comment on `UNREAD_BYTES` says when
-/// `UNREAD_TIME_SHORT` applies instead.
-pub const UNREAD_TIME: Duration = Duration::from_secs(30);
-pub const UNREAD_TIME_SHORT: Duration = Duration::from_secs(2);
-pub const UNREAD_PROGRESS_BYTES: usize = 64 * 1024;
+/// While its memory is needed, a client must read something within this time, and of each stream within the longer one.
+pub const UNREAD_TIME: Duration = Duration::from_secs(10);
+pub const UNREAD_STREAM_TIME: Duration = Duration::from_secs(60);
 
-/// The maximum time that a large response waits for others to be read.
-pub const LARGE_RESPONSE_WAIT: Duration = Duration::from_secs(3);
+/// For this time, the watches of a new stream that have a start revision wait at the limit of their store.
+pub const WATCH_RESUME_TIME: Duration = Duration::from_secs(60);
+
+/// A longer message of a JSON stream is converted in parts. Some clients expect each message in one HTTP chunk.
+pub const JSON_PART_BYTES: usize = MIB;
+
+/// The memory of a connection with TLS and one watch, and of each further stream, as measured.
+pub const CONNECTION_BYTES: usize = 60 << 10;
+const STREAM_BYTES: usize = 20 << 10;
 
 const MIB: usize = 1024 * 1024;
 
@@ -303,8 +292,8 @@ pub const LEADERLESS_ELECTION_TIMEOUTS: u32 = 3;
 pub struct Limits {
     /// `--max-request-bytes`: the maximum size of an encoded proposal.
     pub request_bytes: usize,
-    /// The memory for all responses that are being built or sent.
-    pub response_bytes: usize,
+    /// The memory limit of the member, or the memory of its machine.
+    pub memory_bytes: usize,
     /// `--max-client-connections`.
     pub connections: usize,
     /// `--max-txn-ops`: the maximum number of compares or operations in one list of a txn.
@@ -329,12 +318,44 @@ pub struct Limits {
 }
 
 impl Limits {
+    /// The memory for all responses that are being built or sent.
+    pub(crate) fn response_bytes(&self) -> usize {
+        self.memory_bytes / 3
+    }
+
+    /// Above these unread bytes of one store, its clients must read.
+    pub(crate) fn unread_bytes(&self) -> usize {
+        (self.memory_bytes / 8).min(256 * MIB)
+    }
+
+    /// The memory for requests that are incomplete or long. Some of the longest always fit.
+    pub(crate) fn request_memory(&self) -> usize {
+        (self.memory_bytes / 4)
+            .max(2 * self.json_bytes())
+            .min(REQUEST_BYTES)
+    }
+
+    /// A short window lets requests wait, but slows them down over long distances.
+    pub(crate) fn stream_window_bytes(&self) -> u32 {
+        match self.memory_bytes > 1024 * MIB {
+            true => STREAM_WINDOW_BYTES,
+            false => 64 << 10,
+        }
+    }
+
+    pub(crate) fn watch_streams(&self) -> usize {
+        self.memory_bytes / 3 * 2 / STREAM_BYTES
+    }
+
+    /// The connections that fit into half of this memory.
+    pub fn connections_in(memory_bytes: usize) -> usize {
+        memory_bytes / 2 / CONNECTION_BYTES
+    }
+
     /// An authenticated connection with more streams is closed. A limit from the flag needs no second one.
     pub(crate) fn streams_in_memory(&self) -> usize {
         match self.concurrent_streams {
-            CONCURRENT_STREAMS => {
-                (self.response_bytes / RESPONSE_BYTES_PER_STREAM).max(STREAMS_MIN)
-            }
+            CONCURRENT_STREAMS => (self.response_bytes() / 2 / STREAM_BYTES).max(STREAMS_MIN),
             _ => usize::MAX,
         }
     }
@@ -366,7 +387,7 @@ impl Default for Limits {
     fn default() -> Self {
         Limits {
             request_bytes: 1_572_864,
-            response_bytes: 1024 * MIB,
+            memory_bytes: 3072 * MIB,
             connections: 65_536,
             txn_ops: 128,
             compacts: false,

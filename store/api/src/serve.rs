@@ -25,7 +25,7 @@ use crate::gateway::UpgradeTask;
 use crate::http::{self, Listener, Protocols};
 use crate::limits::{
     CONNECTION_WINDOW_BYTES, DEPARTURE_TIME, ERROR_RESETS, HEADER_LIST_BYTES, HTTP1_BUFFER_BYTES,
-    PENDING_RESETS, SEND_BUFFER_BYTES, STREAM_WINDOW_BYTES,
+    PENDING_RESETS, SEND_BUFFER_BYTES,
 };
 use crate::logins::credentials::{CertificateName, ClientAddress};
 use crate::spans::LocalAddress;
@@ -166,6 +166,7 @@ impl Api {
                 () = self.sent_away.until_due(&refused, &of_store, address) => {}
             }
         };
+        let _counted = context.budget.connections.hold(1, usize::MAX);
         let connection = ConnectionState::of_client(context.budget.clone(), info.remote);
         if info
             .certificate_name
@@ -250,7 +251,7 @@ impl Api {
             Ok(()) => ConnectionEnd::Closed,
             Err(error) => {
                 if let Some(limit) = limit_of_hyper(&*error) {
-                    connection.log_refusal(limit);
+                    connection.count_refusal(limit);
                 }
                 ConnectionEnd::Broken(error.to_string())
             }
@@ -356,7 +357,7 @@ fn builder(context: &Context, executor: ConnectionExecutor) -> Builder<Connectio
     builder
         .http2()
         .timer(TokioTimer::new())
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_stream_window_size(limits.stream_window_bytes())
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_concurrent_streams(Some(limits.concurrent_streams).filter(|max| *max < u32::MAX))
         .max_send_buf_size(SEND_BUFFER_BYTES)

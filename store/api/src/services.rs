@@ -11,6 +11,7 @@ pub mod health;
 pub mod kv;
 pub mod large_response;
 pub mod lease;
+mod list;
 pub mod lock;
 pub mod maintenance;
 pub mod migration;

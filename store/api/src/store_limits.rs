@@ -24,6 +24,8 @@ pub enum StoreLimit {
     Memory,
     Watchers,
     UnsentEvents,
+    UnsentResponses,
+    Connections,
     CostlyPassword,
     Rate,
     OpenCalls,
@@ -41,6 +43,8 @@ impl StoreLimit {
             StoreLimit::Memory => "OVER-MEMORY",
             StoreLimit::Watchers => "MAX-WATCHERS",
             StoreLimit::UnsentEvents => "UNSENT-EVENTS",
+            StoreLimit::UnsentResponses => "UNSENT-RESPONSES",
+            StoreLimit::Connections => "MANY-CONNECTIONS",
             StoreLimit::CostlyPassword => "COSTLY-PASSWORD",
             StoreLimit::Rate => "OVER-RATE",
             StoreLimit::OpenCalls => "MAX-CALLS",
@@ -53,7 +57,7 @@ impl StoreLimit {
     fn of_error(error: Error) -> Option<StoreLimit> {
         match error {
             Error::TooManyRequests | Error::ResponseTooLate => Some(StoreLimit::Rate),
-            Error::TooManyCalls => Some(StoreLimit::OpenCalls),
+            Error::TooManyCalls | Error::TooManyStreams => Some(StoreLimit::OpenCalls),
             Error::TooMuchWork | Error::ResponseTooCostly => Some(StoreLimit::Work),
             Error::StoreMemoryExceeded => Some(StoreLimit::Memory),
             Error::ResponseTooLarge | Error::ResponseLost => Some(StoreLimit::ResponseSize),
@@ -117,6 +121,18 @@ impl ReachedLimits<'_> {
         ];
         let mut limits = self.of_cluster.clone();
         limits.extend(reached(states));
+        if let Some(budget) = self.context.budget_of(tenant.id) {
+            limits.extend(reached([
+                (
+                    StoreLimit::UnsentResponses,
+                    self.context.pools.responses.is_blocked_by(budget.owner),
+                ),
+                (
+                    StoreLimit::Connections,
+                    budget.connections.get() > self.context.limits.connections / 2,
+                ),
+            ]));
+        }
         if let Some(share) = self.context.share_of(tenant.id) {
             let refusals = share.refusals.lock();
             let states = refusals.iter().map(|(limit, (at, under))| {

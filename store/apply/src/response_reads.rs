@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use bytes::Bytes;
-use mainstay_mvcc::{Hold, Mutation, Position, RangeResult, work::ReadMemory};
+use mainstay_mvcc::{Hold, ListFormat, Listing, Mutation, Position, RangeResult, work::ReadMemory};
 use mainstay_proto::etcdserverpb::{RangeRequest, ResponseOp, response_op::Response};
 
 use crate::{ApplyError, Outcome, Tenant, error::Failure, read::check_size};
@@ -118,6 +118,22 @@ struct Parts {
 }
 
 impl Incomplete {
+    /// Without the missing reads.
+    pub fn outcome(&self) -> &Outcome {
+        &self.0.outcome
+    }
+
+    /// The previous records of a plain delete.
+    pub fn list(
+        &self,
+        format: ListFormat,
+        memory: &dyn ReadMemory,
+    ) -> Result<Listing, mainstay_mvcc::Error> {
+        let first = self.0.reads.values().next();
+        let (request, position) = first.ok_or(mainstay_mvcc::Error::KeyNotFound)?;
+        self.0.hold.list(request, *position, format, memory)
+    }
+
     /// Does the missing reads, which can take long.
     pub fn complete(&self, memory: &dyn ReadMemory) -> Result<Outcome, ApplyError> {
         let mut reader = LateReader {

@@ -3,9 +3,12 @@
 pub(crate) mod hash;
 pub(crate) mod held;
 pub(crate) mod history;
+pub(crate) mod kept;
 pub(crate) mod keys;
+pub(crate) mod listing;
 pub(crate) mod pinned_read;
 pub(crate) mod previous;
 pub(crate) mod range;
 pub(crate) mod reader;
+mod selection;
 pub(crate) mod survey;

@@ -91,8 +91,8 @@ pub struct Memory {
     pub recent_event_bytes: usize,
     /// Events that clients have not received yet.
     pub unsent_event_bytes: usize,
-    /// Responses that are being built or sent.
-    pub response_bytes: usize,
+    /// The limit, or without one the memory of the machine.
+    pub usable_bytes: usize,
     pub index_bytes_max: Option<u64>,
 }
 

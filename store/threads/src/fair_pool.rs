@@ -71,6 +71,21 @@ impl FairPool {
         self.0.lock().used
     }
 
+    pub fn held_by(&self, owner: Owner) -> usize {
+        self.0.lock().held_by(owner)
+    }
+
+    /// Whether somebody waits for what this owner holds: itself, or an owner that holds less.
+    pub fn is_blocked_by(&self, owner: Owner) -> bool {
+        let state = self.0.lock();
+        let held = state.held_by(owner);
+        held > 0
+            && state
+                .waiting
+                .keys()
+                .any(|waiter| state.held_by(*waiter) <= held)
+    }
+
     /// A permit for nothing, which can [grow](Permit::try_resize).
     pub fn empty_permit(&self, owner: Owner) -> Permit {
         Permit {

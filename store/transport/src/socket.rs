@@ -98,12 +98,18 @@ impl Socket {
     }
 }
 
+/// By default the kernel keeps megabytes for a slow reader. They count against the memory limit, and hide that it moves.
+#[cfg(target_os = "linux")]
+const UNSENT_BYTES: u32 = 64 << 10;
+
 /// Sends small messages immediately (`TCP_NODELAY`) and enables keepalive.
 pub(crate) fn set_tcp_options(stream: &TcpStream) -> io::Result<()> {
     let keepalive = TcpKeepalive::new()
         .with_time(KEEPALIVE_IDLE)
         .with_interval(KEEPALIVE_IDLE);
     stream.set_nodelay(true)?;
+    #[cfg(target_os = "linux")]
+    SockRef::from(stream).set_tcp_notsent_lowat(UNSENT_BYTES)?;
     SockRef::from(stream).set_tcp_keepalive(&keepalive)
 }
 

@@ -1,12 +1,17 @@
 //! Encodes each event once for all watches.
 
+use std::sync::Weak;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use mainstay_mvcc::Change;
 use mainstay_proto::mvccpb::KeyValue;
+use parking_lot::Mutex;
 use prost::{
     Message,
     encoding::{encode_varint, encoded_len_varint},
 };
+
+use crate::stats::PendingBytesGuard;
 
 /// Estimated memory of an event in addition to its encoded bytes. It counts towards the size limit of the hub's
 /// ring of encoded events.
@@ -28,6 +33,8 @@ pub(crate) struct Revision {
     pub events: Vec<Event>,
     /// Estimated memory in bytes.
     pub bytes: usize,
+    /// Counts `bytes` once for all streams that have yet to send the revision.
+    pub counted: Mutex<Weak<PendingBytesGuard>>,
 }
 
 /// One change, encoded with tag and length so that it can be appended to an encoded
@@ -85,6 +92,7 @@ pub(crate) fn push(revisions: &mut Vec<Revision>, change: &Change) {
             main,
             events: vec![event],
             bytes,
+            counted: Mutex::default(),
         }),
     }
 }

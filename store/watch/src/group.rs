@@ -239,8 +239,7 @@ fn respond(
             fragment: watcher.fragment,
         };
         out.push_back(if has_unread {
-            let batch = Arc::new(batch);
-            Outgoing::Unread(UnreadEvents { batch, sent: 0 })
+            Outgoing::Unread(UnreadEvents::new(batch))
         } else {
             Outgoing::Events(batch)
         });

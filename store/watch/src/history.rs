@@ -14,6 +14,7 @@ use std::{
 use mainstay_mvcc::Store;
 
 use crate::{
+    Options,
     event::{self, Revision},
     matcher::{Matcher, Scope},
     positions::Positions,
@@ -56,6 +57,8 @@ pub(crate) enum Error {
     Compacted,
     #[error("history cannot be read: {0}")]
     Store(mainstay_mvcc::Error),
+    #[error("the client has stopped reading")]
+    Stalled,
     /// The runtime is shutting down, or the read panicked.
     #[error("history was not read: {0}")]
     Aborted(#[from] tokio::task::JoinError),
@@ -81,7 +84,7 @@ pub(crate) enum Size {
 
 /// Reads one window at a time on the blocking pool, and caches the latest ones. The cache helps when many
 /// clients restart, because their watches begin at nearly the same revision.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct History {
     cache: Mutex<VecDeque<Arc<Window>>>,
     cache_bytes_max: usize,
@@ -95,11 +98,20 @@ pub(crate) struct History {
 }
 
 impl History {
-    pub(crate) fn new(cache_bytes_max: usize) -> History {
+    pub(crate) fn new(options: &Options) -> History {
         History {
-            cache_bytes_max,
-            ..History::default()
+            cache: Mutex::default(),
+            cache_bytes_max: options.history_bytes_max,
+            read_lock: Arc::default(),
+            selected_lock: tokio::sync::Mutex::default(),
+            positions: Arc::default(),
+            room: Room::new(options),
+            bytes_total: AtomicU64::default(),
         }
+    }
+
+    pub(crate) fn cache_bytes(&self) -> usize {
+        self.cache.lock().iter().map(|window| window.bytes).sum()
     }
 
     /// Returns a window that contains revision `from`. If no such window is cached, reads one that ends at

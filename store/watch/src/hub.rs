@@ -74,7 +74,7 @@ impl Hub {
         let mut counters = Counters::default();
         counters.pending_bytes.of_all = options.pending_bytes_of_all.clone();
         Hub(Arc::new(Inner {
-            history: Arc::new(History::new(options.history_bytes_max)),
+            history: Arc::new(History::new(&options)),
             options,
             counters,
             limits: Limits::default(),
@@ -105,6 +105,29 @@ impl Hub {
     /// Whether long responses wait, because unsent events use the memory of [`Hub::set_limits`].
     pub fn is_full(&self) -> bool {
         self.0.history.room.is_full()
+    }
+
+    /// The memory of the events that clients have not received yet.
+    pub fn unsent_bytes(&self) -> usize {
+        self.0.history.room.bytes()
+    }
+
+    /// The memory of the events that watches can get without reading the store.
+    pub fn recent_bytes(&self) -> usize {
+        let of_ring = self.0.ring.read().bytes;
+        of_ring + self.0.history.cache_bytes()
+    }
+
+    /// Frees the cache of older events, unless a watch is behind.
+    pub fn release_idle(&self) {
+        if self.stats().slow_watchers == 0 {
+            self.0.history.clear();
+        }
+    }
+
+    /// Whether a new watch would be refused.
+    pub fn has_most_watchers(&self) -> bool {
+        self.0.has_most_watchers()
     }
 
     /// Publishes the changes of a commit, in order, with the new revision of the store. Call it

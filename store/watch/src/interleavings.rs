@@ -116,7 +116,7 @@ fn watch(hub: &Hub, start_revision: i64) -> (StreamControl, Stream) {
 }
 
 fn next(stream: &mut Stream) -> WatchResponse {
-    let frame = block_on(stream.next()).expect("an open stream");
+    let frame = block_on(stream.next_whole()).expect("an open stream");
     WatchResponse::decode(frame).expect("a response")
 }
 
@@ -252,7 +252,7 @@ fn closing_ends_every_stream() {
         let closing_hub = hub.clone();
         let closer = thread::spawn(move || closing_hub.close());
         let (_control, mut stream) = hub.open_stream();
-        assert_eq!(block_on(stream.next()), None);
+        assert_eq!(block_on(stream.next_whole()), None);
         closer.join().expect("the closer");
     });
 }

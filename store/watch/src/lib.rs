@@ -35,7 +35,7 @@ mod watcher;
 pub use control::{StreamControl, StreamEnded};
 pub use hub::Hub;
 pub use options::{
-    CancelReasons, HeaderIds, HeaderSource, Options, PENDING_BYTES_MAX, RING_BYTES_MAX,
+    CancelReasons, HeaderIds, HeaderSource, Options, PENDING_BYTES_MAX, RING_BYTES_MAX, STALL_TIME,
 };
 pub use response::Frame;
 pub use stats::Stats;

@@ -7,7 +7,7 @@ use std::{
 };
 
 /// Default size of the ring of encoded events, in bytes.
-pub const RING_BYTES_MAX: usize = 64 << 20;
+pub const RING_BYTES_MAX: usize = 16 << 20;
 
 /// Default size of the cache of revisions that were read from the store, in bytes.
 const HISTORY_BYTES_MAX: usize = 32 << 20;
@@ -25,6 +25,9 @@ pub const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// Default limit for fragments: etcd's default `--max-request-bytes` of 1.5 MiB plus 512 KiB of
 /// overhead.
 pub const FRAGMENT_BYTES_MAX: usize = (1536 << 10) + (512 << 10);
+
+/// A client that reads nothing for this long loses a response that keeps compacted records on the disk.
+pub const STALL_TIME: Duration = Duration::from_secs(300);
 
 /// The fields of every response header, except the revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -49,8 +52,6 @@ pub struct CancelReasons {
     /// The stream has the maximum number of watches.
     pub too_many: String,
     pub too_many_of_store: String,
-    /// See [`Options::response_bytes_max`].
-    pub too_large: String,
 }
 
 /// Options of a hub.
@@ -72,8 +73,10 @@ pub struct Options {
     pub progress_interval: Duration,
     /// Maximum response size for watches that accept fragments, in bytes.
     pub fragment_bytes_max: usize,
-    /// A watch ends if previous values would make one response larger than this.
-    pub response_bytes_max: usize,
+    /// Above this memory for unsent events, long responses wait.
+    pub room_bytes_max: usize,
+    /// The hubs that are created from clones of these options share `room_bytes_max`: with their lists, and their frames.
+    pub room_of_all: [Arc<AtomicUsize>; 2],
     /// Small frames are slices of buffers of this size, which saves allocations.
     pub buffer_bytes: usize,
     pub reasons: CancelReasons,
@@ -93,7 +96,8 @@ impl Options {
             pending_bytes_max: PENDING_BYTES_MAX,
             progress_interval: PROGRESS_INTERVAL,
             fragment_bytes_max: FRAGMENT_BYTES_MAX,
-            response_bytes_max: usize::MAX,
+            room_bytes_max: usize::MAX,
+            room_of_all: Default::default(),
             buffer_bytes: 32 << 10,
             reasons,
             header,

@@ -1,6 +1,6 @@
 //! Encodes the responses of a watch stream.
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use mainstay_proto::etcdserverpb::{ResponseHeader, WatchResponse};
 use prost::Message;
 
@@ -12,8 +12,22 @@ use crate::{
     unread_prev::{ResponseBody, UnreadEvents},
 };
 
-/// One complete encoded `WatchResponse`.
-pub type Frame = Bytes;
+/// An encoded `WatchResponse`, or a part of a long one.
+#[derive(Debug)]
+pub struct Frame {
+    pub bytes: Bytes,
+    /// The bytes of the response that follow in later frames.
+    pub rest: usize,
+}
+
+impl From<Bytes> for Frame {
+    fn from(bytes: Bytes) -> Frame {
+        Frame { bytes, rest: 0 }
+    }
+}
+
+/// A stream copies this much of the shared events at a time.
+const FRAME_BYTES: usize = 16 << 10;
 
 /// Maximum size of the fields of a response that come before its events: header, watch id and
 /// `fragment`.
@@ -30,19 +44,6 @@ pub(crate) enum Outgoing {
     Unread(UnreadEvents),
 }
 
-impl Outgoing {
-    /// The watch and the number of its events that are not sent yet.
-    pub(crate) fn unsent_events(&self) -> Option<(i64, usize)> {
-        match self {
-            Outgoing::Events(batch) => Some((batch.watch_id, batch.events.len() - batch.sent)),
-            Outgoing::Unread(UnreadEvents { batch, sent }) => {
-                Some((batch.watch_id, batch.events.len() - sent))
-            }
-            Outgoing::Response(_) => None,
-        }
-    }
-}
-
 /// Events of one watch. Their bytes are shared with other watches; the response is built when it is
 /// sent.
 #[derive(Debug)]
@@ -50,7 +51,7 @@ pub(crate) struct WatchEvents {
     pub watch_id: i64,
     pub revision: i64,
     pub events: Vec<Collected>,
-    /// Number of events that were sent in earlier fragments.
+    /// Number of events that were sent in earlier frames.
     pub sent: usize,
     pub fragment: bool,
 }
@@ -87,6 +88,8 @@ pub(crate) struct Encoder {
     buffer: BytesMut,
     buffer_bytes: usize,
     fragment_bytes_max: usize,
+    /// The rest of the last frame of shared events.
+    rest: usize,
 }
 
 impl Encoder {
@@ -101,21 +104,45 @@ impl Encoder {
             buffer: BytesMut::new(),
             buffer_bytes: options.buffer_bytes,
             fragment_bytes_max: options.fragment_bytes_max,
+            rest: 0,
         }
     }
 
     pub(crate) fn encode_response(&mut self, ids: HeaderIds, mut response: WatchResponse) -> Frame {
         set_ids(&mut response, ids);
-        self.build_frame(&response, &[])
+        self.reserve(response.encoded_len());
+        response.encode_raw(&mut self.buffer);
+        self.take_frame()
     }
 
-    /// Returns the next frame and its number of events. If the watch accepts fragments, the frame has as
-    /// many events as fit into a fragment, but at least one. Otherwise it has all remaining events.
+    /// Returns the next frame, and the number of events that end in it.
     pub(crate) fn encode_events(
         &mut self,
         ids: HeaderIds,
         batch: &mut WatchEvents,
     ) -> (Frame, usize) {
+        let head = (self.rest == 0).then(|| self.begin_response(ids, batch));
+        let mut bytes = self.rest.min(FRAME_BYTES);
+        self.rest -= bytes;
+        self.reserve(HEAD_BYTES_MAX + bytes);
+        if let Some(head) = head {
+            head.encode_raw(&mut self.buffer);
+        }
+        let before = batch.sent;
+        while bytes > 0
+            && let Some(event) = batch.events.get_mut(batch.sent)
+        {
+            let part = bytes.min(event.encoded.len());
+            self.buffer.put((&mut event.encoded).take(part));
+            bytes -= part;
+            batch.sent += usize::from(event.encoded.is_empty());
+        }
+        (self.take_frame(), batch.sent - before)
+    }
+
+    /// If the watch accepts fragments, the response has as many events as fit into a fragment, but at least one. Otherwise it
+    /// has all remaining events.
+    fn begin_response(&mut self, ids: HeaderIds, batch: &WatchEvents) -> WatchResponse {
         let mut response = empty_response(batch.watch_id, batch.revision);
         set_ids(&mut response, ids);
         let remaining = batch.events.get(batch.sent..).unwrap_or(&[]);
@@ -129,9 +156,12 @@ impl Encoder {
             );
             response.fragment = count < remaining.len();
         }
-        let frame = self.build_frame(&response, remaining.get(..count).unwrap_or(remaining));
-        batch.sent += count;
-        (frame, count)
+        self.rest = remaining
+            .iter()
+            .take(count)
+            .map(|event| event.encoded.len())
+            .sum();
+        response
     }
 
     /// Writes the other fields in front of events that are already encoded, without copying these.
@@ -144,39 +174,45 @@ impl Encoder {
         let mut response = empty_response(batch.watch_id, batch.revision);
         set_ids(&mut response, ids);
         response.fragment = body.fragment;
-        let head = response.encode_to_vec();
+        let head = match body.is_first {
+            true => response.encode_to_vec(),
+            false => Vec::new(),
+        };
         let start = HEAD_BYTES_MAX.saturating_sub(head.len());
         body.bytes.splice(start..HEAD_BYTES_MAX, head);
-        self.counted(Bytes::from(body.bytes).slice(start..))
+        self.counted(Bytes::from(body.bytes).slice(start..), body.rest)
     }
 
-    fn build_frame(&mut self, response: &WatchResponse, events: &[Collected]) -> Frame {
-        let sizes = events.iter().map(|event| event.encoded.len());
-        let len = response.encoded_len() + sizes.sum::<usize>();
-        if self.buffer.capacity() < len {
-            self.buffer = BytesMut::with_capacity(len.max(self.buffer_bytes));
+    fn reserve(&mut self, bytes: usize) {
+        if self.buffer.capacity() < bytes {
+            let least = if bytes > SHORT_BYTES {
+                0
+            } else {
+                self.buffer_bytes
+            };
+            self.buffer = BytesMut::with_capacity(bytes.max(least));
         }
-        response.encode_raw(&mut self.buffer);
-        for event in events {
-            self.buffer.extend_from_slice(&event.encoded);
-        }
+    }
+
+    fn take_frame(&mut self) -> Frame {
         // An empty rest of the buffer would keep a large frame in memory.
-        let frame = match len > self.buffer_bytes {
-            true => std::mem::take(&mut self.buffer).freeze(),
-            false => self.buffer.split().freeze(),
+        let bytes = match self.buffer.len() > self.buffer_bytes.min(SHORT_BYTES) {
+            true => std::mem::take(&mut self.buffer),
+            false => self.buffer.split(),
         };
-        self.counted(frame)
+        self.counted(bytes.freeze(), self.rest)
     }
 
-    fn counted(&self, frame: Bytes) -> Frame {
+    fn counted(&self, frame: Bytes, rest: usize) -> Frame {
         let len = frame.len();
-        match len > self.buffer_bytes {
+        let bytes = match len > self.buffer_bytes.min(SHORT_BYTES) {
             true => Bytes::from_owner(CountedFrame {
                 frame,
                 _counted: [self.pending_bytes.reserve(len), self.room.reserve(len)],
             }),
             false => frame,
-        }
+        };
+        Frame { bytes, rest }
     }
 }
 
@@ -258,8 +294,8 @@ mod tests {
         while batch.sent < batch.events.len() {
             let (frame, _) = encoder.encode_events(ids, &mut batch);
             frames.push((
-                WatchResponse::decode(frame.clone()).expect("a valid frame"),
-                frame.len(),
+                WatchResponse::decode(frame.bytes.clone()).expect("a valid frame"),
+                frame.bytes.len(),
             ));
         }
         frames

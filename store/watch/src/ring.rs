@@ -10,7 +10,7 @@ pub(crate) struct Ring {
     revisions: VecDeque<Arc<Revision>>,
     /// The first revision that the ring has, or will get next if it is empty.
     start: i64,
-    bytes: usize,
+    pub bytes: usize,
     bytes_max: usize,
 }
 
@@ -90,6 +90,7 @@ mod tests {
             main,
             events: Vec::new(),
             bytes: 10,
+            counted: Default::default(),
         })
     }
 

@@ -1,7 +1,7 @@
 //! Makes the streams of a store wait while their responses use its memory.
 //!
-//! Events are shared, but each stream has its own lists of them and its own frames. Without a wait, one large revision would
-//! be in memory once for each stream. Short responses never wait, and a stream whose client does not read loses its lists.
+//! Events are shared, but each stream has its own lists of them and its own frames. Streams that are behind
+//! also keep different revisions. Short responses never wait, and a stream whose client does not read loses its lists.
 
 use std::{
     any::Any,
@@ -17,13 +17,14 @@ use std::{
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use crate::stats::PendingBytes;
+use crate::{Options, stats::PendingBytes};
 
 /// A stream may always take this much.
 pub(crate) const SHORT_BYTES: usize = 8 << 10;
-/// The frames of clients that do not read can have this size together before their streams are reset. They must not stop
-/// the other streams for ever.
-const STALLED_BYTES: usize = 64 << 20;
+/// A store with a lower limit has this much.
+const BYTES_MIN: usize = 16 << 20;
+/// A store may use this part of the member's room, whatever the others use.
+const ASSURED_DIVISOR: usize = 16;
 /// The time for a client to read one frame while others wait, in addition to the wait for the rate of the store.
 const READ_TIME: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -34,6 +35,7 @@ pub(crate) struct Room {
     pub lists: PendingBytes,
     pub frames: PendingBytes,
     bytes_max: AtomicUsize,
+    bytes_of_all_max: usize,
     bytes_per_second: AtomicUsize,
     parked: Arc<Slots>,
     next_slot: AtomicU64,
@@ -63,33 +65,46 @@ impl<T> Drop for Parked<T> {
     }
 }
 
-impl Default for Room {
-    fn default() -> Room {
+impl Room {
+    pub(crate) fn new(options: &Options) -> Room {
+        let [lists, frames] = options.room_of_all.clone().map(PendingBytes::part_of);
         Room {
-            lists: PendingBytes::default(),
-            frames: PendingBytes::default(),
-            bytes_max: usize::MAX.into(),
+            lists,
+            frames,
+            bytes_max: options.room_bytes_max.into(),
+            bytes_of_all_max: options.room_bytes_max,
             bytes_per_second: usize::MAX.into(),
             parked: Arc::default(),
             next_slot: AtomicU64::default(),
         }
     }
-}
 
-impl Room {
     pub(crate) fn set_limits(&self, bytes: usize, bytes_per_second: usize) {
-        let above_stalled = bytes.max(STALLED_BYTES + STALLED_BYTES / 4);
-        self.bytes_max.store(above_stalled, Relaxed);
+        self.bytes_max
+            .store(bytes.max(BYTES_MIN).min(self.bytes_of_all_max), Relaxed);
         self.bytes_per_second
             .store(bytes_per_second.max(1), Relaxed);
     }
 
-    pub(crate) fn has_limit(&self) -> bool {
-        self.bytes_max.load(Relaxed) < usize::MAX
+    pub(crate) fn bytes(&self) -> usize {
+        self.lists.bytes() + self.frames.bytes()
+    }
+
+    fn bytes_of_all(&self) -> usize {
+        self.lists.of_all.load(Relaxed) + self.frames.of_all.load(Relaxed)
+    }
+
+    fn exceeds(&self, own: usize, of_all: usize) -> bool {
+        own > self.bytes_max.load(Relaxed)
+            || (of_all > self.bytes_of_all_max && own > self.bytes_of_all_max / ASSURED_DIVISOR)
+    }
+
+    pub(crate) fn is_quarter_full(&self) -> bool {
+        self.exceeds(4 * self.bytes(), 4 * self.bytes_of_all())
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.lists.bytes() + self.frames.bytes() > self.bytes_max.load(Relaxed)
+        self.exceeds(self.bytes(), self.bytes_of_all())
     }
 
     /// Do not hold lists meanwhile.
@@ -101,7 +116,7 @@ impl Room {
     }
 
     pub(crate) fn has_most_frames(&self) -> bool {
-        self.frames.bytes() > self.bytes_max.load(Relaxed)
+        self.exceeds(self.frames.bytes(), self.frames.of_all.load(Relaxed))
     }
 
     /// Only frames count here, because a stream that waits still has its lists.
@@ -146,7 +161,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn what_is_parked_stays_until_another_stream_waits_too_long() {
         for of_lists in [true, false] {
-            let room = Room::default();
+            let room = Room::new(&Options::new(
+                Arc::new(Default::default),
+                Default::default(),
+            ));
             room.set_limits(100 << 20, 10 << 20);
             let counter = if of_lists { &room.lists } else { &room.frames };
             let kept = room.park(counter.reserve(1));

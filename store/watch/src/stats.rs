@@ -81,6 +81,13 @@ pub(crate) struct PendingBytesGuard {
 }
 
 impl PendingBytes {
+    pub(crate) fn part_of(of_all: Arc<AtomicUsize>) -> PendingBytes {
+        PendingBytes {
+            own: Arc::default(),
+            of_all,
+        }
+    }
+
     pub(crate) fn bytes(&self) -> usize {
         self.own.load(Ordering::Relaxed)
     }

@@ -11,6 +11,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
+use bytes::Bytes;
 use tokio::{sync::mpsc, time::Instant};
 use tracing::error;
 
@@ -18,7 +19,7 @@ use crate::{
     Frame,
     control::{PauseCondition, Request},
     group::Group,
-    history::{Error, Size},
+    history::Error,
     hub::Inner,
     mailbox::Mailbox,
     pending_revisions::PendingRevisions,
@@ -66,6 +67,8 @@ pub struct Stream {
     pending_bytes: PendingBytesGuard,
     /// What `out` keeps in memory.
     list_bytes: PendingBytesGuard,
+    /// The large revisions that `out` keeps, perhaps together with other streams.
+    shared_bytes: Vec<Arc<PendingBytesGuard>>,
     unsent_events: i64,
     /// Set while the room has `out`.
     parked: Option<Parked<memory::Unsent>>,
@@ -110,6 +113,7 @@ impl Stream {
             out: VecDeque::new(),
             pending_bytes,
             list_bytes,
+            shared_bytes: Vec::new(),
             unsent_events: 0,
             parked: None,
             needs_room: false,
@@ -121,7 +125,7 @@ impl Stream {
         }
     }
 
-    /// Returns the next response. Waits for an event, a request or the next progress notification.
+    /// Returns the next frame. Waits for an event, a request or the next progress notification.
     /// Returns `None` when the hub is closed, the history of the store cannot be read, or others have needed the memory
     /// of its unread events. The future may be dropped while it waits.
     pub async fn next(&mut self) -> Option<Frame> {
@@ -167,6 +171,18 @@ impl Stream {
         }
     }
 
+    /// Like [`Stream::next`], but joins the frames of a response. Dropping the future can lose some.
+    pub async fn next_whole(&mut self) -> Option<Bytes> {
+        let mut whole = Vec::new();
+        loop {
+            let frame = self.next().await?;
+            whole.extend_from_slice(&frame.bytes);
+            if frame.rest == 0 {
+                return Some(whole.into());
+            }
+        }
+    }
+
     fn is_paused(&self) -> bool {
         let condition = self.pause_condition.as_ref();
         condition.is_some_and(|condition| (condition.0)())
@@ -185,21 +201,8 @@ impl Stream {
                 (frame, count, events.sent >= events.events.len())
             }
             Some(Outgoing::Unread(unread)) => {
-                let (events, store) = (unread.clone(), hub.store());
-                let (bytes_max, options) = (hub.collect_bytes_max(), &hub.options);
-                let limits = (options.fragment_bytes_max, options.response_bytes_max);
-                let read = move || {
-                    let body = events.read(&store, bytes_max, limits)?;
-                    let bytes = body.as_ref().map_or(0, |body| body.bytes.len());
-                    Ok((body, bytes))
-                };
-                let (body, _counted) = hub.history.in_turn(Size::Limited, read).await?;
-                let Some(body) = body else {
-                    let watch_id = unread.batch.watch_id;
-                    return Ok(Some(self.cancel_too_large(watch_id)));
-                };
+                let body = unread.next_body(hub).await?;
                 let count = body.events;
-                unread.sent += count;
                 let frame = self.encoder.encode_body(hub.ids(), &unread.batch, body);
                 (frame, count, unread.sent >= unread.batch.events.len())
             }
@@ -223,25 +226,9 @@ impl Stream {
         if self.out.is_empty() {
             self.pending_bytes.release();
             self.list_bytes.release();
+            self.shared_bytes.clear();
             self.out.shrink_to(IDLE_RESPONSES_MAX);
         }
-    }
-
-    fn cancel_too_large(&mut self, watch_id: i64) -> Frame {
-        tracing::warn!(limit = "response_bytes", "a client exceeded a limit");
-        self.end_watch(watch_id);
-        let mut dropped = 0;
-        self.out.retain(|out| {
-            let unsent = out.unsent_events().filter(|(id, _)| *id == watch_id);
-            dropped += unsent.map_or(0, |(_, count)| count);
-            unsent.is_none()
-        });
-        self.count_events(-(dropped as i64));
-        self.release_if_sent();
-        let mut response = empty_response(watch_id, self.hub.published());
-        response.canceled = true;
-        response.cancel_reason = self.hub.options.reasons.too_large.clone();
-        self.encoder.encode_response(self.hub.ids(), response)
     }
 
     /// Responds to a progress request when all events up to its revision are sent. There is no

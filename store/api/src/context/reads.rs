@@ -1,18 +1,16 @@
 //! Runs large reads on the scan threads, within the memory for responses.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
-use mainstay_apply::{Incomplete, Outcome};
+use mainstay_apply::Outcome;
 use mainstay_mvcc::{Store, work::ReadMemory};
 use mainstay_threads::{Permit, cpu_time, run_in_own_task};
 use tonic::Status;
 
 use super::Context;
 use super::response_memory::{Attempt, Reserved};
-use super::turns::LONG_DELAY;
 use crate::error::Error;
 use crate::limits::{STORE_LATE_READ_TIME, WORK_PER_SECOND_OF_CPU};
 
@@ -41,7 +39,6 @@ impl Context {
         if waits_for_debt {
             self.wait_for_work(0).await;
         }
-        self.budget.wait_for_unread_responses().await;
         self.run_scan(Payer::Work, waits_for_debt, read).await
     }
 
@@ -141,17 +138,7 @@ impl Context {
             });
             match attempt.await? {
                 Attempt::Done(result) => return result,
-                Attempt::Needs(bytes) => permit = Some(self.wait_for_memory(bytes).await),
-            }
-        }
-    }
-
-    async fn wait_for_memory(&self, bytes: usize) -> Permit {
-        let mut permit = pin!(self.response_limits.wait_for(bytes));
-        loop {
-            match tokio::time::timeout(LONG_DELAY, &mut permit).await {
-                Ok(permit) => return permit,
-                Err(_) => self.record_refusal(Error::ResponseTooLarge),
+                Attempt::Needs(bytes) => permit = Some(self.response_limits.wait_for(bytes).await),
             }
         }
     }
@@ -159,16 +146,25 @@ impl Context {
     /// Does the reads that apply has left to the request.
     pub async fn complete(&self, outcome: Outcome) -> Result<Reserved<Outcome>, Status> {
         match outcome {
-            Outcome::Incomplete(incomplete) => Box::pin(self.read_late(incomplete)).await,
+            Outcome::Incomplete(incomplete) => {
+                Box::pin(
+                    self.read_late(move |memory| {
+                        Ok(incomplete.complete(memory).map_err(Error::from)?)
+                    }),
+                )
+                .await
+            }
             outcome => Ok(outcome.into()),
         }
     }
 
-    async fn read_late(&self, incomplete: Incomplete) -> Result<Reserved<Outcome>, Status> {
+    /// Like [`Context::read`], for the response to a write that has succeeded.
+    pub async fn read_late<T: Send + 'static>(
+        &self,
+        read: impl Fn(&dyn ReadMemory) -> Result<T, Status> + Send + Sync + 'static,
+    ) -> Result<Reserved<T>, Status> {
         // The write has waited for the debt before it was proposed.
-        let read = self.read_in_attempts(false, move |_, memory| {
-            Ok(incomplete.complete(memory).map_err(Error::from)?)
-        });
+        let read = self.read_in_attempts(false, move |_, memory| read(memory));
         // No compacted record of the store is removed meanwhile, and too many of these would stop the writes of all.
         let limit = self
             .share

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::sync::Weak;
 
 use bytes::Bytes;
-use mainstay_mvcc::{Error as StoreError, Store, work::ReadMemory};
+use mainstay_mvcc::{Error as StoreError, ListFormat, Store, work::ReadMemory};
 use mainstay_threads::{FairPool, Owner, Permit};
 use tonic::Status;
 
@@ -13,8 +13,12 @@ use crate::error::Error;
 /// A response is in memory twice while it is encoded, and twice as often for JSON.
 const COPIES: usize = 2;
 /// Up to this memory, a response needs nothing of the pool.
-const FREE_BYTES_OF_HOST: usize = 2 << 20;
+const FREE_BYTES_OF_HOST: usize = 128 << 10;
 const FREE_BYTES_OF_STORE: usize = 32 << 10;
+/// A piece of a long list has this part of the memory that is left, so many slow readers fit.
+const SPARE_DIVISOR: usize = 64;
+const PIECE_BYTES_MIN: usize = 8 << 10;
+const PIECE_BYTES_MAX: usize = 2 << 20;
 /// The ranges of a store's request may read this many allowances in addition to four times the store.
 const READ_ALLOWANCES: usize = 16;
 
@@ -54,6 +58,25 @@ impl ResponseLimits {
             free_bytes,
             bytes_max,
             copies: COPIES,
+        }
+    }
+
+    /// What a response may take if it can choose.
+    pub fn spare_bytes(&self) -> usize {
+        let of_pool = self.pool.size().saturating_sub(self.pool.used());
+        let of_owner = self.bytes_max.saturating_sub(self.pool.held_by(self.owner));
+        (of_pool.min(of_owner) / SPARE_DIVISOR).max(PIECE_BYTES_MIN)
+    }
+
+    pub fn piece_bytes(&self) -> usize {
+        self.spare_bytes().min(PIECE_BYTES_MAX)
+    }
+
+    pub fn list_format(&self, field: u32) -> ListFormat {
+        // A key without its value costs far less from the index than from its record.
+        ListFormat {
+            field,
+            key_bytes_max: 8 * self.spare_bytes(),
         }
     }
 

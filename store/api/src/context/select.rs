@@ -39,7 +39,11 @@ impl Context {
                 ..Share::default()
             }),
             logins: Arc::new(self.logins.of_store(&tenant)),
-            budget: self.budget.of_store(owner, tenant.span()),
+            budget: self.budget.of_store(
+                owner,
+                tenant.span(),
+                self.is_memory_needed(owner, &tenant),
+            ),
         };
         let StoreParts {
             share,

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
-use mainstay_apply::AppliedState;
+use mainstay_apply::{AppliedState, Tenant};
 use mainstay_raft::Node;
-use mainstay_threads::{ConnectionSpawner, FairPool, Pool, cores, names};
+use mainstay_threads::{ConnectionSpawner, FairPool, Owner, Pool, cores, names};
 use mainstay_transport::Tls;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -30,7 +30,7 @@ use crate::metrics::{RefusalCounters, ServiceMetrics, StorageMetrics};
 use crate::rights;
 use crate::services::archive::Readers;
 use crate::spans::Spans;
-use crate::wire::budget::Budget;
+use crate::wire::budget::{Budget, IsMemoryNeeded};
 use crate::wire::grpc::CallMetrics;
 
 /// The default quota, as in etcd.
@@ -95,6 +95,7 @@ pub struct Pools {
     /// One permit for each scan thread.
     pub scans: FairPool,
     pub backups: FairPool,
+    pub watch_streams: FairPool,
     /// The default store needs none of the next three.
     pub writes: FairPool,
     pub compactions: FairPool,
@@ -136,7 +137,8 @@ impl Shared {
     pub(super) fn new(parts: ContextParts) -> io::Result<Arc<Shared>> {
         let scan_threads = cores().clamp(SCAN_THREADS_MIN, SCAN_THREADS_MAX);
         let pools = Pools {
-            responses: ResponseLimits::new_pool(parts.limits.response_bytes),
+            responses: ResponseLimits::new_pool(parts.limits.response_bytes()),
+            watch_streams: FairPool::new(parts.limits.watch_streams()),
             scans: FairPool::new(scan_threads),
             backups: FairPool::with_store_max(CONCURRENT_BACKUPS, 1),
             writes: FairPool::with_store_max(WRITE_PERMITS, STORE_WRITE_PERMITS),
@@ -200,6 +202,21 @@ impl Shared {
         while self.active_scans() > 0 {
             sleep(SCAN_CHECK_INTERVAL).await;
         }
+    }
+
+    pub(super) fn is_memory_needed(&self, owner: Owner, tenant: &Arc<Tenant>) -> IsMemoryNeeded {
+        let responses = self.pools.responses.clone();
+        // The budget of a deleted store must not keep its data.
+        let tenant = Arc::downgrade(tenant);
+        Box::new(move || {
+            responses.is_blocked_by(owner)
+                || tenant.upgrade().is_some_and(|tenant| tenant.hub.is_full())
+        })
+    }
+
+    /// `None` for the default store, and if the store has had no client on this member.
+    pub(crate) fn budget_of(&self, store: u64) -> Option<Arc<Budget>> {
+        Some(self.stores.lock().get(&store)?.budget.clone())
     }
 
     /// `None` if the store has had no client on this member.

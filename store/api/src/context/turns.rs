@@ -18,12 +18,12 @@ use crate::limits::{
     STORE_RENEWAL_WORK, STORE_WATCH_STREAMS_MIN, WAITING_CALL_BYTES,
 };
 use crate::rights::Method;
-use crate::wire::grpc::MessageStream;
+use crate::wire::grpc::{MessageStream, Piece};
 
 /// A longer request or response waits for all earlier ones of its store.
 const SHORT_BYTES: usize = INLINE_RESPONSE_BYTES;
 /// After a longer wait, the store has the state of a refusal.
-pub(super) const LONG_DELAY: Duration = Duration::from_secs(5);
+const LONG_DELAY: Duration = Duration::from_secs(5);
 
 /// Counts a call or a watch of a store until it is dropped.
 #[derive(Default)]
@@ -48,6 +48,14 @@ impl Context {
             // Boxed. Otherwise the future of every request would be larger, even in a cluster without stores.
             Some(share) => Box::pin(self.wait_in_queue(share, bytes)).await,
             None => Ok(()),
+        }
+    }
+
+    pub async fn wait_for_watch_rate(&self) {
+        if let Some(share) = &self.share {
+            share.requests.fetch_add(1, Relaxed);
+            let rate = || limit(self.tenant.settings().requests_per_second);
+            self.wait_in(&share.watch_rate.0, 1, rate).await;
         }
     }
 
@@ -152,8 +160,8 @@ impl Context {
         self: Arc<Self>,
         method: Method,
         call: OpenCall,
-        mut messages: MessageStream,
-    ) -> MessageStream {
+        mut messages: MessageStream<Piece>,
+    ) -> MessageStream<Piece> {
         let Some(share) = self.share.clone() else {
             return messages;
         };
@@ -172,8 +180,10 @@ impl Context {
                 let message = message?;
                 match method {
                     Method::LeaseKeepAlive => {}
-                    Method::RangeStream | Method::Snapshot => self.pay(&share.all_bytes, message.len()).await,
-                    _ => credit = self.pay_for_event(&share, message.len(), credit).await,
+                    Method::Range | Method::DeleteRange | Method::RangeStream | Method::Snapshot => {
+                        self.pay(&share.all_bytes, message.bytes.len()).await;
+                    }
+                    _ => credit = self.pay_for_event(&share, message.bytes.len(), credit).await,
                 }
                 yield message;
             }

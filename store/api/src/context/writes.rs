@@ -34,6 +34,31 @@ const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// No real hash of a password is longer.
 const PASSWORD_HASH_BYTES: usize = 256;
 
+/// How a write takes its turn.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Class {
+    /// Its length shows its work.
+    Plain,
+    /// Its response needs reads that its length does not show.
+    Reading,
+    /// Its work depends on the stored keys, and is estimated first.
+    Costly,
+    /// It changes users or roles, or is too costly to be estimated beside other writes.
+    Exclusive,
+}
+
+impl Class {
+    fn of(body: &Body, shape: Shape) -> Class {
+        match shape.costly_steps {
+            _ if changes_users(body) => Class::Exclusive,
+            0 if shape.has_hidden_reads => Class::Reading,
+            0 => Class::Plain,
+            1..=COSTLY_STEPS_BESIDE_OTHERS => Class::Costly,
+            _ => Class::Exclusive,
+        }
+    }
+}
+
 impl Context {
     /// The most work of one request.
     pub(super) fn allowance(&self) -> u64 {
@@ -83,23 +108,20 @@ impl Context {
         let (shape, bytes) = (Shape::of(body, checks_leases), body.encoded_len());
         let of_text =
             1 + work::of_writes(shape.steps as u64, bytes as u64) / STORE_WRITE_PERMIT_BYTES;
-        let is_costly = shape.costly_steps > 0 || changes_users(body);
-        let waits_for_debt = is_costly || shape.has_hidden_reads;
+        let class = Class::of(body, shape);
         let is_in_debt = self.is_in_debt(share);
-        let is_alone =
-            changes_users(body) || shape.costly_steps > COSTLY_STEPS_BESIDE_OTHERS || is_in_debt;
-        let mut count = if is_alone {
-            STORE_WRITE_PERMITS
-        } else {
-            permits(of_text)
+        let mut count = match (class, is_in_debt) {
+            (Class::Exclusive, _) | (_, true) => STORE_WRITE_PERMITS,
+            _ => permits(of_text),
         };
-        let must_wait = is_costly || (waits_for_debt && is_in_debt);
-        if !must_wait && let Some(permit) = self.pools.writes.take(owner, count).now_or_never() {
+        if let (Class::Plain, _) | (Class::Reading, false) = (class, is_in_debt)
+            && let Some(permit) = self.pools.writes.take(owner, count).now_or_never()
+        {
             return Ok(permit);
         }
         let _waiting = self.count_waiting(share, bytes)?;
         loop {
-            let turn = self.take_writes(share, count, waits_for_debt);
+            let turn = self.take_writes(share, count, class);
             let mut permit = self.until(share, deadline, turn).await?;
             if shape.costly_steps == 0 {
                 return Ok(permit);
@@ -115,10 +137,10 @@ impl Context {
         }
     }
 
-    async fn take_writes(&self, share: &Share, count: usize, waits_for_debt: bool) -> Permit {
+    async fn take_writes(&self, share: &Share, count: usize, class: Class) -> Permit {
         let take = || self.pools.writes.take(self.budget.owner, count);
         loop {
-            if waits_for_debt {
+            if class != Class::Plain {
                 self.wait_for_work(0).await;
             }
             if let Some(permit) = take().now_or_never() {
@@ -126,7 +148,7 @@ impl Context {
             }
             let permit = take().await;
             // The writes that were ahead in the queue may have caused a debt.
-            if !(waits_for_debt && self.is_in_debt(share)) {
+            if class == Class::Plain || !self.is_in_debt(share) {
                 return permit;
             }
         }

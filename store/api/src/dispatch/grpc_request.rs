@@ -7,7 +7,6 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures::TryStreamExt;
 use http::{Extensions, HeaderMap, Request, Response};
 use mainstay_auth::Caller;
@@ -24,11 +23,11 @@ use crate::limits::{HEADER_BYTES, UNAUTHENTICATED_MESSAGE_BYTES, WAITING_CALL_BY
 use crate::logins::credentials::Credentials;
 use crate::metadata::RequestMetadata;
 use crate::rights::{Method, Right, Rpc};
-use crate::services::{auth_monitor::AuthMonitor, large_response};
+use crate::services::{auth_monitor::AuthMonitor, large_response, watch};
 use crate::wire::budget::{ClientClass, ConnectionState, names};
 use crate::wire::grpc::{
-    self, Body, Call, Encoding, IncomingBody, MessageReader, MessageStream, RequestLimits,
-    RequestSize,
+    self, Body, Call, Encoding, IncomingBody, MessageReader, MessageStream, Piece, Reply,
+    RequestLimits, RequestSize,
 };
 
 pub struct GrpcRequest<B> {
@@ -54,8 +53,10 @@ async fn admit_and_authorize(
         waiting_call_bytes(&parts.headers) + request_bytes.min(UNAUTHENTICATED_MESSAGE_BYTES)
     })?;
     // A store at its limit must keep its leases, and be able to free space.
-    if !matches!(rpc.method, Method::LeaseKeepAlive | Method::Compact) {
-        context.wait_for_rate(request_bytes).await?;
+    match rpc.method {
+        Method::LeaseKeepAlive | Method::Compact => {}
+        Method::Watch => Box::pin(context.wait_for_watch_rate()).await,
+        _ => context.wait_for_rate(request_bytes).await?,
     }
     if context.logins.registry().is_enabled() {
         // Boxed. Otherwise the future of every request would be larger, even while authentication is off.
@@ -267,10 +268,11 @@ impl<B: IncomingBody> GrpcRequest<B> {
     }
 
     /// Handles a unary call whose handler encodes the response itself.
-    pub async fn unary_encoded<Q, F, H>(self, handler: H) -> Response<Body>
+    pub async fn unary_encoded<Q, A, F, H>(self, handler: H) -> Response<Body>
     where
         Q: Message + Default,
-        F: Future<Output = Result<Bytes, Status>>,
+        A: Into<Reply> + Send,
+        F: Future<Output = Result<A, Status>>,
         H: FnOnce(Arc<Context>, RequestMetadata, Q, Encoding) -> F,
     {
         let request_limits = self.request_limits();
@@ -291,7 +293,7 @@ impl<B: IncomingBody> GrpcRequest<B> {
             ))
             .await
             {
-                Ok(()) => messages.single().await,
+                Ok(()) => Box::pin(messages.single_in_turn()).await,
                 Err(status) => Err(status),
             },
         };
@@ -313,20 +315,31 @@ impl<B: IncomingBody> GrpcRequest<B> {
             Err(status) => Err(status),
             Ok(message) => match admit_and_authorize(&context, rpc, &parts, request_bytes).await {
                 Err(status) => Err(status),
-                Ok((metadata, _open_call)) => {
+                Ok((metadata, open_call)) => {
                     mark_if_auth_is_off(&context, rpc, &connection);
                     let metadata = metadata.with_span(call.span());
                     let response = handler(context.clone(), metadata, message, encoding).await;
-                    context
-                        .wait_to_send(response.as_ref().map_or(0, Bytes::len))
-                        .await;
-                    response
+                    match response.map(A::into) {
+                        Ok(Reply::Pieces { bytes, pieces }) => {
+                            let pieces = context.clone().at_rate(rpc.method, open_call, pieces);
+                            Ok(Reply::Pieces { bytes, pieces })
+                        }
+                        whole => {
+                            let bytes = whole.as_ref().map_or(0, Reply::bytes);
+                            context.wait_to_send(bytes).await;
+                            whole
+                        }
+                    }
                 }
             },
         };
         logged_call.end(&response);
         match response {
-            Ok(encoded) => {
+            Ok(Reply::Pieces { pieces, .. }) => {
+                mark_if_proven(&context, rpc, &parts, &connection);
+                grpc::stream_response(pieces, encoding, call)
+            }
+            Ok(Reply::Whole(encoded)) => {
                 mark_if_proven(&context, rpc, &parts, &connection);
                 call.count_sent(encoded.len().saturating_sub(grpc::PREFIX_BYTES));
                 call.end(Code::Ok);
@@ -340,9 +353,10 @@ impl<B: IncomingBody> GrpcRequest<B> {
     }
 
     /// Handles a call that returns a stream.
-    pub async fn stream<F, H>(self, handler: H) -> Response<Body>
+    pub async fn stream<T, F, H>(self, handler: H) -> Response<Body>
     where
-        F: Future<Output = Result<MessageStream, Status>>,
+        T: Into<Piece> + Send + 'static,
+        F: Future<Output = Result<MessageStream<T>, Status>>,
         H: FnOnce(Arc<Context>, MessageReader<B>, RequestMetadata) -> F,
     {
         let request_limits = self.request_limits();
@@ -383,13 +397,17 @@ impl<B: IncomingBody> GrpcRequest<B> {
                     Ok(()) if context.is_visit => {
                         let monitor = AuthMonitor::new(context.clone(), metadata.clone());
                         let stream = handler(context, messages, metadata).await;
-                        stream.map(|stream| monitor.guard(|check| check.root(), stream))
+                        stream.map(|stream| {
+                            monitor.guard(|check| check.root(), Box::pin(stream.map_ok(T::into)))
+                        })
                     }
                     Ok(()) => {
                         let stream =
                             handler(context.clone(), messages, metadata.with_span(call.span()))
                                 .await;
-                        stream.map(|stream| context.at_rate(rpc.method, open_call, stream))
+                        stream.map(|stream| {
+                            context.at_rate(rpc.method, open_call, Box::pin(stream.map_ok(T::into)))
+                        })
                     }
                     Err(status) => Err(status),
                 }
@@ -404,6 +422,10 @@ impl<B: IncomingBody> GrpcRequest<B> {
             }
             Err(status) => {
                 log_error(&status);
+                let status = match rpc.method {
+                    Method::Watch => watch::final_status(status),
+                    _ => status,
+                };
                 call.end_with(&status);
                 grpc::error_response(&status)
             }

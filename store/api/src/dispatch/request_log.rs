@@ -17,6 +17,7 @@ use crate::error::Error;
 use crate::logins::credentials::Credentials;
 use crate::rights::{Method, Rpc};
 use crate::wire::budget::{log_limit, names};
+use crate::wire::grpc::Reply;
 use content::Content;
 
 /// The errors for a client that has no permission, or no valid credentials.
@@ -31,12 +32,13 @@ const DENIALS: [(Error, &str); 4] = [
 ];
 
 /// The errors with which a handler reports a limit, and the names of these limits.
-const LIMITS: [(Error, &str); 13] = [
+const LIMITS: [(Error, &str); 14] = [
     (Error::RequestTooLarge, names::MAX_REQUEST_BYTES),
     (Error::TooManyOps, "max-txn-ops"),
     (Error::NoSpace, "quota-backend-bytes"),
     (Error::TooManyRequests, "waiting_requests"),
     (Error::TooManyCalls, "open_calls_of_store"),
+    (Error::TooManyStreams, "watch_streams"),
     (Error::TooMuchWork, "work_of_request"),
     (Error::StoreMemoryExceeded, "memory_of_store"),
     (Error::PasswordTooCostly, "max-store-password-cost"),
@@ -73,10 +75,10 @@ impl<'a> UnaryCall<'a> {
         }
     }
 
-    pub fn end(mut self, response: &Result<Bytes, Status>) {
+    pub fn end(mut self, response: &Result<Reply, Status>) {
         match response {
             Ok(response) => {
-                self.log_if_slow(response.len(), None);
+                self.log_if_slow(response.bytes(), None);
                 self.request.log_if_administrative();
             }
             Err(status) => {
@@ -192,8 +194,10 @@ pub fn log_refusal(
         context.record_refusal(*error);
         let user = User(context, credentials);
         let is_volume = *error == Error::NoSpace && context.node.is_volume_full();
+        let limit = if is_volume { "volume" } else { limit };
+        context.refusals.count(limit);
         log_limit(
-            if is_volume { "volume" } else { limit },
+            limit,
             credentials.remote(),
             Some((&user, rpc.name, &request)),
         );

@@ -16,7 +16,7 @@ use tonic::Status;
 
 use super::input::{InputError, JsonInput, TextStream};
 use super::json::{self, MessageTypes};
-use super::response_reader::ResponseReader;
+use super::response_reader::{Part, ResponseReader};
 use super::{headers, routes};
 use crate::context::Context;
 use crate::dispatch;
@@ -27,12 +27,13 @@ use crate::rights::{Rpc, RpcKind};
 use crate::wire::budget::ConnectionState;
 use crate::wire::grpc::{Body, Disconnected, RequestBody};
 
-/// The messages of a response as JSON objects, followed by an error if the call fails.
-pub type ObjectStream = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
+/// The messages of a response as JSON, followed by an error if the call fails.
+pub type ObjectStream = Pin<Box<dyn Stream<Item = Result<Part, Status>> + Send>>;
 
 /// The response of a call.
 pub enum GatewayResponse {
     Object(Bytes),
+    /// Lines, or the parts of one long object.
     Stream(ObjectStream),
 }
 
@@ -105,12 +106,7 @@ impl GatewayCall {
             client_can_pause,
         );
         match self.rpc.kind {
-            RpcKind::Unary => {
-                let response = self.unary(input);
-                Ok(GatewayResponse::Object(
-                    with_timeout(timeout, response).await?,
-                ))
-            }
+            RpcKind::Unary => with_timeout(timeout, self.unary(input)).await,
             RpcKind::ServerStream => {
                 let message = self.read_message(&mut input).await?;
                 let input_error = Arc::default();
@@ -132,14 +128,46 @@ impl GatewayCall {
         }
     }
 
-    async fn unary(self, mut input: JsonInput) -> Result<Bytes, Status> {
+    async fn unary(self, mut input: JsonInput) -> Result<GatewayResponse, Status> {
         let message = self.read_message(&mut input).await?;
-        let mut responses = ResponseReader::new(self.dispatch(RequestBody::single(message)).await);
-        match responses.next().await {
-            Some(Ok(message)) => to_json(&self.context, message, self.types.response).await,
-            Some(Err(status)) => Err(status),
-            // A bug: a unary call returns a message or an error.
-            None => Err(Error::Internal.into()),
+        let mut responses =
+            ResponseReader::new(self.dispatch(RequestBody::single(message)).await, None);
+        let first = responses.next().await.ok_or(Error::Internal)??;
+        let first = self.convert(first).await?;
+        if first.is_last {
+            return Ok(GatewayResponse::Object(first.bytes));
+        }
+        Ok(GatewayResponse::Stream(Box::pin(
+            async_stream::try_stream! {
+                yield first;
+                while let Some(part) = responses.next().await {
+                    yield self.convert(part?).await?;
+                }
+            },
+        )))
+    }
+
+    /// A message of a stream becomes a line.
+    async fn convert(&self, part: Part) -> Result<Part, Status> {
+        let is_short = part.bytes.len() <= INLINE_JSON_BYTES;
+        let message_type = self.types.response.clone();
+        let ends = match self.rpc.kind {
+            RpcKind::Unary => ["", ""],
+            _ => ["{\"result\":", "}\n"],
+        };
+        let convert = move || {
+            let text = json::from_part(&part, message_type, ends)?;
+            Ok(Part {
+                bytes: Bytes::from_owner(Converted {
+                    text,
+                    _message: part.bytes,
+                }),
+                ..part
+            })
+        };
+        match is_short {
+            true => convert(),
+            false => self.context.scan(move |_| convert()).await,
         }
     }
 
@@ -198,7 +226,7 @@ impl GatewayCall {
             tokio::pin!(timer);
             let response = self.dispatch(body);
             let mut responses = tokio::select! {
-                response = response => ResponseReader::new(response),
+                response = response => ResponseReader::new(response, Some(self.context.response_limits.clone())),
                 () = &mut timer => {
                     yield Err(Error::DeadlineExceeded.into());
                     return;
@@ -211,9 +239,7 @@ impl GatewayCall {
                 };
                 let object = match next {
                     None => break,
-                    Some(Ok(message)) => {
-                        to_json(&self.context, message, self.types.response.clone()).await
-                    }
+                    Some(Ok(part)) => self.convert(part).await,
                     Some(Err(status)) => Err(input_error.lock().take().unwrap_or(status)),
                 };
                 let is_last = object.is_err();
@@ -263,24 +289,6 @@ async fn to_message(
     context
         .scan(move |_| json::to_message(&object, message_type))
         .await
-}
-
-async fn to_json(
-    context: &Context,
-    message: Bytes,
-    message_type: MessageDescriptor,
-) -> Result<Bytes, Status> {
-    if message.len() <= INLINE_JSON_BYTES {
-        return json::from_message(message, message_type);
-    }
-    let convert = move |_: &_| {
-        let text = json::from_message(message.clone(), message_type)?;
-        Ok(Bytes::from_owner(Converted {
-            text,
-            _message: message,
-        }))
-    };
-    context.scan(convert).await
 }
 
 /// JSON with its message, which has the permit for the memory of both.

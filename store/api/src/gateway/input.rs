@@ -89,7 +89,7 @@ impl JsonInput {
             let object = self.splitter.next().inspect_err(|status| {
                 if status.code() == Code::ResourceExhausted {
                     let connection = self.memory.connection();
-                    connection.log_refusal(names::MAX_REQUEST_BYTES);
+                    connection.count_refusal(names::MAX_REQUEST_BYTES);
                 }
             });
             if let Some(object) = object? {

@@ -15,6 +15,8 @@ use prost_reflect::{
 };
 use tonic::{Code, Status};
 
+use super::response_reader::Part;
+use crate::error::Error;
 use crate::rights::Rpc;
 use crate::shorten::shorten;
 use crate::wire::grpc::PREFIX_BYTES;
@@ -84,6 +86,36 @@ pub fn from_message(message: Bytes, message_type: MessageDescriptor) -> Result<B
         )
         .map_err(|error| internal_error(&error))?;
     Ok(out.into())
+}
+
+/// The texts of the parts of a message together are its object, between `before` and `after`. A message with several parts has
+/// no text fields, so the only brackets are those of its list.
+pub fn from_part(
+    part: &Part,
+    message_type: MessageDescriptor,
+    [before, after]: [&str; 2],
+) -> Result<Bytes, Status> {
+    let object = from_message(part.bytes.clone(), message_type)?;
+    let (before, start) = match part.is_first {
+        true => (before, Some(0)),
+        false => (
+            ",",
+            object
+                .iter()
+                .position(|byte| *byte == b'[')
+                .map(|at| at + 1),
+        ),
+    };
+    let (after, end) = match part.is_last {
+        true => (after, Some(object.len())),
+        false => ("", object.iter().rposition(|byte| *byte == b']')),
+    };
+    let (start, end) = start.zip(end).ok_or(Error::Internal)?;
+    let text = object.slice(start..end);
+    Ok(match before.is_empty() && after.is_empty() {
+        true => text,
+        false => [before.as_bytes(), &text, after.as_bytes()].concat().into(),
+    })
 }
 
 /// The error for an invalid request. An error of the JSON parser can quote names and values of any

@@ -16,6 +16,10 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::protocol::frame::{
+    Frame,
+    coding::{Data, OpCode},
+};
 use tokio_tungstenite::tungstenite::{
     Message,
     error::Error as SocketError,
@@ -26,6 +30,7 @@ use tonic::{Code, Status};
 
 use super::call::{GatewayCall, GatewayResponse};
 use super::meter::{Meter, MeteredIo};
+use super::response_reader::Part;
 use super::{error_response, errors};
 use crate::context::Context;
 use crate::dispatch;
@@ -120,7 +125,7 @@ pub fn upgrade<B: Send + 'static>(
             Err(SocketError::Capacity(_)) if limit == UNAUTHENTICATED_MESSAGE_BYTES => {
                 connection.count_refusal(names::UNAUTHENTICATED_MESSAGE);
             }
-            Err(SocketError::Capacity(_)) => connection.log_refusal(names::MAX_REQUEST_BYTES),
+            Err(SocketError::Capacity(_)) => connection.count_refusal(names::MAX_REQUEST_BYTES),
             Err(error) => tracing::debug!(%error, "a websocket failed"),
             Ok(()) => {}
         }
@@ -214,8 +219,8 @@ fn frames(
         // A stream can stay open for a long time. It must not keep the request headers in memory.
         drop(headers);
         match result {
-            Err(status) => yield frame(errors::body(&status)),
-            Ok(GatewayResponse::Object(object)) => yield frame(object),
+            Err(status) => yield frame(errors::body(&status).into()),
+            Ok(GatewayResponse::Object(object)) => yield frame(object.into()),
             Ok(GatewayResponse::Stream(objects)) => {
                 let mut lines = super::lines(objects);
                 while let Some(line) = lines.next().await {
@@ -227,9 +232,14 @@ fn frames(
 }
 
 /// Converts a line to a text frame without the newline.
-fn frame(line: Bytes) -> Message {
-    let line = line.strip_suffix(b"\n").unwrap_or(&line);
-    Message::text(String::from_utf8_lossy(line).into_owned())
+fn frame(mut line: Part) -> Message {
+    line.bytes.truncate(line.bytes.trim_ascii_end().len());
+    let data = if line.is_first {
+        Data::Text
+    } else {
+        Data::Continue
+    };
+    Message::Frame(Frame::message(line.bytes, OpCode::Data(data), line.is_last))
 }
 
 #[cfg(test)]

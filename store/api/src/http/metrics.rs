@@ -9,6 +9,7 @@ mod always_zero;
 mod calls;
 mod corruption;
 mod leases;
+mod memory;
 mod network;
 pub mod process;
 mod raft;
@@ -84,6 +85,7 @@ fn page(context: &Context) -> String {
     raft::write(context, &mut text);
     network::write(context, &mut text);
     store::write(context, &mut text);
+    memory::write(context, &mut text);
     stores::write(context, &mut text);
     corruption::write(context, &mut text);
     leases::write(context, &mut text);

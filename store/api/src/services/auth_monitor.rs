@@ -8,7 +8,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures::StreamExt;
 use mainstay_apply::PermissionCheck;
 use mainstay_auth::{Caller, Error as AuthError, Registry, User};
@@ -137,7 +136,11 @@ impl AuthMonitor {
     }
 
     /// Ends a stream when its user loses the permission for it.
-    pub fn guard<J>(mut self, require: J, mut inner: MessageStream) -> MessageStream
+    pub fn guard<J, T: Send + 'static>(
+        mut self,
+        require: J,
+        mut inner: MessageStream<T>,
+    ) -> MessageStream<T>
     where
         J: Fn(&PermissionCheck<'_>) -> Result<(), AuthError> + Send + Sync + 'static,
     {
@@ -159,11 +162,11 @@ impl AuthMonitor {
     }
 
     /// Returns the next message of a stream, or an error when its user has lost the permission.
-    async fn next_permitted<J>(
+    async fn next_permitted<J, T>(
         &mut self,
         require: &J,
-        inner: &mut MessageStream,
-    ) -> Option<Result<Bytes, Status>>
+        inner: &mut MessageStream<T>,
+    ) -> Option<Result<T, Status>>
     where
         J: Fn(&PermissionCheck<'_>) -> Result<(), AuthError>,
     {

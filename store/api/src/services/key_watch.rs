@@ -53,7 +53,7 @@ impl KeyWatch {
             if let Some(event) = self.events.pop_front() {
                 return Ok(Some((self.header, event)));
             }
-            let frame = self.stream.next().await.ok_or(Error::Stopped)?;
+            let frame = self.stream.next_whole().await.ok_or(Error::Stopped)?;
             let response = WatchResponse::decode(frame).map_err(|error| {
                 tracing::error!(%error, "cannot decode a response of the watch hub");
                 Error::Internal

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use bytes::Bytes;
-use mainstay_apply::Outcome;
+use mainstay_apply::{Incomplete, Outcome};
 use mainstay_proto::entry::command::Body;
 use mainstay_proto::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
@@ -14,13 +13,17 @@ use prost::Message;
 use tokio::sync::oneshot;
 use tonic::Status;
 
+use super::list::{self, List};
 pub use super::range_stream::range_stream;
-use super::{range, read_txn};
+use super::{large_response, range, read_txn};
 use crate::context::{Context, Reserved};
 use crate::error::Error;
 use crate::metadata::RequestMetadata;
-use crate::wire::grpc::Encoding;
+use crate::wire::grpc::{Encoding, Reply};
 use crate::{check, header, spans};
+
+/// The number of `DeleteRangeResponse.prev_kvs`.
+const PREV_KVS_FIELD: u32 = 3;
 
 /// Puts one key.
 pub async fn put(
@@ -61,7 +64,7 @@ pub async fn range(
     metadata: RequestMetadata,
     request: RangeRequest,
     encoding: Encoding,
-) -> Result<Bytes, Status> {
+) -> Result<Reply, Status> {
     let started = Instant::now();
     let result = range_keys(&context, metadata, request, encoding).await;
     context
@@ -76,7 +79,7 @@ async fn range_keys(
     metadata: RequestMetadata,
     request: RangeRequest,
     encoding: Encoding,
-) -> Result<Bytes, Status> {
+) -> Result<Reply, Status> {
     if !request.serializable && context.node.is_learner() {
         return Err(Error::NotSupportedForLearner.into());
     }
@@ -101,35 +104,63 @@ pub async fn delete_range(
     context: Arc<Context>,
     metadata: RequestMetadata,
     request: DeleteRangeRequest,
-) -> Result<Reserved<DeleteRangeResponse>, Status> {
+    encoding: Encoding,
+) -> Result<Reply, Status> {
+    let (response, unread) = delete(&context, metadata, request).await?;
+    let Some(unread) = unread else {
+        return large_response::encode(&context, response.into(), encoding)
+            .await
+            .map(Reply::Whole);
+    };
+    let limits = context.response_limits.clone();
+    let prepared = context.read_late(move |memory| {
+        let records = unread
+            .list(limits.list_format(PREV_KVS_FIELD), memory)
+            .map_err(Error::from)?;
+        List {
+            head: response.encode_to_vec(),
+            records,
+            tail: Vec::new(),
+        }
+        .prepare(limits.piece_bytes(), encoding, memory)
+    });
+    Ok(list::reply(&context, prepared.await?))
+}
+
+/// Also returns the previous records that apply has not read.
+pub(super) async fn delete(
+    context: &Context,
+    metadata: RequestMetadata,
+    request: DeleteRangeRequest,
+) -> Result<(DeleteRangeResponse, Option<Incomplete>), Status> {
     let started = Instant::now();
-    let result = delete_keys(&context, metadata, request).await;
+    let result = delete_keys(context, metadata, request).await;
     context
         .metrics
         .delete_seconds
         .observe(started, result.is_ok());
-    result
+    let (outcome, unread) = match result? {
+        Outcome::Incomplete(unread) => (unread.outcome().clone(), Some(unread)),
+        outcome => (outcome, None),
+    };
+    let Outcome::DeleteRange(mut response) = outcome else {
+        return Err(wrong_outcome("delete range"));
+    };
+    response.header = header::complete(&context.node, response.header);
+    Ok((response, unread))
 }
 
 async fn delete_keys(
     context: &Context,
     metadata: RequestMetadata,
     request: DeleteRangeRequest,
-) -> Result<Reserved<DeleteRangeResponse>, Status> {
+) -> Result<Outcome, Status> {
     check::delete_range(&request)?;
     let metadata = metadata.in_span("delete_range", || spans::delete_range(&request));
     let encoded_bytes = request.encoded_len();
-    let outcome = context
+    context
         .propose(&metadata, Body::DeleteRange(request), encoded_bytes)
-        .await?;
-    let (outcome, memory) = context.complete(outcome).await?.split();
-    match outcome {
-        Outcome::DeleteRange(mut response) => {
-            response.header = header::complete(&context.node, response.header);
-            Ok(memory.with(response))
-        }
-        _ => Err(wrong_outcome("delete range")),
-    }
+        .await
 }
 
 /// Runs a txn. All its operations have the same revision.

@@ -29,11 +29,11 @@ pub async fn wait_until_lost(context: &Context) {
 }
 
 /// Ends the stream when the leader is lost, if the client has sent `hasleader`.
-pub fn guard(
+pub fn guard<T: Send + 'static>(
     context: Arc<Context>,
     metadata: RequestMetadata,
-    mut inner: MessageStream,
-) -> MessageStream {
+    mut inner: MessageStream<T>,
+) -> MessageStream<T> {
     if !metadata.needs_leader {
         return inner;
     }

@@ -47,9 +47,9 @@ pub async fn unlock(
         key: request.key,
         ..Default::default()
     };
-    let deleted = kv::delete_range(context, metadata, delete)
+    let (deleted, _) = kv::delete(&context, metadata, delete)
         .await
         .map_err(with_code_unknown)?;
-    let header = deleted.value.header;
+    let header = deleted.header;
     Ok(UnlockResponse { header })
 }

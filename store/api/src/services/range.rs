@@ -1,25 +1,29 @@
 //! Reads keys of the local store and encodes the response. A short read runs on the client thread, which serves
-//! the connection. A long read runs on a scan thread. A short read can still have a large response, which
+//! the connection. A long read runs on a scan thread (`list.rs`). A short read can still have a large response, which
 //! `large_response.rs` encodes.
 
-use bytes::Bytes;
 use mainstay_mvcc::{Store, work::ReadMemory};
 use mainstay_proto::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
+use prost::Message;
 use tonic::Status;
 
-use super::large_response::{self, LargeResponse};
+use super::large_response;
+use super::list::{self, List};
 use crate::context::{Attempt, Context, Reserved};
 use crate::error::Error;
 use crate::header;
-use crate::limits::{INLINE_LIST_KEYS, LARGE_RESPONSE_BYTES};
-use crate::wire::grpc::{self, Encoding};
+use crate::limits::INLINE_LIST_KEYS;
+use crate::wire::grpc::{Encoding, Reply};
+
+/// The number of `RangeResponse.kvs`.
+const KVS_FIELD: u32 = 2;
 
 /// Reads the keys and encodes the response.
 pub async fn read_and_encode(
     context: &Context,
     request: RangeRequest,
     encoding: Encoding,
-) -> Result<Bytes, Status> {
+) -> Result<Reply, Status> {
     let ids = header::at(&context.node, 0);
     if is_short(&request)
         && (request.revision <= 0 || context.may_read_hidden_values_inline())
@@ -27,26 +31,49 @@ pub async fn read_and_encode(
             read(&context.store(), &request, ids, memory)
         })
     {
-        return large_response::encode(context, response?, encoding).await;
+        return large_response::encode(context, response?, encoding)
+            .await
+            .map(Reply::Whole);
     }
-    // Encode the response outside the client thread too: it can be as large as the store.
-    let encoded = context
-        .read(move |store, memory| grpc::encode(&read(store, &request, ids, memory)?, encoding));
-    Ok(Box::pin(encoded).await?.into_bytes())
+    let limits = context.response_limits.clone();
+    let prepared = context.read(move |store, memory| {
+        let records = store
+            .list(&request, limits.list_format(KVS_FIELD), memory)
+            .map_err(Error::from)?;
+        let header = Some(ResponseHeader {
+            revision: records.revision,
+            ..ids
+        });
+        let head = RangeResponse {
+            header,
+            ..Default::default()
+        }
+        .encode_to_vec();
+        let tail = RangeResponse {
+            more: records.more,
+            count: records.count,
+            ..Default::default()
+        }
+        .encode_to_vec();
+        List {
+            head,
+            records,
+            tail,
+        }
+        .prepare(limits.piece_bytes(), encoding, memory)
+    });
+    Ok(list::reply(context, Box::pin(prepared).await?))
 }
 
-/// Reads on this thread. `None` if the response must wait for memory; it must then be read again.
-pub fn read_inline<A: LargeResponse>(
+/// Reads on this thread. `None` if the response does not get its memory; it must then be read again.
+pub fn read_inline<A>(
     context: &Context,
     read: impl FnOnce(&dyn ReadMemory) -> Result<A, Status>,
 ) -> Option<Result<Reserved<A>, Status>> {
     let memory = context.response_limits.memory(None);
     let result = read(&memory);
-    let is_large = |response: &A| response.subtract_size(LARGE_RESPONSE_BYTES).is_none();
-    if context.budget.must_delay_large_responses() && result.as_ref().is_ok_and(is_large) {
-        return None;
-    }
     match memory.finish(result) {
+        Attempt::Done(Err(status)) if status.message() == Error::ResponseTooLarge.text() => None,
         Attempt::Done(result) => Some(result),
         Attempt::Needs(_) => None,
     }

@@ -7,7 +7,10 @@ mod sorted;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mainstay_mvcc::{PinnedRead, work::ReadMemory};
+use mainstay_mvcc::{
+    PinnedRead,
+    work::{KEY_MEMORY, ReadMemory},
+};
 use mainstay_proto::etcdserverpb::{
     RangeRequest, RangeResponse, RangeStreamResponse, ResponseHeader,
 };
@@ -56,9 +59,10 @@ fn chunks(
             .scan(move |store| Cursor::open(store, request, target_bytes))
             .await?;
         loop {
+            let limits = context.response_limits.clone();
             let read = context.read(move |_, memory| {
                 let mut cursor = cursor.clone();
-                let (chunk, is_last) = cursor.chunk(ids, memory)?;
+                let (chunk, is_last) = cursor.chunk(ids, limits.spare_bytes(), memory)?;
                 Ok((cursor, chunk, is_last))
             });
             let ((advanced_cursor, chunk, is_last), memory) = read.await?.split();
@@ -147,6 +151,7 @@ impl Cursor {
     fn chunk(
         &mut self,
         ids: ResponseHeader,
+        bytes_max: usize,
         memory: &dyn ReadMemory,
     ) -> Result<(Bytes, bool), Status> {
         let left = self.keys_to_send.saturating_sub(self.sent_keys);
@@ -161,7 +166,10 @@ impl Cursor {
                 .pinned
                 .short_chunk(
                     (&self.next_key, &self.request.range_end),
-                    (max_keys, STREAM_CHUNK_FACTOR * self.target_bytes),
+                    (
+                        max_keys.min(bytes_max / KEY_MEMORY),
+                        bytes_max.min(STREAM_CHUNK_FACTOR * self.target_bytes),
+                    ),
                     self.request.keys_only,
                     memory,
                 )

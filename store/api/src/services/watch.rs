@@ -5,16 +5,19 @@
 //! of the hub in memory, and reads the next one when the transport needs it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use mainstay_proto::etcdserverpb::WatchRequest;
+use mainstay_proto::etcdserverpb::{WatchRequest, watch_request::RequestUnion};
 use mainstay_watch::{CancelReasons, StreamControl};
-use tonic::Status;
+use tokio::time::{Instant, sleep};
+use tonic::{Code, Status};
 
 use super::{leader, watch_rights::WatchRights};
 use crate::context::Context;
 use crate::error::Error;
+use crate::limits::WATCH_RESUME_TIME;
 use crate::metadata::RequestMetadata;
-use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
+use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream, Piece};
 
 /// The texts with which etcd refuses a new watch. They are defined in this crate, because the crate of
 /// the hub must not contain texts of etcd.
@@ -26,7 +29,6 @@ pub fn reasons() -> CancelReasons {
         // Not in etcd, which has no limit.
         too_many: "mainstay: too many watches on the stream".to_owned(),
         too_many_of_store: "mainstay: too many watches in the store on this member".to_owned(),
-        too_large: "mainstay: the previous values of one revision are too large for a response; accept fragments".to_owned(),
     }
 }
 
@@ -36,10 +38,18 @@ pub async fn watch<B: IncomingBody>(
     context: Arc<Context>,
     messages: MessageReader<B>,
     metadata: RequestMetadata,
-) -> Result<MessageStream, Status> {
+) -> Result<MessageStream<Piece>, Status> {
+    let mut memory = context
+        .pools
+        .watch_streams
+        .empty_permit(context.budget.owner);
+    if !memory.try_resize(1) {
+        return Err(Error::TooManyStreams.into());
+    }
     let (control, mut stream) = context.tenant.hub.open_stream();
     let (stream_context, stream_metadata) = (context.clone(), metadata.clone());
     let events = async_stream::stream! {
+        let _memory = memory;
         let requests = pass_requests(&stream_context, &stream_metadata, messages, control);
         tokio::pin!(requests);
         loop {
@@ -71,14 +81,18 @@ async fn pass_requests<B: IncomingBody>(
         return Error::Stopped.into();
     }
     let mut is_request_open = true;
+    // The opening of the stream has counted for its first request.
+    let mut is_paid = true;
+    let resume_deadline = Instant::now() + WATCH_RESUME_TIME;
     loop {
         let result = tokio::select! {
             // Cancelling a read loses nothing, because the reader keeps the received part.
             request = messages.next::<WatchRequest>(), if is_request_open => match request {
                 Ok(Some(request)) => {
-                    if let Err(error) = context.wait_for_rate(0).await {
-                        return error.into();
+                    if !std::mem::take(&mut is_paid) {
+                        context.wait_for_watch_rate().await;
                     }
+                    wait_for_place(context, &request, resume_deadline).await;
                     wait_until_published(context).await;
                     rights.check_and_forward(&control, request).await
                 }
@@ -96,6 +110,14 @@ async fn pass_requests<B: IncomingBody>(
     }
 }
 
+/// A client can resume its watches before this member has noticed the end of their old connection.
+async fn wait_for_place(context: &Context, request: &WatchRequest, deadline: Instant) {
+    let resumes = matches!(&request.request_union, Some(RequestUnion::CreateRequest(create)) if create.start_revision > 0);
+    while resumes && context.tenant.hub.has_most_watchers() && Instant::now() < deadline {
+        sleep(Duration::from_secs(1)).await;
+    }
+}
+
 /// Waits until the hub has published the current revision of the store. Readers see a revision a
 /// moment before the hub has it. A client that has read this revision must not get an older one in a
 /// watch response. And if that client starts a watch without a start revision, the watch must not get
@@ -108,13 +130,18 @@ async fn wait_until_published(context: &Context) {
     }
 }
 
-/// If the client has disconnected, replaces the status with etcd's error "watch canceled". The client
-/// cannot receive this error; it only appears in the metrics.
-fn final_status(status: Status) -> Status {
-    if status.code() == tonic::Code::Cancelled {
-        Error::WatchCanceled.into()
-    } else {
-        status
+/// etcd's Go client resumes its watches only after `Unavailable` and `Internal`.
+pub fn final_status(status: Status) -> Status {
+    match status.code() {
+        // The client has disconnected, so this error of etcd only appears in the metrics.
+        Code::Cancelled => Error::WatchCanceled.into(),
+        // Our own limits pass. A request that is too long has the text of gRPC.
+        Code::ResourceExhausted | Code::DeadlineExceeded
+            if status.message().starts_with("mainstay:") =>
+        {
+            Status::unavailable(status.message())
+        }
+        _ => status,
     }
 }
 

@@ -3,10 +3,9 @@
 //! An incomplete or long request counts with its received bytes, its size after decompression, and
 //! the size of its decoded operations. A short request that arrives complete is decoded immediately
 //! and does not count. Responses count until the client has read them; `unread.rs` closes the
-//! connection of a client that does not read, and `stalled_streams.rs` limits unread streams.
+//! connection of a client that does not read.
 //!
-//! A request that does not fit is refused. It never waits for memory, because its data would stay
-//! in the transport's buffers, which use memory too.
+//! A request that does not fit is refused. Before that, long ones take turns (`uploads.rs`).
 
 mod active_requests;
 mod cpu_limiter;
@@ -16,9 +15,11 @@ mod request_memory;
 mod stalled_streams;
 mod unauthenticated;
 mod unread;
+mod uploads;
 
 use std::fmt::Display;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use mainstay_threads::{FairPool, Owner, Permit};
 use mainstay_transport::RemoteAddress;
@@ -33,13 +34,12 @@ pub use unread::{UnreadBytes, UnreadResponses};
 
 use crate::gauge::Gauge;
 use crate::limits::{
-    CONCURRENT_DECOMPRESSIONS, REQUEST_BYTES, REQUEST_CONNECTION_BYTES, UNAUTHENTICATED_BYTES,
+    CONCURRENT_DECOMPRESSIONS, Limits, REQUEST_CONNECTION_BYTES, UNAUTHENTICATED_BYTES,
 };
 use crate::metrics::RefusalCounters;
 use pool::Pool;
 use stalled_streams::Streams;
 use unauthenticated::{ConnectionHandle, UnauthenticatedConnections};
-use unread::UnreadCounts;
 
 /// The names of limits: the field `limit` in the log, and the label of `mainstay_refused_total`.
 pub mod names {
@@ -58,7 +58,6 @@ pub mod names {
     pub const HEADER_FIELDS: &str = "header_fields";
     pub const CROSS_SITE_WRITE: &str = "cross_site_write";
 
-    // These limits are logged, but not counted.
     pub const MAX_REQUEST_BYTES: &str = "max-request-bytes";
     pub const MAX_CONCURRENT_STREAMS: &str = "max-concurrent-streams";
     pub const PING_RATE: &str = "grpc-keepalive-min-time";
@@ -67,7 +66,7 @@ pub mod names {
     pub const HTTP2_LIBRARY: &str = "http2_frames";
     pub const REFLECTION_STREAMS: &str = "reflection_streams";
 
-    /// The limits that are counted. The metrics page shows each of them from the start.
+    /// The metrics page shows these from the start, and the others from their first refusal.
     pub const ALL: &[&str] = &[
         REQUEST_BYTES,
         REQUEST_CONNECTION_BYTES,
@@ -103,6 +102,9 @@ pub fn log_limit(
     );
 }
 
+/// Whether a response or an event waits for memory that a store holds.
+pub type IsMemoryNeeded = Box<dyn Fn() -> bool + Send + Sync>;
+
 /// The memory that the connections of one store use together. All stores share the pools.
 pub struct Budget {
     pub owner: Owner,
@@ -112,9 +114,13 @@ pub struct Budget {
     unauthenticated_pool: Arc<Pool>,
     unauthenticated_connections: Arc<UnauthenticatedConnections>,
     /// The responses that the clients of this store have not read yet.
-    unread: UnreadCounts,
-    /// The part of `unread` that belongs to stalled streams, which have their own limit.
-    stalled: UnreadCounts,
+    unread: AtomicUsize,
+    unread_bytes_max: usize,
+    /// The part of `unread` that belongs to stalled streams.
+    stalled: Gauge,
+    is_memory_needed: IsMemoryNeeded,
+    uploads: uploads::Uploads,
+    pub connections: Gauge,
     pub waiting_buffers: Gauge,
     refusals: RefusalCounters,
     /// Limits how many messages are decompressed at the same time, outside the client thread.
@@ -123,43 +129,69 @@ pub struct Budget {
 
 impl Budget {
     pub fn has_unread_responses(&self) -> bool {
-        self.unread.bytes() > self.stalled.bytes()
+        self.unread.load(Relaxed) > self.stalled.get()
     }
 
+    /// With the default limits.
     pub fn new(refusals: RefusalCounters) -> Arc<Budget> {
+        Budget::of_host(refusals, &Limits::default(), Box::new(|| false))
+    }
+
+    pub fn of_host(
+        refusals: RefusalCounters,
+        limits: &Limits,
+        is_memory_needed: IsMemoryNeeded,
+    ) -> Arc<Budget> {
         for limit in names::ALL {
             refusals.counter(limit);
         }
         Arc::new(Budget {
             owner: Owner::Host,
             span: Span::none(),
-            authenticated_pool: FairPool::new(REQUEST_BYTES),
+            authenticated_pool: FairPool::new(limits.request_memory()),
+            uploads: uploads::Uploads::new(limits),
+            unread_bytes_max: limits.unread_bytes(),
             unauthenticated_pool: Arc::new(Pool::new(
                 names::UNAUTHENTICATED_BYTES,
-                UNAUTHENTICATED_BYTES,
+                UNAUTHENTICATED_BYTES.min(limits.request_memory() / 4),
             )),
             unauthenticated_connections: Arc::default(),
-            unread: UnreadCounts::default(),
-            stalled: UnreadCounts::default(),
+            unread: AtomicUsize::default(),
+            stalled: Gauge::default(),
+            is_memory_needed,
+            connections: Gauge::default(),
             waiting_buffers: Gauge::default(),
             refusals,
             decompressions: FairPool::new(CONCURRENT_DECOMPRESSIONS),
         })
     }
 
-    pub fn of_store(&self, owner: Owner, span: Span) -> Arc<Budget> {
+    pub fn of_store(
+        &self,
+        owner: Owner,
+        span: Span,
+        is_memory_needed: IsMemoryNeeded,
+    ) -> Arc<Budget> {
         Arc::new(Budget {
             owner,
             span,
             authenticated_pool: self.authenticated_pool.clone(),
+            uploads: self.uploads.clone(),
+            unread_bytes_max: self.unread_bytes_max,
             unauthenticated_pool: self.unauthenticated_pool.clone(),
             unauthenticated_connections: self.unauthenticated_connections.clone(),
-            unread: UnreadCounts::default(),
-            stalled: UnreadCounts::default(),
+            unread: AtomicUsize::default(),
+            stalled: Gauge::default(),
+            is_memory_needed,
+            connections: Gauge::default(),
             waiting_buffers: Gauge::default(),
             refusals: self.refusals.clone(),
             decompressions: self.decompressions.clone(),
         })
+    }
+
+    pub fn own_request_bytes(&self) -> usize {
+        self.authenticated_pool.held_by(self.owner)
     }
 
     pub fn request_bytes(&self) -> usize {
@@ -184,6 +216,8 @@ pub struct ConnectionState {
     handle: Arc<ConnectionHandle>,
     pub responses: UnreadResponses,
     streams: Streams,
+    /// The part of the receive window that waiting uploads can fill.
+    waiting_uploads: Gauge,
     pub requests: ActiveRequests,
 }
 
@@ -202,6 +236,7 @@ impl ConnectionState {
             ),
             handle: Arc::new(ConnectionHandle::new(remote)),
             streams: Streams::default(),
+            waiting_uploads: Gauge::default(),
             responses: UnreadResponses::default(),
             requests: ActiveRequests::default(),
         })
@@ -214,11 +249,6 @@ impl ConnectionState {
     /// Records in the metrics and in the log that the limit with this name has refused something.
     pub fn count_refusal(&self, limit: &'static str) {
         self.budget.refusals.count(limit);
-        self.log_refusal(limit);
-    }
-
-    /// Like [`ConnectionState::count_refusal`], for a limit that has no metric.
-    pub fn log_refusal(&self, limit: &'static str) {
         log_limit(limit, self.handle.remote, None);
     }
 
@@ -256,7 +286,7 @@ impl ConnectionState {
         self.count_refusal(names::REQUEST_BYTES);
         Err(LimitExceeded {
             limit: names::REQUEST_BYTES,
-            limit_bytes: REQUEST_BYTES,
+            limit_bytes: budget.authenticated_pool.size(),
         })
     }
 
@@ -391,10 +421,8 @@ impl Drop for Reservation {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::Ordering::Relaxed;
-
     use super::*;
-    use crate::limits::UNAUTHENTICATED_CONNECTION_BYTES;
+    use crate::limits::{REQUEST_BYTES, UNAUTHENTICATED_CONNECTION_BYTES};
 
     fn used(connection: &ConnectionState, class: ClientClass) -> [usize; 2] {
         connection.used(class)
@@ -423,7 +451,8 @@ mod tests {
             let mut reservation = Reservation::new(connection, ClientClass::Authenticated);
             reservation.grow(1 << 20).ok().map(|()| reservation)
         };
-        let [a, b] = [1, 2].map(|id| host.of_store(Owner::Store(id), Span::none()));
+        let [a, b] =
+            [1, 2].map(|id| host.of_store(Owner::Store(id), Span::none(), Box::new(|| false)));
         let held = Vec::from_iter(std::iter::from_fn(|| reserve(&a)));
         assert_eq!(held.len() << 20, REQUEST_BYTES / 8 * 3);
         assert!(reserve(&b).is_some() && reserve(&host).is_some());

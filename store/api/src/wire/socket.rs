@@ -164,7 +164,7 @@ impl<I> Socket<I> {
 
     fn log_exceeded(&mut self) {
         if let Some(limit) = self.frame_limits.exceeded.take() {
-            self.connection.log_refusal(limit);
+            self.connection.count_refusal(limit);
         }
     }
 }
@@ -175,7 +175,7 @@ impl<I: AsyncWrite + Unpin> Socket<I> {
     fn close_with_goaway(&mut self, cx: &mut Context<'_>, cause: TooMany) -> io::Error {
         match cause.limit() {
             Some(limit) => self.connection.count_refusal(limit),
-            None => self.connection.log_refusal(names::PING_RATE),
+            None => self.connection.count_refusal(names::PING_RATE),
         }
         let reason = cause.reason();
         if self.outgoing.is_at_frame_boundary() {

@@ -2,7 +2,7 @@
 
 mod read_ahead;
 
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use mainstay_proto::mvccpb::{Event, event::EventType};
@@ -19,7 +19,7 @@ use crate::{
         schema::{self, record_key, record_revision},
         state::State,
     },
-    shared::database::{Database, Turn},
+    read::kept::Release,
     store::Store,
 };
 
@@ -31,17 +31,6 @@ pub struct FrozenStore<'a> {
     release: Arc<Release<'a>>,
     prefix: Prefix,
     state: State,
-}
-
-/// Tells the background thread when a snapshot has ended that may have pinned a deleted store.
-struct Release<'a>(&'a Database);
-
-impl Drop for Release<'_> {
-    fn drop(&mut self) {
-        if self.0.has_pinned_garbage.swap(false, Ordering::SeqCst) {
-            self.0.add(Turn::FreeDeleted);
-        }
-    }
 }
 
 impl Store {

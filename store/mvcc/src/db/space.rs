@@ -32,6 +32,15 @@ impl Db {
         self.table_bytes() + self.int_property(properties::SIZE_ALL_MEM_TABLES)
     }
 
+    pub fn memory(&self) -> [(&'static str, u64); 3] {
+        [
+            ("write_buffers", properties::SIZE_ALL_MEM_TABLES),
+            ("block_cache", properties::BLOCK_CACHE_USAGE),
+            ("open_tables", properties::ESTIMATE_TABLE_READERS_MEM),
+        ]
+        .map(|(part, property)| (part, self.int_property(property)))
+    }
+
     pub fn table_bytes(&self) -> u64 {
         self.int_property(properties::TOTAL_SST_FILES_SIZE)
     }

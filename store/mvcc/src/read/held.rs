@@ -5,7 +5,11 @@ use mainstay_proto::etcdserverpb::RangeRequest;
 use crate::{
     error::Error,
     format::revision::Revision,
-    read::range::{self, RangeResult},
+    read::{
+        listing::{ListFormat, Listing},
+        range::{self, RangeResult},
+        reader::Reader,
+    },
     store::Store,
     work::ReadMemory,
 };
@@ -56,9 +60,27 @@ impl Hold {
         at: Position,
         memory: &dyn ReadMemory,
     ) -> Result<RangeResult, Error> {
-        let mut reader = self.store.reader();
-        (reader.held, reader.memory) = (Some(at.0), memory);
-        range::range(&reader, request)
+        range::range(&self.reader(at, memory), request)
+    }
+
+    /// Like [`Hold::range`]. The result does not need this hold.
+    pub fn list(
+        &self,
+        request: &RangeRequest,
+        at: Position,
+        format: ListFormat,
+        memory: &dyn ReadMemory,
+    ) -> Result<Listing, Error> {
+        self.store
+            .list_with(&self.reader(at, memory), request, format)
+    }
+
+    fn reader<'a>(&'a self, at: Position, memory: &'a dyn ReadMemory) -> Reader<'a> {
+        Reader {
+            held: Some(at.0),
+            memory,
+            ..self.store.reader()
+        }
     }
 }
 

@@ -121,6 +121,16 @@ impl Store {
         self.inner().database().records.bytes()
     }
 
+    /// Frees the cached records of all stores that nobody has used since the last call.
+    pub fn release_idle_records(&self) {
+        self.inner().database().records.release_idle();
+    }
+
+    /// The memory that RocksDB uses for all stores, by the names of its parts.
+    pub fn database_memory(&self) -> [(&'static str, u64); 3] {
+        self.inner().db.memory()
+    }
+
     fn uncached_record(&self, key: &[u8]) -> Option<Latest> {
         let latest = self.reader().latest(key)?;
         let is_cached = self.inner().cached_records().contains(latest.revision());

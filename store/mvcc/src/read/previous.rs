@@ -11,6 +11,7 @@ use crate::{
     db::RecordReader,
     error::Error,
     format::{record::Record, revision::Revision},
+    read::kept::KeptRecords,
     shared::inner::Inner,
     store::Store,
 };
@@ -52,6 +53,7 @@ impl PrevBudget {
 /// Reads previous records one by one. It is fastest for changes in the order of their revisions.
 pub struct PrevReader<'a> {
     inner: &'a Inner,
+    kept: Option<&'a KeptRecords>,
     changes: RecordReader<'a>,
     previous: RecordReader<'a>,
 }
@@ -61,8 +63,19 @@ impl Store {
         let inner = self.inner();
         PrevReader {
             inner,
+            kept: None,
             changes: inner.db.record_reader(),
             previous: inner.db.record_reader(),
+        }
+    }
+}
+
+impl KeptRecords {
+    /// Its results do not change with a later compaction.
+    pub fn prev_reader(&self) -> PrevReader<'_> {
+        PrevReader {
+            kept: Some(self),
+            ..self.store().prev_reader()
         }
     }
 }
@@ -74,19 +87,23 @@ impl PrevReader<'_> {
         let revision = Revision::new(main, u32::try_from(sub).unwrap_or(u32::MAX));
         let found = self.follow(revision);
         // Check afterwards: a compaction may have removed the records during the read.
-        if main <= self.inner.compact_revision() {
+        if main
+            <= self
+                .kept
+                .map_or(self.inner.compact_revision(), |kept| kept.compact_revision)
+        {
             return Ok(None);
         }
         found
     }
 
     fn follow(&mut self, revision: Revision) -> Result<Option<KeyValue>, Error> {
-        let mut record = existing(self.changes.read(revision)?, revision)?;
+        let mut record = existing(self.changes.read(revision)?, self.kept, revision)?;
         // A txn can change a key more than once.
         while let Some(prev) = record.prev
             && (prev.main == revision.main || record.follows_value())
         {
-            let before = existing(self.previous.read(prev)?, prev)?;
+            let before = existing(self.previous.read(prev)?, self.kept, prev)?;
             if before.key != record.key || prev >= record.revision {
                 let what = format!("record {:?} has a wrong link", record.revision);
                 return Err(Error::corrupt(what));
@@ -100,8 +117,16 @@ impl PrevReader<'_> {
     }
 }
 
-fn existing(found: Option<Record>, revision: Revision) -> Result<Record, Error> {
-    found.ok_or_else(|| Error::corrupt(format!("record {revision:?} is missing")))
+fn existing(
+    found: Option<Record>,
+    kept: Option<&KeptRecords>,
+    revision: Revision,
+) -> Result<Record, Error> {
+    match (found, kept) {
+        (Some(record), _) => Ok(record),
+        (None, Some(kept)) => kept.record(revision),
+        (None, None) => Err(Error::corrupt(format!("record {revision:?} is missing"))),
+    }
 }
 
 #[cfg(test)]

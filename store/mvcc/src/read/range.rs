@@ -1,17 +1,11 @@
-//! Range requests: bounds, filters, order, limit.
+//! Range requests whose whole result is in memory.
 
-use mainstay_proto::{
-    etcdserverpb::{
-        RangeRequest,
-        range_request::{SortOrder, SortTarget},
-    },
-    mvccpb::KeyValue,
-};
+use mainstay_proto::{etcdserverpb::RangeRequest, mvccpb::KeyValue};
 
 use crate::{
     error::Error,
-    index::bounds::Bounds,
-    read::reader::{Hit, ReadRevision, Reader},
+    read::reader::{Hit, Reader},
+    read::selection::{Selected, Selection},
     store::Store,
     work::{KEY_MEMORY, ReadMemory, Uncounted},
 };
@@ -47,14 +41,24 @@ impl Store {
         request: &RangeRequest,
         memory: &dyn ReadMemory,
     ) -> Result<RangeResult, Error> {
+        self.read_range(request, memory, |reader| range(reader, request))
+    }
+
+    pub(super) fn read_range<T>(
+        &self,
+        request: &RangeRequest,
+        memory: &dyn ReadMemory,
+        read: impl Fn(&Reader<'_>) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         self.inner().counters.count_range();
+        let before = memory.taken();
         let reader = Reader {
             memory,
             ..self.reader()
         };
         for _ in 0..RETRIES_MAX {
-            match range(&reader, request) {
-                Err(Error::Compacted) if request.revision <= 0 => {}
+            match read(&reader) {
+                Err(Error::Compacted) if request.revision <= 0 => memory.keep(before),
                 result => return result,
             }
         }
@@ -77,152 +81,24 @@ pub(crate) fn range(reader: &Reader<'_>, request: &RangeRequest) -> Result<Range
 }
 
 fn read(reader: &Reader<'_>, request: &RangeRequest) -> Result<RangeResult, Error> {
-    let bounds = Bounds::new(&request.key, &request.range_end);
     let read_revision = reader.read_revision(request.revision)?;
-    let mut result = RangeResult {
-        revision: read_revision.current,
-        ..RangeResult::default()
+    let selection = Selection::new(reader, request, &read_revision);
+    let Selected { items, count, more } = selection.run(|hit| match request.keys_only {
+        true => Ok(hit.without_value()),
+        false => Ok(hit),
+    })?;
+    let mut kvs: Vec<KeyValue> = match request.keys_only {
+        true => items.into_iter().map(Hit::into_keys_only_kv).collect(),
+        false => reader.fetch(items, &read_revision)?,
     };
-    if request.count_only {
-        result.count = reader.count(&bounds, &read_revision)? as i64;
-        reader.ensure_not_compacted(&read_revision)?;
-        return Ok(result);
-    }
-    let limit = usize::try_from(request.limit)
-        .ok()
-        .filter(|limit| *limit > 0);
-    let order = Order::of(request);
-    let needs_all_keys = order.needs_sorting() || has_filters(request);
-    if let Some(limit) = limit.filter(|_| order.selects_last_keys() && !has_filters(request))
-        && let Some((hits, count)) = reader.tail(&bounds, &read_revision, limit)?
-    {
-        result.count = count as i64;
-        result.more = true;
-        result.kvs = hits_to_kvs(
-            reader,
-            hits.into_iter().rev().collect(),
-            request,
-            &read_revision,
-        )?;
-        reader.ensure_not_compacted(&read_revision)?;
-        return Ok(result);
-    }
-    let mut hits = match limit {
-        Some(limit) if !needs_all_keys => reader.gather(&bounds, &read_revision, limit)?,
-        _ => reader.gather(&bounds, &read_revision, usize::MAX)?,
-    };
-    result.count = match limit {
-        Some(limit) if !needs_all_keys && hits.len() == limit => {
-            reader.count(&bounds, &read_revision)? as i64
-        }
-        _ => hits.len() as i64,
-    };
-    hits.retain(|hit| passes_filters(request, hit));
-    let matching_count = if needs_all_keys {
-        hits.len() as i64
-    } else {
-        result.count
-    };
-    result.more = limit.is_some_and(|limit| matching_count > limit as i64);
-    result.kvs = if order.target == SortTarget::Value {
-        let mut kvs = reader.fetch(hits, &read_revision)?;
-        order.sort(&mut kvs, |kv| kv.value.clone());
-        kvs.truncate(limit.unwrap_or(usize::MAX));
-        if request.keys_only {
-            kvs.iter_mut().for_each(|kv| kv.value = Default::default());
-        }
-        kvs
-    } else {
-        order.sort_hits(&mut hits);
-        hits.truncate(limit.unwrap_or(usize::MAX));
-        hits_to_kvs(reader, hits, request, &read_revision)?
-    };
-    // The list may have room for all keys of the range.
-    result.kvs.shrink_to(2 * result.kvs.len());
+    kvs.shrink_to(2 * kvs.len());
     reader.ensure_not_compacted(&read_revision)?;
-    Ok(result)
-}
-
-fn hits_to_kvs(
-    reader: &Reader<'_>,
-    hits: Vec<Hit>,
-    request: &RangeRequest,
-    read_revision: &ReadRevision,
-) -> Result<Vec<KeyValue>, Error> {
-    match request.keys_only {
-        true => Ok(hits.into_iter().map(Hit::into_keys_only_kv).collect()),
-        false => reader.fetch(hits, read_revision),
-    }
-}
-
-/// Sort order of the result. Keys are read in ascending order, so a request without sort options gets
-/// this order.
-#[derive(Debug, Clone, Copy)]
-struct Order {
-    target: SortTarget,
-    descending: bool,
-}
-
-impl Order {
-    /// A request with a sort target but without an order sorts ascending. In this case etcd applies the
-    /// limit before it sorts. We sort first, as the documentation of etcd says.
-    fn of(request: &RangeRequest) -> Order {
-        Order {
-            target: request.sort_target(),
-            descending: request.sort_order() == SortOrder::Descend,
-        }
-    }
-
-    fn needs_sorting(&self) -> bool {
-        self.descending || self.target != SortTarget::Key
-    }
-
-    /// Whether a limit selects the last keys of the range.
-    fn selects_last_keys(&self) -> bool {
-        self.descending && self.target == SortTarget::Key
-    }
-
-    fn sort_hits(&self, hits: &mut [Hit]) {
-        match self.target {
-            SortTarget::Key | SortTarget::Value if self.descending => hits.reverse(),
-            SortTarget::Key | SortTarget::Value => {}
-            SortTarget::Version => self.sort(hits, |hit| hit.latest.version),
-            SortTarget::Create => self.sort(hits, |hit| hit.latest.create),
-            SortTarget::Mod => self.sort(hits, |hit| hit.latest.main),
-        }
-    }
-
-    /// Items that compare equal stay in key order, in both directions.
-    fn sort<T, K: Ord>(&self, items: &mut [T], by: impl Fn(&T) -> K) {
-        if self.descending {
-            items.sort_by_cached_key(|item| std::cmp::Reverse(by(item)));
-        } else {
-            items.sort_by_cached_key(by);
-        }
-    }
-}
-
-fn has_filters(request: &RangeRequest) -> bool {
-    request.min_mod_revision != 0
-        || request.max_mod_revision != 0
-        || request.min_create_revision != 0
-        || request.max_create_revision != 0
-}
-
-/// A minimum or maximum of zero is ignored.
-fn passes_filters(request: &RangeRequest, hit: &Hit) -> bool {
-    let within = |revision: i64, min: i64, max: i64| {
-        (min == 0 || revision >= min) && (max == 0 || revision <= max)
-    };
-    within(
-        hit.latest.main,
-        request.min_mod_revision,
-        request.max_mod_revision,
-    ) && within(
-        hit.latest.create,
-        request.min_create_revision,
-        request.max_create_revision,
-    )
+    Ok(RangeResult {
+        kvs,
+        count,
+        more,
+        revision: read_revision.current,
+    })
 }
 
 #[cfg(test)]
@@ -230,7 +106,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::{Options, Store};
+    use crate::{Options, Store, index::bounds::Bounds};
 
     #[test]
     fn bounds_follow_etcds_rules() {

@@ -201,6 +201,31 @@ impl<'a> Reader<'a> {
         Ok(result)
     }
 
+    /// Calls `take` for the existing keys in order, at most `limit`.
+    pub fn for_each(
+        &self,
+        bounds: &Bounds<'_>,
+        read_revision: &ReadRevision,
+        limit: usize,
+        mut take: impl FnMut(Hit) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let (writes, upto) = self.uncommitted_writes(bounds, read_revision);
+        if writes.is_empty() {
+            return self.scan(bounds, upto, limit, |hit| {
+                take(hit).map(ControlFlow::Continue)
+            });
+        }
+        let mut hits = Vec::new();
+        self.scan(bounds, upto, limit.saturating_add(writes.len()), |hit| {
+            hits.push(hit);
+            Ok(ControlFlow::Continue(()))
+        })?;
+        merge(hits, writes)
+            .into_iter()
+            .take(limit)
+            .try_for_each(take)
+    }
+
     /// Existing keys in order, at most `limit`.
     pub fn gather(
         &self,
@@ -208,29 +233,21 @@ impl<'a> Reader<'a> {
         read_revision: &ReadRevision,
         limit: usize,
     ) -> Result<Vec<Hit>, Error> {
-        let (writes, upto) = self.uncommitted_writes(bounds, read_revision);
-        let hits = self.gather_committed(bounds, upto, limit.saturating_add(writes.len()))?;
-        if writes.is_empty() {
-            return Ok(hits);
-        }
-        let mut merged = merge(hits, writes);
-        merged.truncate(limit);
-        Ok(merged)
-    }
-
-    fn gather_committed(
-        &self,
-        bounds: &Bounds<'_>,
-        upto: Revision,
-        limit: usize,
-    ) -> Result<Vec<Hit>, Error> {
         let mut hits = Vec::new();
-        self.scan(bounds, upto, limit, |hit| {
-            self.memory.take(hit.memory())?;
+        self.for_each(bounds, read_revision, limit, |hit| {
             hits.push(hit);
-            Ok(ControlFlow::Continue(()))
+            Ok(())
         })?;
         Ok(hits)
+    }
+
+    pub fn value(&self, hit: &Hit, at: &ReadRevision) -> Result<Bytes, Error> {
+        match &hit.value {
+            Some(value) => Ok(value.clone()),
+            None => Ok(self
+                .must_read(&hit.key, hit.latest.revision(), at.upto)?
+                .value),
+        }
     }
 
     /// Calls `take` for each committed key that exists at `upto`, in order and for at most `limit` keys.
@@ -273,7 +290,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Returns the last `limit` keys of a range in ascending order, and the number of keys in the whole
+    /// Returns the first of the last `limit` keys of a range, and the number of keys in the whole
     /// range. Returns `None` if the range has at most `limit` keys. Also returns `None` if the read is not
     /// at the latest committed revision, because the index knows the positions of keys only at that revision.
     pub fn tail(
@@ -281,33 +298,20 @@ impl<'a> Reader<'a> {
         bounds: &Bounds<'_>,
         read_revision: &ReadRevision,
         limit: usize,
-    ) -> Result<Option<(Vec<Hit>, u64)>, Error> {
+    ) -> Option<(Vec<u8>, u64)> {
         let (Bounds::Span { from, end }, None) = (bounds, &self.batch) else {
-            return Ok(None);
+            return None;
         };
-        let (first, count) = {
-            let shared = self.inner.shared.read();
-            let tree = &shared.index.tree;
-            let count = tree.count(from, *end);
-            let Some(skipped) = count
-                .checked_sub(limit as u64)
-                .filter(|skipped| *skipped > 0)
-            else {
-                return Ok(None);
-            };
-            match tree.nth(tree.rank(from) + skipped) {
-                Some(first) if shared.is_newest(read_revision.upto) => (first.to_vec(), count),
-                _ => return Ok(None),
-            }
-        };
-        let bounds = Bounds::Span {
-            from: &first,
-            end: *end,
-        };
-        Ok(Some((
-            self.gather_committed(&bounds, read_revision.upto, limit)?,
-            count,
-        )))
+        let shared = self.inner.shared.read();
+        let tree = &shared.index.tree;
+        let count = tree.count(from, *end);
+        let skipped = count
+            .checked_sub(limit as u64)
+            .filter(|skipped| *skipped > 0)?;
+        let first = tree.nth(tree.rank(from) + skipped)?;
+        shared
+            .is_newest(read_revision.upto)
+            .then(|| (first.to_vec(), count))
     }
 
     /// Up to `keys_max` keys of the index that may exist at `upto`.

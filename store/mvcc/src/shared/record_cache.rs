@@ -33,12 +33,35 @@ const PROTECTED_SHARE: f64 = 0.75;
 /// The number of the open store, which is not used again as its id could be, and the revision.
 type Key = (u64, i64, u32);
 
+struct Row {
+    bytes: Bytes,
+    /// Whether it was added or read since the last [`RecordCache::release_idle`].
+    is_recent: AtomicBool,
+}
+
+/// The cache returns clones, so only this sees a read.
+impl Clone for Row {
+    fn clone(&self) -> Row {
+        self.is_recent.store(true, Relaxed);
+        Row::from(self.bytes.clone())
+    }
+}
+
+impl From<Bytes> for Row {
+    fn from(bytes: Bytes) -> Row {
+        Row {
+            bytes,
+            is_recent: AtomicBool::new(true),
+        }
+    }
+}
+
 #[derive(Clone)]
 struct RowMemory;
 
-impl Weighter<Key, Bytes> for RowMemory {
-    fn weight(&self, _: &Key, row: &Bytes) -> u64 {
-        entry_bytes(row.len()) as u64
+impl Weighter<Key, Row> for RowMemory {
+    fn weight(&self, _: &Key, row: &Row) -> u64 {
+        entry_bytes(row.bytes.len()) as u64
     }
 }
 
@@ -50,7 +73,7 @@ pub(crate) fn entry_bytes(row_bytes: usize) -> usize {
 /// The cache of all stores of a database.
 pub(crate) struct RecordCache {
     /// The hash has no random key, so that a simulation repeats itself. Clients do not choose revisions.
-    rows: Cache<Key, Bytes, RowMemory, BuildHasherDefault<DefaultHasher>>,
+    rows: Cache<Key, Row, RowMemory, BuildHasherDefault<DefaultHasher>>,
     /// Until the first insert, writes need not search for the records that they supersede.
     is_used: AtomicBool,
 }
@@ -72,6 +95,11 @@ impl RecordCache {
 
     pub fn bytes(&self) -> u64 {
         self.rows.weight()
+    }
+
+    pub fn release_idle(&self) {
+        self.rows
+            .retain(|_, row| row.is_recent.swap(false, Relaxed));
     }
 
     /// Frees all entries, and takes no new ones.
@@ -117,7 +145,8 @@ impl CachedRecords<'_> {
 
     pub fn get(self, revision: Revision) -> Result<Option<Record>, Error> {
         let row = self.cache.rows.get(&self.key(revision));
-        row.map(|row| Record::decode(revision, row)).transpose()
+        row.map(|row| Record::decode(revision, row.bytes))
+            .transpose()
     }
 
     /// Decodes a committed row, and keeps it. It must not be a slice of a larger buffer.
@@ -131,7 +160,7 @@ impl CachedRecords<'_> {
 
     fn insert(self, revision: Revision, row: Bytes) {
         self.cache.is_used.store(true, Relaxed);
-        self.cache.rows.insert(self.key(revision), row);
+        self.cache.rows.insert(self.key(revision), row.into());
     }
 
     /// Returns whether the cache had the record.

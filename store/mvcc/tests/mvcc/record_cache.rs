@@ -116,3 +116,20 @@ fn old_versions_that_were_read_stay_until_they_are_compacted() {
     compact(&store, &mut writer);
     assert_eq!(store.record_cache_bytes(), 0);
 }
+
+#[test]
+fn records_that_nobody_reads_are_given_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, mut writer) = open(&dir);
+    put(&mut writer, 0..100, |_| vec![1; 1000]);
+    list(&store);
+    let one = RangeRequest {
+        key: key(7).into(),
+        ..RangeRequest::default()
+    };
+    for cached in [100, 1, 1] {
+        store.release_idle_records();
+        assert_eq!(cached_keys(&store, 100), cached);
+        store.range(&one).unwrap();
+    }
+}

@@ -90,11 +90,7 @@ pub fn settings(mut values: Values) -> Result<Settings, FlagError> {
             "max-concurrent-streams",
             unsigned_or_default(&values, "max-concurrent-streams"),
         )?,
-        max_client_connections: usize::try_from(unsigned_or_default(
-            &values,
-            "max-client-connections",
-        ))
-        .unwrap_or(usize::MAX),
+        max_client_connections: client_connections(&values, &memory),
         client_threads: client_threads(&values, &memory)?,
         memory,
         keepalive: keepalive(&values),
@@ -142,6 +138,16 @@ fn raft_timeouts(values: &Values) -> Result<(Duration, Duration), FlagError> {
         Duration::from_millis(heartbeat),
         Duration::from_millis(election),
     ))
+}
+
+/// Only the default follows the memory.
+fn client_connections(values: &Values, memory: &Memory) -> usize {
+    const FLAG: &str = "max-client-connections";
+    let count = usize::try_from(unsigned_or_default(values, FLAG)).unwrap_or(usize::MAX);
+    match values.is_set(FLAG) && values.unsigned(FLAG) > 0 {
+        true => count,
+        false => count.min(mainstay_api::Limits::connections_in(memory.usable_bytes)),
+    }
 }
 
 /// Reads `--client-threads`. 0 means a number that fits the cores and the memory.

@@ -56,7 +56,7 @@ fn divide(
         ))),
         recent_event_bytes: size(up_to(32, 2 * MIB, mainstay_watch::RING_BYTES_MAX)),
         unsent_event_bytes: size(up_to(8, 8 * MIB, mainstay_watch::PENDING_BYTES_MAX)),
-        response_bytes: size(limit.or(machine).map_or(BYTES_MAX, |bytes| bytes / 3)),
+        usable_bytes: size(limit.or(machine).unwrap_or(BYTES_MAX)),
         index_bytes_max: match values.integer("max-index-bytes") {
             0 => limit.map(|limit| limit / 2),
             given => u64::try_from(given).ok(),
@@ -113,9 +113,9 @@ mod tests {
                 memory.index_bytes_max.map(|bytes| bytes >> 20),
             )
         };
-        assert_eq!(mebibytes(&[], None), ([1024, 32, 64], None));
+        assert_eq!(mebibytes(&[], None), ([1024, 32, 16], None));
         assert_eq!(mebibytes(&[], Some(256)), ([32, 8, 8], Some(128)));
-        assert_eq!(mebibytes(&[], Some(8192)), ([1024, 32, 64], Some(4096)));
+        assert_eq!(mebibytes(&[], Some(8192)), ([1024, 32, 16], Some(4096)));
         assert_eq!(
             mebibytes(&[("memory-bytes", 256)], Some(8192)),
             ([32, 8, 8], Some(128))

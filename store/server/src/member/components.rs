@@ -122,12 +122,14 @@ pub fn open(settings: &Settings, dir: &DataDir, wiring: PeerWiring) -> Result<Co
     })
 }
 
+/// The page cache has the blocks too, so a miss usually costs only their decompression.
+const BLOCK_CACHE_BYTES: usize = 8 << 20;
+
 fn store_options(settings: &Settings, dir: &DataDir) -> mainstay_mvcc::Options {
     let memory = settings.memory;
     tracing::info!(?memory, "divided the memory");
     // Blocks serve the history, and the neighbours of a record that was read.
-    let block_bytes =
-        mainstay_mvcc::CACHE_BYTES.clamp(memory.cache_bytes / 8, memory.cache_bytes / 2);
+    let block_bytes = BLOCK_CACHE_BYTES.clamp(memory.cache_bytes / 256, memory.cache_bytes / 2);
     mainstay_mvcc::Options {
         cache: mainstay_mvcc::BlockCache::new(block_bytes),
         record_cache_bytes: memory.cache_bytes - block_bytes,
@@ -223,7 +225,8 @@ fn hub_options(
     let mut options = mainstay_watch::Options::new(header, mainstay_api::watch_reasons());
     options.ring_bytes_max = settings.memory.recent_event_bytes;
     options.pending_bytes_max = settings.memory.unsent_event_bytes;
-    options.response_bytes_max = settings.memory.response_bytes / 2;
+    options.room_bytes_max = settings.memory.usable_bytes / 6;
+    options.history_bytes_max = 2 * settings.memory.recent_event_bytes;
     options.progress_interval = settings.watch_progress_interval;
     options.fragment_bytes_max = settings.max_request_bytes + (512 << 10);
     faults.plant_hub(&mut options);

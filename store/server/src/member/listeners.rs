@@ -125,7 +125,7 @@ pub fn check_separate(settings: &Settings) -> Result<()> {
 pub fn limits(settings: &Settings) -> Limits {
     Limits {
         request_bytes: settings.max_request_bytes,
-        response_bytes: settings.memory.response_bytes,
+        memory_bytes: settings.memory.usable_bytes,
         connections: settings.max_client_connections,
         txn_ops: settings.max_txn_ops,
         compacts: settings.auto_compaction != AutoCompaction::Off,

@@ -396,6 +396,7 @@ impl RunningMember<'_> {
             tokio::join!(
                 mainstay_api::enforce_index_limit(context.clone()),
                 mainstay_api::log_store_limits(context.clone()),
+                super::upkeep::idle_memory::release_regularly(context.applied_state.clone()),
                 mainstay_api::cancel_abandoned_restores(context.clone()),
             );
             std::future::pending().await

@@ -3,3 +3,4 @@
 pub mod cluster_version;
 pub mod compactor;
 pub mod corruption;
+pub mod idle_memory;

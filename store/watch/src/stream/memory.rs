@@ -15,11 +15,14 @@ use crate::{
 pub(super) struct Unsent {
     out: VecDeque<Outgoing>,
     counted: [PendingBytesGuard; 2],
+    shared: Vec<Arc<PendingBytesGuard>>,
 }
 
 /// Whether the group needs little memory for this revision.
 pub(super) fn is_short(group: &Group, revision: &Revision) -> bool {
-    revision.bytes + group.ranges() * revision.events.len() * size_of::<Collected>() <= SHORT_BYTES
+    let is_counted = revision.counted.lock().strong_count() > 0;
+    let bytes = if is_counted { 0 } else { revision.bytes };
+    bytes + group.ranges() * revision.events.len() * size_of::<Collected>() <= SHORT_BYTES
 }
 
 impl Stream {
@@ -33,12 +36,26 @@ impl Stream {
         if collected.events > 0 {
             self.count_events(collected.events as i64);
             self.pending_bytes.grow(collected.bytes);
-            let of_revisions: usize = revisions.iter().map(|revision| revision.bytes).sum();
+            let mut of_revisions = 0;
+            for revision in revisions {
+                match revision.bytes.min(collected.bytes) > SHORT_BYTES {
+                    true => self.count_shared(revision),
+                    false => of_revisions += revision.bytes,
+                }
+            }
             let lists = collected.events * size_of::<Collected>()
                 + collected.responses * size_of::<Outgoing>();
             self.list_bytes
                 .grow(lists + collected.bytes.min(of_revisions));
         }
+    }
+
+    fn count_shared(&mut self, revision: &Revision) {
+        let mut counted = revision.counted.lock();
+        let count = || Arc::new(self.hub.history.room.lists.reserve(revision.bytes));
+        let guard = counted.upgrade().unwrap_or_else(count);
+        *counted = Arc::downgrade(&guard);
+        self.shared_bytes.push(guard);
     }
 
     pub(super) fn count_events(&mut self, change: i64) {
@@ -49,7 +66,8 @@ impl Stream {
     /// Nothing runs the stream while its client does not read. So it leaves its responses where others can drop them.
     pub(super) fn park(&mut self) {
         let room = &self.hub.history.room;
-        if self.list_bytes.bytes() <= SHORT_BYTES || !room.has_limit() {
+        let has_little = self.list_bytes.bytes() <= SHORT_BYTES && self.shared_bytes.is_empty();
+        if has_little || !room.is_quarter_full() {
             return;
         }
         let counted = [
@@ -60,7 +78,12 @@ impl Stream {
             replace(&mut self.list_bytes, room.lists.reserve(0)),
         ];
         let out = std::mem::take(&mut self.out);
-        self.parked = Some(room.park(Unsent { out, counted }));
+        let shared = std::mem::take(&mut self.shared_bytes);
+        self.parked = Some(room.park(Unsent {
+            out,
+            counted,
+            shared,
+        }));
     }
 
     /// If the responses were dropped, the stream ends. Its client continues after the last revision that it has got.
@@ -69,7 +92,12 @@ impl Stream {
             return;
         };
         match parked.take() {
-            Some(Unsent { out, counted }) => {
+            Some(Unsent {
+                out,
+                counted,
+                shared,
+            }) => {
+                self.shared_bytes = shared;
                 (self.out, [self.pending_bytes, self.list_bytes]) = (out, counted)
             }
             None => self.failed = true,

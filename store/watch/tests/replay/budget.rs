@@ -33,7 +33,10 @@ async fn slow_clients_share_one_memory_limit() {
         // Taken from the stream, but not received by the client yet.
         held_frames.push(client.stream.next().await.expect("events"));
     }
-    let bytes: usize = held_frames.iter().map(|frame| frame.len()).sum();
+    let bytes: usize = held_frames
+        .iter()
+        .map(|frame| frame.bytes.len() + frame.rest)
+        .sum();
     assert!(
         bytes <= BUDGET_BYTES + CLIENTS * STREAM_BYTES_MAX,
         "the streams hold {bytes} bytes, more than the limit"
@@ -41,7 +44,13 @@ async fn slow_clients_share_one_memory_limit() {
     assert!(harness.hub.stats().pending_bytes > 0);
 
     for (client, frame) in clients.iter_mut().zip(held_frames) {
-        let mut events = WatchResponse::decode(frame).expect("a response").events;
+        let mut whole = frame.bytes.to_vec();
+        if frame.rest > 0 {
+            whole.extend(client.stream.next_whole().await.expect("the rest"));
+        }
+        let mut events = WatchResponse::decode(&whole[..])
+            .expect("a response")
+            .events;
         while events.len() < REVISIONS as usize {
             events.extend(client.next().await.events);
         }

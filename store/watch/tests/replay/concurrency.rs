@@ -71,7 +71,7 @@ fn watch_id(round: u64) -> i64 {
 }
 
 async fn response(stream: &mut Stream) -> WatchResponse {
-    let frame = stream.next().await.expect("an open stream");
+    let frame = stream.next_whole().await.expect("an open stream");
     WatchResponse::decode(frame).expect("a response")
 }
 

@@ -361,13 +361,13 @@ async fn events_continue_after_half_close_and_end_when_the_hub_closes() {
     harness.write(&[("a", Some("1"))]);
     assert_eq!(client.next().await.events.len(), 1);
     harness.hub.close();
-    assert_eq!(client.stream.next().await, None);
+    assert_eq!(client.stream.next_whole().await, None);
     assert!(
         client.control.create(key("a")).await.is_err(),
         "a control must fail after its stream was dropped"
     );
     let (_, mut later_stream) = harness.hub.open_stream();
-    assert_eq!(later_stream.next().await, None);
+    assert_eq!(later_stream.next_whole().await, None);
 }
 
 #[tokio::test]

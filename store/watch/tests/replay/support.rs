@@ -146,7 +146,7 @@ impl Client {
 
     /// Returns the next response, or `None` after the timeout.
     pub async fn next_within(&mut self, timeout: Duration) -> Option<WatchResponse> {
-        let frame = tokio::time::timeout(timeout, self.stream.next())
+        let frame = tokio::time::timeout(timeout, self.stream.next_whole())
             .await
             .ok()?;
         let response = WatchResponse::decode(frame.expect("an open stream")).expect("a response");

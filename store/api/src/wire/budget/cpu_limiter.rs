@@ -137,9 +137,7 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for ConnectionExecutor
             let mut request = pin!(client_task(request));
             poll_fn(|cx| {
                 let _in_store = connection.budget.span.enter();
-                if connection.streams.must_end_task() {
-                    Poll::Ready(())
-                } else if connection.is_authenticated() {
+                if connection.is_authenticated() {
                     request.as_mut().poll(cx)
                 } else {
                     cpu_limiter.run(|| request.as_mut().poll(cx))

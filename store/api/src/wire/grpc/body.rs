@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker, ready};
+use std::task::{Context, Poll, ready};
 
 use bytes::{Buf as _, BufMut, Bytes, BytesMut};
 use futures::Stream;
@@ -11,13 +11,13 @@ use http_body::{Body as _, Frame, SizeHint};
 use tokio::time::Sleep;
 use tonic::{Code, Status};
 
-use super::{Call, Chunk, Encoding, PREFIX_BYTES, compress};
+use super::{Call, Chunk, Encoding, PREFIX_BYTES, Piece, compress, prefix};
 use crate::error::Error;
 use crate::limits::{COALESCE_BYTES, UNCOPIED_BYTES};
 use crate::wire::budget::{ActiveRequest, ConnectionState, Reservation, UnreadBytes, UnreadStream};
 
 /// Encoded messages without their prefixes, followed by an error if the call fails.
-pub type MessageStream = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
+pub type MessageStream<T = Bytes> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 /// HTTP content in parts.
 pub type Chunks = Pin<Box<dyn Stream<Item = Bytes> + Send>>;
@@ -60,13 +60,15 @@ enum Kind {
 }
 
 struct StreamState {
-    source: MessageStream,
+    source: MessageStream<Piece>,
     encoding: Encoding,
     call: Call,
     /// Small messages that are sent in one frame.
     small_messages: BytesMut,
     /// A large message that is sent after the small ones.
-    large_message: Option<Bytes>,
+    large_message: Option<Chunk>,
+    /// Whether the next piece continues a message.
+    is_in_message: bool,
     /// The status that ends the stream. It is sent after all messages.
     end: Option<Status>,
     /// The deadline of the client.
@@ -98,7 +100,7 @@ impl Body {
         Kind::Message(prefixed).into()
     }
 
-    pub fn stream(source: MessageStream, encoding: Encoding, call: Call) -> Body {
+    pub fn stream(source: MessageStream<Piece>, encoding: Encoding, call: Call) -> Body {
         let timeout = call.deadline();
         let timeout = timeout.map(|deadline| Box::pin(tokio::time::sleep_until(deadline)));
         let stream = Box::new(StreamState {
@@ -107,6 +109,7 @@ impl Body {
             call,
             small_messages: BytesMut::new(),
             large_message: None,
+            is_in_message: false,
             end: None,
             timeout,
         });
@@ -167,7 +170,7 @@ impl Body {
 
 impl ReadTracker {
     /// Counts a chunk, together with the small ones before it.
-    fn count(&mut self, chunk: &mut Chunk, waker: &Waker) {
+    fn count(&mut self, chunk: &mut Chunk) {
         chunk.unread = self.whole_body.take();
         if chunk.unread.is_some() {
             return;
@@ -175,7 +178,7 @@ impl ReadTracker {
         self.uncounted_bytes += chunk.remaining();
         if self.uncounted_bytes >= UNCOPIED_BYTES {
             let bytes = std::mem::take(&mut self.uncounted_bytes);
-            let new_stream = || UnreadStream::new(&self.connection, waker);
+            let new_stream = || UnreadStream::new(&self.connection);
             let stream = self.stream.get_or_insert_with(new_stream);
             chunk.unread = Some(UnreadBytes::of_stream(stream, bytes));
         }
@@ -195,7 +198,7 @@ impl http_body::Body for Body {
             && let Some(Ok(frame)) = &mut polled
             && let Some(chunk) = frame.data_mut()
         {
-            read_tracker.count(chunk, cx.waker());
+            read_tracker.count(chunk);
         }
         Poll::Ready(polled)
     }
@@ -258,7 +261,7 @@ impl StreamState {
         loop {
             if self.small_messages.is_empty() {
                 if let Some(large) = self.large_message.take() {
-                    return Poll::Ready(Frame::data(Chunk::prefixed(large)));
+                    return Poll::Ready(Frame::data(large));
                 }
                 if let Some(status) = self.end.take() {
                     self.call.end_with(&status);
@@ -280,7 +283,7 @@ impl StreamState {
                 continue;
             }
             match self.source.as_mut().poll_next(cx) {
-                Poll::Ready(Some(Ok(message))) => self.add(message),
+                Poll::Ready(Some(Ok(piece))) => self.end = self.add(piece).err(),
                 Poll::Ready(Some(Err(status))) => self.end = Some(status),
                 Poll::Ready(None) => self.end = Some(Status::new(Code::Ok, "")),
                 Poll::Pending if self.small_messages.is_empty() => return Poll::Pending,
@@ -293,21 +296,24 @@ impl StreamState {
         }
     }
 
-    fn add(&mut self, message: Bytes) {
-        self.call.count_sent(message.len());
-        if self.encoding == Encoding::Gzip {
-            match compress(message) {
-                Ok(compressed) => self.small_messages.extend_from_slice(&compressed),
-                Err(status) => self.end = Some(status),
-            }
-        } else if message.len() >= UNCOPIED_BYTES {
-            self.large_message = Some(message);
-        } else {
-            self.small_messages.reserve(PREFIX_BYTES + message.len());
-            self.small_messages.put_u8(0);
-            self.small_messages.put_u32(message.len() as u32);
-            self.small_messages.extend_from_slice(&message);
+    /// A message of several pieces is never compressed, because its length must be known at its start.
+    fn add(&mut self, Piece { bytes, rest }: Piece) -> Result<(), Status> {
+        if std::mem::replace(&mut self.is_in_message, rest > 0) {
+            self.large_message = Some(Chunk::unprefixed(bytes));
+            return Ok(());
         }
+        let prefix = prefix(bytes.len() + rest)?;
+        self.call.count_sent(bytes.len() + rest);
+        if self.encoding == Encoding::Gzip && rest == 0 {
+            self.small_messages.extend_from_slice(&compress(bytes)?);
+        } else if bytes.len() >= UNCOPIED_BYTES {
+            self.large_message = Some(Chunk::prefixed(prefix, bytes));
+        } else {
+            self.small_messages.reserve(PREFIX_BYTES + bytes.len());
+            self.small_messages.put_slice(&prefix);
+            self.small_messages.put_slice(&bytes);
+        }
+        Ok(())
     }
 }
 
@@ -322,13 +328,14 @@ pub fn trailers(status: &Status) -> HeaderMap {
 
 #[cfg(test)]
 mod tests {
+    use futures::TryStreamExt;
     use http_body_util::BodyExt;
 
     use super::*;
     use crate::wire::grpc::CallMetrics;
 
     async fn frames(messages: Vec<Result<Bytes, Status>>) -> (Vec<Vec<u8>>, HeaderMap) {
-        let source = Box::pin(futures::stream::iter(messages));
+        let source = Box::pin(futures::stream::iter(messages).map_ok(Piece::from));
         let mut body = Body::stream(
             source,
             Encoding::Identity,
@@ -383,10 +390,10 @@ mod tests {
         use crate::wire::budget::Budget;
         use mainstay_threads::Owner;
         let host = Budget::new(Default::default());
-        let store = host.of_store(Owner::Store(1), tracing::Span::none());
+        let store = host.of_store(Owner::Store(1), tracing::Span::none(), Box::new(|| false));
         let message: fn() -> Body = || Body::message("m".into());
         let stream: fn() -> Body = || {
-            let source = Box::pin(futures::stream::iter([Ok("m".into())]));
+            let source = Box::pin(futures::stream::iter([Ok(Bytes::from("m").into())]));
             Body::stream(
                 source,
                 Encoding::Identity,

@@ -25,10 +25,9 @@ impl Chunk {
         }
     }
 
-    pub fn prefixed(data: Bytes) -> Chunk {
-        let [a, b, c, d] = u32::try_from(data.len()).unwrap_or(u32::MAX).to_be_bytes();
+    pub fn prefixed(prefix: [u8; PREFIX_BYTES], data: Bytes) -> Chunk {
         Chunk {
-            prefix: [0, a, b, c, d],
+            prefix,
             prefix_sent: 0,
             data,
             unread: None,

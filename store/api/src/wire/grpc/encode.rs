@@ -13,16 +13,21 @@ pub fn encode(message: &impl Message, encoding: Encoding) -> Result<Bytes, Statu
         return compress(message.encode_to_vec().into());
     }
     let length = message.encoded_len();
-    let Ok(prefix) = u32::try_from(length) else {
-        return Err(too_large(length));
-    };
+    let prefix = prefix(length)?;
     let mut out = BytesMut::with_capacity(PREFIX_BYTES + length);
-    out.put_u8(0);
-    out.put_u32(prefix);
+    out.put_slice(&prefix);
     message.encode(&mut out).map_err(|error| {
         Status::new(Code::Internal, format!("grpc: error marshalling: {error}"))
     })?;
     Ok(out.freeze())
+}
+
+/// The prefix of an uncompressed message.
+pub fn prefix(length: usize) -> Result<[u8; PREFIX_BYTES], Status> {
+    let [a, b, c, d] = u32::try_from(length)
+        .map_err(|_| too_large(length))?
+        .to_be_bytes();
+    Ok([0, a, b, c, d])
 }
 
 /// Compresses a message and adds its prefix.

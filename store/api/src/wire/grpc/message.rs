@@ -113,6 +113,15 @@ where
         self.decode_single(message)
     }
 
+    /// Like `single`, but a long message waits while others use the memory for requests.
+    pub async fn single_in_turn<T: Message + Default>(&mut self) -> Result<T, Status> {
+        self.first_size().await?;
+        if let Some((_, length)) = self.next_prefix() {
+            self.limits.wait_for_turn(length).await?;
+        }
+        self.single().await
+    }
+
     /// Like `single`, but without waiting. Returns `None` if the request is not complete yet, or so
     /// large that its client must be checked first. Nearly all requests are short and complete.
     pub async fn single_if_complete<T: Message + Default>(&mut self) -> Option<Result<T, Status>> {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use mainstay_threads::Permit;
 use tokio::time::{Instant, Sleep};
 use tonic::{Code, Status};
 
@@ -25,6 +26,7 @@ pub struct RequestLimits {
     memory: RequestMemory,
     decompression: Option<Decompression>,
     timeout: Option<Pin<Box<Sleep>>>,
+    turn: Option<Permit>,
 }
 
 impl RequestLimits {
@@ -41,6 +43,7 @@ impl RequestLimits {
             memory: RequestMemory::new(connection, ClientClass::Authenticated, 0),
             decompression: None,
             timeout: None,
+            turn: None,
         }
     }
 
@@ -62,7 +65,7 @@ impl RequestLimits {
 
     fn log_too_large(&self) {
         let connection = self.memory.connection();
-        connection.log_refusal(names::MAX_REQUEST_BYTES);
+        connection.count_refusal(names::MAX_REQUEST_BYTES);
     }
 
     /// Fails if the length in the prefix of a message is above the limit.
@@ -81,6 +84,18 @@ impl RequestLimits {
         }
         let text = format!("grpc: received message larger than max ({length} vs. {limit})");
         Err(Status::new(Code::ResourceExhausted, text))
+    }
+
+    /// Waits until a message of this length may be read.
+    pub async fn wait_for_turn(&mut self, length: usize) -> Result<(), Status> {
+        self.check_length(length)?;
+        self.turn = self
+            .memory
+            .connection()
+            .clone()
+            .wait_to_read(length)
+            .await?;
+        Ok(())
     }
 
     /// Counts this many bytes for the current message, in addition to the memory of the call.

@@ -7,7 +7,7 @@ use http::{
 };
 use tonic::Status;
 
-use super::{Body, Call, Encoding, MessageStream};
+use super::{Body, Call, Encoding, MessageStream, Piece};
 
 const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
@@ -18,7 +18,11 @@ pub fn unary(message: Bytes, encoding: Encoding) -> Response<Body> {
 }
 
 /// The response to a streaming call. Its status follows at the end of the stream.
-pub fn stream_response(stream: MessageStream, encoding: Encoding, call: Call) -> Response<Body> {
+pub fn stream_response(
+    stream: MessageStream<Piece>,
+    encoding: Encoding,
+    call: Call,
+) -> Response<Body> {
     with_headers(Body::stream(stream, encoding, call), encoding)
 }
 

@@ -5,8 +5,8 @@ use mainstay_proto::mvccpb::KeyValue;
 use super::{Hit, ReadRevision, Reader, must_exist};
 use crate::{
     error::Error,
-    format::{record::Record, schema::record_key},
-    shared::parallel::PART_ITEMS,
+    format::{record::Record, revision::Revision, schema::record_key},
+    shared::{inner::Inner, parallel::PART_ITEMS},
 };
 
 /// A long list checks this many of its records to guess whether all are in the cache of RocksDB.
@@ -23,42 +23,54 @@ impl Reader<'_> {
         let bytes = without_value.map(|hit| hit.latest.value_len as usize).sum();
         self.memory.take(bytes)?;
         self.count_work(bytes as u64);
-        let (inner, db, cached) = (self.inner, &self.inner.db, self.inner.cached_records());
-        let set_value = |hit: &mut Hit, found: Option<Record>| {
+        let unread = hits.iter_mut().filter(|hit| hit.value.is_none());
+        let place = |hit: &Hit| (hit.latest.revision(), hit.latest.value_len);
+        self.inner.read_many(unread, place, |hit, found| {
             let revision = hit.latest.revision();
-            let record = must_exist(inner, found, &hit.key, revision, read_revision.upto)?;
+            let record = must_exist(self.inner, found, &hit.key, revision, read_revision.upto)?;
             hit.value = Some(record.value);
-            Ok::<(), Error>(())
-        };
+            Ok(())
+        })?;
+        Ok(hits.into_iter().map(Hit::into_kv).collect())
+    }
+}
+
+impl Inner {
+    /// Calls `take` with the record of each item. `place` gives its revision and its approximate length.
+    pub fn read_many<'a, T: Send + 'a>(
+        &self,
+        items: impl Iterator<Item = &'a mut T>,
+        place: impl Fn(&T) -> (Revision, u32) + Sync,
+        take: impl Fn(&mut T, Option<Record>) -> Result<(), Error> + Sync,
+    ) -> Result<(), Error> {
+        let cached = self.cached_records();
         let mut unread = Vec::new();
-        for hit in hits.iter_mut().filter(|hit| hit.value.is_none()) {
-            match cached.get(hit.latest.revision())? {
-                None => unread.push(hit),
-                found => set_value(hit, found)?,
+        for item in items {
+            match cached.get(place(item).0)? {
+                None => unread.push(item),
+                found => take(item, found)?,
             }
         }
         // Records are stored by revision. Reading them in this order is much cheaper.
-        unread.sort_unstable_by_key(|hit| hit.latest.revision());
-        let read = |hits: &mut [&mut Hit]| {
-            let mut records = db.record_reader();
-            for hit in hits {
-                let revision = hit.latest.revision();
-                let row = records.read_to_keep(revision, hit.latest.value_len)?;
-                set_value(hit, row.map(|row| cached.keep(revision, row)).transpose()?)?;
+        unread.sort_unstable_by_key(|item| place(item).0);
+        let read = |items: &mut [&mut T]| {
+            let mut records = self.db.record_reader();
+            for item in items {
+                let (revision, length) = place(item);
+                let row = records.read_to_keep(revision, length)?;
+                take(item, row.map(|row| cached.keep(revision, row)).transpose()?)?;
             }
             Ok(())
         };
-        let is_cached = |hit: &&mut Hit| db.is_cached(&record_key(hit.latest.revision()));
+        let is_cached = |item: &&mut T| self.db.is_cached(&record_key(place(item).0));
         if unread.len() < 2 * PART_ITEMS
             || unread
                 .iter()
                 .step_by(unread.len() / CACHE_SAMPLES)
                 .all(is_cached)
         {
-            read(&mut unread)?;
-        } else {
-            self.inner.database().helpers.share(&mut unread, read)?;
+            return read(&mut unread);
         }
-        Ok(hits.into_iter().map(Hit::into_kv).collect())
+        self.database().helpers.share(&mut unread, read)
     }
 }

@@ -1,8 +1,12 @@
 //! Compares all reads of the store with those of the reference store.
 
 use bytes::Bytes;
-use mainstay_mvcc::{Error, PinnedRead};
-use mainstay_proto::{etcdserverpb::RangeRequest, mvccpb::KeyValue};
+use mainstay_mvcc::{Error, ListFormat, PinnedRead, RangeResult, work::Uncounted};
+use mainstay_proto::{
+    etcdserverpb::{RangeRequest, RangeResponse},
+    mvccpb::KeyValue,
+};
+use prost::Message;
 
 use super::{
     harness::Harness,
@@ -19,6 +23,7 @@ impl Harness {
         for (request, revision_percent) in requests {
             let request = at_revision(request, *revision_percent, reference);
             check_range(reference, &request, store.range(&request));
+            check_range(reference, &request, self.list(&request));
             self.check_pinned_read(&request);
         }
         let alive = reference.at(reference.revision);
@@ -49,6 +54,25 @@ impl Harness {
                 assert_eq!(hash, reference.hash(revision));
             }
         }
+    }
+
+    fn list(&self, request: &RangeRequest) -> Result<RangeResult, Error> {
+        let format = ListFormat {
+            field: 2,
+            key_bytes_max: 40,
+        };
+        let mut list = self.store().list(request, format, &Uncounted)?;
+        let mut encoded = Vec::new();
+        while list.remaining_bytes() > 0 {
+            list.encode_next(list.next_bytes(60), &mut encoded)?;
+        }
+        let kvs = RangeResponse::decode(&encoded[..]).unwrap().kvs;
+        Ok(RangeResult {
+            kvs,
+            count: list.count,
+            more: list.more,
+            revision: list.revision,
+        })
     }
 
     fn check_pinned_read(&self, request: &RangeRequest) {

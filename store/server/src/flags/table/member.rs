@@ -63,7 +63,7 @@ pub const CLIENTS: &[Flag] = &[
     flag("max-concurrent-streams", "4294967295", Uint, "COUNT",
         "The most calls and streams that one connection can have open."),
     flag("max-client-connections", "65536", Uint, "COUNT",
-        "The most connections of clients. The limit of open files can lower it. Not in etcd."),
+        "The most connections of clients. The limit of open files can lower it, and little memory its default. Not in etcd."),
     flag("grpc-keepalive-min-time", "5s", Duration, "DURATION",
         "A client that pings more often than this loses its connection."),
     flag("grpc-keepalive-interval", "2h0m0s", Duration, "DURATION",

@@ -27,7 +27,9 @@ impl ListenerLimits {
     /// `client_connections_max` is lowered if the process is not allowed to open enough files.
     pub fn new(refusals: &RefusalCounters, client_connections_max: usize) -> ListenerLimits {
         let files = OpenFiles::of_this_process();
-        let pending = CLIENT_PENDING_MAX.min(files.clients / 4);
+        let pending = (client_connections_max / 2)
+            .clamp(CLIENT_PENDING_MAX / 8, CLIENT_PENDING_MAX)
+            .min(files.clients / 4);
         let active = client_connections_max.min(files.clients - pending);
         let limit = |name, max| ConnectionLimit {
             max,

@@ -1,0 +1,71 @@
+//! Keeps records readable for a slow client, without delaying compactions.
+
+use std::sync::atomic::Ordering;
+
+use mainstay_rocksdb::Snapshot;
+
+use crate::{
+    error::Error,
+    format::{record::Record, revision::Revision, schema::record_key},
+    shared::database::{Database, Turn},
+    store::Store,
+};
+
+/// Tells the background thread when a snapshot has ended that may have pinned a deleted store.
+pub(crate) struct Release<'a>(pub &'a Database);
+
+impl Drop for Release<'_> {
+    fn drop(&mut self) {
+        if self.0.has_pinned_garbage.swap(false, Ordering::SeqCst) {
+            self.0.add(Turn::FreeDeleted);
+        }
+    }
+}
+
+type Rows<'a> = (Snapshot<'a>, Release<'a>);
+
+self_cell::self_cell!(
+    struct OwnedRows {
+        owner: Store,
+        #[covariant]
+        dependent: Rows,
+    }
+);
+
+/// The records that a store had at one moment. RocksDB cannot free their space while this exists.
+pub struct KeptRecords {
+    rows: OwnedRows,
+    /// What a read at this revision or later needs is kept.
+    pub(super) compact_revision: i64,
+}
+
+impl Store {
+    pub fn keep_records(&self) -> KeptRecords {
+        let rows = OwnedRows::new(self.clone(), |store| {
+            (
+                store.inner().db.snapshot(),
+                Release(store.inner().database()),
+            )
+        });
+        KeptRecords {
+            rows,
+            compact_revision: self.compact_revision(),
+        }
+    }
+}
+
+impl KeptRecords {
+    pub(super) fn store(&self) -> &Store {
+        self.rows.borrow_owner()
+    }
+
+    /// A record never changes, so callers need this only for one that the store no longer has.
+    pub(super) fn record(&self, revision: Revision) -> Result<Record, Error> {
+        let key = record_key(revision);
+        let (snapshot, _) = self.rows.borrow_dependent();
+        match snapshot.get(self.store().inner().db.prefix.add(&key))? {
+            Some(row) => Record::decode(revision, row.into()),
+            None => Err(Error::corrupt(format!("record {revision:?} is missing"))),
+        }
+    }
+}

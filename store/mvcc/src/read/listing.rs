@@ -1,0 +1,198 @@
+//! The result of a range request, encoded piece by piece. The index gives the place and the length of each record.
+
+use std::collections::VecDeque;
+
+use bytes::{Buf, Bytes};
+use mainstay_proto::{etcdserverpb::RangeRequest, mvccpb::KeyValue};
+use prost::{Message, encoding, length_delimiter_len};
+
+use crate::{
+    error::Error,
+    format::{record::Record, revision::Revision},
+    read::{
+        kept::KeptRecords,
+        reader::Reader,
+        selection::{Item, Selection},
+    },
+    store::Store,
+    work::{KEY_MEMORY, ReadMemory},
+};
+
+#[derive(Clone, Copy, Debug)]
+pub struct ListFormat {
+    /// The number of the repeated field in the message; below 16.
+    pub field: u32,
+    /// A list without values takes this many bytes from the index at once. It reads the other keys from their records.
+    pub key_bytes_max: usize,
+}
+
+/// With a `Revision` as a field, this would need half as much again.
+struct Entry {
+    main: i64,
+    sub: u32,
+    encoded_bytes: u32,
+}
+
+impl Item for Entry {}
+
+impl Entry {
+    fn revision(&self) -> Revision {
+        Revision::new(self.main, self.sub)
+    }
+}
+
+/// No later write or compaction changes it. The public fields are those of [`crate::RangeResult`].
+pub struct Listing {
+    pub count: i64,
+    pub more: bool,
+    pub revision: i64,
+    entries: VecDeque<Entry>,
+    /// The first entries, if they are encoded already.
+    encoded: Bytes,
+    remaining_bytes: usize,
+    field: u32,
+    keys_only: bool,
+    kept: KeptRecords,
+}
+
+fn field_bytes(content_bytes: usize) -> usize {
+    1 + length_delimiter_len(content_bytes) + content_bytes
+}
+
+impl Store {
+    /// Like [`Store::range_within`], but `memory` counts no values.
+    pub fn list(
+        &self,
+        request: &RangeRequest,
+        format: ListFormat,
+        memory: &dyn ReadMemory,
+    ) -> Result<Listing, Error> {
+        self.read_range(request, memory, |reader| {
+            self.list_with(reader, request, format)
+        })
+    }
+
+    pub(super) fn list_with(
+        &self,
+        reader: &Reader<'_>,
+        request: &RangeRequest,
+        format: ListFormat,
+    ) -> Result<Listing, Error> {
+        let at = reader.read_revision(request.revision)?;
+        let selection = Selection::new(reader, request, &at);
+        let encodes_keys = request.keys_only && selection.is_plain();
+        let mut encoded = Vec::new();
+        let selected = selection.run(|hit| {
+            let kv = hit.latest.keys_only_kv(hit.key);
+            let of_value = match hit.latest.value_len as usize {
+                length if length > 0 && !request.keys_only => field_bytes(length),
+                _ => 0,
+            };
+            let bytes = field_bytes(kv.encoded_len() + of_value);
+            if encodes_keys && encoded.len() < format.key_bytes_max {
+                reader.memory.take(bytes)?;
+                encoding::message::encode(format.field, &kv, &mut encoded);
+            }
+            Ok(Entry {
+                main: hit.latest.main,
+                sub: hit.latest.sub,
+                encoded_bytes: bytes as u32,
+            })
+        })?;
+        // In this order, no compaction can have removed a record before it is kept.
+        let kept = self.keep_records();
+        reader.ensure_not_compacted(&at)?;
+        Ok(Listing {
+            count: selected.count,
+            more: selected.more,
+            revision: at.current,
+            remaining_bytes: selected
+                .items
+                .iter()
+                .map(|entry| entry.encoded_bytes as usize)
+                .sum(),
+            entries: selected.items.into(),
+            encoded: encoded.into(),
+            field: format.field,
+            keys_only: request.keys_only,
+            kept,
+        })
+    }
+}
+
+impl Listing {
+    pub fn remaining_bytes(&self) -> usize {
+        self.remaining_bytes
+    }
+
+    fn lengths(&self) -> impl Iterator<Item = usize> {
+        self.entries
+            .iter()
+            .map(|entry| entry.encoded_bytes as usize)
+    }
+
+    pub fn longest_record_bytes(&self) -> usize {
+        self.lengths().max().unwrap_or(0)
+    }
+
+    /// The length of the next records that fit into `bytes_max`, and at least of one.
+    pub fn next_bytes(&self, bytes_max: usize) -> usize {
+        let mut bytes = 0;
+        for length in self.lengths() {
+            if bytes > 0 && bytes + length > bytes_max {
+                break;
+            }
+            bytes += length;
+        }
+        bytes
+    }
+
+    /// Appends the next records. `bytes` is a result of [`Listing::next_bytes`].
+    pub fn encode_next(&mut self, bytes: usize, out: &mut Vec<u8>) -> Result<(), Error> {
+        let end = out.len() + bytes;
+        let rest = self.remaining_bytes - bytes;
+        let mut unread = Vec::new();
+        while self.remaining_bytes > rest
+            && let Some(entry) = self.entries.pop_front()
+        {
+            let length = entry.encoded_bytes as usize;
+            self.remaining_bytes -= length;
+            if let Some(encoded) = self.encoded.get(..length) {
+                out.extend_from_slice(encoded);
+                self.encoded.advance(length);
+            } else {
+                unread.push((entry, KeyValue::default()));
+            }
+            // Short records need far more memory before they are encoded.
+            if unread.len() * KEY_MEMORY > bytes || self.remaining_bytes == rest {
+                self.read(&mut unread)?;
+                for (_, kv) in unread.drain(..) {
+                    encoding::message::encode(self.field, &kv, out);
+                }
+            }
+        }
+        match out.len() == end {
+            true => Ok(()),
+            false => Err(Error::corrupt("records of a list differ from the index")),
+        }
+    }
+
+    fn read(&self, unread: &mut [(Entry, KeyValue)]) -> Result<(), Error> {
+        let place = |(entry, _): &(Entry, KeyValue)| (entry.revision(), entry.encoded_bytes);
+        let take = |(entry, kv): &mut (Entry, KeyValue), found: Option<Record>| {
+            *kv = found
+                .map_or_else(|| self.kept.record(entry.revision()), Ok)?
+                .into_kv();
+            if self.keys_only {
+                // The key shares its memory with the value.
+                kv.key = Bytes::copy_from_slice(&kv.key);
+                kv.value = Bytes::new();
+            }
+            Ok(())
+        };
+        self.kept
+            .store()
+            .inner()
+            .read_many(unread.iter_mut(), place, take)
+    }
+}
