@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"crypto/sha512"
+	"encoding/hex"
 	"fmt"
 	"log"
 	"slices"
@@ -13,9 +15,16 @@ import (
 )
 
 // Renews the existing keys in turn, with the txn of an API server. The time ends when each watcher has all events.
-func renewLeases() {
+func renewLeases(once bool) {
 	ctx, clients := context.Background(), connect()
-	listed := must(clients[0].Get(ctx, *prefix, clientv3.WithPrefix()))
+	listed := must(clients[0].Get(ctx, *prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly()))
+	// A list of all values would fill the cache of one member.
+	sample := must(clients[0].Get(ctx, string(listed.Kvs[0].Key))).Kvs[0].Value
+	for _, lease := range listed.Kvs {
+		lease.Value = slices.Clone(sample)
+		own := sha512.Sum384(lease.Key)
+		hex.Encode(lease.Value, own[:])
+	}
 	var watchers, writers sync.WaitGroup
 	endKey := *prefix + "~end"
 	for _, client := range clients {
@@ -28,7 +37,7 @@ func renewLeases() {
 	for writer := range times {
 		own := listed.Kvs[writer*len(listed.Kvs)/len(times) : (writer+1)*len(listed.Kvs)/len(times)]
 		writers.Go(func() {
-			for turn := 0; time.Since(began) < *duration; turn++ {
+			for turn := 0; time.Since(began) < *duration && !(once && turn == len(own)); turn++ {
 				sent := time.Now()
 				renew(clients[writer%len(clients)], own[turn%len(own)])
 				times[writer] = append(times[writer], time.Since(sent))

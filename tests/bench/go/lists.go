@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"log"
 	"time"
 
@@ -11,7 +12,7 @@ import (
 
 const pageObjects = 10_000
 
-// Prints the objects per second of three lists in a row.
+// Prints the objects per second of three lists in a row, and the seconds of a backup.
 func measureLists() {
 	client := connect()[0]
 	rate := func(list func(*clientv3.Client) int) float64 {
@@ -23,6 +24,9 @@ func measureLists() {
 	}
 	waitForStart()
 	fmt.Println("first", rate(listAsStream), "repeated", rate(listAsStream), "pages", rate(listInPages))
+	began := time.Now()
+	must(io.Copy(io.Discard, must(client.SnapshotWithVersion(context.Background())).Snapshot))
+	fmt.Println("backup", time.Since(began).Seconds())
 }
 
 func listAsStream(client *clientv3.Client) int {

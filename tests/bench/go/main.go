@@ -32,8 +32,8 @@ func main() {
 	switch flag.Arg(0) {
 	case "failover":
 		loseMember()
-	case "leases":
-		renewLeases()
+	case "leases", "leases-first":
+		renewLeases(flag.Arg(0) == "leases-first")
 	case "lists":
 		measureLists()
 	case "locks":
@@ -41,7 +41,7 @@ func main() {
 	case "nodes":
 		runNodes()
 	default:
-		log.Fatalf("unknown load %q; use failover, leases, lists, locks or nodes", flag.Arg(0))
+		log.Fatalf("unknown load %q; use failover, leases, leases-first, lists, locks or nodes", flag.Arg(0))
 	}
 }
 

@@ -1,5 +1,5 @@
-//! `cargo xtask bench kubernetes`: the loads of a large Kubernetes cluster. Beside the times, it counts what each request
-//! costs the members (`costs.rs`). These counts vary less than times do.
+//! `cargo xtask bench kubernetes`: the loads of a large Kubernetes cluster. Beside the times, it measures what each request
+//! costs the members (`costs.rs`).
 
 mod api_server;
 mod costs;
@@ -23,6 +23,7 @@ use crate::workloads::{VALUE_SIZE, Workload, workload};
 
 const PODS: f64 = 100_000.0;
 
+const FIRST_LEASES: &str = "leases-first";
 const LEASES: &str = "leases";
 const LIGHT_LEASES: &str = "leases-light";
 const LINEARIZABLE: &str = "linearizable";
@@ -32,7 +33,8 @@ const API_SERVER: &str = "api-server";
 
 #[rustfmt::skip]
 pub const LOADS: &[Workload] = &[
-    workload(LEASES, "leases of 130,000 nodes", Unshared, leases::with_go_client),
+    workload(FIRST_LEASES, "leases of 130,000 nodes, first renewal of each", Unshared, leases::first_renewals),
+    workload(LEASES, "leases, later renewals", Unshared, leases::with_go_client),
     workload(LIGHT_LEASES, "leases, light client", Unshared, light_client::measure),
     workload(LINEARIZABLE, "linearizable read of one key, 100/1000", Empty, |cluster, readings| {
         read(cluster, readings, LINEARIZABLE, 'l')

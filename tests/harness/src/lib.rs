@@ -11,6 +11,7 @@ pub mod generated;
 pub mod interrupt;
 pub mod manual;
 pub mod member;
+pub mod memory_limit;
 pub mod ports;
 pub mod process;
 pub mod shared;

@@ -32,6 +32,7 @@ pub mod http_endpoint;
 pub mod installations;
 pub mod json;
 pub mod known_state;
+mod lawful;
 pub mod lock;
 pub mod manual;
 pub mod member;
@@ -181,6 +182,11 @@ pub const SUITES: &[Suite] = &[
         name: "stores",
         about: "many stores in one cluster: isolation, limits, backups, API servers, and the comparison with etcd",
         cases: stores::cases,
+    },
+    Suite {
+        name: "lawful",
+        about: "large lists, many watchers, slow readers and restarts end as with etcd, in little memory",
+        cases: lawful::cases,
     },
     Suite {
         name: "apiserver",

@@ -23,7 +23,7 @@ pub struct Flags {
     /// Also fail if a login is slow while other clients guess passwords; needs an idle machine (auth)
     #[arg(long)]
     pub timed: bool,
-    /// Number of seeds (diff, json, pasts, stores)
+    /// Number of seeds (diff, json, lawful, pasts, stores)
     #[arg(long, default_value_t = 20)]
     pub seeds: u64,
     /// First seed (diff, json, pasts)
@@ -98,7 +98,9 @@ impl Options {
         }
         let peers = match env_path("MAINSTAY_PEERS") {
             Some(folder) => folder,
-            None if needs(&["apiserver", "migrate", "stores"]) => peers::ensure(peers::STORE)?,
+            None if needs(&["apiserver", "lawful", "migrate", "stores"]) => {
+                peers::ensure(peers::STORE)?
+            }
             None => peers::ensure(peers::ETCD)?,
         };
         let clients = match env_path("MAINSTAY_CLIENTS") {

@@ -12,7 +12,7 @@ mod limits;
 mod mixed;
 mod neighbours;
 mod rows;
-mod search;
+pub(crate) mod search;
 mod waiting;
 
 use xtask::release;

@@ -235,15 +235,15 @@ fn build_version(product: &str, version: &str, name: &str) -> Result<PathBuf> {
     Ok(folder)
 }
 
-/// Runs Go on the files of the benchmarks' client. With the options of the peers, Go takes the libraries from its cache.
-pub fn go_on_bench_client(arguments: &[&OsStr]) -> Result<Command> {
+/// Runs `go` on the program in this folder below `tests`, with the libraries of the module `etcd`.
+pub fn go_on_client(folder: &str, arguments: &[&OsStr]) -> Result<Command> {
     let tests = paths::checkout()?.join("tests");
     let mut go = go::command()?;
     go.current_dir(tests.join("peers/etcd"))
         .env("CGO_ENABLED", "0");
     go.args(arguments)
         .args(["-trimpath", "-gcflags=all=-dwarf=false"]);
-    for file in fs::read_dir(tests.join("bench/go"))? {
+    for file in fs::read_dir(tests.join(folder))? {
         go.arg(file?.path());
     }
     Ok(go)

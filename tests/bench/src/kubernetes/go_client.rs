@@ -64,10 +64,9 @@ impl Drop for GoClient {
 
 fn build() -> Result<PathBuf> {
     let program = paths::cache()?.join("bench/go-client");
-    command::output(&mut peers::go_on_bench_client(&[
-        "build".as_ref(),
-        "-o".as_ref(),
-        program.as_ref(),
-    ])?)?;
+    command::output(&mut peers::go_on_client(
+        "bench/go",
+        &["build".as_ref(), "-o".as_ref(), program.as_ref()],
+    )?)?;
     Ok(program)
 }

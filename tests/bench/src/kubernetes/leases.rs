@@ -11,7 +11,7 @@ use mainstay_proto::etcdserverpb::{self as pb, kv_client::KvClient, request_op::
 use tonic::Streaming;
 use tonic::transport::Channel;
 
-use super::{GoClient, LEASES, Meter};
+use super::{FIRST_LEASES, GoClient, LEASES, Meter};
 use crate::client::block_on;
 use crate::large::{pods::mix, traffic};
 use crate::product::RunningCluster;
@@ -177,13 +177,24 @@ pub async fn with_compactions<T>(
 
 pub fn with_go_client(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<()> {
     block_on(create(cluster))?;
+    run_go_client(cluster, readings, LEASES)
+}
+
+/// No member has a lease in its cache of records, as after a restart.
+pub fn first_renewals(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<()> {
+    let mut leases = Vec::from_iter((0..cluster.scaled(NODES)).map(Lease::of_node));
+    block_on(async { put_all(&connect(cluster).await?, &mut leases).await })?;
+    run_go_client(cluster, readings, FIRST_LEASES)
+}
+
+fn run_go_client(cluster: &RunningCluster, readings: &mut Readings, load: &str) -> Result<()> {
     let flags = format!(
-        "--prefix={PREFIX} --count={WRITERS} --duration={:?} leases",
+        "--prefix={PREFIX} --count={WRITERS} --duration={:?} {load}",
         duration(cluster)
     );
     let client = GoClient::prepare(&cluster.client.endpoints, &flags)?;
     let meter = Meter::start(cluster)?;
-    block_on(with_compactions(cluster, client.run(readings, LEASES)))?;
-    let requests = readings.get(&format!("{LEASES}.requests"));
-    meter.record(readings, LEASES, requests.context("no count of requests")?)
+    block_on(with_compactions(cluster, client.run(readings, load)))?;
+    let requests = readings.get(&format!("{load}.requests"));
+    meter.record(readings, load, requests.context("no count of requests")?)
 }

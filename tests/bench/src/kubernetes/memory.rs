@@ -3,12 +3,11 @@
 use std::cell::Cell;
 
 use anyhow::{Result, bail};
-use mainstay_harness::process;
+use mainstay_harness::{memory_limit::MemoryLimit, process};
 use xtask::paths;
 
 use super::{leases, light_client, load_pods, pod_traffic};
 use crate::client::block_on;
-use crate::large::machine::MemoryLimit;
 use crate::product::{Product, RunningCluster, START_LIMIT};
 use crate::workloads::ClusterSetup;
 

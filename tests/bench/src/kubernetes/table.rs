@@ -6,7 +6,7 @@ use crate::report::{collect_pairs, compare_values, describe_run};
 use crate::threads;
 
 /// The key of each reading, its name, its decimals and its unit.
-const QUANTITIES: [(&str, &str, usize, &str); 12] = [
+const QUANTITIES: [(&str, &str, usize, &str); 11] = [
     ("rate", "throughput", 0, "/s"),
     ("p99", "p99 latency", 1, "ms"),
     (
@@ -18,12 +18,11 @@ const QUANTITIES: [(&str, &str, usize, &str); 12] = [
     ("longest", "longest renewal", 0, "ms"),
     ("cores", "CPU of three members", 2, "cores"),
     ("cpu", "server CPU per request", 0, "us"),
-    ("calls", "system calls per request", 2, ""),
-    ("writes", "write calls per request", 2, ""),
-    ("switches", "context switches per request", 2, ""),
+    ("memory", "resident memory of all members", 0, "MiB"),
     ("first", "first `RangeStream`", 0, "/s"),
     ("repeated", "repeated `RangeStream`", 0, "/s"),
     ("pages", "then in pages of 10,000", 0, "/s"),
+    ("backup", "time of a backup", 1, "s"),
 ];
 
 pub fn table(rounds: &[[Readings; 2]], scale: f64) -> String {

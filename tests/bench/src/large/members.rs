@@ -8,10 +8,11 @@ use anyhow::{Context, Result, ensure};
 use etcd_client::{Client, MemberAddOptions};
 use mainstay_harness::cluster;
 use mainstay_harness::member::Member;
+use mainstay_harness::memory_limit::MemoryLimit;
 use mainstay_harness::ports::free_port;
 use tokio::time::{Instant, sleep};
 
-use super::machine::{self, MemoryLimit};
+use super::machine;
 use super::{Options, block_on};
 use crate::product::{Product, clear_folder};
 

@@ -58,7 +58,7 @@ async fn watch(connection: &Connection, letters: &[&str]) -> Result<Streaming<pb
     Ok(responses)
 }
 
-/// Each stream needs its own copy of an event.
+/// Hundreds of streams wait with the same long event.
 pub async fn frames(options: &Options) -> Result<()> {
     let (mut hosting, mut a) = start(options).await?;
     hosting.store("update a --bytes-per-second=1MiB").await?;

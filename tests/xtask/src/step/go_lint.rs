@@ -1,4 +1,4 @@
-//! Checks the Go client of the benchmarks with `gofmt` and `go vet`.
+//! Checks the Go clients of the benchmarks and of lawful work with `gofmt` and `go vet`.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,6 +8,10 @@ use mainstay_harness::command;
 use xtask::{go, paths, peers, tasks};
 
 pub fn run() -> Result<()> {
+    ["bench/go", "wire/lawful"].into_iter().try_for_each(check)
+}
+
+fn check(folder: &str) -> Result<()> {
     let tests = paths::checkout()?.join("tests");
     let root = command::output(
         go::command()?
@@ -15,7 +19,7 @@ pub fn run() -> Result<()> {
             .args(["env", "GOROOT"]),
     )?;
     let gofmt = Path::new(root.trim()).join("bin/gofmt");
-    let unformatted = command::output(Command::new(gofmt).arg("-l").arg(tests.join("bench/go")))?;
+    let unformatted = command::output(Command::new(gofmt).arg("-l").arg(tests.join(folder)))?;
     ensure!(unformatted.is_empty(), "run `gofmt -w` on {unformatted}");
-    tasks::run_command(&mut peers::go_on_bench_client(&["vet".as_ref()])?)
+    tasks::run_command(&mut peers::go_on_client(folder, &["vet".as_ref()])?)
 }

@@ -113,6 +113,7 @@ pub const SUITES: &[Suite] = &[
         .long("mainstay-wire apiserver && mainstay-wire apiserver --tls")
         .after("etcd api-server"),
     suite(Full, "stores", 15, 80, "mainstay-wire stores --seeds 2").long("mainstay-wire stores --seeds 30").after("etcd api-server old-servers"),
+    suite(Full, "lawful", 15, 80, "mainstay-wire lawful --seeds 2").long("mainstay-wire lawful --long").after("etcd api-server"),
     suite(Ci, "diff", 15, 50, "mainstay-wire diff --seeds 8")
         .long("mainstay-wire diff --seeds 100 && mainstay-wire diff --tls --seeds 20 --start-seed 101")
         .after("etcd"),

@@ -11,12 +11,12 @@ use tokio::time::sleep;
 use super::{RANGE, range};
 use crate::case::{Case, case};
 use crate::cluster::{Cluster, Plan};
-use crate::installations::log_texts::wait_for_line;
 use crate::observe::frames::{
     ACK, Client, DATA, END_HEADERS, END_STREAM, Frame, GOAWAY, HEADERS, RESET, SETTINGS,
     encode_frame, header_block, prefixed,
 };
 use crate::options::Options;
+use crate::plain_http::metric;
 
 const WINDOW_UPDATE: u8 = 8;
 const CANCEL: [u8; 4] = 8_u32.to_be_bytes();
@@ -78,12 +78,10 @@ async fn renew(client: &mut Client) -> Result<Vec<Frame>> {
     read_until_data(client, LEASE_STREAM).await
 }
 
-/// The client never extends the windows of its watches. They hold more than one connection may
-/// leave unread, so the member resets some of them, and no others.
+/// The client never extends the windows of its watches. They share the bytes of their event.
 async fn unread_watches(options: &Options) -> Result<()> {
     const WATCHES: usize = 40;
     const VALUE_BYTES: usize = 1_300_000;
-    const KEPT: usize = (32 << 20) / VALUE_BYTES;
     let (cluster, mut client) = start(options).await?;
     let create = pb::WatchCreateRequest {
         key: "k".into(),
@@ -103,18 +101,32 @@ async fn unread_watches(options: &Options) -> Result<()> {
         ..Default::default()
     };
     cluster.connect(0).await?.kv.put(put).await?;
-    let mut resets = 0;
-    let limit = Duration::from_secs(60);
-    wait_async("streams are reset", limit, sleep, async || {
-        let frames = renew(&mut client).await?;
-        resets += frames.iter().filter(|frame| frame.kind == RESET).count();
-        // The first 64 KiB of each event were sent, so one more stream can fit.
-        Ok(resets >= WATCHES - KEPT - 2)
-    })
+    let mut begun = std::collections::HashSet::new();
+    wait_async(
+        "each stream has a part of the event",
+        Duration::from_secs(60),
+        sleep,
+        async || {
+            let frames = renew(&mut client).await?;
+            ensure!(frames.iter().all(|frame| frame.kind != RESET));
+            begun.extend(
+                frames
+                    .iter()
+                    .filter(|frame| frame.kind == DATA)
+                    .map(|frame| frame.stream),
+            );
+            Ok(begun.len() == WATCHES)
+        },
+    )
     .await?;
-    wait_for_line(&cluster.members[0], &[r#""limit":"unread_streams""#]).await?;
-    renew(&mut client).await?;
-    ensure!(resets <= WATCHES - KEPT, "{resets} streams were reset");
+    let sample = r#"mainstay_client_memory_bytes{store="default",part="events"}"#;
+    let bytes = metric(cluster.http_endpoint(0), sample)
+        .await?
+        .unwrap_or_default() as usize;
+    ensure!(
+        (VALUE_BYTES..5 * VALUE_BYTES).contains(&bytes),
+        "the events hold {bytes} bytes"
+    );
     Ok(())
 }
 

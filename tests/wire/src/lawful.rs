@@ -1,0 +1,135 @@
+//! Work within the limits must end as it does with etcd, on a member with little memory. `tests/wire/lawful` draws the work.
+
+mod long_responses;
+mod secrets;
+
+use std::path::Path;
+use std::process::Stdio;
+
+use anyhow::{Context, Result, ensure};
+use mainstay_harness::process::{peak_resident, resident_of_files};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::process::Command;
+
+use crate::case::{Case, case};
+use crate::cluster::{Cluster, Plan, stop};
+use crate::options::{Flags, Options};
+use crate::stores::hosting::{self, Hosting};
+
+const MEMORY_BYTES: u64 = 256 << 20;
+
+pub fn cases(flags: &Flags) -> Vec<Case> {
+    let mut cases = vec![
+        case(
+            "long responses outlive a compaction",
+            long_responses::compaction,
+        ),
+        case("long responses as JSON", long_responses::json),
+    ];
+    if flags.long {
+        cases.push(case("more Secrets than memory", secrets::run));
+    }
+    cases.extend(flags.seeds().map(|seed| {
+        case(format!("seed {seed}"), async move |options: &Options| {
+            compare(options, seed).await
+        })
+    }));
+    cases
+}
+
+async fn compare(options: &Options, seed: u64) -> Result<()> {
+    let mut etcd = Cluster::start(&Plan::new(&options.etcd(), "etcd", 1).tls(true)).await?;
+    let program = etcd.dir().join("lawful");
+    let build = ["build".as_ref(), "-o".as_ref(), program.as_os_str()];
+    mainstay_harness::command::output(&mut xtask::peers::go_on_client("wire/lawful", &build)?)?;
+    let mut subject = start(options, seed).await?;
+    let (expected, found) = tokio::try_join!(
+        work(&program, &mut etcd, seed),
+        work(&program, &mut subject, seed)
+    )?;
+    let pairs = expected.lines.iter().zip(&found.lines);
+    let differences = pairs
+        .filter(|(a, b)| a != b)
+        .map(|(a, b)| format!("etcd:    {a}\nsubject: {b}\n"));
+    ensure!(
+        expected.lines == found.lines,
+        "with {}:\n{}",
+        expected.lines[0],
+        String::from_iter(differences)
+    );
+    println!(
+        "peak memory in MiB: etcd {}, subject {}",
+        expected.peak >> 20,
+        found.peak >> 20
+    );
+    ensure!(
+        found.peak < MEMORY_BYTES,
+        "too much memory for {:#?}",
+        found.lines
+    );
+    Ok(())
+}
+
+/// Odd seeds work in a store, the others in a plain cluster.
+async fn start(options: &Options, seed: u64) -> Result<Cluster> {
+    let plan = hosting::plan(options, 1).flag(format!("--memory-bytes={MEMORY_BYTES}"));
+    if seed.is_multiple_of(2) {
+        return Cluster::start(&plan).await;
+    }
+    let mut hosting = Hosting::start(&plan, &["a"]).await?;
+    hosting
+        .store("update a --requests-per-second=100 --watchers=1000")
+        .await?;
+    hosting.act_as("a")?;
+    Ok(hosting.cluster)
+}
+
+#[derive(Default)]
+struct Outcome {
+    lines: Vec<String>,
+    /// Without mapped files.
+    peak: u64,
+}
+
+fn peak(cluster: &Cluster) -> Result<u64> {
+    let pid = cluster.members[0].pid().context("the member has died")?;
+    Ok(peak_resident(pid)? - resident_of_files(pid)?)
+}
+
+async fn work(program: &Path, cluster: &mut Cluster, seed: u64) -> Result<Outcome> {
+    let mut client = Command::new(program)
+        .args(
+            cluster
+                .certificates
+                .as_ref()
+                .context("no TLS")?
+                .command_flags(),
+        )
+        .args([
+            format!("--seed={seed}"),
+            format!("--endpoint={}", cluster.endpoints()),
+        ])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()?;
+    let mut input = client.stdin.take().context("no input")?;
+    let mut lines = BufReader::new(client.stdout.take().context("no output")?).lines();
+    let mut outcome = Outcome::default();
+    while let Some(line) = lines.next_line().await? {
+        outcome.peak = outcome.peak.max(peak(cluster)?);
+        if line == "restart" {
+            stop(&mut cluster.members[0]).await?;
+            cluster.start_all().await?;
+            input.write_all(b"\n").await?;
+        }
+        outcome.lines.push(line);
+    }
+    ensure!(
+        client.wait().await?.success(),
+        "the client of {} has failed after {:#?}",
+        cluster.label,
+        outcome.lines
+    );
+    Ok(outcome)
+}
