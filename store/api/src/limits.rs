@@ -1,5 +1,8 @@
 //! All limits of the client-facing API.
 
+#[cfg(test)]
+mod page;
+
 use std::time::Duration;
 
 /// A gRPC message can be this much larger than `--max-request-bytes` before the transport refuses
@@ -104,6 +107,9 @@ pub const HASHING_QUEUES: usize = 128;
 
 /// The maximum length of a password. A login with a longer one fails, and the password is not hashed.
 pub const PASSWORD_BYTES: usize = 512;
+
+/// bcrypt uses at most this many bytes of a password.
+pub const BCRYPT_BYTES: usize = 72;
 
 /// A login with a longer user name is refused, unless a user with this name exists. etcd has no limit.
 pub const USER_NAME_BYTES: usize = 512;
@@ -321,6 +327,11 @@ impl Limits {
     /// The memory for all responses that are being built or sent.
     pub(crate) fn response_bytes(&self) -> usize {
         self.memory_bytes / 3
+    }
+
+    /// The memory for the events that clients have not received yet.
+    pub fn event_bytes(&self) -> usize {
+        self.memory_bytes / 6
     }
 
     /// Above these unread bytes of one store, its clients must read.

@@ -14,10 +14,8 @@ use zeroize::Zeroizing;
 use super::hashing_queues::{HashingQueue, HashingQueues};
 use super::right_passwords::{Match, RightPasswords};
 use crate::error::Error;
-use crate::limits::{HASHING_NICENESS, HASHING_THREADS, PASSWORD_BYTES};
+use crate::limits::{BCRYPT_BYTES, HASHING_NICENESS, HASHING_THREADS, PASSWORD_BYTES};
 
-/// bcrypt uses at most this many bytes of a password.
-const BCRYPT_BYTES: usize = 72;
 const SALT_BYTES: usize = 16;
 /// The salt for unknown users. Their passwords are hashed too, so that the response takes as long
 /// as for existing users.

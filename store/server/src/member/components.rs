@@ -225,7 +225,7 @@ fn hub_options(
     let mut options = mainstay_watch::Options::new(header, mainstay_api::watch_reasons());
     options.ring_bytes_max = settings.memory.recent_event_bytes;
     options.pending_bytes_max = settings.memory.unsent_event_bytes;
-    options.room_bytes_max = settings.memory.usable_bytes / 6;
+    options.room_bytes_max = super::listeners::limits(settings).event_bytes();
     options.history_bytes_max = 2 * settings.memory.recent_event_bytes;
     options.progress_interval = settings.watch_progress_interval;
     options.fragment_bytes_max = settings.max_request_bytes + (512 << 10);
