@@ -22,6 +22,8 @@ use crate::wire::grpc::{MessageStream, Piece};
 
 /// A longer request or response waits for all earlier ones of its store.
 const SHORT_BYTES: usize = INLINE_RESPONSE_BYTES;
+/// This much of a watch response passes in one turn. With a turn for each piece, all streams would finish last.
+const PREPAID_BYTES: usize = 2 << 20;
 /// After a longer wait, the store has the state of a refusal.
 const LONG_DELAY: Duration = Duration::from_secs(5);
 
@@ -168,6 +170,7 @@ impl Context {
         Box::pin(async_stream::try_stream! {
             let _call = call;
             let mut credit = 0;
+            let mut prepaid = 0;
             loop {
                 let next = match messages.next().now_or_never() {
                     Some(ready) => ready,
@@ -183,7 +186,12 @@ impl Context {
                     Method::Range | Method::DeleteRange | Method::RangeStream | Method::Snapshot => {
                         self.pay(&share.all_bytes, message.bytes.len()).await;
                     }
-                    _ => credit = self.pay_for_event(&share, message.bytes.len(), credit).await,
+                    _ if prepaid > 0 && prepaid >= message.bytes.len() => prepaid -= message.bytes.len(),
+                    _ => {
+                        let due = message.bytes.len() - prepaid;
+                        prepaid = message.rest.min(PREPAID_BYTES);
+                        credit = self.pay_for_event(&share, due + prepaid, credit).await;
+                    }
                 }
                 yield message;
             }
