@@ -21,8 +21,6 @@ const DICTIONARY_BYTES: i32 = 64 << 10;
 /// RocksDB takes the samples from the first blocks of a table, which wait in memory meanwhile and need several times their
 /// size there. So these blocks have at most this part of a write buffer.
 const SAMPLED_DIVISOR: usize = 2;
-/// From these samples, a dictionary gets tables of codes. Otherwise each read of a block would build its own.
-const CODED_SAMPLE_BYTES: i32 = 4 * DICTIONARY_BYTES;
 const ZSTD_LEVEL: i32 = 1;
 /// RocksDB's default for the size of zlib's window. zstd ignores it.
 const WINDOW_BITS: i32 = -14;
@@ -32,9 +30,9 @@ const INDEX_RESTART_INTERVAL: i32 = 8;
 const INFO_LOGS: usize = 2;
 
 pub(super) fn rocks_options(options: &Options) -> Result<RocksOptions, Error> {
-    // The crate has no setter for these options.
+    // The crate has no setter for this option.
     let mut rocks = RocksOptions::default().get_options_from_string(format!(
-        "bottommost_compression_opts={{max_dict_buffer_bytes={};use_zstd_dict_trainer=false}}",
+        "bottommost_compression_opts={{max_dict_buffer_bytes={}}}",
         options.write_buffer_bytes / SAMPLED_DIVISOR
     ))?;
     rocks.create_if_missing(true);
@@ -52,7 +50,6 @@ pub(super) fn rocks_options(options: &Options) -> Result<RocksOptions, Error> {
     rocks.set_compression_type(DBCompressionType::Lz4);
     rocks.set_bottommost_compression_type(DBCompressionType::Zstd);
     rocks.set_bottommost_compression_options(WINDOW_BITS, ZSTD_LEVEL, 0, DICTIONARY_BYTES, true);
-    rocks.set_bottommost_zstd_max_train_bytes(CODED_SAMPLE_BYTES, true);
     rocks.set_bytes_per_sync(1024 * 1024);
     rocks.set_stats_dump_period_sec(0);
     rocks.set_log_level(LogLevel::Warn);
