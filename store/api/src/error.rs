@@ -166,7 +166,7 @@ errors! {
     TooMuchWork => ResourceExhausted,
         "mainstay: the request visits more keys or values than its store allows; split it, or ask for more memory";
     TooManyCalls => ResourceExhausted, "mainstay: the store has too many open calls or watches on this member";
-    TooManyStreams => Unavailable, "mainstay: the memory of this member allows no more watch streams";
+    TooManyStreams => Unavailable, "mainstay: the memory of this member allows no more streams";
     ListStalled => Unavailable, "mainstay: the client has stopped reading the response";
     PasswordTooCostly => InvalidArgument, "mainstay: the hash of the password costs more than a store may use";
     AlarmOfCluster => PermissionDenied, "mainstay: this alarm is of the cluster, and only its administrator can disarm it";

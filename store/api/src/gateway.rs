@@ -17,7 +17,7 @@ mod websocket;
 
 use std::sync::Arc;
 
-use futures::{Stream, StreamExt};
+use futures::{Stream, StreamExt, TryStreamExt};
 use http::{HeaderName, HeaderValue, Method, Request, Response, header};
 use http_body_util::BodyDataStream;
 use tonic::{Code, Status};
@@ -99,16 +99,21 @@ async fn stream_response(mut objects: ObjectStream) -> Response<Body> {
             response
         }
         Some(Ok(first)) => {
-            let first = futures::stream::iter([first]);
-            ok_response(Body::chunks(
-                first.chain(lines(objects)).map(|part| part.bytes),
+            let all = futures::stream::iter([Ok(first)]).chain(objects);
+            ok_response(Body::try_chunks(
+                lines(Box::pin(all)).map_ok(|part| part.bytes),
             ))
         }
     }
 }
 
-fn lines(objects: ObjectStream) -> impl Stream<Item = Part> + Send + Unpin {
-    objects.map(|part| part.unwrap_or_else(|status| errors::line(&status).into()))
+/// An error becomes a line, unless it comes within an object. Then the connection must break.
+fn lines(objects: ObjectStream) -> impl Stream<Item = Result<Part, Status>> + Send + Unpin {
+    let mut is_within = false;
+    objects.map(move |part| match part {
+        Err(status) if !is_within => Ok(errors::line(&status).into()),
+        part => part.inspect(|part| is_within = !part.is_last),
+    })
 }
 
 fn ok_response(body: Body) -> Response<Body> {
@@ -174,6 +179,23 @@ mod tests {
             content(response).await,
             "{\"result\":{}}\n{\"result\":{\"a\":1}}\n\
              {\"error\":{\"code\":10,\"message\":\"x\"}}\n"
+        );
+    }
+
+    #[tokio::test]
+    async fn an_error_within_an_object_breaks_the_response() {
+        let half = Part {
+            is_last: false,
+            ..Bytes::from("{").into()
+        };
+        let parts = futures::stream::iter([Ok(half), Err(Status::aborted("x"))]);
+        assert!(
+            stream_response(Box::pin(parts))
+                .await
+                .into_body()
+                .collect()
+                .await
+                .is_err()
         );
     }
 

@@ -153,6 +153,12 @@ pub const WAITING_WRITE_BUFFERS: usize = 128;
 /// The HTTP/2 receive window of one stream.
 pub const STREAM_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
 
+/// The same on a small member.
+pub const SHORT_WINDOW_BYTES: u32 = 64 * 1024;
+
+/// A request that is still incomplete after this time gives its turn to the next one.
+pub const UPLOAD_TURN_TIME: Duration = Duration::from_millis(500);
+
 /// The HTTP/2 receive window of one connection.
 pub const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 
@@ -186,6 +192,9 @@ pub const INLINE_JSON_BYTES: usize = 16 * 1024;
 
 /// The read buffer of a websocket.
 pub const WEBSOCKET_BUFFER_BYTES: usize = 8 * 1024;
+
+/// A longer message of a websocket is sent in several frames.
+pub const WEBSOCKET_FRAME_BYTES: usize = 64 * 1024;
 
 /// The maximum number of values of `client-api-version` that get their own time series. Further
 /// values share one series with the label value `other`.
@@ -281,12 +290,9 @@ pub const UNREAD_STREAM_TIME: Duration = Duration::from_secs(60);
 /// For this time, the watches of a new stream that have a start revision wait at the limit of their store.
 pub const WATCH_RESUME_TIME: Duration = Duration::from_secs(60);
 
-/// A longer message of a JSON stream is converted in parts. Some clients expect each message in one HTTP chunk.
-pub const JSON_PART_BYTES: usize = MIB;
-
 /// The memory of a connection with TLS and one watch, and of each further stream, as measured.
 pub const CONNECTION_BYTES: usize = 60 << 10;
-const STREAM_BYTES: usize = 20 << 10;
+pub const STREAM_BYTES: usize = 20 << 10;
 
 const MIB: usize = 1024 * 1024;
 
@@ -341,21 +347,26 @@ impl Limits {
 
     /// The memory for requests that are incomplete or long. Some of the longest always fit.
     pub(crate) fn request_memory(&self) -> usize {
-        (self.memory_bytes / 4)
+        (self.memory_bytes / 8 * 3)
             .max(2 * self.json_bytes())
             .min(REQUEST_BYTES)
     }
 
-    /// A short window lets requests wait, but slows them down over long distances.
-    pub(crate) fn stream_window_bytes(&self) -> u32 {
-        match self.memory_bytes > 1024 * MIB {
-            true => STREAM_WINDOW_BYTES,
-            false => 64 << 10,
+    pub(crate) fn is_small(&self) -> bool {
+        self.memory_bytes <= 512 * MIB
+    }
+
+    /// The receive windows of a stream and of a connection. A short one lets requests wait, but slows them down over long
+    /// distances. The requests that wait must not fill the window of their connection.
+    pub(crate) fn windows(&self) -> (u32, u32) {
+        match self.is_small() {
+            true => (SHORT_WINDOW_BYTES, 2 * self.request_memory() as u32),
+            false => (STREAM_WINDOW_BYTES, CONNECTION_WINDOW_BYTES),
         }
     }
 
-    pub(crate) fn watch_streams(&self) -> usize {
-        self.memory_bytes / 3 * 2 / STREAM_BYTES
+    pub(crate) fn streams(&self) -> usize {
+        self.memory_bytes / 2 / STREAM_BYTES
     }
 
     /// The connections that fit into half of this memory.

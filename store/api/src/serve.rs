@@ -24,8 +24,8 @@ use crate::dispatch::{self, header_bytes};
 use crate::gateway::UpgradeTask;
 use crate::http::{self, Listener, Protocols};
 use crate::limits::{
-    CONNECTION_WINDOW_BYTES, DEPARTURE_TIME, ERROR_RESETS, HEADER_LIST_BYTES, HTTP1_BUFFER_BYTES,
-    PENDING_RESETS, SEND_BUFFER_BYTES,
+    DEPARTURE_TIME, ERROR_RESETS, HEADER_LIST_BYTES, HTTP1_BUFFER_BYTES, PENDING_RESETS,
+    SEND_BUFFER_BYTES,
 };
 use crate::logins::credentials::{CertificateName, ClientAddress};
 use crate::spans::LocalAddress;
@@ -353,12 +353,13 @@ fn builder(context: &Context, executor: ConnectionExecutor) -> Builder<Connectio
         // time limit for request heads instead.
         .header_read_timeout(None)
         .max_buf_size(HTTP1_BUFFER_BYTES);
+    let (of_stream, of_connection) = limits.windows();
     let interval = Some(limits.keepalive_interval).filter(|interval| !interval.is_zero());
     builder
         .http2()
         .timer(TokioTimer::new())
-        .initial_stream_window_size(limits.stream_window_bytes())
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .initial_stream_window_size(of_stream)
+        .initial_connection_window_size(of_connection)
         .max_concurrent_streams(Some(limits.concurrent_streams).filter(|max| *max < u32::MAX))
         .max_send_buf_size(SEND_BUFFER_BYTES)
         .max_header_list_size(HEADER_LIST_BYTES)

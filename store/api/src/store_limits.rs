@@ -26,6 +26,7 @@ pub enum StoreLimit {
     UnsentEvents,
     UnsentResponses,
     Connections,
+    Streams,
     CostlyPassword,
     Rate,
     OpenCalls,
@@ -45,6 +46,7 @@ impl StoreLimit {
             StoreLimit::UnsentEvents => "UNSENT-EVENTS",
             StoreLimit::UnsentResponses => "UNSENT-RESPONSES",
             StoreLimit::Connections => "MANY-CONNECTIONS",
+            StoreLimit::Streams => "MANY-STREAMS",
             StoreLimit::CostlyPassword => "COSTLY-PASSWORD",
             StoreLimit::Rate => "OVER-RATE",
             StoreLimit::OpenCalls => "MAX-CALLS",
@@ -57,7 +59,7 @@ impl StoreLimit {
     fn of_error(error: Error) -> Option<StoreLimit> {
         match error {
             Error::TooManyRequests | Error::ResponseTooLate => Some(StoreLimit::Rate),
-            Error::TooManyCalls | Error::TooManyStreams => Some(StoreLimit::OpenCalls),
+            Error::TooManyCalls => Some(StoreLimit::OpenCalls),
             Error::TooMuchWork | Error::ResponseTooCostly => Some(StoreLimit::Work),
             Error::StoreMemoryExceeded => Some(StoreLimit::Memory),
             Error::ResponseTooLarge | Error::ResponseLost => Some(StoreLimit::ResponseSize),
@@ -122,7 +124,13 @@ impl ReachedLimits<'_> {
         let mut limits = self.of_cluster.clone();
         limits.extend(reached(states));
         if let Some(budget) = self.context.budget_of(tenant.id) {
+            let streams = &self.context.pools.streams;
+            let has_many = streams.held_by(budget.owner) > streams.size() / 16;
             limits.extend(reached([
+                (
+                    StoreLimit::Streams,
+                    has_many && streams.try_take(budget.owner, 1).is_none(),
+                ),
                 (
                     StoreLimit::UnsentResponses,
                     self.context.pools.responses.is_blocked_by(budget.owner),

@@ -237,7 +237,7 @@ impl Db {
         self.records_with(from, to, options)
     }
 
-    fn records_with(
+    pub fn records_with(
         &self,
         from: Revision,
         to: Revision,

@@ -96,6 +96,12 @@ impl FairPool {
         }
     }
 
+    /// `None` if it would have to wait.
+    pub fn try_take(&self, owner: Owner, amount: usize) -> Option<Permit> {
+        let mut permit = self.empty_permit(owner);
+        permit.try_resize(amount).then_some(permit)
+    }
+
     /// Waits behind the earlier requests of this owner. The host is served first, and then the store that holds least.
     /// A store must not ask for more than it can get of an unused pool. The host always gets one item, however large.
     pub async fn take(&self, owner: Owner, amount: usize) -> Permit {

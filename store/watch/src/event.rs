@@ -61,7 +61,7 @@ enum WithPrev {
 }
 
 /// An event that was collected for one watch.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Collected {
     pub encoded: Bytes,
     pub revision: i64,
@@ -98,7 +98,7 @@ pub(crate) fn push(revisions: &mut Vec<Revision>, change: &Change) {
 }
 
 impl Event {
-    fn encode(change: &Change) -> Event {
+    pub(crate) fn encode(change: &Change) -> Event {
         let without_prev = encode_event(change, None);
         let with_prev = match &change.prev {
             // In etcd, the previous record is the one before the whole revision, even if a txn

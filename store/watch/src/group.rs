@@ -9,7 +9,7 @@ use crate::{
     event::Revision,
     matcher::{Matcher, Scope},
     response::{Outgoing, WatchEvents},
-    unread_prev::UnreadEvents,
+    unread::UnreadEvents,
     watcher::Watcher,
 };
 

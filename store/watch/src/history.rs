@@ -1,6 +1,6 @@
 //! Reads revisions from the store when they are no longer in the hub's ring of recent revisions. Each read
 //! returns a window of consecutive revisions, which all streams share. A window has no previous
-//! records (`unread_prev.rs`).
+//! records (`unread.rs`).
 
 use std::{
     collections::VecDeque,
@@ -12,14 +12,13 @@ use std::{
 };
 
 use mainstay_mvcc::Store;
+use tokio::sync::Semaphore;
 
 use crate::{
     Options,
     event::{self, Revision},
-    matcher::{Matcher, Scope},
     positions::Positions,
     room::Room,
-    stats::PendingBytesGuard,
     sync::{parking_lot::Mutex, run_in_own_task, spawn_blocking},
 };
 
@@ -31,9 +30,8 @@ pub(crate) const WINDOW_REVISIONS: i64 = 1000;
 /// Many gRPC clients accept at most 4 MiB. This limit keeps responses well below that size.
 pub(crate) const WINDOW_BYTES_MAX: usize = 1 << 20;
 
-/// A revision whose events need more memory than this is in no window. Each stream reads only its
-/// own keys from such a revision.
-const SHARED_REVISION_BYTES_MAX: usize = 8 << 20;
+/// A revision whose events need more memory than this is in no window (`large_revision.rs`).
+const SHARED_REVISION_BYTES_MAX: usize = 2 << 20;
 
 /// Estimated memory of a window without events.
 const WINDOW_OVERHEAD: usize = 4 << 10;
@@ -73,24 +71,13 @@ impl From<mainstay_mvcc::Error> for Error {
     }
 }
 
-/// How much a read can return.
-#[derive(Clone, Copy)]
-pub(crate) enum Size {
-    /// A window or a response.
-    Limited,
-    /// A revision that is too large for a window.
-    Any,
-}
-
 /// Reads one window at a time on the blocking pool, and caches the latest ones. The cache helps when many
 /// clients restart, because their watches begin at nearly the same revision.
 #[derive(Debug)]
 pub(crate) struct History {
     cache: Mutex<VecDeque<Arc<Window>>>,
-    cache_bytes_max: usize,
     read_lock: Arc<tokio::sync::Mutex<()>>,
-    /// Only one stream at a time waits for the room to read a large revision.
-    selected_lock: tokio::sync::Mutex<()>,
+    readers: Arc<Semaphore>,
     pub positions: Arc<Positions>,
     pub room: Room,
     /// The bytes of all windows that were read.
@@ -101,9 +88,8 @@ impl History {
     pub(crate) fn new(options: &Options) -> History {
         History {
             cache: Mutex::default(),
-            cache_bytes_max: options.history_bytes_max,
             read_lock: Arc::default(),
-            selected_lock: tokio::sync::Mutex::default(),
+            readers: options.readers.clone(),
             positions: Arc::default(),
             room: Room::new(options),
             bytes_total: AtomicU64::default(),
@@ -121,6 +107,7 @@ impl History {
         store: Store,
         from: i64,
         to: i64,
+        cache_bytes_max: usize,
     ) -> Result<Arc<Window>, Error> {
         if let Some(window) = self.cached(from) {
             return Ok(window);
@@ -134,26 +121,11 @@ impl History {
             let window = Arc::new(load(&store, from, to)?);
             let bytes = window.bytes;
             history.bytes_total.fetch_add(bytes as u64, Relaxed);
-            history.keep(window.clone());
+            history.keep(window.clone(), cache_bytes_max);
             history.positions.window_read.notify_waiters();
             Ok((window, bytes))
         };
-        Ok(self.in_turn(Size::Limited, read).await?.0)
-    }
-
-    /// Reads the events of one revision that are in the scopes. The result is not cached.
-    pub(crate) async fn selected(
-        self: &Arc<Self>,
-        store: Store,
-        main: i64,
-        scopes: Vec<Scope>,
-    ) -> Result<(Vec<Arc<Revision>>, PendingBytesGuard), Error> {
-        let read = move || {
-            let revisions = load_selected(&store, main, &scopes)?;
-            let bytes = revisions.iter().map(|revision| revision.bytes).sum();
-            Ok((revisions, bytes))
-        };
-        self.in_turn(Size::Any, read).await
+        self.in_turn(read).await
     }
 
     /// Runs a read on the blocking pool, after the reads of other streams. `read` also returns its memory.
@@ -162,34 +134,33 @@ impl History {
     /// room counts the result at once.
     pub(crate) async fn in_turn<T: Send + 'static>(
         self: &Arc<Self>,
-        size: Size,
         read: impl Fn() -> Result<(T, usize), Error> + Send + Sync + 'static,
-    ) -> Result<(T, PendingBytesGuard), Error> {
+    ) -> Result<T, Error> {
         let read = Arc::new(read);
         loop {
             let (history, read) = (self.clone(), read.clone());
             let parked = run_in_own_task(async move {
-                let (counter, _turn) = match size {
-                    Size::Limited => (history.room.frames.clone(), None),
-                    Size::Any => {
-                        let turn = history.selected_lock.lock().await;
-                        history.room.wait().await;
-                        (history.room.lists.clone(), Some(turn))
+                let lock = history.read_lock.clone().lock_owned().await;
+                let permit = loop {
+                    history.room.wait_for_frame().await;
+                    let permit = history.readers.clone().acquire_owned().await;
+                    if !history.room.has_most_frames() {
+                        break permit;
                     }
                 };
-                let (lock, owner) = (
-                    history.read_lock.clone().lock_owned().await,
-                    history.clone(),
-                );
-                history.room.wait_for_frame().await;
-                // The read goes on if this task is cancelled, so it has the lock.
+                // The read goes on if this task is cancelled, so it has the locks.
                 let read_and_park = move || {
-                    let (_lock, (value, bytes)) = (lock, read()?);
-                    Ok::<_, Error>(owner.room.park((value, counter.reserve(bytes))))
+                    let _locks = (lock, permit);
+                    let (value, bytes) = read()?;
+                    Ok::<_, Error>(
+                        history
+                            .room
+                            .park((value, history.room.frames.reserve(bytes))),
+                    )
                 };
                 spawn_blocking(read_and_park).await?
             });
-            if let Some(result) = parked.await??.take() {
+            if let Some((result, _)) = parked.await??.take() {
                 return Ok(result);
             }
         }
@@ -204,11 +175,11 @@ impl History {
         self.cache.lock().iter().find(holds).cloned()
     }
 
-    fn keep(&self, window: Arc<Window>) {
+    fn keep(&self, window: Arc<Window>, cache_bytes_max: usize) {
         let mut cache = self.cache.lock();
         cache.push_back(window);
         let mut bytes: usize = cache.iter().map(|window| window.bytes).sum();
-        while bytes > self.cache_bytes_max
+        while bytes > cache_bytes_max
             && let Some(oldest) = cache.pop_front()
         {
             bytes -= oldest.bytes;
@@ -250,27 +221,12 @@ fn load(store: &Store, from: i64, mut to: i64) -> Result<Window, Error> {
     })
 }
 
-fn load_selected(store: &Store, main: i64, scopes: &[Scope]) -> Result<Vec<Arc<Revision>>, Error> {
-    let mut watched = Matcher::<()>::default();
-    for scope in scopes {
-        watched.entry(scope);
-    }
-    let mut revisions = Vec::new();
-    store.visit_history(main, main, |change| {
-        if watched.contains(&change.kv.key) {
-            event::push(&mut revisions, &change);
-        }
-        ControlFlow::Continue(())
-    })?;
-    Ok(revisions.into_iter().map(Arc::new).collect())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn only_the_watched_keys_of_a_large_revision_are_kept() {
+    fn a_large_revision_is_in_no_window() {
         let dir = tempfile::tempdir().expect("a directory");
         let options = mainstay_mvcc::Options::new(dir.path());
         let (store, mut writer) = Store::open(options).expect("a store");
@@ -289,10 +245,6 @@ mod tests {
         let window = load(&store, main - 1, main).expect("a window");
         assert!(window.bytes < 10_000, "{} bytes", window.bytes);
         assert_eq!((window.revisions.len(), window.too_large), (1, Some(main)));
-        let scope = Scope::new(key(7).as_bytes(), key(9).as_bytes()).expect("a range");
-        let selected = load_selected(&store, main, &[scope]).expect("a revision");
-        let keys: Vec<_> = selected[0].events.iter().map(|it| it.key.clone()).collect();
-        assert_eq!(keys, [key(7), key(8)]);
     }
 
     #[test]

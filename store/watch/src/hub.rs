@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use mainstay_mvcc::{Change, KeyFilter, Store};
+use mainstay_mvcc::{Change, DEFAULT_STORE, KeyFilter, Store};
 
 use crate::{
     HeaderIds, Options, Stats, Stream, StreamControl, event,
@@ -40,6 +40,7 @@ pub(crate) struct Inner {
     pub history: Arc<History>,
     pub counters: Counters,
     limits: Limits,
+    is_of_default_store: bool,
     pub prev_keys: PrevKeys,
     store: RwLock<Store>,
     ring: RwLock<Ring>,
@@ -78,6 +79,7 @@ impl Hub {
             options,
             counters,
             limits: Limits::default(),
+            is_of_default_store: store.id() == DEFAULT_STORE,
             prev_keys: PrevKeys::default(),
             store: RwLock::new(store),
             ring: RwLock::new(ring),
@@ -104,7 +106,7 @@ impl Hub {
 
     /// Whether long responses wait, because unsent events use the memory of [`Hub::set_limits`].
     pub fn is_full(&self) -> bool {
-        self.0.history.room.is_full()
+        self.0.history.room.is_full() && self.unsent_bytes() > 0
     }
 
     /// The memory of the events that clients have not received yet.
@@ -139,6 +141,7 @@ impl Hub {
         let revisions: Vec<_> = event::encode(changes).into_iter().map(Arc::new).collect();
         {
             let mut ring = self.0.ring.write();
+            ring.bytes_max = self.0.cache_bytes_max(self.0.options.ring_bytes_max);
             for revision in &revisions {
                 ring.push(revision.clone());
             }
@@ -277,6 +280,16 @@ impl Inner {
 
     pub(crate) fn with_ring<T>(&self, read: impl FnOnce(&Ring) -> T) -> T {
         read(&self.ring.read())
+    }
+
+    /// Lowers the size of the ring or of the cache of older events, if many stores share the member.
+    pub(crate) fn cache_bytes_max(&self, wanted: usize) -> usize {
+        match self.is_of_default_store {
+            true => wanted,
+            false => {
+                wanted.min(self.options.room_bytes_max / 2 / Arc::strong_count(&self.options.hubs))
+            }
+        }
     }
 
     /// Bytes of events that a stream may collect now. A single revision may be larger.

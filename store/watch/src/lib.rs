@@ -17,6 +17,8 @@ mod hub;
 #[cfg(test)]
 mod interleavings;
 mod interval_tree;
+mod keeper;
+mod large_revision;
 mod mailbox;
 mod matcher;
 mod options;
@@ -29,7 +31,7 @@ mod room;
 mod stats;
 mod stream;
 mod sync;
-mod unread_prev;
+mod unread;
 mod watcher;
 
 pub use control::{StreamControl, StreamEnded};

@@ -31,6 +31,13 @@ impl Scope {
         }
     }
 
+    pub(crate) fn contains(&self, key: &[u8]) -> bool {
+        match self {
+            Scope::Key(own) => own == key,
+            Scope::Range(start, end) => start[..] <= *key && end.is_after(key),
+        }
+    }
+
     /// Converts back to key and range end.
     pub(crate) fn range(&self) -> (&[u8], &[u8]) {
         match self {

@@ -6,6 +6,11 @@ use std::{
     time::Duration,
 };
 
+use tokio::sync::Semaphore;
+
+/// The memory of a read counts only after it, so only this many run at once.
+const READERS: usize = 8;
+
 /// Default size of the ring of encoded events, in bytes.
 pub const RING_BYTES_MAX: usize = 16 << 20;
 
@@ -77,6 +82,10 @@ pub struct Options {
     pub room_bytes_max: usize,
     /// The hubs that are created from clones of these options share `room_bytes_max`: with their lists, and their frames.
     pub room_of_all: [Arc<AtomicUsize>; 2],
+    /// They also share the permits to read the store.
+    pub readers: Arc<Semaphore>,
+    /// Its references count them.
+    pub hubs: Arc<()>,
     /// Small frames are slices of buffers of this size, which saves allocations.
     pub buffer_bytes: usize,
     pub reasons: CancelReasons,
@@ -98,6 +107,8 @@ impl Options {
             fragment_bytes_max: FRAGMENT_BYTES_MAX,
             room_bytes_max: usize::MAX,
             room_of_all: Default::default(),
+            readers: Arc::new(Semaphore::new(READERS)),
+            hubs: Arc::default(),
             buffer_bytes: 32 << 10,
             reasons,
             header,

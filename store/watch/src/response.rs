@@ -9,7 +9,7 @@ use crate::{
     event::Collected,
     room::SHORT_BYTES,
     stats::{PendingBytes, PendingBytesGuard},
-    unread_prev::{ResponseBody, UnreadEvents},
+    unread::{ResponseBody, UnreadEvents},
 };
 
 /// An encoded `WatchResponse`, or a part of a long one.
@@ -168,7 +168,7 @@ impl Encoder {
     pub(crate) fn encode_body(
         &self,
         ids: HeaderIds,
-        batch: &WatchEvents,
+        batch: &UnreadEvents,
         mut body: ResponseBody,
     ) -> Frame {
         let mut response = empty_response(batch.watch_id, batch.revision);

@@ -11,7 +11,7 @@ pub(crate) struct Ring {
     /// The first revision that the ring has, or will get next if it is empty.
     start: i64,
     pub bytes: usize,
-    bytes_max: usize,
+    pub bytes_max: usize,
 }
 
 impl Ring {

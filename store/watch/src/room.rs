@@ -23,10 +23,10 @@ use crate::{Options, stats::PendingBytes};
 pub(crate) const SHORT_BYTES: usize = 8 << 10;
 /// A store with a lower limit has this much.
 const BYTES_MIN: usize = 16 << 20;
-/// A store may use this part of the member's room, whatever the others use.
+/// A store may use this part of the member's room, until all together use half as much again.
 const ASSURED_DIVISOR: usize = 16;
 /// The time for a client to read one frame while others wait, in addition to the wait for the rate of the store.
-const READ_TIME: Duration = Duration::from_secs(5);
+const READ_TIME: Duration = Duration::from_secs(60);
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Debug)]
@@ -96,6 +96,7 @@ impl Room {
 
     fn exceeds(&self, own: usize, of_all: usize) -> bool {
         own > self.bytes_max.load(Relaxed)
+            || of_all / 3 * 2 > self.bytes_of_all_max
             || (of_all > self.bytes_of_all_max && own > self.bytes_of_all_max / ASSURED_DIVISOR)
     }
 
@@ -176,7 +177,7 @@ mod tests {
                 true => room.wait().await,
                 false => room.wait_for_frame().await,
             }
-            assert_eq!(began.elapsed().as_secs(), 25);
+            assert_eq!(began.elapsed().as_secs(), 80);
             assert!(unread.take().is_none());
             drop(room.park(counter.reserve(1)));
             assert_eq!(counter.bytes(), 0);

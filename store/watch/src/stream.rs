@@ -137,8 +137,12 @@ impl Stream {
                     self.park();
                     return frame;
                 }
+                Err(Error::Stalled) => {
+                    tracing::warn!(limit = "unread_streams", "a client exceeded a limit");
+                    return None;
+                }
                 Err(error) => {
-                    error!(%error, "ending a watch stream: previous values cannot be read");
+                    error!(%error, "ending a watch stream: its events cannot be read");
                     return None;
                 }
             }
@@ -203,8 +207,8 @@ impl Stream {
             Some(Outgoing::Unread(unread)) => {
                 let body = unread.next_body(hub).await?;
                 let count = body.events;
-                let frame = self.encoder.encode_body(hub.ids(), &unread.batch, body);
-                (frame, count, unread.sent >= unread.batch.events.len())
+                let frame = self.encoder.encode_body(hub.ids(), unread, body);
+                (frame, count, unread.left == 0)
             }
             Some(Outgoing::Response(response)) => {
                 let response = std::mem::take(response);

@@ -59,8 +59,8 @@ func (w *work) list(ctx context.Context) {
 
 func (w *work) upload(ctx context.Context) {
 	clients := link{}.clients(ctx, draw(w, 1, 10))
-	value := w.value(draw(w, 30_000, 1_000_000))
-	report(fmt.Sprint("concurrent puts of ", len(value)), draw(w, 20, 80), func(number int) (string, error) {
+	value := w.value(draw(w, 30_000, 250_000, 1_000_000))
+	report(fmt.Sprint("concurrent puts of ", len(value)), min(draw(w, 20, 400), 80_000_000/len(value)), func(number int) (string, error) {
 		_, err := clients[number%len(clients)].Put(ctx, "upload", value)
 		return "ok", err
 	})

@@ -15,6 +15,7 @@ use crate::case::{Case, case};
 use crate::cluster::{Cluster, Plan, stop};
 use crate::options::{Flags, Options};
 use crate::stores::hosting::{self, Hosting};
+use crate::stores::search::data::put_many;
 
 const MEMORY_BYTES: u64 = 256 << 20;
 
@@ -25,6 +26,7 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
             long_responses::compaction,
         ),
         case("long responses as JSON", long_responses::json),
+        case("a delete of many keys", delete_many),
     ];
     if flags.long {
         cases.push(case("more Secrets than memory", secrets::run));
@@ -66,6 +68,20 @@ async fn compare(options: &Options, seed: u64) -> Result<()> {
         found.peak < MEMORY_BYTES,
         "too much memory for {:#?}",
         found.lines
+    );
+    Ok(())
+}
+
+/// Each restart applies the delete again, so a member that it kills stays down.
+async fn delete_many(options: &Options) -> Result<()> {
+    let mut hosting = Hosting::of(start(options, 0).await?)?;
+    let connection = hosting.act_as(hosting::ROOT)?.connect(0).await?;
+    put_many(&connection, &"k".repeat(93), 0..240_000, 1, 0).await?;
+    hosting.root.delete("k").prefix().await?;
+    let peak = peak(&hosting.cluster)?;
+    ensure!(
+        peak < MEMORY_BYTES * 3 / 4,
+        "the member has used {peak} bytes"
     );
     Ok(())
 }

@@ -13,10 +13,12 @@ use crate::error::Error;
 /// A response is in memory twice while it is encoded, and twice as often for JSON.
 const COPIES: usize = 2;
 /// Up to this memory, a response needs nothing of the pool.
-const FREE_BYTES_OF_HOST: usize = 128 << 10;
+const FREE_BYTES_OF_HOST: usize = 256 << 10;
 const FREE_BYTES_OF_STORE: usize = 32 << 10;
 /// A piece of a long list has this part of the memory that is left, so many slow readers fit.
-const SPARE_DIVISOR: usize = 64;
+const SPARE_DIVISOR: usize = 32;
+/// Each part costs a read of the whole record.
+const PARTS_OF_RECORD_MAX: usize = 32;
 const PIECE_BYTES_MIN: usize = 8 << 10;
 const PIECE_BYTES_MAX: usize = 2 << 20;
 /// The ranges of a store's request may read this many allowances in addition to four times the store.
@@ -61,15 +63,28 @@ impl ResponseLimits {
         }
     }
 
-    /// What a response may take if it can choose.
+    /// What a response may take if it can choose. Half of the memory is left to those that cannot.
     pub fn spare_bytes(&self) -> usize {
-        let of_pool = self.pool.size().saturating_sub(self.pool.used());
-        let of_owner = self.bytes_max.saturating_sub(self.pool.held_by(self.owner));
+        let of_pool = (self.pool.size() / 2).saturating_sub(self.pool.used());
+        let of_owner = (self.bytes_max / 2).saturating_sub(self.pool.held_by(self.owner));
         (of_pool.min(of_owner) / SPARE_DIVISOR).max(PIECE_BYTES_MIN)
     }
 
-    pub fn piece_bytes(&self) -> usize {
-        self.spare_bytes().min(PIECE_BYTES_MAX)
+    /// The gateway converts only whole records.
+    pub fn piece_bytes(&self, longest_record_bytes: usize) -> usize {
+        let divisor = if self.copies > COPIES {
+            1
+        } else {
+            PARTS_OF_RECORD_MAX
+        };
+        self.spare_bytes()
+            .min(PIECE_BYTES_MAX)
+            .max(longest_record_bytes / divisor)
+    }
+
+    /// The longest response that needs at most half of this owner's part of the pool.
+    pub fn whole_bytes_max(&self) -> usize {
+        self.bytes_max.min(self.pool.size()) / 2 / self.copies
     }
 
     pub fn list_format(&self, field: u32) -> ListFormat {
@@ -295,6 +310,15 @@ impl<T> Reserved<T> {
 }
 
 impl Reserved<Bytes> {
+    /// Like [`Reserved::into_bytes`], for the result of a conversion.
+    pub fn into_json(self) -> Bytes {
+        Reserved {
+            is_json: false,
+            ..self
+        }
+        .into_bytes()
+    }
+
     /// The memory stays taken until the bytes are dropped.
     pub fn into_bytes(mut self) -> Bytes {
         match &mut self.permit {

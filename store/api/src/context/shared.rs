@@ -95,7 +95,7 @@ pub struct Pools {
     /// One permit for each scan thread.
     pub scans: FairPool,
     pub backups: FairPool,
-    pub watch_streams: FairPool,
+    pub streams: FairPool,
     /// The default store needs none of the next three.
     pub writes: FairPool,
     pub compactions: FairPool,
@@ -138,7 +138,7 @@ impl Shared {
         let scan_threads = cores().clamp(SCAN_THREADS_MIN, SCAN_THREADS_MAX);
         let pools = Pools {
             responses: ResponseLimits::new_pool(parts.limits.response_bytes()),
-            watch_streams: FairPool::new(parts.limits.watch_streams()),
+            streams: FairPool::new(parts.limits.streams()),
             scans: FairPool::new(scan_threads),
             backups: FairPool::with_store_max(CONCURRENT_BACKUPS, 1),
             writes: FairPool::with_store_max(WRITE_PERMITS, STORE_WRITE_PERMITS),

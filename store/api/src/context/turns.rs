@@ -17,7 +17,7 @@ use crate::limits::{
     INLINE_RESPONSE_BYTES, STORE_BYTES_PER_SECOND, STORE_CALL_BYTES_MIN, STORE_EVENT_WORK,
     STORE_RENEWAL_WORK, STORE_WATCH_STREAMS_MIN, WAITING_CALL_BYTES,
 };
-use crate::rights::Method;
+use crate::rights::{Method, Rpc, RpcKind};
 use crate::wire::grpc::{MessageStream, Piece};
 
 /// A longer request or response waits for all earlier ones of its store.
@@ -31,6 +31,7 @@ const LONG_DELAY: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub struct OpenCall {
     _held: [Option<Held>; 2],
+    _of_member: Option<Permit>,
 }
 
 impl Context {
@@ -165,7 +166,9 @@ impl Context {
         mut messages: MessageStream<Piece>,
     ) -> MessageStream<Piece> {
         let Some(share) = self.share.clone() else {
-            return messages;
+            return Box::pin(messages.inspect(move |_| {
+                let _open = &call;
+            }));
         };
         Box::pin(async_stream::try_stream! {
             let _call = call;
@@ -198,9 +201,23 @@ impl Context {
         })
     }
 
-    /// `bytes` is the memory of the call. A stream of watches counts as a watcher instead, because some clients open one for
+    /// `bytes` is the memory of the call. One that can last for ever also counts for the member.
+    pub fn open_call(&self, rpc: &Rpc, bytes: impl FnOnce() -> usize) -> Result<OpenCall, Error> {
+        let mut call = self.open_in_store(rpc.method, bytes)?;
+        if rpc.kind != RpcKind::Unary || matches!(rpc.method, Method::Lock | Method::Campaign) {
+            call._of_member = Some(
+                self.pools
+                    .streams
+                    .try_take(self.budget.owner, 1)
+                    .ok_or(Error::TooManyStreams)?,
+            );
+        }
+        Ok(call)
+    }
+
+    /// A stream of watches counts as a watcher instead, because some clients open one for
     /// each watch.
-    pub fn open_call(
+    fn open_in_store(
         &self,
         method: Method,
         bytes: impl FnOnce() -> usize,
@@ -221,6 +238,7 @@ impl Context {
             ._held;
         Ok(OpenCall {
             _held: [of_headers, Some(stream)],
+            _of_member: None,
         })
     }
 
@@ -234,6 +252,7 @@ impl Context {
         };
         Ok(OpenCall {
             _held: [self.share.as_ref().map(hold).transpose()?, None],
+            _of_member: None,
         })
     }
 

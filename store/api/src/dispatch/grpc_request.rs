@@ -49,7 +49,7 @@ async fn admit_and_authorize(
     request_bytes: usize,
 ) -> Result<(RequestMetadata, OpenCall), Status> {
     let metadata = admit(context, rpc, &parts.headers, &parts.extensions)?;
-    let open_call = context.open_call(rpc.method, || {
+    let open_call = context.open_call(rpc, || {
         waiting_call_bytes(&parts.headers) + request_bytes.min(UNAUTHENTICATED_MESSAGE_BYTES)
     })?;
     // A store at its limit must keep its leases, and be able to free space.

@@ -38,7 +38,7 @@ const LIMITS: [(Error, &str); 14] = [
     (Error::NoSpace, "quota-backend-bytes"),
     (Error::TooManyRequests, "waiting_requests"),
     (Error::TooManyCalls, "open_calls_of_store"),
-    (Error::TooManyStreams, "watch_streams"),
+    (Error::TooManyStreams, "streams_of_member"),
     (Error::TooMuchWork, "work_of_request"),
     (Error::StoreMemoryExceeded, "memory_of_store"),
     (Error::PasswordTooCostly, "max-store-password-cost"),

@@ -157,11 +157,16 @@ impl GatewayCall {
         };
         let convert = move || {
             let text = json::from_part(&part, message_type, ends)?;
-            Ok(Part {
-                bytes: Bytes::from_owner(Converted {
+            let bytes = match part.memory {
+                Some(memory) => memory.with(text).into_json(),
+                None => Bytes::from_owner(Converted {
                     text,
                     _message: part.bytes,
                 }),
+            };
+            Ok(Part {
+                bytes,
+                memory: None,
                 ..part
             })
         };

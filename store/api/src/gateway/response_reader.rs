@@ -8,7 +8,6 @@ use tonic::{Code, Status};
 
 use crate::context::{Reserved, ResponseLimits};
 use crate::error::Error;
-use crate::limits::JSON_PART_BYTES;
 use crate::wire::grpc::{Body, PREFIX_BYTES};
 
 /// The fields before and after the list of a long message are shorter than this.
@@ -19,6 +18,8 @@ pub struct Part {
     pub bytes: Bytes,
     pub is_first: bool,
     pub is_last: bool,
+    /// For its conversion, unless `bytes` has that memory.
+    pub memory: Option<Reserved<()>>,
 }
 
 impl From<Bytes> for Part {
@@ -27,6 +28,7 @@ impl From<Bytes> for Part {
             bytes,
             is_first: true,
             is_last: true,
+            memory: None,
         }
     }
 }
@@ -69,9 +71,9 @@ impl LongMessage {
         self.whole_bytes = 0;
         let bytes = self.received.split_to(length).freeze();
         self.received = BytesMut::from(&self.received[..]);
-        let memory = self.memory.take().unwrap_or_else(|| ().into());
         Some(Part {
-            bytes: memory.with(bytes).into_bytes(),
+            bytes,
+            memory: self.memory.take(),
             is_first: std::mem::take(&mut self.is_first),
             is_last,
         })
@@ -141,15 +143,20 @@ impl ResponseReader {
         }
         let long = self.long.as_mut()?;
         if let (Some(limits), None) = (&self.limits, &long.memory) {
-            long.memory = Some(limits.reserve(long.rest.min(JSON_PART_BYTES)).await);
+            long.memory = Some(
+                limits
+                    .reserve(long.rest.min(limits.whole_bytes_max()))
+                    .await,
+            );
         }
         // The next message begins in a chunk of its own.
         long.received
             .extend_from_slice(&std::mem::take(&mut self.buffer));
+        // Clients such as etcd3gw expect each message of a stream in one HTTP chunk.
         let part = long.take_part(
             self.limits
                 .as_ref()
-                .map_or(OTHER_FIELDS_BYTES, |_| JSON_PART_BYTES),
+                .map_or(OTHER_FIELDS_BYTES, ResponseLimits::whole_bytes_max),
         )?;
         self.long.take_if(|_| part.is_last);
         Some(part)

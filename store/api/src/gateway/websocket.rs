@@ -34,8 +34,8 @@ use super::response_reader::Part;
 use super::{error_response, errors};
 use crate::context::Context;
 use crate::dispatch;
-use crate::limits::{UNAUTHENTICATED_MESSAGE_BYTES, WEBSOCKET_BUFFER_BYTES};
-use crate::wire::budget::{ConnectionState, names};
+use crate::limits::{UNAUTHENTICATED_MESSAGE_BYTES, WEBSOCKET_BUFFER_BYTES, WEBSOCKET_FRAME_BYTES};
+use crate::wire::budget::{ConnectionState, UnreadBytes, names};
 use crate::wire::grpc::Body;
 
 /// The task that serves a websocket after the handshake. `None` if no client has asked for one.
@@ -121,7 +121,7 @@ pub fn upgrade<B: Send + 'static>(
             meter: meter.clone(),
         };
         let socket = WebSocketStream::from_raw_socket(io, Role::Server, Some(config)).await;
-        match exchange_messages(socket, call, headers, &meter).await {
+        match exchange_messages(socket, call, headers, &meter, &connection).await {
             Err(SocketError::Capacity(_)) if limit == UNAUTHENTICATED_MESSAGE_BYTES => {
                 connection.count_refusal(names::UNAUTHENTICATED_MESSAGE);
             }
@@ -166,6 +166,7 @@ async fn exchange_messages<I>(
     call: GatewayCall,
     headers: HeaderMap,
     meter: &Meter,
+    connection: &Arc<ConnectionState>,
 ) -> Result<(), SocketError>
 where
     I: AsyncRead + AsyncWrite + Unpin,
@@ -177,7 +178,7 @@ where
     loop {
         tokio::select! {
             frame = frames.next() => match frame {
-                Some(frame) => socket.send(frame).await?,
+                Some(frame) => send(&mut socket, frame, connection).await?,
                 None => return socket.close(None).await,
             },
             permit = sender.reserve(), if pending.is_some() => {
@@ -208,7 +209,7 @@ fn frames(
     call: GatewayCall,
     headers: HeaderMap,
     mut texts: mpsc::Receiver<Bytes>,
-) -> impl futures::Stream<Item = Message> + Send {
+) -> impl futures::Stream<Item = Part> + Send {
     async_stream::stream! {
         let text = Box::pin(async_stream::stream! {
             while let Some(text) = texts.recv().await {
@@ -219,27 +220,44 @@ fn frames(
         // A stream can stay open for a long time. It must not keep the request headers in memory.
         drop(headers);
         match result {
-            Err(status) => yield frame(errors::body(&status).into()),
-            Ok(GatewayResponse::Object(object)) => yield frame(object.into()),
+            Err(status) => yield errors::body(&status).into(),
+            Ok(GatewayResponse::Object(object)) => yield object.into(),
             Ok(GatewayResponse::Stream(objects)) => {
                 let mut lines = super::lines(objects);
-                while let Some(line) = lines.next().await {
-                    yield frame(line);
+                while let Some(Ok(line)) = lines.next().await {
+                    yield line;
                 }
             }
         }
     }
 }
 
-/// Converts a line to a text frame without the newline.
-fn frame(mut line: Part) -> Message {
-    line.bytes.truncate(line.bytes.trim_ascii_end().len());
-    let data = if line.is_first {
+/// Sends a line without its newline. The socket copies each frame into a buffer that never shrinks, so they are short.
+async fn send<I: AsyncRead + AsyncWrite + Unpin>(
+    socket: &mut WebSocketStream<I>,
+    line: Part,
+    connection: &Arc<ConnectionState>,
+) -> Result<(), SocketError> {
+    let mut text = line.bytes;
+    text.truncate(text.trim_ascii_end().len());
+    let mut unread = UnreadBytes::complete(connection, text.len());
+    let mut data = if line.is_first {
         Data::Text
     } else {
         Data::Continue
     };
-    Message::Frame(Frame::message(line.bytes, OpCode::Data(data), line.is_last))
+    while !text.is_empty() {
+        let length = text.len().min(WEBSOCKET_FRAME_BYTES);
+        let frame = Frame::message(
+            text.split_to(length),
+            OpCode::Data(data),
+            line.is_last && text.is_empty(),
+        );
+        socket.send(Message::Frame(frame)).await?;
+        unread.record_written(length);
+        data = Data::Continue;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -33,9 +33,7 @@ fn the_page_has_the_limits_that_follow_the_memory() {
     row("responses", |limits| size(limits.response_bytes()));
     row("unsent events", |limits| size(limits.event_bytes()));
     row("`request_bytes`", |limits| size(limits.request_memory()));
-    row("`watch_streams`", |limits| {
-        limits.watch_streams().to_string()
-    });
+    row("`streams_of_member`", |limits| limits.streams().to_string());
     row("`client_connections`", |limits| {
         Limits::connections_in(limits.memory_bytes)
             .min(limits.connections)
@@ -53,6 +51,7 @@ fn the_page_has_the_fixed_limits() {
         ),
         format!("operations in a txn | {} ", limits.txn_ops),
         format!("depth of nested txns | {} ", mainstay_apply::TXN_DEPTH_MAX),
+        format!("a delete of {} keys", mainstay_apply::LONG_DELETE_KEYS),
         format!("{BCRYPT_BYTES} bytes with bcrypt"),
         format!("{PASSWORD_BYTES} bytes with Argon2id"),
         format!("| {CONCURRENT_BACKUPS}; others wait"),

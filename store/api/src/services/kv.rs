@@ -122,7 +122,7 @@ pub async fn delete_range(
             records,
             tail: Vec::new(),
         }
-        .prepare(limits.piece_bytes(), encoding, memory)
+        .prepare(&limits, encoding, memory)
     });
     Ok(list::reply(&context, prepared.await?))
 }

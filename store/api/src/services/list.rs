@@ -7,13 +7,20 @@ use bytes::Bytes;
 use mainstay_mvcc::{Listing, work::ReadMemory};
 use mainstay_threads::{FairPool, Owner, Permit, client_task};
 use mainstay_watch::STALL_TIME;
-use tokio::{sync::mpsc, time::timeout};
+use tokio::{
+    sync::{mpsc, watch},
+    time::{Instant, timeout},
+};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
-use crate::context::{Context, Reserved};
+use crate::context::{Context, Reserved, ResponseLimits};
 use crate::error::Error;
+use crate::wire::budget::names;
 use crate::wire::grpc::{self, Encoding, PREFIX_BYTES, Piece, Reply};
+
+/// The progress of a client shows in steps of this size.
+const STEP_BYTES: usize = 128 << 10;
 
 /// A message that consists of records, and of encoded fields before and after them.
 pub struct List {
@@ -39,15 +46,20 @@ impl List {
     /// Encodes a short list. For a long one, it takes all the memory that it will need, so it never waits while it holds some.
     pub fn prepare(
         mut self,
-        piece_bytes: usize,
+        limits: &ResponseLimits,
         encoding: Encoding,
         memory: &dyn ReadMemory,
     ) -> Result<PreparedList, Status> {
         let prefix = grpc::prefix(self.remaining_bytes())?;
         let bytes = self.records.remaining_bytes();
-        if self.records.next_bytes(piece_bytes) < bytes {
-            // This counts twice: one piece is sent while the next one is read. A long record is in transit alone.
-            let piece_bytes = piece_bytes.max(self.records.longest_record_bytes() / 2);
+        let piece_bytes = limits.piece_bytes(self.records.longest_record_bytes());
+        let whole_bytes_max = match encoding {
+            Encoding::Identity => piece_bytes,
+            // Only a whole message can be compressed.
+            Encoding::Gzip => 16 * limits.spare_bytes(),
+        };
+        if bytes > whole_bytes_max {
+            // This counts twice: one piece is sent while the next one is read.
             memory.take(piece_bytes).map_err(Error::from)?;
             return Ok(PreparedList::Long {
                 list: Box::new(self),
@@ -82,16 +94,47 @@ pub fn reply(context: &Context, prepared: Reserved<PreparedList>) -> Reply {
         (PreparedList::Long { list, piece_bytes }, memory) => (list, piece_bytes, memory),
     };
     let bytes = list.remaining_bytes();
-    let (sender, mut receiver) = mpsc::unbounded_channel();
-    let read = read_pieces(context.clone(), list, piece_bytes, Arc::new(memory), sender);
+    let (sender, mut receiver) = mpsc::unbounded_channel::<Bytes>();
+    let (progress, changes) = watch::channel(());
+    let context = context.clone();
+    let read = async move {
+        tokio::select! {
+            result = read_pieces(&context, list, piece_bytes, Arc::new(memory), sender) => result,
+            () = wait_until_stalled(&context, changes) => {
+                context.refusals.count(names::UNREAD_RESPONSES);
+                tracing::warn!(parent: &context.budget.span, limit = names::UNREAD_RESPONSES, "a client exceeded a limit");
+                Err(Error::ListStalled.into())
+            }
+        }
+    };
     let reading = AbortOnDropHandle::new(tokio::spawn(async { client_task(pin!(read)).await }));
     let pieces = Box::pin(async_stream::try_stream! {
-        while let Some(piece) = receiver.recv().await {
-            yield piece;
+        let mut rest = bytes;
+        while let Some(mut piece) = receiver.recv().await {
+            while !piece.is_empty() {
+                let bytes = piece.split_to(piece.len().min(STEP_BYTES));
+                rest -= bytes.len();
+                yield Piece { bytes, rest };
+                progress.send_replace(());
+            }
         }
         reading.await.unwrap_or_else(|_| Err(Error::Internal.into()))?;
     });
     Reply::Pieces { bytes, pieces }
+}
+
+/// A list keeps files that compactions would free. So on a full volume, not even a client that moves has unlimited time.
+async fn wait_until_stalled(context: &Context, mut progress: watch::Receiver<()>) {
+    let began = Instant::now();
+    while let Ok(changed) = timeout(STALL_TIME, progress.changed()).await {
+        if changed.is_err() {
+            // The client has left, and that cancels this task.
+            return std::future::pending().await;
+        }
+        if began.elapsed() > STALL_TIME && context.node.is_volume_full() {
+            return;
+        }
+    }
 }
 
 struct InTransit {
@@ -108,17 +151,16 @@ impl AsRef<[u8]> for InTransit {
 
 /// Needs a task of its own, because nothing polls a response whose client has stopped.
 async fn read_pieces(
-    context: Context,
+    context: &Context,
     mut list: Box<List>,
     piece_bytes: usize,
     memory: Arc<Reserved<()>>,
-    pieces: mpsc::UnboundedSender<Piece>,
+    pieces: mpsc::UnboundedSender<Bytes>,
 ) -> Result<(), Status> {
     let window = FairPool::new(2 * piece_bytes);
     while list.remaining_bytes() > 0 {
         let record_bytes = list.records.next_bytes(piece_bytes);
-        let place = timeout(STALL_TIME, window.take(Owner::Host, record_bytes)).await;
-        let _place = place.map_err(|_| Error::ListStalled)?;
+        let _place = window.take(Owner::Host, record_bytes).await;
         let bytes;
         (bytes, list) = context
             .scan(move |_| Ok((list.next_piece(record_bytes)?, list)))
@@ -128,11 +170,7 @@ async fn read_pieces(
             _place,
             _memory: memory.clone(),
         });
-        let piece = Piece {
-            bytes,
-            rest: list.remaining_bytes(),
-        };
-        pieces.send(piece).map_err(|_| Error::ContextCanceled)?;
+        pieces.send(bytes).map_err(|_| Error::ContextCanceled)?;
     }
     Ok(())
 }

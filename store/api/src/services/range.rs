@@ -60,7 +60,7 @@ pub async fn read_and_encode(
             records,
             tail,
         }
-        .prepare(limits.piece_bytes(), encoding, memory)
+        .prepare(&limits, encoding, memory)
     });
     Ok(list::reply(context, Box::pin(prepared).await?))
 }

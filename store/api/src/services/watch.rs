@@ -39,17 +39,9 @@ pub async fn watch<B: IncomingBody>(
     messages: MessageReader<B>,
     metadata: RequestMetadata,
 ) -> Result<MessageStream<Piece>, Status> {
-    let mut memory = context
-        .pools
-        .watch_streams
-        .empty_permit(context.budget.owner);
-    if !memory.try_resize(1) {
-        return Err(Error::TooManyStreams.into());
-    }
     let (control, mut stream) = context.tenant.hub.open_stream();
     let (stream_context, stream_metadata) = (context.clone(), metadata.clone());
     let events = async_stream::stream! {
-        let _memory = memory;
         let requests = pass_requests(&stream_context, &stream_metadata, messages, control);
         tokio::pin!(requests);
         loop {

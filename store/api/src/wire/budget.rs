@@ -119,7 +119,7 @@ pub struct Budget {
     /// The part of `unread` that belongs to stalled streams.
     stalled: Gauge,
     is_memory_needed: IsMemoryNeeded,
-    uploads: uploads::Uploads,
+    uploads: Option<FairPool>,
     pub connections: Gauge,
     pub waiting_buffers: Gauge,
     refusals: RefusalCounters,
@@ -149,11 +149,11 @@ impl Budget {
             owner: Owner::Host,
             span: Span::none(),
             authenticated_pool: FairPool::new(limits.request_memory()),
-            uploads: uploads::Uploads::new(limits),
+            uploads: uploads::turns(limits),
             unread_bytes_max: limits.unread_bytes(),
             unauthenticated_pool: Arc::new(Pool::new(
                 names::UNAUTHENTICATED_BYTES,
-                UNAUTHENTICATED_BYTES.min(limits.request_memory() / 4),
+                UNAUTHENTICATED_BYTES.min(limits.memory_bytes / 16),
             )),
             unauthenticated_connections: Arc::default(),
             unread: AtomicUsize::default(),
@@ -216,8 +216,6 @@ pub struct ConnectionState {
     handle: Arc<ConnectionHandle>,
     pub responses: UnreadResponses,
     streams: Streams,
-    /// The part of the receive window that waiting uploads can fill.
-    waiting_uploads: Gauge,
     pub requests: ActiveRequests,
 }
 
@@ -236,7 +234,6 @@ impl ConnectionState {
             ),
             handle: Arc::new(ConnectionHandle::new(remote)),
             streams: Streams::default(),
-            waiting_uploads: Gauge::default(),
             responses: UnreadResponses::default(),
             requests: ActiveRequests::default(),
         })

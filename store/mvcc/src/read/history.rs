@@ -24,7 +24,7 @@ pub struct Change {
 }
 
 impl Change {
-    fn of(record: Record, prev: Option<KeyValue>) -> Change {
+    pub(super) fn of(record: Record, prev: Option<KeyValue>) -> Change {
         Change {
             revision: record.revision.main,
             sub: record.revision.sub.into(),

@@ -2,11 +2,12 @@
 
 use std::sync::atomic::Ordering;
 
-use mainstay_rocksdb::Snapshot;
+use mainstay_rocksdb::{ReadOptions, Snapshot};
 
 use crate::{
     error::Error,
     format::{record::Record, revision::Revision, schema::record_key},
+    read::history::Change,
     shared::database::{Database, Turn},
     store::Store,
 };
@@ -57,6 +58,25 @@ impl Store {
 impl KeptRecords {
     pub(super) fn store(&self) -> &Store {
         self.rows.borrow_owner()
+    }
+
+    /// The changes of one revision from this sub revision on, without previous records.
+    pub fn changes(
+        &self,
+        main: i64,
+        sub: u32,
+    ) -> Result<impl Iterator<Item = Result<Change, Error>>, Error> {
+        if main < self.compact_revision {
+            return Err(Error::Compacted);
+        }
+        let mut options = ReadOptions::default();
+        options.set_snapshot(&self.rows.borrow_dependent().0);
+        let records = self.store().inner().db.records_with(
+            Revision::new(main, sub),
+            Revision::last_of(main),
+            options,
+        );
+        Ok(records.map(|record| Ok(Change::of(record?, None))))
     }
 
     /// A record never changes, so callers need this only for one that the store no longer has.

@@ -27,6 +27,7 @@ pub struct ListFormat {
 }
 
 /// With a `Revision` as a field, this would need half as much again.
+#[derive(Clone, Copy)]
 struct Entry {
     main: i64,
     sub: u32,
@@ -50,9 +51,15 @@ pub struct Listing {
     /// The first entries, if they are encoded already.
     encoded: Bytes,
     remaining_bytes: usize,
+    /// The part of the first entry that earlier pieces had.
+    begun_bytes: usize,
     field: u32,
     keys_only: bool,
     kept: KeptRecords,
+}
+
+fn differs() -> Error {
+    Error::corrupt("records of a list differ from the index")
 }
 
 fn field_bytes(content_bytes: usize) -> usize {
@@ -113,6 +120,7 @@ impl Store {
                 .sum(),
             entries: selected.items.into(),
             encoded: encoded.into(),
+            begun_bytes: 0,
             field: format.field,
             keys_only: request.keys_only,
             kept,
@@ -135,20 +143,49 @@ impl Listing {
         self.lengths().max().unwrap_or(0)
     }
 
-    /// The length of the next records that fit into `bytes_max`, and at least of one.
+    /// The length of the next records that fit into `bytes_max`, or of a part of the next one.
     pub fn next_bytes(&self, bytes_max: usize) -> usize {
-        let mut bytes = 0;
-        for length in self.lengths() {
-            if bytes > 0 && bytes + length > bytes_max {
-                break;
-            }
+        let mut lengths = self.lengths();
+        let mut bytes = lengths.next().unwrap_or(0) - self.begun_bytes;
+        while let Some(length) = lengths.next()
+            && self.begun_bytes == 0
+            && bytes + length <= bytes_max
+        {
             bytes += length;
         }
-        bytes
+        bytes.min(bytes_max)
     }
 
-    /// Appends the next records. `bytes` is a result of [`Listing::next_bytes`].
+    /// `bytes` is a result of [`Listing::next_bytes`].
     pub fn encode_next(&mut self, bytes: usize, out: &mut Vec<u8>) -> Result<(), Error> {
+        match self.entries.front() {
+            Some(first) if bytes < first.encoded_bytes as usize => {
+                self.encode_part(*first, bytes, out)
+            }
+            _ => self.encode_records(bytes, out),
+        }
+    }
+
+    /// Reads the record again for each part, so that a slow client holds only that part.
+    fn encode_part(&mut self, first: Entry, bytes: usize, out: &mut Vec<u8>) -> Result<(), Error> {
+        let mut unread = [(first, KeyValue::default())];
+        self.read(&mut unread)?;
+        let [(_, kv)] = unread;
+        let mut whole = Vec::with_capacity(first.encoded_bytes as usize);
+        encoding::message::encode(self.field, &kv, &mut whole);
+        let part = whole.get(self.begun_bytes..self.begun_bytes + bytes);
+        out.extend_from_slice(
+            part.filter(|_| whole.len() == first.encoded_bytes as usize)
+                .ok_or_else(differs)?,
+        );
+        self.encoded.advance(bytes.min(self.encoded.len()));
+        self.remaining_bytes -= bytes;
+        self.begun_bytes = (self.begun_bytes + bytes) % whole.len();
+        self.entries.pop_front_if(|_| self.begun_bytes == 0);
+        Ok(())
+    }
+
+    fn encode_records(&mut self, bytes: usize, out: &mut Vec<u8>) -> Result<(), Error> {
         let end = out.len() + bytes;
         let rest = self.remaining_bytes - bytes;
         let mut unread = Vec::new();
@@ -173,7 +210,7 @@ impl Listing {
         }
         match out.len() == end {
             true => Ok(()),
-            false => Err(Error::corrupt("records of a list differ from the index")),
+            false => Err(differs()),
         }
     }
 

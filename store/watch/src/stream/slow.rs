@@ -10,10 +10,11 @@ use crate::{
     event::Revision,
     group::Group,
     history::{Error, window_end},
-    matcher::Scope,
+    large_revision::{self, Wanted},
     positions::Position,
     response::{Outgoing, empty_response},
-    stats::{PendingBytesGuard, add},
+    stats::add,
+    unread::UnreadEvents,
     watcher::LIVE,
 };
 
@@ -21,8 +22,8 @@ use crate::{
 struct ReadRevisions {
     revisions: Vec<Arc<Revision>>,
     to: i64,
-    /// Set if the stream has waited for the room before the read.
-    counted: Option<PendingBytesGuard>,
+    /// The events of a revision that is too large for `revisions`.
+    unread: Vec<UnreadEvents>,
 }
 
 impl Stream {
@@ -44,7 +45,7 @@ impl Stream {
             // So drop them; the stream reads them again after the pause.
             Ok(_) if self.is_paused() => {}
             Ok(mut read) => match self.shorten_to_room(next, &mut read) {
-                true => self.deliver(next, &read),
+                true => self.deliver(next, read),
                 false => self.needs_room = true,
             },
             // The next call sees that the compact revision has passed `next`, and cancels these
@@ -69,7 +70,7 @@ impl Stream {
             return Ok(ReadRevisions {
                 revisions,
                 to,
-                counted: None,
+                unread: Vec::new(),
             });
         }
         let history = &self.hub.history;
@@ -81,15 +82,29 @@ impl Stream {
             .wait_for_turn(self.hub.published(), is_cached)
             .await;
         let store = self.hub.store();
-        let window = history.window(store.clone(), next, to).await?;
+        let window = history
+            .window(
+                store.clone(),
+                next,
+                to,
+                self.hub.cache_bytes_max(self.hub.options.history_bytes_max),
+            )
+            .await?;
         position.got_window(window.to);
         if window.too_large == Some(next) {
             drop(window);
-            let (revisions, counted) = history.selected(store, next, self.scopes(next)).await?;
+            let watches = self.wanted(next);
+            let published = self.hub.published();
+            let locate = move || {
+                Ok((
+                    large_revision::locate(&store, next, &watches, published)?,
+                    0,
+                ))
+            };
             return Ok(ReadRevisions {
-                revisions,
+                revisions: Vec::new(),
                 to: next,
-                counted: Some(counted),
+                unread: history.in_turn(locate).await?,
             });
         }
         let begin = window
@@ -110,7 +125,7 @@ impl Stream {
         Ok(ReadRevisions {
             revisions,
             to,
-            counted: None,
+            unread: Vec::new(),
         })
     }
 
@@ -119,7 +134,7 @@ impl Stream {
         let first = read
             .revisions
             .first()
-            .filter(|_| read.counted.is_none() && self.hub.history.room.is_full());
+            .filter(|_| self.hub.history.room.is_full());
         let Some((first, group)) = first.zip(self.slow_groups.get(&next)) else {
             return true;
         };
@@ -129,15 +144,23 @@ impl Stream {
         fits
     }
 
-    /// The keys and ranges of the group whose next revision is `next`.
-    fn scopes(&self, next: i64) -> Vec<Scope> {
+    /// For the group whose next revision is `next`.
+    fn wanted(&self, next: i64) -> Vec<Wanted> {
         let group = self.slow_groups.get(&next).into_iter();
         let watch_ids = group.flat_map(|group| &group.watches);
-        let watchers = watch_ids.filter_map(|watch_id| self.watchers.get(watch_id));
-        watchers.map(|watcher| watcher.scope.clone()).collect()
+        watch_ids
+            .filter_map(|id| Some(Wanted::new(*id, self.watchers.get(id)?, next)))
+            .collect()
     }
 
-    fn deliver(&mut self, next: i64, read: &ReadRevisions) {
+    fn deliver(&mut self, next: i64, read: ReadRevisions) {
+        for unread in read.unread {
+            self.count_events(unread.left as i64);
+            self.watchers
+                .entry(unread.watch_id)
+                .and_modify(|watcher| watcher.idle = false);
+            self.out.push_back(Outgoing::Unread(unread));
+        }
         let Some(mut group) = self.slow_groups.remove(&next) else {
             return;
         };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mainstay_proto::etcdserverpb::WatchResponse;
+use mainstay_proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use prost::Message;
 
 use crate::support::{Client, Harness, all_from, options};
@@ -59,4 +59,45 @@ async fn slow_clients_share_one_memory_limit() {
         assert!(client.next_within(Duration::from_millis(1)).await.is_none());
     }
     assert_eq!(harness.hub.stats().pending_bytes, 0);
+}
+
+#[tokio::test]
+async fn a_large_revision_needs_no_room_and_each_watch_gets_its_own_events() {
+    let mut harness = Harness::new(mainstay_watch::Options {
+        room_bytes_max: 1 << 20,
+        ..options()
+    });
+    let names = Vec::from_iter((0..20_000).map(|number| format!("k{:05}", number * 7 % 20_000)));
+    harness.write(&Vec::from_iter(
+        names.iter().map(|name| (name.as_str(), Some("value"))),
+    ));
+    let mut stopped = Client::new(&harness);
+    stopped.create(all_from(2)).await;
+    assert!(stopped.next().await.created);
+    let frame = stopped.stream.next().await.expect("events");
+    assert!(frame.rest > 0 && !harness.hub.is_full());
+
+    for (from, end) in [("k", "l"), ("k00100", "k00200"), ("k19999", "l")] {
+        let mut client = Client::new(&harness);
+        client
+            .create(WatchCreateRequest {
+                key: from.into(),
+                range_end: end.into(),
+                ..all_from(2)
+            })
+            .await;
+        assert!(client.next().await.created);
+        let keys = client
+            .next()
+            .await
+            .events
+            .into_iter()
+            .flat_map(|event| event.kv)
+            .map(|kv| kv.key);
+        assert!(
+            keys.eq(names
+                .iter()
+                .filter(|name| (from..end).contains(&name.as_str())))
+        );
+    }
 }

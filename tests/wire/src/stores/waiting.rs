@@ -117,7 +117,7 @@ pub async fn short_events(options: &Options) -> Result<()> {
     tokio::try_join!(write, read).map(drop)
 }
 
-/// First the lists of many watches fill the memory, then the keys of a revision that each stream reads from the disk.
+/// The lists of many watches fill the memory. A revision that each stream reads from the disk does not.
 pub async fn paused_watchers(options: &Options) -> Result<()> {
     for (streams, watches, keys, key_bytes) in [(10, 200, 1000, 1), (12, 1, 7000, 2000)] {
         let (mut hosting, mut a) = start(options).await?;
@@ -136,7 +136,9 @@ pub async fn paused_watchers(options: &Options) -> Result<()> {
         })
         .await?;
         let is_full = async || Ok(hosting.store("list").await?.contains("UNSENT-EVENTS"));
-        wait_async("the events fill the memory", command::LIMIT, sleep, is_full).await?;
+        if watches > 1 {
+            wait_async("the events fill the memory", command::LIMIT, sleep, is_full).await?;
+        }
         for bytes in [1, 100_000] {
             put_many(&a, "v", 0..1, bytes, 0).await?;
             let response = healthy

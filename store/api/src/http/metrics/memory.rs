@@ -3,7 +3,7 @@
 use mainstay_apply::{DEFAULT_STORE_NAME, Tenant};
 
 use crate::context::Context;
-use crate::limits::CONNECTION_BYTES;
+use crate::limits::{CONNECTION_BYTES, STREAM_BYTES};
 use crate::metrics::MetricsText;
 use crate::wire::budget::Budget;
 
@@ -26,6 +26,10 @@ pub fn write(context: &Context, text: &mut MetricsText) {
     let mut of_clients = |name: &str, tenant: &Tenant, budget: &Budget| {
         for (part, bytes) in [
             ("connections", budget.connections.get() * CONNECTION_BYTES),
+            (
+                "streams",
+                context.pools.streams.held_by(budget.owner) * STREAM_BYTES,
+            ),
             ("requests", budget.own_request_bytes()),
             ("responses", context.pools.responses.held_by(budget.owner)),
             ("events", tenant.hub.unsent_bytes()),

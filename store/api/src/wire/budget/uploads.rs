@@ -1,4 +1,5 @@
-//! On a member with little memory, long requests take turns. Flow control keeps most of a waiting one at its client.
+//! Long requests take turns, because each needs several times its length until it is answered. On a small member, flow
+//! control keeps most of a waiting one at its client.
 
 use std::sync::Arc;
 
@@ -6,24 +7,15 @@ use mainstay_threads::{FairPool, Permit};
 use tokio::time::timeout;
 
 use super::{ClientClass, ConnectionState, LimitExceeded, Reservation};
-use crate::limits::{CONNECTION_WINDOW_BYTES, Limits, STALLED_REQUEST_TIME};
+use crate::limits::{
+    Limits, SHORT_WINDOW_BYTES, STALLED_REQUEST_TIME, UNAUTHENTICATED_MESSAGE_BYTES,
+};
 
-/// The rest of a connection's window is for the requests that have their turn.
-const WAITING_BYTES_MAX: usize = CONNECTION_WINDOW_BYTES as usize / 8 * 7;
-
-#[derive(Clone)]
-pub(super) struct Uploads {
-    turns: FairPool,
-    window_bytes: usize,
-}
-
-impl Uploads {
-    pub fn new(limits: &Limits) -> Uploads {
-        Uploads {
-            turns: FairPool::new(limits.request_memory() / 4),
-            window_bytes: limits.stream_window_bytes() as usize,
-        }
-    }
+/// `None` if the member is large enough to do without.
+pub(super) fn turns(limits: &Limits) -> Option<FairPool> {
+    limits
+        .is_small()
+        .then(|| FairPool::new(limits.memory_bytes / 32))
 }
 
 impl ConnectionState {
@@ -32,16 +24,16 @@ impl ConnectionState {
         self: Arc<Self>,
         bytes: usize,
     ) -> Result<Option<Permit>, LimitExceeded> {
-        let Uploads {
-            turns,
-            window_bytes,
-        } = &self.budget.uploads;
-        let waiting = self.waiting_uploads.hold(*window_bytes, WAITING_BYTES_MAX);
-        if bytes <= *window_bytes || waiting.is_none() {
+        let Some(turns) = self
+            .budget
+            .uploads
+            .as_ref()
+            .filter(|_| bytes > UNAUTHENTICATED_MESSAGE_BYTES)
+        else {
             return Ok(None);
-        }
+        };
         let mut in_transport = Reservation::new(self.clone(), ClientClass::Authenticated);
-        in_transport.grow(*window_bytes)?;
+        in_transport.grow(bytes.min(SHORT_WINDOW_BYTES as usize))?;
         let turn = turns.take(self.budget.owner, bytes.min(turns.size() / 4));
         Ok(timeout(STALLED_REQUEST_TIME / 2, turn).await.ok())
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf as _, BufMut, Bytes, BytesMut};
-use futures::Stream;
+use futures::{Stream, StreamExt};
 use http::{HeaderMap, HeaderValue};
 use http_body::{Body as _, Frame, SizeHint};
 use tokio::time::Sleep;
@@ -20,7 +20,7 @@ use crate::wire::budget::{ActiveRequest, ConnectionState, Reservation, UnreadByt
 pub type MessageStream<T = Bytes> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 /// HTTP content in parts.
-pub type Chunks = Pin<Box<dyn Stream<Item = Bytes> + Send>>;
+pub type Chunks = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
 
 /// The body of any response of this server.
 pub struct Body {
@@ -117,6 +117,11 @@ impl Body {
     }
 
     pub fn chunks(chunks: impl Stream<Item = Bytes> + Send + 'static) -> Body {
+        Body::try_chunks(chunks.map(Ok))
+    }
+
+    /// An error breaks the response.
+    pub fn try_chunks(chunks: impl Stream<Item = Result<Bytes, Status>> + Send + 'static) -> Body {
         Kind::Chunks(Box::pin(chunks)).into()
     }
 
@@ -245,7 +250,7 @@ impl Kind {
             }
             Kind::Chunks(chunks) => {
                 let chunk = ready!(chunks.as_mut().poll_next(cx));
-                Poll::Ready(chunk.map(|chunk| Ok(Frame::data(Chunk::unprefixed(chunk)))))
+                Poll::Ready(chunk.map(|chunk| Ok(Frame::data(Chunk::unprefixed(chunk?)))))
             }
             Kind::Tonic(body) => {
                 let frame = ready!(Pin::new(body.as_mut()).poll_frame(cx));

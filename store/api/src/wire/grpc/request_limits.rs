@@ -26,7 +26,7 @@ pub struct RequestLimits {
     memory: RequestMemory,
     decompression: Option<Decompression>,
     timeout: Option<Pin<Box<Sleep>>>,
-    turn: Option<Permit>,
+    pub turn: Option<Permit>,
 }
 
 impl RequestLimits {

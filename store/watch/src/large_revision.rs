@@ -1,0 +1,100 @@
+//! A revision with too many events for the memory. Each watch reads its own from the store while it sends them.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use mainstay_mvcc::{Change, KeptRecords, Store};
+
+use crate::{
+    event::{Collected, Event},
+    history::Error,
+    keeper::Keeper,
+    matcher::{Matcher, Scope},
+    unread::{Source, UnreadEvents},
+    watcher::Watcher,
+};
+
+/// What one watch wants of the revision.
+#[derive(Debug, Clone)]
+pub(crate) struct Wanted {
+    watch_id: i64,
+    main: i64,
+    scope: Scope,
+    puts: bool,
+    deletes: bool,
+    prev_kv: bool,
+    fragment: bool,
+}
+
+impl Wanted {
+    pub(crate) fn new(watch_id: i64, watcher: &Watcher, main: i64) -> Wanted {
+        Wanted {
+            watch_id,
+            main,
+            scope: watcher.scope.clone(),
+            puts: watcher.wants(main, false),
+            deletes: watcher.wants(main, true),
+            prev_kv: watcher.prev_kv,
+            fragment: watcher.fragment,
+        }
+    }
+
+    fn has_kind(&self, change: &Change) -> bool {
+        if change.delete {
+            self.deletes
+        } else {
+            self.puts
+        }
+    }
+
+    /// The events from this sub revision on, each with its sub revision.
+    pub(crate) fn events(
+        &self,
+        kept: &KeptRecords,
+        sub: usize,
+    ) -> Result<impl Iterator<Item = Result<(usize, Collected), Error>>, Error> {
+        let changes = kept.changes(self.main, sub as u32)?;
+        Ok(changes.filter_map(|change| match change {
+            Ok(change) if !self.has_kind(&change) || !self.scope.contains(&change.kv.key) => None,
+            Ok(change) => Some(Ok((
+                change.sub as usize,
+                Event::encode(&change).collect(self.main, self.prev_kv),
+            ))),
+            Err(error) => Some(Err(error.into())),
+        }))
+    }
+}
+
+/// Finds where the events of each watch begin, and counts them.
+pub(crate) fn locate(
+    store: &Store,
+    main: i64,
+    watches: &[Wanted],
+    header_revision: i64,
+) -> Result<Vec<UnreadEvents>, Error> {
+    let kept = Arc::new(store.keep_records());
+    let keeper = Keeper::new(kept.clone());
+    let mut by_scope = Matcher::<Vec<&Wanted>>::default();
+    for wanted in watches {
+        by_scope.entry(&wanted.scope).push(wanted);
+    }
+    let mut found = BTreeMap::new();
+    for change in kept.changes(main, 0)? {
+        let change = change?;
+        by_scope.visit(&change.kv.key, |watches| {
+            for &wanted in watches.iter().filter(|wanted| wanted.has_kind(&change)) {
+                let begin = || UnreadEvents {
+                    watch_id: wanted.watch_id,
+                    revision: header_revision,
+                    fragment: wanted.fragment,
+                    source: Source::Stored(Arc::new(wanted.clone())),
+                    position: change.sub as usize,
+                    left: 0,
+                    rest: 0,
+                    keeper: Some(keeper.clone()),
+                };
+                found.entry(wanted.watch_id).or_insert_with(begin).left += 1;
+            }
+        });
+    }
+    Ok(found.into_values().collect())
+}
