@@ -156,7 +156,7 @@ pub const STREAM_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
 /// The same on a small member.
 pub const SHORT_WINDOW_BYTES: u32 = 64 * 1024;
 
-/// A request that is still incomplete after this time gives its turn to the next one.
+/// A request that is still incomplete after this time is slow.
 pub const UPLOAD_TURN_TIME: Duration = Duration::from_millis(500);
 
 /// The HTTP/2 receive window of one connection.

@@ -124,13 +124,12 @@ impl ReachedLimits<'_> {
         let mut limits = self.of_cluster.clone();
         limits.extend(reached(states));
         if let Some(budget) = self.context.budget_of(tenant.id) {
-            let streams = &self.context.pools.streams;
-            let has_many = streams.held_by(budget.owner) > streams.size() / 16;
+            let has_many_streams = self.context.pools.of_streams().iter().any(|pool| {
+                pool.held_by(budget.owner) > pool.size() / 16
+                    && pool.try_take(budget.owner, 1).is_none()
+            });
             limits.extend(reached([
-                (
-                    StoreLimit::Streams,
-                    has_many && streams.try_take(budget.owner, 1).is_none(),
-                ),
+                (StoreLimit::Streams, has_many_streams),
                 (
                     StoreLimit::UnsentResponses,
                     self.context.pools.responses.is_blocked_by(budget.owner),

@@ -2,7 +2,7 @@
 //! memory together, about a kilobyte each.
 
 use bytes::Bytes;
-use mainstay_mvcc::{PinnedRead, work};
+use mainstay_mvcc::{DEFAULT_STORE, PinnedRead, work};
 use mainstay_proto::{
     entry::command::Body,
     etcdserverpb::{AlarmType, DeleteRangeResponse},
@@ -19,9 +19,16 @@ use crate::{
     tenant::TenantWriter,
 };
 
-/// A delete of at least this many keys gets its own commit, and watchers read its events from the disk. A shorter one needs
-/// up to 2 KiB of memory for each key.
-pub const LONG_DELETE_KEYS: u64 = 16_384;
+/// A delete of at least this many keys gets its own commit. The events of a smaller delete fit into
+/// the buffer of `store/watch`, so watchers need not read the history from disk.
+pub const LONG_DELETE_KEYS: u64 = 250_000;
+/// The same for the other stores, which have less memory.
+const LONG_DELETE_KEYS_OF_STORES: u64 = 16_384;
+
+/// Lowers [`LONG_DELETE_KEYS`] for a member with little memory. A shorter delete needs up to 2 KiB for each key.
+pub fn long_delete_keys(memory_bytes: usize) -> u64 {
+    (memory_bytes as u64 / 8 / 2048).min(LONG_DELETE_KEYS)
+}
 
 /// The keys that a command deletes: those of a range, or only those of a lease in it.
 struct Doomed<'a> {
@@ -42,7 +49,10 @@ impl Applier {
         let Payload::Command(command) = &entry.payload else {
             return None;
         };
-        let keys_min = self.long_delete_keys;
+        let keys_min = match command.store {
+            DEFAULT_STORE => self.long_delete_keys,
+            _ => self.long_delete_keys.min(LONG_DELETE_KEYS_OF_STORES),
+        };
         let (key, range_end, lease) = match &command.body {
             Body::DeleteRange(delete) => {
                 let writer = &mut self.writers.serving(command.store)?.writer;

@@ -94,6 +94,7 @@ impl Tenant {
         let mut hub = options.hub.clone();
         if store.id() != DEFAULT_STORE {
             (hub.ring_bytes_max, hub.history_bytes_max) = (RING_BYTES, HISTORY_CACHE_BYTES);
+            hub.ring_extra_bytes = 0;
             hub.buffer_bytes = FRAME_BUFFER_BYTES;
         }
         Arc::new(Tenant {

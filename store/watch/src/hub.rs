@@ -71,7 +71,8 @@ impl Hub {
     /// Creates a hub that starts at the current revision of the store.
     pub fn new(store: Store, options: Options) -> Hub {
         let revision = store.revision();
-        let ring = Ring::new(revision + 1, options.ring_bytes_max);
+        let mut ring = Ring::new(revision + 1, options.ring_bytes_max);
+        ring.extra_bytes = options.ring_extra_bytes;
         let mut counters = Counters::default();
         counters.pending_bytes.of_all = options.pending_bytes_of_all.clone();
         Hub(Arc::new(Inner {

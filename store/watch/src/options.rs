@@ -64,6 +64,8 @@ pub struct CancelReasons {
 pub struct Options {
     /// Size of the ring of encoded events that all streams share, in bytes.
     pub ring_bytes_max: usize,
+    /// Up to this size, the oldest revision in the ring does not count. So a large delete fits into a small ring.
+    pub ring_extra_bytes: usize,
     /// Size of the cache of revisions that were read from the store, in bytes.
     pub history_bytes_max: usize,
     /// Limit for events that streams have collected and clients have not received yet, in bytes, for
@@ -100,6 +102,7 @@ impl Options {
     pub fn new(header: HeaderSource, reasons: CancelReasons) -> Options {
         Options {
             ring_bytes_max: RING_BYTES_MAX,
+            ring_extra_bytes: 0,
             history_bytes_max: HISTORY_BYTES_MAX,
             pending_bytes_of_all: Arc::default(),
             pending_bytes_max: PENDING_BYTES_MAX,

@@ -12,6 +12,8 @@ pub(crate) struct Ring {
     start: i64,
     pub bytes: usize,
     pub bytes_max: usize,
+    /// See [`crate::Options::ring_extra_bytes`].
+    pub extra_bytes: usize,
 }
 
 impl Ring {
@@ -22,12 +24,15 @@ impl Ring {
             start,
             bytes: 0,
             bytes_max,
+            extra_bytes: 0,
         }
     }
 
     /// Removes everything. `start` is the next revision to be published.
     pub(crate) fn restart(&mut self, start: i64) {
-        *self = Ring::new(start, self.bytes_max);
+        self.revisions = VecDeque::new();
+        self.start = start;
+        self.bytes = 0;
     }
 
     pub(crate) fn push(&mut self, revision: Arc<Revision>) {
@@ -45,8 +50,9 @@ impl Ring {
         }
         self.bytes += revision.bytes;
         self.revisions.push_back(revision);
-        while self.bytes > self.bytes_max
-            && let Some(oldest) = self.revisions.pop_front()
+        while let Some(oldest) = self
+            .revisions
+            .pop_front_if(|oldest| self.bytes - oldest.bytes.min(self.extra_bytes) > self.bytes_max)
         {
             self.bytes -= oldest.bytes;
             self.start = oldest.main + 1;

@@ -7,7 +7,9 @@ use std::path::Path;
 use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
+use futures::stream;
 use mainstay_harness::process::{peak_resident, resident_of_files};
+use mainstay_proto::etcdserverpb::LeaseKeepAliveRequest;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 
@@ -27,6 +29,7 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         ),
         case("long responses as JSON", long_responses::json),
         case("a delete of many keys", delete_many),
+        case("renewals beside leaked watches", leaked_watches),
     ];
     if flags.long {
         cases.push(case("more Secrets than memory", secrets::run));
@@ -82,6 +85,32 @@ async fn delete_many(options: &Options) -> Result<()> {
     ensure!(
         peak < MEMORY_BYTES * 3 / 4,
         "the member has used {peak} bytes"
+    );
+    Ok(())
+}
+
+async fn leaked_watches(options: &Options) -> Result<()> {
+    let plan = hosting::plan(options, 1).flag("--memory-bytes=67108864");
+    let mut hosting = Hosting::start(&plan, &["a"]).await?;
+    let mut a = hosting.act_as("a")?.connect(0).await?;
+    let mut leaked = Vec::new();
+    let refusal = loop {
+        match a.watch.watch(stream::empty()).await {
+            Ok(stream) => leaked.push(stream),
+            Err(status) => break status,
+        }
+    };
+    ensure!(refusal.code() == tonic::Code::Unavailable, "{refusal}");
+    ensure!(hosting.store("list").await?.contains("MANY-STREAMS"));
+    let renewal = stream::iter([LeaseKeepAliveRequest { id: 1 }]);
+    ensure!(
+        a.lease
+            .lease_keep_alive(renewal)
+            .await?
+            .get_mut()
+            .message()
+            .await?
+            .is_some()
     );
     Ok(())
 }

@@ -96,10 +96,18 @@ pub struct Pools {
     pub scans: FairPool,
     pub backups: FairPool,
     pub streams: FairPool,
+    /// Apart from the others, because leaked watches must not let leases expire. These streams need far less memory.
+    pub renewal_streams: FairPool,
     /// The default store needs none of the next three.
     pub writes: FairPool,
     pub compactions: FairPool,
     pub lease_calls: FairPool,
+}
+
+impl Pools {
+    pub fn of_streams(&self) -> [&FairPool; 2] {
+        [&self.streams, &self.renewal_streams]
+    }
 }
 
 pub struct Shared {
@@ -139,6 +147,7 @@ impl Shared {
         let pools = Pools {
             responses: ResponseLimits::new_pool(parts.limits.response_bytes()),
             streams: FairPool::new(parts.limits.streams()),
+            renewal_streams: FairPool::new(parts.limits.streams()),
             scans: FairPool::new(scan_threads),
             backups: FairPool::with_store_max(CONCURRENT_BACKUPS, 1),
             writes: FairPool::with_store_max(WRITE_PERMITS, STORE_WRITE_PERMITS),

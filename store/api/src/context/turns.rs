@@ -204,14 +204,16 @@ impl Context {
     /// `bytes` is the memory of the call. One that can last for ever also counts for the member.
     pub fn open_call(&self, rpc: &Rpc, bytes: impl FnOnce() -> usize) -> Result<OpenCall, Error> {
         let mut call = self.open_in_store(rpc.method, bytes)?;
-        if rpc.kind != RpcKind::Unary || matches!(rpc.method, Method::Lock | Method::Campaign) {
-            call._of_member = Some(
-                self.pools
-                    .streams
-                    .try_take(self.budget.owner, 1)
-                    .ok_or(Error::TooManyStreams)?,
-            );
-        }
+        let pool = match (rpc.method, rpc.kind) {
+            (Method::LeaseKeepAlive, _) => &self.pools.renewal_streams,
+            (Method::Lock | Method::Campaign, _) => &self.pools.streams,
+            (_, RpcKind::Unary) => return Ok(call),
+            _ => &self.pools.streams,
+        };
+        call._of_member = Some(
+            pool.try_take(self.budget.owner, 1)
+                .ok_or(Error::TooManyStreams)?,
+        );
         Ok(call)
     }
 

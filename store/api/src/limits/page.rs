@@ -51,7 +51,6 @@ fn the_page_has_the_fixed_limits() {
         ),
         format!("operations in a txn | {} ", limits.txn_ops),
         format!("depth of nested txns | {} ", mainstay_apply::TXN_DEPTH_MAX),
-        format!("a delete of {} keys", mainstay_apply::LONG_DELETE_KEYS),
         format!("{BCRYPT_BYTES} bytes with bcrypt"),
         format!("{PASSWORD_BYTES} bytes with Argon2id"),
         format!("| {CONCURRENT_BACKUPS}; others wait"),

@@ -87,7 +87,7 @@ pub fn open(settings: &Settings, dir: &DataDir, wiring: PeerWiring) -> Result<Co
     };
     let waiters = Waiters::default();
     let apply_options = ApplyOptions {
-        long_delete_keys: mainstay_apply::LONG_DELETE_KEYS,
+        long_delete_keys: mainstay_apply::long_delete_keys(settings.memory.usable_bytes),
         member_id: identity.member,
         quota_bytes: settings.quota_backend_bytes,
         tenants,
@@ -224,6 +224,7 @@ fn hub_options(
     });
     let mut options = mainstay_watch::Options::new(header, mainstay_api::watch_reasons());
     options.ring_bytes_max = settings.memory.recent_event_bytes;
+    options.ring_extra_bytes = (settings.memory.usable_bytes / 64).min(3 * options.ring_bytes_max);
     options.pending_bytes_max = settings.memory.unsent_event_bytes;
     options.room_bytes_max = super::listeners::limits(settings).event_bytes();
     options.history_bytes_max = 2 * settings.memory.recent_event_bytes;

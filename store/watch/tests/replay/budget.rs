@@ -68,9 +68,10 @@ async fn a_large_revision_needs_no_room_and_each_watch_gets_its_own_events() {
         ..options()
     });
     let names = Vec::from_iter((0..20_000).map(|number| format!("k{:05}", number * 7 % 20_000)));
-    harness.write(&Vec::from_iter(
-        names.iter().map(|name| (name.as_str(), Some("value"))),
-    ));
+    harness.commit(&[names
+        .iter()
+        .map(|name| (name.as_str(), Some("value")))
+        .collect()]);
     let mut stopped = Client::new(&harness);
     stopped.create(all_from(2)).await;
     assert!(stopped.next().await.created);

@@ -8,7 +8,7 @@ use mainstay_harness::{memory_limit::MemoryLimit, ports::free_port, process::wai
 use mainstay_network::relay::{Action, Flow, Link, Relay};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use serde_json::json;
-use tokio::time::sleep;
+use tokio::{process::Command, time::sleep};
 
 use super::{MEMORY_BYTES, peak};
 use crate::apiserver::control_plane::ControlPlane;
@@ -105,8 +105,16 @@ async fn list_and_watch(plane: &ControlPlane) -> Result<()> {
         has_cache,
     )
     .await?;
-    let list = plane.get(&format!("{PATH}?labelSelector=old")).await?;
-    ensure!(list.body.matches("\"secret-").count() == SECRETS);
+    let mut list = Command::new(&plane.kubectl);
+    list.args([
+        "get",
+        "secrets",
+        "--selector=old",
+        "--chunk-size=0",
+        "--kubeconfig",
+    ])
+    .arg(&plane.server.kubeconfig);
+    ensure!(command::output(&mut list).await?.matches("secret-").count() == SECRETS);
     create(plane, SECRETS, "new").await?;
     let events = plane
         .get(&format!(

@@ -24,12 +24,13 @@ pub fn write(context: &Context, text: &mut MetricsText) {
         .labelled(&[("part", part)], bytes);
     }
     let mut of_clients = |name: &str, tenant: &Tenant, budget: &Budget| {
+        let streams = context
+            .pools
+            .of_streams()
+            .map(|pool| pool.held_by(budget.owner));
         for (part, bytes) in [
             ("connections", budget.connections.get() * CONNECTION_BYTES),
-            (
-                "streams",
-                context.pools.streams.held_by(budget.owner) * STREAM_BYTES,
-            ),
+            ("streams", streams.iter().sum::<usize>() * STREAM_BYTES),
             ("requests", budget.own_request_bytes()),
             ("responses", context.pools.responses.held_by(budget.owner)),
             ("events", tenant.hub.unsent_bytes()),

@@ -4,11 +4,12 @@
 use std::sync::Arc;
 
 use mainstay_threads::{FairPool, Permit};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::{ClientClass, ConnectionState, LimitExceeded, Reservation};
 use crate::limits::{
     Limits, SHORT_WINDOW_BYTES, STALLED_REQUEST_TIME, UNAUTHENTICATED_MESSAGE_BYTES,
+    UPLOAD_TURN_TIME,
 };
 
 /// `None` if the member is large enough to do without.
@@ -19,6 +20,21 @@ pub(super) fn turns(limits: &Limits) -> Option<FairPool> {
 }
 
 impl ConnectionState {
+    /// A slow upload gives its turn to the next one, but only while the requests use little memory.
+    pub async fn wait_until_turn_ends(self: Arc<Self>) {
+        let little = self
+            .budget
+            .uploads
+            .as_ref()
+            .map_or(usize::MAX, |turns| 3 * turns.size());
+        loop {
+            sleep(UPLOAD_TURN_TIME).await;
+            if self.budget.request_bytes() < little {
+                return;
+            }
+        }
+    }
+
     /// Keep the result until the request is answered. Without a turn, a request is read if its memory is free.
     pub async fn wait_to_read(
         self: Arc<Self>,
@@ -35,6 +51,6 @@ impl ConnectionState {
         let mut in_transport = Reservation::new(self.clone(), ClientClass::Authenticated);
         in_transport.grow(bytes.min(SHORT_WINDOW_BYTES as usize))?;
         let turn = turns.take(self.budget.owner, bytes.min(turns.size() / 4));
-        Ok(timeout(STALLED_REQUEST_TIME / 2, turn).await.ok())
+        Ok(timeout(2 * STALLED_REQUEST_TIME, turn).await.ok())
     }
 }

@@ -16,7 +16,7 @@ use tonic::{Code, Status};
 
 use super::{PREFIX_BYTES, ReceivedCounter, RequestLimits, gzip::Encoding};
 use crate::error::Error;
-use crate::limits::{QUOTED_BYTES, UNAUTHENTICATED_MESSAGE_BYTES, UPLOAD_TURN_TIME};
+use crate::limits::{QUOTED_BYTES, UNAUTHENTICATED_MESSAGE_BYTES};
 use crate::wire::budget::ClientClass;
 
 /// Reads the messages of one request body. Dropping a pending [`MessageReader::next`] loses no
@@ -120,9 +120,10 @@ where
             self.limits.wait_for_turn(length).await?;
         }
         if self.limits.turn.is_some() {
-            match tokio::time::timeout(UPLOAD_TURN_TIME, self.single()).await {
-                Ok(message) => return message,
-                Err(_) => self.limits.turn = None,
+            let end = self.limits.end_of_turn();
+            tokio::select! {
+                message = self.single() => return message,
+                () = end => self.limits.turn = None,
             }
         }
         self.single().await

@@ -98,6 +98,10 @@ impl RequestLimits {
         Ok(())
     }
 
+    pub fn end_of_turn(&self) -> impl Future<Output = ()> + use<> {
+        self.memory.connection().clone().wait_until_turn_ends()
+    }
+
     /// Counts this many bytes for the current message, in addition to the memory of the call.
     pub fn count_message_bytes(&mut self, bytes: usize) -> Result<(), Status> {
         Ok(self.memory.count_incomplete(bytes)?)
