@@ -76,12 +76,16 @@ pub async fn many_streams(options: &Options) -> Result<()> {
             .try_collect::<Vec<_>>();
         wait_for("all streams", opened).await
     };
-    // A member with little memory closes the connection, and says why.
+    // A member with little memory refuses the last ones, and says why.
     let plan = Plan::new(options.subject(), "subject", 1);
     let small = Cluster::start(&plan.clone().flag("--memory-bytes=268435456")).await?;
     let client = small.connect(0).await?;
     drop(open(&client).await?);
-    wait_for_line(&small.members[0], &["exceeded a limit", "open_streams"]).await?;
+    wait_for_line(
+        &small.members[0],
+        &["exceeded a limit", "streams_of_member"],
+    )
+    .await?;
     drop(small);
 
     let cluster = Cluster::start(&plan.flag("--memory-bytes=2147483648")).await?;
