@@ -12,7 +12,7 @@ use std::{
 };
 
 use mainstay_mvcc::Store;
-use tokio::sync::Semaphore;
+use mainstay_threads::{FairPool, Owner};
 
 use crate::{
     Options,
@@ -73,11 +73,11 @@ impl From<mainstay_mvcc::Error> for Error {
 
 /// Reads one window at a time on the blocking pool, and caches the latest ones. The cache helps when many
 /// clients restart, because their watches begin at nearly the same revision.
-#[derive(Debug)]
 pub(crate) struct History {
     cache: Mutex<VecDeque<Arc<Window>>>,
     read_lock: Arc<tokio::sync::Mutex<()>>,
-    readers: Arc<Semaphore>,
+    readers: FairPool,
+    pub owner: Owner,
     pub positions: Arc<Positions>,
     pub room: Room,
     /// The bytes of all windows that were read.
@@ -85,11 +85,12 @@ pub(crate) struct History {
 }
 
 impl History {
-    pub(crate) fn new(options: &Options) -> History {
+    pub(crate) fn new(options: &Options, owner: Owner) -> History {
         History {
             cache: Mutex::default(),
             read_lock: Arc::default(),
             readers: options.readers.clone(),
+            owner,
             positions: Arc::default(),
             room: Room::new(options),
             bytes_total: AtomicU64::default(),
@@ -143,7 +144,7 @@ impl History {
                 let lock = history.read_lock.clone().lock_owned().await;
                 let permit = loop {
                     history.room.wait_for_frame().await;
-                    let permit = history.readers.clone().acquire_owned().await;
+                    let permit = history.readers.take(history.owner, 1).await;
                     if !history.room.has_most_frames() {
                         break permit;
                     }

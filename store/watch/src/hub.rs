@@ -7,6 +7,7 @@ use std::{
 };
 
 use mainstay_mvcc::{Change, DEFAULT_STORE, KeyFilter, Store};
+use mainstay_threads::Owner;
 
 use crate::{
     HeaderIds, Options, Stats, Stream, StreamControl, event,
@@ -40,7 +41,6 @@ pub(crate) struct Inner {
     pub history: Arc<History>,
     pub counters: Counters,
     limits: Limits,
-    is_of_default_store: bool,
     pub prev_keys: PrevKeys,
     store: RwLock<Store>,
     ring: RwLock<Ring>,
@@ -75,12 +75,15 @@ impl Hub {
         ring.extra_bytes = options.ring_extra_bytes;
         let mut counters = Counters::default();
         counters.pending_bytes.of_all = options.pending_bytes_of_all.clone();
+        let owner = match store.id() {
+            DEFAULT_STORE => Owner::Host,
+            id => Owner::Store(id),
+        };
         Hub(Arc::new(Inner {
-            history: Arc::new(History::new(&options)),
+            history: Arc::new(History::new(&options, owner)),
             options,
             counters,
             limits: Limits::default(),
-            is_of_default_store: store.id() == DEFAULT_STORE,
             prev_keys: PrevKeys::default(),
             store: RwLock::new(store),
             ring: RwLock::new(ring),
@@ -285,9 +288,9 @@ impl Inner {
 
     /// Lowers the size of the ring or of the cache of older events, if many stores share the member.
     pub(crate) fn cache_bytes_max(&self, wanted: usize) -> usize {
-        match self.is_of_default_store {
-            true => wanted,
-            false => {
+        match self.history.owner {
+            Owner::Host => wanted,
+            Owner::Store(_) => {
                 wanted.min(self.options.room_bytes_max / 2 / Arc::strong_count(&self.options.hubs))
             }
         }

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use tokio::sync::Semaphore;
+use mainstay_threads::FairPool;
 
 /// The memory of a read counts only after it, so only this many run at once.
 const READERS: usize = 8;
@@ -85,7 +85,7 @@ pub struct Options {
     /// The hubs that are created from clones of these options share `room_bytes_max`: with their lists, and their frames.
     pub room_of_all: [Arc<AtomicUsize>; 2],
     /// They also share the permits to read the store.
-    pub readers: Arc<Semaphore>,
+    pub readers: FairPool,
     /// Its references count them.
     pub hubs: Arc<()>,
     /// Small frames are slices of buffers of this size, which saves allocations.
@@ -110,7 +110,7 @@ impl Options {
             fragment_bytes_max: FRAGMENT_BYTES_MAX,
             room_bytes_max: usize::MAX,
             room_of_all: Default::default(),
-            readers: Arc::new(Semaphore::new(READERS)),
+            readers: FairPool::new(READERS),
             hubs: Arc::default(),
             buffer_bytes: 32 << 10,
             reasons,
