@@ -1,7 +1,10 @@
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use mainstay_harness::command::CommandOutput;
+use mainstay_harness::process::wait_async;
+use mainstay_proto::etcdserverpb::StatusRequest;
 use tokio::process::Command;
 
 use super::Product;
@@ -31,6 +34,7 @@ impl Tools {
     /// Saves a snapshot with etcdctl and again with `mainstay snapshot save`. For a Mainstay cluster, both
     /// files must be equal.
     pub async fn save(&self, cluster: &Cluster, file: &Path) -> Result<()> {
+        wait_for_storage_version(cluster).await?;
         let endpoints = format!("--endpoints={}", cluster.endpoints());
         let path = text(file)?;
         let expected = output(&self.etcdctl, &["snapshot", "save", path, &endpoints]).await?;
@@ -143,4 +147,25 @@ fn text(path: &Path) -> Result<&str> {
 /// Runs a program, which must succeed, and returns its standard output.
 async fn output(program: &Path, arguments: &[&str]) -> Result<String> {
     command::output(Command::new(program).args(arguments)).await
+}
+
+/// A new etcd serves clients before it has stored its version.
+async fn wait_for_storage_version(cluster: &Cluster) -> Result<()> {
+    let connection = cluster.connect(0).await?;
+    let has_version = async || {
+        let status = connection
+            .maintenance
+            .clone()
+            .status(StatusRequest {})
+            .await?;
+        Ok(status.into_inner().storage_version == "3.7.0")
+    };
+    wait_async(
+        "the storage version",
+        Duration::from_secs(60),
+        tokio::time::sleep,
+        has_version,
+    )
+    .await
+    .map(drop)
 }
