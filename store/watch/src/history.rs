@@ -17,8 +17,9 @@ use mainstay_threads::{FairPool, Owner};
 use crate::{
     Options,
     event::{self, Revision},
+    large_revision::Outline,
     positions::Positions,
-    room::Room,
+    room::{Room, SHORT_BYTES},
     sync::{parking_lot::Mutex, run_in_own_task, spawn_blocking},
 };
 
@@ -43,8 +44,8 @@ pub(crate) struct Window {
     /// The last revision of the window, inclusive.
     pub to: i64,
     pub revisions: Vec<Arc<Revision>>,
-    /// The last revision, if it is left out because of its size.
-    pub too_large: Option<i64>,
+    /// Set if the only revision of the window is left out because of its size.
+    pub too_large: Option<Arc<Outline>>,
     bytes: usize,
 }
 
@@ -89,7 +90,7 @@ impl History {
         History {
             cache: Mutex::default(),
             read_lock: Arc::default(),
-            readers: options.readers.clone(),
+            readers: options.shared.readers.clone(),
             owner,
             positions: Arc::default(),
             room: Room::new(options),
@@ -114,12 +115,12 @@ impl History {
             return Ok(window);
         }
         let history = self.clone();
-        let read = move || {
+        let read = move |bytes_max| {
             // Another stream may have read this window while our stream waited for its turn.
             if let Some(window) = history.cached(from) {
                 return Ok((window, 0));
             }
-            let window = Arc::new(load(&store, from, to)?);
+            let window = Arc::new(load(&store, from, to, bytes_max)?);
             let bytes = window.bytes;
             history.bytes_total.fetch_add(bytes as u64, Relaxed);
             history.keep(window.clone(), cache_bytes_max);
@@ -129,40 +130,44 @@ impl History {
         self.in_turn(read).await
     }
 
-    /// Runs a read on the blocking pool, after the reads of other streams. `read` also returns its memory.
+    /// Runs a read on the blocking pool, after the reads of other streams. `read` gets the memory at which it should stop, and also
+    /// returns its memory. A result that is too large for the room is read again later.
     ///
     /// The caller can stop running at any moment, because its client does not read. So another task holds the locks, and the
     /// room counts the result at once.
     pub(crate) async fn in_turn<T: Send + 'static>(
         self: &Arc<Self>,
-        read: impl Fn() -> Result<(T, usize), Error> + Send + Sync + 'static,
+        read: impl Fn(usize) -> Result<(T, usize), Error> + Send + Sync + 'static,
     ) -> Result<T, Error> {
         let read = Arc::new(read);
+        let mut needed = SHORT_BYTES;
         loop {
             let (history, read) = (self.clone(), read.clone());
-            let parked = run_in_own_task(async move {
+            let attempt = run_in_own_task(async move {
                 let lock = history.read_lock.clone().lock_owned().await;
-                let permit = loop {
-                    history.room.wait_for_frame().await;
+                let (permit, spare) = loop {
+                    history.room.wait_for_frame(needed).await;
                     let permit = history.readers.take(history.owner, 1).await;
-                    if !history.room.has_most_frames() {
-                        break permit;
+                    let spare = history.room.spare_for_frames();
+                    if needed <= spare {
+                        break (permit, spare);
                     }
                 };
                 // The read goes on if this task is cancelled, so it has the locks.
                 let read_and_park = move || {
                     let _locks = (lock, permit);
-                    let (value, bytes) = read()?;
-                    Ok::<_, Error>(
-                        history
-                            .room
-                            .park((value, history.room.frames.reserve(bytes))),
-                    )
+                    let (value, bytes) = read(spare / 2)?;
+                    let room = &history.room;
+                    let parked =
+                        (bytes <= spare).then(|| room.park((value, room.frames.reserve(bytes))));
+                    Ok::<_, Error>((parked, bytes))
                 };
                 spawn_blocking(read_and_park).await?
             });
-            if let Some((result, _)) = parked.await??.take() {
-                return Ok(result);
+            let (parked, bytes) = attempt.await??;
+            match parked.and_then(|parked| parked.take()) {
+                Some((result, _)) => return Ok(result),
+                None => needed = bytes,
             }
         }
     }
@@ -193,32 +198,38 @@ pub(crate) fn window_end(from: i64) -> i64 {
     from.saturating_add(WINDOW_REVISIONS - 1 - from.rem_euclid(WINDOW_REVISIONS))
 }
 
-fn load(store: &Store, from: i64, mut to: i64) -> Result<Window, Error> {
+fn load(store: &Store, from: i64, mut to: i64, memory_max: usize) -> Result<Window, Error> {
     let mut revisions: Vec<Revision> = Vec::new();
-    let (mut bytes_read, mut too_large) = (0, None);
+    let mut bytes_read = 0;
+    let mut memory = 0;
     store.visit_history(from, to, |change| {
         if let Some(last) = revisions.last()
             && last.main != change.revision
-            && bytes_read > WINDOW_BYTES_MAX
         {
-            to = last.main;
-            return ControlFlow::Break(());
+            memory += last.bytes;
+            if bytes_read > WINDOW_BYTES_MAX || memory > memory_max {
+                to = last.main;
+                return ControlFlow::Break(());
+            }
         }
         bytes_read += change.kv.key.len() + change.kv.value.len();
         event::push(&mut revisions, &change);
         if let Some(last) = revisions.pop_if(|last| last.bytes > SHARED_REVISION_BYTES_MAX) {
-            (to, too_large) = (last.main, Some(last.main));
+            to = last.main - 1;
             return ControlFlow::Break(());
         }
         ControlFlow::Continue(())
     })?;
     let bytes: usize = revisions.iter().map(|revision| revision.bytes).sum();
+    let outline = (to < from)
+        .then(|| Outline::read(store, from))
+        .transpose()?;
     Ok(Window {
         from,
-        to,
+        to: to.max(from),
         revisions: revisions.into_iter().map(Arc::new).collect(),
-        too_large,
-        bytes: WINDOW_OVERHEAD + bytes,
+        bytes: WINDOW_OVERHEAD + bytes + outline.as_ref().map_or(0, Outline::bytes),
+        too_large: outline.map(Arc::new),
     })
 }
 
@@ -243,9 +254,11 @@ mod tests {
         let delete = writer.long_delete(b"0", b"1", 1).expect("keys");
         let main = delete.commit(b"").expect("a commit").revision;
 
-        let window = load(&store, main - 1, main).expect("a window");
-        assert!(window.bytes < 10_000, "{} bytes", window.bytes);
-        assert_eq!((window.revisions.len(), window.too_large), (1, Some(main)));
+        let before = load(&store, main - 1, main, usize::MAX).expect("a window");
+        assert_eq!((before.revisions.len(), before.to), (1, main - 1));
+        let window = load(&store, main, main, usize::MAX).expect("a window");
+        assert!(window.bytes < 50_000, "{} bytes", window.bytes);
+        assert!(window.too_large.is_some());
     }
 
     #[test]

@@ -74,7 +74,7 @@ impl Hub {
         let mut ring = Ring::new(revision + 1, options.ring_bytes_max);
         ring.extra_bytes = options.ring_extra_bytes;
         let mut counters = Counters::default();
-        counters.pending_bytes.of_all = options.pending_bytes_of_all.clone();
+        counters.pending_bytes.of_all = options.shared.pending_bytes.clone();
         let owner = match store.id() {
             DEFAULT_STORE => Owner::Host,
             id => Owner::Store(id),
@@ -290,9 +290,7 @@ impl Inner {
     pub(crate) fn cache_bytes_max(&self, wanted: usize) -> usize {
         match self.history.owner {
             Owner::Host => wanted,
-            Owner::Store(_) => {
-                wanted.min(self.options.room_bytes_max / 2 / Arc::strong_count(&self.options.hubs))
-            }
+            Owner::Store(_) => wanted.min(self.history.room.equal_share()),
         }
     }
 

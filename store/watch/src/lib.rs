@@ -38,6 +38,7 @@ pub use control::{StreamControl, StreamEnded};
 pub use hub::Hub;
 pub use options::{
     CancelReasons, HeaderIds, HeaderSource, Options, PENDING_BYTES_MAX, RING_BYTES_MAX, STALL_TIME,
+    Shared,
 };
 pub use response::Frame;
 pub use stats::Stats;

@@ -59,6 +59,16 @@ pub struct CancelReasons {
     pub too_many_of_store: String,
 }
 
+/// What the hubs have in common that are created from clones of one [`Options`].
+pub struct Shared {
+    pub(crate) pending_bytes: Arc<AtomicUsize>,
+    pub(crate) list_bytes: Arc<AtomicUsize>,
+    pub(crate) frame_bytes: Arc<AtomicUsize>,
+    /// The permits to read the store.
+    pub(crate) readers: FairPool,
+    pub(crate) hubs: AtomicUsize,
+}
+
 /// Options of a hub.
 #[derive(Clone)]
 pub struct Options {
@@ -73,8 +83,6 @@ pub struct Options {
     /// ring or the history when their client continues. A stream may always collect one revision,
     /// however large it is.
     pub pending_bytes_max: usize,
-    /// The hubs that are created from clones of these options share `pending_bytes_max`.
-    pub pending_bytes_of_all: Arc<AtomicUsize>,
     /// Interval between progress notifications. Zero means the default. Other values are raised to at
     /// least [`PROGRESS_INTERVAL_MIN`]. Up to a tenth of the interval is added as jitter.
     pub progress_interval: Duration,
@@ -82,12 +90,7 @@ pub struct Options {
     pub fragment_bytes_max: usize,
     /// Above this memory for unsent events, long responses wait.
     pub room_bytes_max: usize,
-    /// The hubs that are created from clones of these options share `room_bytes_max`: with their lists, and their frames.
-    pub room_of_all: [Arc<AtomicUsize>; 2],
-    /// They also share the permits to read the store.
-    pub readers: FairPool,
-    /// Its references count them.
-    pub hubs: Arc<()>,
+    pub shared: Arc<Shared>,
     /// Small frames are slices of buffers of this size, which saves allocations.
     pub buffer_bytes: usize,
     pub reasons: CancelReasons,
@@ -104,14 +107,17 @@ impl Options {
             ring_bytes_max: RING_BYTES_MAX,
             ring_extra_bytes: 0,
             history_bytes_max: HISTORY_BYTES_MAX,
-            pending_bytes_of_all: Arc::default(),
             pending_bytes_max: PENDING_BYTES_MAX,
             progress_interval: PROGRESS_INTERVAL,
             fragment_bytes_max: FRAGMENT_BYTES_MAX,
             room_bytes_max: usize::MAX,
-            room_of_all: Default::default(),
-            readers: FairPool::new(READERS),
-            hubs: Arc::default(),
+            shared: Arc::new(Shared {
+                pending_bytes: Arc::default(),
+                list_bytes: Arc::default(),
+                frame_bytes: Arc::default(),
+                readers: FairPool::new(READERS),
+                hubs: AtomicUsize::default(),
+            }),
             buffer_bytes: 32 << 10,
             reasons,
             header,

@@ -27,7 +27,7 @@ impl From<Bytes> for Frame {
 }
 
 /// A stream copies this much of the shared events at a time.
-const FRAME_BYTES: usize = 16 << 10;
+pub(crate) const FRAME_BYTES: usize = 16 << 10;
 
 /// Maximum size of the fields of a response that come before its events: header, watch id and
 /// `fragment`.

@@ -2,6 +2,7 @@
 //!
 //! Events are shared, but each stream has its own lists of them and its own frames. Streams that are behind
 //! also keep different revisions. Short responses never wait, and a stream whose client does not read loses its lists.
+//! What fits into the equal share of a store does not wait for other stores.
 
 use std::{
     any::Any,
@@ -17,7 +18,7 @@ use std::{
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use crate::{Options, stats::PendingBytes};
+use crate::{Options, options::Shared, stats::PendingBytes};
 
 /// A stream may always take this much.
 pub(crate) const SHORT_BYTES: usize = 8 << 10;
@@ -29,7 +30,6 @@ const ASSURED_DIVISOR: usize = 16;
 const READ_TIME: Duration = Duration::from_secs(60);
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-#[derive(Debug)]
 pub(crate) struct Room {
     /// Collected events.
     pub lists: PendingBytes,
@@ -39,6 +39,13 @@ pub(crate) struct Room {
     bytes_per_second: AtomicUsize,
     parked: Arc<Slots>,
     next_slot: AtomicU64,
+    shared: Arc<Shared>,
+}
+
+impl Drop for Room {
+    fn drop(&mut self) {
+        self.shared.hubs.fetch_sub(1, Relaxed);
+    }
 }
 
 type Slots = Mutex<HashMap<u64, (Instant, Box<dyn Any + Send>)>>;
@@ -67,10 +74,12 @@ impl<T> Drop for Parked<T> {
 
 impl Room {
     pub(crate) fn new(options: &Options) -> Room {
-        let [lists, frames] = options.room_of_all.clone().map(PendingBytes::part_of);
+        let shared = options.shared.clone();
+        shared.hubs.fetch_add(1, Relaxed);
         Room {
-            lists,
-            frames,
+            lists: PendingBytes::part_of(shared.list_bytes.clone()),
+            frames: PendingBytes::part_of(shared.frame_bytes.clone()),
+            shared,
             bytes_max: options.room_bytes_max.into(),
             bytes_of_all_max: options.room_bytes_max,
             bytes_per_second: usize::MAX.into(),
@@ -108,21 +117,42 @@ impl Room {
         self.exceeds(self.bytes(), self.bytes_of_all())
     }
 
-    /// Do not hold lists meanwhile.
-    pub(crate) async fn wait(&self) {
-        while self.is_full() {
-            self.drop_unread();
-            sleep(CHECK_INTERVAL).await;
+    /// These shares of all stores add up to half of the member's room.
+    pub(crate) fn equal_share(&self) -> usize {
+        self.bytes_of_all_max / 2 / self.shared.hubs.load(Relaxed)
+    }
+
+    fn spare(&self, own: usize, of_all: usize) -> usize {
+        match self.exceeds(own, of_all) {
+            true => self
+                .equal_share()
+                .min(self.bytes_max.load(Relaxed))
+                .saturating_sub(own),
+            false => usize::MAX,
         }
     }
 
-    pub(crate) fn has_most_frames(&self) -> bool {
-        self.exceeds(self.frames.bytes(), self.frames.of_all.load(Relaxed))
+    pub(crate) fn spare_for_lists(&self) -> usize {
+        self.spare(self.bytes(), self.bytes_of_all())
+            .max(SHORT_BYTES)
     }
 
     /// Only frames count here, because a stream that waits still has its lists.
-    pub(crate) async fn wait_for_frame(&self) {
-        while self.has_most_frames() {
+    pub(crate) fn spare_for_frames(&self) -> usize {
+        self.spare(self.frames.bytes(), self.frames.of_all.load(Relaxed))
+    }
+
+    /// Do not hold lists meanwhile.
+    pub(crate) async fn wait_for_lists(&self, bytes: usize) {
+        self.wait_until(|| bytes <= self.spare_for_lists()).await;
+    }
+
+    pub(crate) async fn wait_for_frame(&self, bytes: usize) {
+        self.wait_until(|| bytes <= self.spare_for_frames()).await;
+    }
+
+    async fn wait_until(&self, fits: impl Fn() -> bool) {
+        while !fits() {
             self.drop_unread();
             sleep(CHECK_INTERVAL).await;
         }
@@ -170,12 +200,12 @@ mod tests {
             let counter = if of_lists { &room.lists } else { &room.frames };
             let kept = room.park(counter.reserve(1));
             sleep(Duration::from_secs(1000)).await;
-            room.wait().await;
+            room.wait_for_lists(1 << 20).await;
             assert!(kept.take().is_some());
             let (unread, began) = (room.park(counter.reserve(200 << 20)), Instant::now());
             match of_lists {
-                true => room.wait().await,
-                false => room.wait_for_frame().await,
+                true => room.wait_for_lists(1 << 20).await,
+                false => room.wait_for_frame(1).await,
             }
             assert_eq!(began.elapsed().as_secs(), 80);
             assert!(unread.take().is_none());

@@ -24,7 +24,7 @@ use crate::{
     mailbox::Mailbox,
     pending_revisions::PendingRevisions,
     positions::Position,
-    response::{Encoder, NO_WATCH, Outgoing, empty_response},
+    response::{Encoder, FRAME_BYTES, NO_WATCH, Outgoing, empty_response},
     room::Parked,
     stats::{PendingBytesGuard, add},
     watcher::{LIVE, Watcher},
@@ -72,8 +72,8 @@ pub struct Stream {
     unsent_events: i64,
     /// Set while the room has `out`.
     parked: Option<Parked<memory::Unsent>>,
-    /// Set when the next events are too large for a full room.
-    needs_room: bool,
+    /// The memory of the next events, if they do not fit into the room.
+    needs_room: Option<usize>,
     encoder: Encoder,
     /// Set while a progress request waits. The request gets its response when all events up to this
     /// revision are sent.
@@ -116,7 +116,7 @@ impl Stream {
             shared_bytes: Vec::new(),
             unsent_events: 0,
             parked: None,
-            needs_room: false,
+            needs_room: None,
             encoder,
             progress_revision: None,
             progress_watches: 0,
@@ -156,8 +156,10 @@ impl Stream {
                 }
                 continue;
             }
-            if std::mem::take(&mut self.needs_room) && self.out.is_empty() {
-                self.hub.history.room.wait().await;
+            if let Some(bytes) = self.needs_room.take()
+                && self.out.is_empty()
+            {
+                self.hub.history.room.wait_for_lists(bytes).await;
             }
             // This comes first, because it can wait for the room.
             self.catch_up().await;
@@ -198,8 +200,8 @@ impl Stream {
         let (frame, events_sent, is_done) = match self.out.front_mut() {
             None => return Ok(None),
             Some(Outgoing::Events(events)) => {
-                if hub.history.room.has_most_frames() && !events.is_short() {
-                    hub.history.room.wait_for_frame().await;
+                if hub.history.room.spare_for_frames() < FRAME_BYTES && !events.is_short() {
+                    hub.history.room.wait_for_frame(FRAME_BYTES).await;
                 }
                 let (frame, count) = self.encoder.encode_events(hub.ids(), events);
                 (frame, count, events.sent >= events.events.len())

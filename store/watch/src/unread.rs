@@ -74,13 +74,11 @@ impl UnreadEvents {
     pub(crate) async fn next_body(&mut self, hub: &Inner) -> Result<ResponseBody, Error> {
         let before = self.clone();
         let store = hub.store();
-        let limits = (
-            hub.collect_bytes_max().min(FRAME_BYTES_MAX),
-            hub.options.fragment_bytes_max,
-        );
-        let read = move || {
+        let bytes_max = hub.collect_bytes_max().min(FRAME_BYTES_MAX);
+        let fragment_bytes_max = hub.options.fragment_bytes_max;
+        let read = move |of_room: usize| {
             let mut after = before.clone();
-            let body = after.advance(&store, limits)?;
+            let body = after.advance(&store, (bytes_max.min(of_room), fragment_bytes_max))?;
             let bytes = body.bytes.len();
             Ok(((after, body), bytes))
         };
@@ -89,17 +87,24 @@ impl UnreadEvents {
         Ok(body)
     }
 
-    fn events<'a>(&'a self, kept: &'a KeptRecords) -> Result<Events<'a>, Error> {
+    fn events<'a>(
+        &'a self,
+        position: usize,
+        count: usize,
+        kept: &'a KeptRecords,
+    ) -> Result<Events<'a>, Error> {
         Ok(match &self.source {
             Source::Listed(events) => {
-                let unsent = events.iter().enumerate().skip(self.position);
+                let unsent = events.iter().enumerate().skip(position);
                 Box::new(unsent.map(|(at, event)| Ok((at, event.clone()))))
             }
-            Source::Stored(wanted) => Box::new(wanted.events(kept, self.position)?.take(self.left)),
+            Source::Stored(wanted) => Box::new(wanted.events(kept, position)?.take(count)),
         })
     }
 
     /// A response ends with the revision that takes it above `bytes_max`. A fragment is one frame.
+    ///
+    /// The first frame of a long response has no events, because the gateway keeps it while it waits for memory.
     fn advance(
         &mut self,
         store: &Store,
@@ -119,13 +124,13 @@ impl UnreadEvents {
         };
         let mut position = self.position;
         let mut last_revision = None;
-        for event in self.events(&kept)? {
+        for event in self.events(self.position, self.left, &kept)? {
             let (at, event) = event?;
             let size = body.bytes.len();
             let ends_here = match last_revision {
                 None => false,
                 Some(last) if last == event.revision => size > bytes_max && !self.fragment,
-                Some(_) => size > bytes_max || !body.is_first,
+                Some(_) => size > bytes_max || size - HEAD_BYTES_MAX == self.rest,
             };
             if ends_here {
                 break;
@@ -140,14 +145,21 @@ impl UnreadEvents {
             position = at + 1;
             last_revision = Some(event.revision);
         }
+        let bytes = body.bytes.len() - HEAD_BYTES_MAX;
+        if !body.is_first {
+            self.rest -= bytes;
+        } else if !self.fragment {
+            let later = self.measure(last_revision, position, self.left - body.events, &kept)?;
+            if later > 0 || bytes > 2 * FRAME_BYTES_MAX {
+                self.rest = bytes + later;
+                body.bytes.truncate(HEAD_BYTES_MAX);
+                body.events = 0;
+                position = self.position;
+            }
+        }
         body.bytes.shrink_to_fit();
         self.position = position;
         self.left -= body.events;
-        self.rest = match (body.is_first, body.fragment) {
-            (_, true) => 0,
-            (true, _) => self.measure(last_revision, &kept)?,
-            (false, _) => self.rest - (body.bytes.len() - HEAD_BYTES_MAX),
-        };
         body.rest = self.rest;
         if self.left > 0 {
             self.keeper.get_or_insert_with(|| Keeper::new(kept.clone()));
@@ -155,12 +167,18 @@ impl UnreadEvents {
         Ok(body)
     }
 
-    /// The length of the unsent events of this revision.
-    fn measure(&self, revision: Option<i64>, kept: &KeptRecords) -> Result<usize, Error> {
+    /// The length of the events of this revision from this position on.
+    fn measure(
+        &self,
+        revision: Option<i64>,
+        position: usize,
+        count: usize,
+        kept: &KeptRecords,
+    ) -> Result<usize, Error> {
         let mut reader = kept.prev_reader();
         let mut buffer = Vec::new();
         let mut bytes = 0;
-        for event in self.events(kept)? {
+        for event in self.events(position, count, kept)? {
             let (_, event) = event?;
             if Some(event.revision) != revision {
                 break;

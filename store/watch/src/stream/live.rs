@@ -1,7 +1,7 @@
 //! Events for live watches. A live watch gets each event as soon as it is published. The hub keeps the latest
 //! revisions in a ring, and puts the numbers of matching revisions ("matches") into the mailbox of the stream.
 
-use super::{Stream, memory::is_short};
+use super::{Stream, memory::list_bytes};
 use crate::{group::Group, stats::add, watcher::LIVE};
 
 impl Stream {
@@ -34,11 +34,11 @@ impl Stream {
         });
         if self.hub.history.room.is_full() {
             revisions.truncate(1);
-            if revisions
-                .iter()
-                .any(|revision| !is_short(&self.live_group, revision))
-            {
-                self.needs_room = true;
+            let needed = revisions
+                .first()
+                .map(|first| list_bytes(&self.live_group, first));
+            if needed > Some(self.hub.history.room.spare_for_lists()) {
+                self.needs_room = needed;
                 return true;
             }
         }

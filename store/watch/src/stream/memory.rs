@@ -18,11 +18,11 @@ pub(super) struct Unsent {
     shared: Vec<Arc<PendingBytesGuard>>,
 }
 
-/// Whether the group needs little memory for this revision.
-pub(super) fn is_short(group: &Group, revision: &Revision) -> bool {
+/// The memory that the group needs for this revision.
+pub(super) fn list_bytes(group: &Group, revision: &Revision) -> usize {
     let is_counted = revision.counted.lock().strong_count() > 0;
     let bytes = if is_counted { 0 } else { revision.bytes };
-    bytes + group.ranges() * revision.events.len() * size_of::<Collected>() <= SHORT_BYTES
+    bytes + group.ranges() * revision.events.len() * size_of::<Collected>()
 }
 
 impl Stream {

@@ -5,12 +5,12 @@ use std::{collections::btree_map::Entry, sync::Arc};
 
 use tracing::error;
 
-use super::{Stream, memory::is_short};
+use super::{Stream, memory::list_bytes};
 use crate::{
     event::Revision,
     group::Group,
     history::{Error, window_end},
-    large_revision::{self, Wanted},
+    large_revision::Wanted,
     positions::Position,
     response::{Outgoing, empty_response},
     stats::add,
@@ -45,8 +45,8 @@ impl Stream {
             // So drop them; the stream reads them again after the pause.
             Ok(_) if self.is_paused() => {}
             Ok(mut read) => match self.shorten_to_room(next, &mut read) {
-                true => self.deliver(next, read),
-                false => self.needs_room = true,
+                None => self.deliver(next, read),
+                needed => self.needs_room = needed,
             },
             // The next call sees that the compact revision has passed `next`, and cancels these
             // watches.
@@ -91,16 +91,10 @@ impl Stream {
             )
             .await?;
         position.got_window(window.to);
-        if window.too_large == Some(next) {
-            drop(window);
+        if let Some(outline) = window.too_large.clone() {
             let watches = self.wanted(next);
             let published = self.hub.published();
-            let locate = move || {
-                Ok((
-                    large_revision::locate(&store, next, &watches, published)?,
-                    0,
-                ))
-            };
+            let locate = move |_| Ok((outline.locate(&store, &watches, published)?, 0));
             return Ok(ReadRevisions {
                 revisions: Vec::new(),
                 to: next,
@@ -120,7 +114,7 @@ impl Stream {
         let revisions: Vec<_> = fitting.cloned().collect();
         let to = match revisions.last() {
             Some(last) if revisions.len() < rest.len() => last.main,
-            _ => window.too_large.map_or(window.to, |main| main - 1),
+            _ => window.to,
         };
         Ok(ReadRevisions {
             revisions,
@@ -129,19 +123,14 @@ impl Stream {
         })
     }
 
-    /// False if not even the first revision fits.
-    fn shorten_to_room(&self, next: i64, read: &mut ReadRevisions) -> bool {
-        let first = read
-            .revisions
-            .first()
-            .filter(|_| self.hub.history.room.is_full());
-        let Some((first, group)) = first.zip(self.slow_groups.get(&next)) else {
-            return true;
-        };
-        let fits = is_short(group, first);
+    /// If not even the first revision fits, returns the memory that it needs.
+    fn shorten_to_room(&self, next: i64, read: &mut ReadRevisions) -> Option<usize> {
+        let room = &self.hub.history.room;
+        let first = read.revisions.first().filter(|_| room.is_full())?;
+        let needed = list_bytes(self.slow_groups.get(&next)?, first);
         read.to = first.main;
         read.revisions.truncate(1);
-        fits
+        (needed > room.spare_for_lists()).then_some(needed)
     }
 
     /// For the group whose next revision is `next`.

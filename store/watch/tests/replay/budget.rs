@@ -102,3 +102,43 @@ async fn a_large_revision_needs_no_room_and_each_watch_gets_its_own_events() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_store_has_its_share_while_stopped_clients_of_others_fill_the_room() {
+    let options = mainstay_watch::Options {
+        room_bytes_max: 1 << 20,
+        ..options()
+    };
+    let mut other = Harness::new(options.clone());
+    let long = "v".repeat(900_000);
+    other.write(&[("k", Some(&long)), ("k", Some(&long))]);
+    let mut stopped = Client::new(&other);
+    stopped
+        .create(WatchCreateRequest {
+            prev_kv: true,
+            ..all_from(3)
+        })
+        .await;
+    assert!(stopped.next().await.created);
+    let head = stopped.stream.next().await.expect("a frame");
+    assert!(head.bytes.len() < 100 && head.rest > 1_800_000);
+    let _unsent = stopped.stream.next().await;
+    assert!(other.hub.is_full());
+
+    let mut own = Harness::new(options);
+    let value = "v".repeat(20_000);
+    own.write(&[("k", Some(value.as_str())); 100]);
+    let mut client = Client::new(&own);
+    client
+        .create(WatchCreateRequest {
+            prev_kv: true,
+            ..all_from(2)
+        })
+        .await;
+    let mut events = 0;
+    while events < 100 {
+        events += client.next().await.events.len();
+    }
+    own.write(&[("k", Some(&value))]);
+    assert_eq!(client.next().await.events.len(), 1);
+}

@@ -311,7 +311,7 @@ impl StreamState {
         self.call.count_sent(bytes.len() + rest);
         if self.encoding == Encoding::Gzip && rest == 0 {
             self.small_messages.extend_from_slice(&compress(bytes)?);
-        } else if bytes.len() >= UNCOPIED_BYTES {
+        } else if bytes.len() >= UNCOPIED_BYTES || rest > 0 {
             self.large_message = Some(Chunk::prefixed(prefix, bytes));
         } else {
             self.small_messages.reserve(PREFIX_BYTES + bytes.len());

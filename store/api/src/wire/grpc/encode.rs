@@ -36,14 +36,8 @@ pub fn compress(message: Bytes) -> Result<Bytes, Status> {
     gzip::compress(message, &mut out).map_err(|error| {
         Status::new(Code::Internal, format!("grpc: error compressing: {error}"))
     })?;
-    let length = out.len() - PREFIX_BYTES;
-    let Ok(prefix) = u32::try_from(length) else {
-        return Err(too_large(length));
-    };
-    if let Some(head) = out.first_chunk_mut::<PREFIX_BYTES>() {
-        let [a, b, c, d] = prefix.to_be_bytes();
-        *head = [1, a, b, c, d];
-    }
+    let [_, a, b, c, d] = prefix(out.len() - PREFIX_BYTES)?;
+    out.splice(..PREFIX_BYTES, [1, a, b, c, d]);
     Ok(out.into())
 }
 
