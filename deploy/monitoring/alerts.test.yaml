@@ -278,6 +278,8 @@ tests:
         values: 1x30
       - series: mainstay_archive_unrestorable_stores{job="mainstay-archive", instance="good"}
         values: 0x30
+      - series: mainstay_archive_place_changes_total{job="mainstay-archive", instance="a"}
+        values: 1x30
       - series: mainstay_archive_damaged_files{job="mainstay-archive", instance="a"}
         values: 1x30
       - series: mainstay_archive_damaged_files{job="mainstay-archive", instance="good"}
@@ -327,6 +329,12 @@ tests:
           - exp_labels: {severity: warning, job: mainstay-archive, instance: a}
             exp_annotations:
               summary: The archive of a has damaged files.
+      - alertname: MainstayArchiverProblem
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: mainstay-archive, instance: a}
+            exp_annotations:
+              summary: The archive of a has moved, has a second writer, or cannot be tidied.
       - alertname: MainstayArchiverUnverified
         eval_time: 30h
         exp_alerts:

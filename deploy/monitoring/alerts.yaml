@@ -187,6 +187,16 @@ groups:
           severity: warning
         annotations:
           summary: "The archive of {{ $labels.instance }} has damaged files."
+      - alert: MainstayArchiverProblem
+        expr: >-
+          mainstay_archive_place_changes_total{job="mainstay-archive"} > 0
+          or mainstay_archive_overlapping_timelines{job="mainstay-archive"} > 0
+          or mainstay_archive_failing_tasks{job="mainstay-archive"} > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The archive of {{ $labels.instance }} has moved, has a second writer, or cannot be tidied."
       - alert: MainstayArchiverUnverified
         expr: time() - mainstay_archive_last_verified_timestamp_seconds{job="mainstay-archive"} > 26 * 3600
         for: 3h

@@ -89,6 +89,7 @@ async fn archive(arguments: &Arguments) -> Result<()> {
         &archive,
         &client.build()?,
         &arguments.settings,
+        "mainstay-operator agent archive add",
         sigterm.recv(),
     )
     .await

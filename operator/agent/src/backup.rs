@@ -2,6 +2,7 @@
 //! back into a file, which the next container restores.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
@@ -11,12 +12,12 @@ use mainstay_transport::Resolver;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use tokio::fs::File;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
 use super::destination::ListingDenied;
-use super::{Outcome, SnapshotLocation, find, flush, read, unless_stopped, write_outcome};
+use super::{Outcome, SnapshotLocation, find, read, unless_stopped, write_outcome};
 
 /// The snapshot fails if the member neither sends data nor answers for this time.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
@@ -124,13 +125,13 @@ async fn connect(arguments: &Arguments) -> Result<Member> {
 
 /// Writes the snapshot stream into the file, and verifies its checksum.
 async fn receive(member: &Member, path: &Path) -> Result<StoredSnapshot> {
-    let answers = async || member.status().await.is_ok();
-    let mut pieces = while_member_answers(member.snapshot(), answers).await??;
-    let mut file = File::create(path).await?;
-    while let Some(piece) = while_member_answers(pieces.next(), answers).await?? {
-        file.write_all(&piece).await?;
-    }
-    flush(&mut file).await?;
+    let has_sent = AtomicBool::new(false);
+    let answers = async || has_sent.swap(false, Relaxed) || member.status().await.is_ok();
+    let snapshot = while_member_answers(member.snapshot(), answers).await??;
+    let file = std::fs::File::create(path)?;
+    let saved =
+        mainstay_connect::backup::save(snapshot, &file, |_, _| has_sent.store(true, Relaxed));
+    while_member_answers(saved, answers).await??;
     verify_snapshot(path).await
 }
 

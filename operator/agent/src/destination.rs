@@ -2,18 +2,14 @@
 
 use std::io::ErrorKind;
 use std::path::{Component, Path, PathBuf};
-use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use anyhow::{Context as _, Result, bail};
-use bytes::Bytes;
-use futures::{Stream, StreamExt};
 use mainstay_archive::{Archive, Key};
 use mainstay_operator_api::backup::Destination as DestinationSpec;
 use object_store::ObjectStoreExt;
-use object_store::prefix::PrefixStore;
 use tokio::fs::{self, File};
-use tokio::io::{AsyncWriteExt, BufReader};
+use tokio::io::BufReader;
 
 use super::{Bucket, flush, remove, unless_stopped};
 
@@ -34,7 +30,7 @@ impl Destination {
     pub fn open(json: &str, volume: &Path, credentials: &Path) -> Result<Destination> {
         let destination: DestinationSpec =
             serde_json::from_str(json).context("--destination is invalid")?;
-        if let Some(bucket) = Bucket::open(&destination, credentials)? {
+        if let Some(bucket) = crate::bucket::open(&destination, credentials)? {
             return Ok(Destination::Bucket(bucket));
         }
         let folder = destination
@@ -50,10 +46,7 @@ impl Destination {
             Destination::Folder(root) => {
                 Archive::in_directory(&path_within(root, name)?, create, key)
             }
-            Destination::Bucket(bucket) => {
-                let store = PrefixStore::new(bucket.store.clone(), bucket.key(name)?);
-                Ok(Archive::new(Arc::new(store), key))
-            }
+            Destination::Bucket(bucket) => Ok(Archive::new(bucket.within(name)?, key)),
         }
     }
 
@@ -76,7 +69,7 @@ impl Destination {
             }
             Destination::Bucket(bucket) => {
                 let key = bucket.key(name)?;
-                let sent = bucket.upload(&key, from, stop).await;
+                let sent = bucket.upload(&key, &std::fs::File::open(from)?, stop).await;
                 sent.with_context(|| format!("cannot store {key}"))
             }
         }
@@ -92,10 +85,10 @@ impl Destination {
             }
             Destination::Bucket(bucket) => {
                 let key = bucket.key(name)?;
-                let download = bucket.store.get(&key).await;
-                let download = download.with_context(|| format!("cannot read {key}"))?;
-                let written = write_pieces(download.into_stream(), to).await;
-                written.with_context(|| format!("cannot read {key}"))
+                let file = std::fs::File::create(to)?;
+                let written = bucket.download(&key, &file).await;
+                written.with_context(|| format!("cannot read {key}"))?;
+                Ok(file.sync_all()?)
             }
         }
     }
@@ -104,7 +97,7 @@ impl Destination {
     pub async fn has(&self, name: &str) -> Result<bool> {
         match self {
             Destination::Folder(folder) => Ok(fs::try_exists(path_within(folder, name)?).await?),
-            Destination::Bucket(bucket) => match bucket.store.head(&bucket.key(name)?).await {
+            Destination::Bucket(bucket) => match bucket.store().head(&bucket.key(name)?).await {
                 Err(object_store::Error::NotFound { .. }) => Ok(false),
                 other => other
                     .map(|_| true)
@@ -121,7 +114,10 @@ impl Destination {
                 other => other.with_context(|| format!("cannot list {}", folder.display())),
             },
             Destination::Bucket(bucket) => {
-                let listed = bucket.store.list_with_delimiter(Some(&bucket.prefix)).await;
+                let listed = bucket
+                    .store()
+                    .list_with_delimiter(Some(&bucket.prefix))
+                    .await;
                 // For a list, the library has the status of the response only in the text of its error.
                 let listed = listed.map_err(|error| match error.to_string() {
                     text if text.contains("403 Forbidden") => ListingDenied(text).into(),
@@ -150,7 +146,7 @@ impl Destination {
             }
             Destination::Bucket(bucket) => {
                 let key = bucket.key(name)?;
-                match bucket.store.delete(&key).await {
+                match bucket.store().delete(&key).await {
                     Err(object_store::Error::NotFound { .. }) => Ok(()),
                     other => other.with_context(|| format!("cannot delete {key}")),
                 }
@@ -175,18 +171,6 @@ fn list_folder(folder: &Path) -> std::io::Result<Vec<(String, i64)>> {
     entries
         .filter_map(|entry| entry.map(describe).transpose())
         .collect()
-}
-
-/// Writes a download into a file.
-async fn write_pieces(
-    mut pieces: impl Stream<Item = object_store::Result<Bytes>> + Unpin,
-    to: &Path,
-) -> Result<()> {
-    let mut file = File::create(to).await?;
-    while let Some(piece) = pieces.next().await {
-        file.write_all(&piece?).await?;
-    }
-    Ok(flush(&mut file).await?)
 }
 
 /// Joins the paths, and refuses a path that leads out of the volume.

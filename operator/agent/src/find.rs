@@ -76,7 +76,7 @@ mod tests {
         let (own, earlier) = (name("n", "00000000"), name("n", "11111111"));
         for destination in [
             Destination::Folder(dir.path().join("new")),
-            Destination::Bucket(Bucket::in_memory("a/b")),
+            Destination::Bucket(Bucket::in_memory("a/b").unwrap()),
         ] {
             let put = async |name: &str, content: &[u8]| {
                 std::fs::write(&from, content).unwrap();

@@ -20,10 +20,10 @@ use tokio::fs::File;
 use tokio::io::AsyncWriteExt;
 
 pub use backup::StoredSnapshot;
-pub use bucket::Bucket;
 use destination::Destination;
 pub use file_name::FileName;
 pub use find::NOT_FOUND;
+use mainstay_bucket::Bucket;
 
 #[derive(Debug, Subcommand)]
 pub enum Task {

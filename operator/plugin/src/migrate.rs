@@ -1,19 +1,16 @@
 //! `kubectl mainstay migrate`: runs the commands of `store/migrate` on the user's machine. They reach the cluster through
 //! port-forwards, and the source directly.
 
-use std::fs::File;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow};
 use clap::{Args, Subcommand};
-use mainstay_bbolt::trailer;
 use mainstay_client::Client;
+use mainstay_connect::backup::{NewFile, save};
 use mainstay_migrate::{self as migrate, OpenOptions, SourceFlags, SwitchOptions};
 use mainstay_operator_act::render::member_host;
 use mainstay_operator_api::tls::TlsSource;
 use mainstay_operator_member::{Address, Credentials, Member};
-use tempfile::NamedTempFile;
 
 use crate::forward::{self, Forwards};
 use crate::{Target, certificate};
@@ -122,25 +119,14 @@ async fn connect(kubernetes: &Target, cluster: &str, forwards: &Forwards) -> Res
 /// Creates the file first, so that a wrong path closes nothing.
 async fn back(target: &migrate::Target, file: &Path) -> Result<()> {
     let shown = file.display();
-    let is_folder = file.is_dir() || shown.to_string().ends_with('/');
-    ensure!(!is_folder, "{shown} is a directory");
-    let folder = std::path::absolute(file)?.with_file_name("");
-    let mut part =
-        NamedTempFile::new_in(&folder).with_context(|| format!("cannot write {shown}"))?;
-    migrate::back(target, async |mut snapshot| {
-        while let Some(piece) = snapshot.next().await? {
-            part.write_all(&piece)?;
-        }
-        trailer::verify(part.as_file()).context("the backup is incomplete")?;
-        Ok(part.as_file().sync_all()?)
+    let new = NewFile::create(file).with_context(|| format!("cannot write {shown}"))?;
+    migrate::back(target, async |snapshot| {
+        save(snapshot, new.file(), |_, _| {}).await.map(drop)
     })
     .await?;
-    let saved = part.persist(file).map_err(|failed| failed.error);
-    saved
-        .and_then(|_| File::open(folder)?.sync_all())
-        .with_context(|| {
-            format!("the store is closed, but {shown} is not saved; run `migrate back` again")
-        })?;
+    new.rename().with_context(|| {
+        format!("the store is closed, but {shown} is not saved; run `migrate back` again")
+    })?;
     println!("Snapshot saved at {shown}");
     Ok(())
 }

@@ -1,23 +1,25 @@
 //! The archiver. It never slows a write, because a broken bucket would then stop the cluster.
 //!
-//! Four parts run side by side. `collect.rs` asks the cluster and cuts its answers into segments, which `save.rs` stores.
+//! `start.rs` chooses a timeline. Then five parts run side by side. `collect.rs` asks the cluster and cuts its answers into segments, which `save.rs` stores.
 //! `exports.rs` gets bases from the cluster. `upkeep.rs` deletes what has expired, checks the rest, and builds new bases from it.
+//! `place.rs` proves that the files are still its own.
 
 mod collect;
 mod expiry;
 mod exports;
+mod place;
 mod progress;
 mod save;
 pub(crate) mod source;
 mod start;
 mod upkeep;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, bail};
 use backon::{BackoffBuilder, ExponentialBuilder};
 use clap::Args;
 use jiff::{Span, SpanRelativeTo};
@@ -27,11 +29,13 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::segment::{Checksum, Header};
+use crate::segment::{Checksum, Header, Sealed};
 use crate::state::State;
+use crate::timeline::Base;
 use crate::{Archive, Millis, millis};
 pub use progress::{Progress, Task};
 use source::{Cluster, Source};
+use start::{Ended, Start};
 
 /// After a request to stop, the last segments get this long to be stored.
 const STOP_LIMIT: Duration = Duration::from_secs(20);
@@ -47,7 +51,7 @@ pub struct Settings {
     /// A write waits about this long before it is sent to the archive.
     #[arg(long, default_value = "5s", value_parser = duration)]
     pub interval: Duration,
-    /// Where bases are prepared. It needs space for about five times the size of a backup.
+    /// Where bases are prepared, and where a stop keeps the writes that it cannot store. It needs space for five backups, and 256 MiB.
     #[arg(long, value_name = "DIR", default_value = "/var/tmp")]
     pub scratch_dir: PathBuf,
     /// Serves `/metrics` at this address, and the progress as JSON at `/`.
@@ -74,16 +78,11 @@ pub fn duration(text: &str) -> Result<Duration> {
 )]
 struct KeyMissing;
 
-/// Otherwise two archivers would begin timelines in turn, without an end.
-#[derive(Debug, thiserror::Error)]
-#[error("another archiver writes this archive, with another key or for another cluster")]
-pub(crate) struct Rival;
-
 /// Whether only a person can remove the cause.
 fn is_final(error: &anyhow::Error) -> bool {
     let from_cluster = error.downcast_ref();
     error.is::<KeyMissing>()
-        || error.is::<Rival>()
+        || error.is::<crate::place::MountedBucket>()
         || from_cluster.is_some_and(mainstay_client::Error::is_denied)
 }
 
@@ -96,27 +95,43 @@ struct Tip {
     state: State,
 }
 
-/// What the parts tell each other.
+enum Phase {
+    /// Looks for a timeline. The cluster has refused these, or their files are gone.
+    Choosing(Vec<Ended>),
+    /// Writes a timeline, as soon as the cluster has proved it.
+    Following(Box<Start>, Vec<Ended>),
+    /// After a request to stop, all writes can be restored.
+    Stopped,
+}
+
+/// What the parts know about the files of the timeline.
 #[derive(Default)]
 struct Shared {
-    /// The uptime of the archive at an instant.
-    uptime: Option<(Millis, Instant)>,
-    /// The next segment must have the list of stores, because an earlier one is damaged.
+    /// A segment is due now, with the list of stores, because an earlier one is damaged.
     wants_state: bool,
-    /// The timeline after which a newer one was last seen.
-    superseded: u64,
-    /// Another archiver has begun the newest timeline, and this one has not continued it yet.
-    is_guest: bool,
-    /// After a request to stop, the last answer was a cut.
-    has_read_all: bool,
-    /// The last segment of the timeline at which no store lacked a base.
+    /// The highest timeline after this one.
+    later_timeline: Option<u64>,
+    /// The last segment at which no store lacked a base.
     complete_at: Option<u64>,
-    /// The oldest segment that exists, with the nonce of its timeline.
-    first_segment: (u64, u64),
+    /// The oldest segment that exists.
+    first_segment: Option<u64>,
     /// The stores that the upkeep could not read, and when it began.
     broken: BTreeMap<u64, Instant>,
-    /// Of the segments that were stored since the upkeep began.
+    /// The newest whole base of each store.
+    bases: BTreeMap<u64, Base>,
+    /// That of the default store, until it is known to have its copy.
+    uncopied: Option<Base>,
+    /// The scratch space for the segments that were closed since the upkeep began.
     new_bytes: u64,
+}
+
+impl Shared {
+    fn rely_on(&mut self, base: Base) {
+        self.bases.insert(base.store, base);
+        if base.store == crate::state::DEFAULT_STORE {
+            self.uncopied = Some(base);
+        }
+    }
 }
 
 pub(crate) struct Archiver<'a, S> {
@@ -126,18 +141,29 @@ pub(crate) struct Archiver<'a, S> {
     progress: &'a watch::Sender<Progress>,
     clock: &'a dyn Fn() -> Millis,
     stopping: CancellationToken,
-    /// What the archive has.
+    /// What the archive has. `None` until the cluster has proved the timeline, because it may be another's.
     stored: watch::Sender<Option<Tip>>,
+    /// The closed segments after that.
+    unsaved: Mutex<VecDeque<Sealed>>,
+    /// The uptime of the timeline at an instant.
+    uptime: Mutex<(Millis, Instant)>,
     shared: Mutex<Shared>,
     /// Makes the upkeep run now.
     damage_seen: Notify,
 }
 
-/// Archives until `stop` resolves. Fails only if the cluster denies access, or if the start fails.
+/// For a shell.
+pub fn quoted(path: &Path) -> String {
+    format!("'{}'", path.to_string_lossy().replace('\'', r"'\''"))
+}
+
+/// Archives until `stop` resolves. Fails if the cluster denies access, if the start fails, or if writes are not stored at the end.
+/// `add_command` is `archive add` for this archive.
 pub async fn run(
     archive: &Archive,
     client: &Client,
     settings: &Settings,
+    add_command: &str,
     stop: impl Future,
 ) -> Result<()> {
     crate::files::temporary(&settings.scratch_dir)?;
@@ -146,9 +172,16 @@ pub async fn run(
         let served = progress::serve(address, progress.subscribe()).await;
         served.with_context(|| format!("cannot listen on {address}"))?;
     }
-    let outcome = Archiver::new(archive, &source, settings, &progress, &crate::now)
+    let mut stop = std::pin::pin!(stop);
+    tokio::select! {
+        added = crate::unsaved::add_all(archive, &settings.scratch_dir) => added?,
+        _ = &mut stop => bail!(collect::UNREAD),
+    }
+    let archiver = Archiver::new(archive, &source, settings, &progress, &crate::now);
+    let outcome = archiver
         .run(stop)
-        .await;
+        .await
+        .map_err(|error| archiver.keep_unsaved(error, add_command));
     if timeout(SETTLE_LIMIT, archive.settle()).await.is_err() {
         tracing::warn!("the parts of an unfinished upload may stay in the bucket");
     }
@@ -175,6 +208,8 @@ impl<'a, S: Source> Archiver<'a, S> {
             clock,
             stopping: CancellationToken::new(),
             stored: watch::Sender::new(None),
+            unsaved: Mutex::default(),
+            uptime: Mutex::new((0, Instant::now())),
             shared: Mutex::default(),
             damage_seen: Notify::new(),
         }
@@ -188,32 +223,74 @@ impl<'a, S: Source> Archiver<'a, S> {
         };
         tokio::select! {
             biased;
-            () = limit => bail!("stopped before the last writes were stored; the next start reads them again"),
+            () = limit => bail!("stopped before the last writes were stored"),
             outcome = self.follow_timelines() => outcome,
-            never = self.keep_bases() => never,
-            never = self.keep_up() => never,
         }
     }
 
     async fn follow_timelines(&self) -> Result<()> {
-        let mut end = None;
+        let mut phase = Phase::Choosing(Vec::new());
         loop {
-            let start = self.retry(Task::Start, async || self.start(end.as_ref()).await);
-            let Some(start) = self.stopping.run_until_cancelled(start).await else {
-                return self.finish().await;
+            phase = match phase {
+                Phase::Choosing(ended) => {
+                    let start = self.retry(Task::Start, async || self.start(&ended).await);
+                    let start = self
+                        .stopping
+                        .run_until_cancelled(start)
+                        .await
+                        .context(collect::UNREAD)??;
+                    Phase::Following(start.into(), ended)
+                }
+                Phase::Following(start, ended) => {
+                    self.stored.send_replace(None);
+                    *self.uptime.lock() = (start.tip.header.uptime, Instant::now());
+                    *self.shared.lock() = Shared {
+                        later_timeline: start.later_timeline,
+                        ..Shared::default()
+                    };
+                    tokio::select! {
+                        biased;
+                        next = self.follow(*start, ended) => next?,
+                        never = self.keep_bases() => never,
+                        never = self.keep_up() => never,
+                        never = self.watch_place() => never,
+                    }
+                }
+                Phase::Stopped => return Ok(()),
             };
-            end = self.follow(start?).await?;
         }
     }
 
-    /// After a request to stop: succeeds as soon as the last writes can be restored.
-    async fn finish(&self) -> Result<()> {
-        ensure!(self.shared.lock().has_read_all, collect::UNREAD);
-        let last = self.stored.borrow().as_ref().map(|tip| tip.header.number);
-        while self.shared.lock().complete_at != last {
-            sleep(Duration::from_millis(50)).await;
+    /// Adds to the error where the segments from the memory are.
+    fn keep_unsaved(&self, error: anyhow::Error, add_command: &str) -> anyhow::Error {
+        let unsaved = self.unsaved.lock();
+        // Without its first segment, a timeline has no bases either.
+        if unsaved.front().is_none_or(|first| first.header.number == 1) {
+            return error;
         }
-        Ok(())
+        match crate::unsaved::save(&*unsaved, &self.settings.scratch_dir) {
+            Ok(folder) => anyhow::anyhow!(
+                "{error:#}. They are saved. When the archive can be written, start the archiver again, or run: {add_command} {}",
+                quoted(&folder)
+            ),
+            Err(failure) => anyhow::anyhow!(
+                "{error:#}. Only the cluster has them, because they cannot be saved in --scratch-dir: {failure:#}"
+            ),
+        }
+    }
+
+    /// Waits until the timeline is proved, and has a segment.
+    async fn stored_header(&self) -> Header {
+        let mut stored = self.stored.subscribe();
+        loop {
+            if let Ok(Some(tip)) = stored.wait_for(Option::is_some).await.as_deref() {
+                return tip.header.clone();
+            }
+        }
+    }
+
+    fn is_failing(&self, task: Task) -> bool {
+        self.progress.borrow().errors.contains_key(&task)
     }
 
     /// How often each store gets a new base.
@@ -222,15 +299,13 @@ impl<'a, S: Source> Archiver<'a, S> {
     }
 
     fn uptime(&self) -> Millis {
-        let known = self.shared.lock().uptime;
-        known.map_or(0, |(uptime, at)| {
-            uptime.saturating_add(millis(at.elapsed()))
-        })
+        let (uptime, at) = *self.uptime.lock();
+        uptime.saturating_add(millis(at.elapsed()))
     }
 
     fn raise_uptime(&self, uptime: Millis) {
         let raised = self.uptime().max(uptime);
-        self.shared.lock().uptime = Some((raised, Instant::now()));
+        *self.uptime.lock() = (raised, Instant::now());
     }
 
     /// Repeats the work until it succeeds, or its error [`is_final`].

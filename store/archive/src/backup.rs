@@ -131,6 +131,8 @@ pub struct Placement {
     pub other: Option<(String, Bytes)>,
     /// For the default store, the highest id that a store has had.
     pub id: Option<u64>,
+    /// The encoded settings of a store that is alone in the backup.
+    pub settings: Option<Bytes>,
     /// A higher revision at which the store ends.
     pub raised: Option<i64>,
 }
@@ -223,7 +225,7 @@ impl Replay {
                 schema::ALARM => Table::new(),
                 schema::AUTH | schema::AUTH_ROLES | schema::AUTH_USERS => self.auth(name)?,
                 schema::LEASE => leases.clone(),
-                schema::META => self.meta(last, placement.id)?,
+                schema::META => self.meta(last, placement)?,
                 schema::SETTINGS => {
                     Table::from_iter(other.map(|(_, row)| (name.to_vec(), row.to_vec())))
                 }
@@ -294,7 +296,7 @@ impl Replay {
         Ok((rows, unknown))
     }
 
-    fn meta(&self, compacted: i64, id: Option<u64>) -> Result<Table> {
+    fn meta(&self, compacted: i64, placement: &Placement) -> Result<Table> {
         let mut rows = self.table(schema::META)?;
         for name in [schema::SCHEDULED_COMPACTION, schema::FINISHED_COMPACTION] {
             rows.insert(name.to_vec(), Position::encode_main(compacted));
@@ -303,7 +305,18 @@ impl Replay {
             rows.insert(schema::STORAGE_VERSION.to_vec(), schema::VERSION.into());
         }
         rows.remove(schema::STORE_ID);
-        rows.extend(id.map(|id| (schema::STORE_ID.to_vec(), id.to_be_bytes().to_vec())));
+        rows.remove(schema::STORE_SETTINGS);
+        rows.extend(
+            placement
+                .settings
+                .iter()
+                .map(|row| (schema::STORE_SETTINGS.to_vec(), row.to_vec())),
+        );
+        rows.extend(
+            placement
+                .id
+                .map(|id| (schema::STORE_ID.to_vec(), id.to_be_bytes().to_vec())),
+        );
         Ok(rows)
     }
 }

@@ -1,6 +1,7 @@
 //! `status` and `verify`: what can be restored from an archive, and what is wrong with it.
 
 mod files;
+mod times;
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -10,13 +11,13 @@ use anyhow::{Result, bail, ensure};
 use jiff::SignedDuration;
 
 use crate::locate::Located;
-use crate::place::SplitDamage;
 use crate::reader::Reader;
 use crate::restore::lack;
+use crate::segment::{Header, overlaps};
 use crate::state::{DEFAULT_STORE, StoreState, UNKNOWN_USERS};
 use crate::target::NO_TIMELINE;
-use crate::timeline::{Base, Timeline};
-use crate::{Archive, Millis, timestamp, v1};
+use crate::timeline::{Base, Timeline, headers, newest};
+use crate::{Archive, Millis, timestamp};
 
 /// Two clocks may differ by this much.
 const CLOCK_TOLERANCE: Millis = 60_000;
@@ -36,22 +37,47 @@ impl Check<'_> {
     pub async fn run(&self, archive: &Archive, out: &mut impl Write) -> Result<()> {
         let timelines = archive.timelines().await?;
         let mut problems = Vec::new();
-        let mut last_time =
-            v1::check(self, archive, timelines.is_empty(), out, &mut problems).await?;
-        let header = timelines.last().and_then(|newest| newest.header.as_ref());
-        let cutoff = header.map_or(0, |header| header.uptime.saturating_sub(header.retention));
-        for (index, timeline) in timelines.iter().enumerate() {
-            let is_newest = index + 1 == timelines.len();
+        let mut last_time = archive
+            .format_1()
+            .check(self, timelines.is_empty(), out, &mut problems)
+            .await?;
+        let newest = newest(&timelines);
+        let cutoff = newest
+            .and_then(|newest| newest.header.as_ref())
+            .map(Header::cutoff);
+        for [first, second] in overlaps(&headers(&timelines)) {
+            problems.push(format!(
+                "timelines {} and {} have grown side by side, so a restore needs `--timeline`. If one is a rehearsal, remove it with `archive delete`",
+                first.timeline, second.timeline
+            ));
+        }
+        for timeline in &timelines {
+            let is_newest = newest.is_some_and(|newest| newest.number == timeline.number);
             if let (true, Err(error)) = (
                 is_newest && (archive.key.is_some() || self.scratch.is_some()),
                 timeline.check_key(),
             ) {
                 problems.push(error.to_string());
             }
+            let mut own = Vec::new();
             let time = self
-                .check_timeline(timeline, cutoff, out, &mut problems)
+                .check_timeline(timeline, cutoff.unwrap_or_default(), out, &mut own)
                 .await?;
-            last_time = time.or(last_time.filter(|_| self.store.is_some()));
+            // Nothing can repair it any more, and it must not hide new damage.
+            if !is_newest
+                && timeline
+                    .header
+                    .as_ref()
+                    .is_some_and(|header| Some(header.uptime) < cutoff)
+            {
+                own.drain(..)
+                    .try_for_each(|problem| writeln!(out, "  damage     {problem}"))?;
+            }
+            problems.append(&mut own);
+            if newest.is_some_and(|newest| timeline.number <= newest.number) || last_time.is_none()
+            {
+                last_time = time.or(last_time.filter(|_| self.store.is_some()));
+            }
         }
         match (last_time, self.store) {
             (Some(time), _) => problems.extend(self.check_age(time)),
@@ -130,44 +156,26 @@ impl Check<'_> {
                 let lacking = self
                     .check_stores(timeline, newest, only, &mut read, problems)
                     .await?;
-                let mut first = None;
-                if lacking.is_empty() {
-                    first = self.first_time(timeline, cutoff, only).await?;
+                print_revisions(newest, timeline, only, &lacking, out)?;
+                if self.scratch.is_none()
+                    && lacking.is_empty()
+                    && let Some(first) = timeline.first_restorable(cutoff, only).await?
+                {
+                    times::print_range(first.last_time.min(newest.time), newest.time, out)?;
                 }
-                print_ranges(newest, timeline, (only, first), &lacking, out)?;
                 store_lines = describe_stores(timeline, newest, only, &lacking);
             }
             (None, Some(header)) if !has_key => {
-                let first = timeline
-                    .bases_of(DEFAULT_STORE)
-                    .iter()
-                    .min_by_key(|base| base.revision);
-                match first {
-                    Some(first) => {
-                        writeln!(
-                            out,
-                            "  revisions  {} to {}",
-                            first.revision, header.revision
-                        )?;
-                        let since = timeline
-                            .header_of(first.segment)
-                            .await
-                            .map_or(header.first_time, |it| it.last_time);
-                        writeln!(
-                            out,
-                            "  times      {} to {}",
-                            timestamp(since),
-                            timestamp(header.last_time)
-                        )?;
-                    }
-                    None => problems.push(format!("timeline {number} has no base")),
-                }
-                writeln!(
-                    out,
-                    "  stores     unknown, and their bases not checked, without the timeline's own key"
-                )?;
+                print_without_key(timeline, header, out, problems).await?
             }
             (None, _) => writeln!(out, "  revisions  none, because it is damaged")?,
+        }
+        files::check_names(timeline, problems);
+        if let Some(scratch) = self.scratch {
+            let bases = files::whole_bases(timeline, only, &read, scratch, problems).await?;
+            let mut times = times::Times::new(timeline, bases, only, cutoff);
+            files::read_segments(timeline, &mut times, problems).await?;
+            times.print(out)?;
         }
         let (bases, segments) = (timeline.bases.len(), timeline.segments.len());
         writeln!(
@@ -175,10 +183,6 @@ impl Check<'_> {
             "  files      {bases} bases and {segments} segments, {} bytes",
             timeline.bytes()
         )?;
-        files::check_names(timeline, problems);
-        if let Some(scratch) = self.scratch {
-            files::read_all(timeline, only, &read, scratch, out, problems).await?;
-        }
         store_lines
             .iter()
             .try_for_each(|line| writeln!(out, "{line}"))?;
@@ -192,58 +196,15 @@ impl Check<'_> {
         Ok(newest.map(|newest| newest.time).or(of_header))
     }
 
-    /// The names do not show whether the oldest files are gone. So `verify` reads that state, and goes on to later bases.
-    async fn first_time(
-        &self,
-        timeline: &Timeline,
-        cutoff: Millis,
-        only: Option<u64>,
-    ) -> Result<Option<Millis>> {
-        let Some(header) = timeline.first_restorable(cutoff, only).await? else {
-            return Ok(None);
-        };
-        let (mut segment, mut time, last) =
-            (header.number, header.last_time, timeline.last_segment());
-        while self.scratch.is_some() && segment < last {
-            let Ok(located) = timeline.at_end_of(segment).await.split_damage()? else {
-                segment += 1;
-                continue;
-            };
-            let lacking = self
-                .check_stores(
-                    timeline,
-                    &located,
-                    only,
-                    &mut BTreeSet::new(),
-                    &mut Vec::new(),
-                )
+    /// What keeps the last state of the timeline from being restored.
+    pub async fn problems_of_newest(&self, timeline: &Timeline) -> Result<Vec<String>> {
+        let (newest, damage) = timeline.newest_readable().await?;
+        let mut problems = Vec::from_iter(damage.map(|damage| damage.to_string()));
+        if let Some(newest) = newest {
+            self.check_stores(timeline, &newest, None, &mut BTreeSet::new(), &mut problems)
                 .await?;
-            let next_base = |id: &u64| {
-                timeline
-                    .bases_of(*id)
-                    .iter()
-                    .map(|base| base.segment)
-                    .filter(|at| *at > segment)
-                    .min()
-            };
-            let is_behind = |id: &&u64| {
-                located
-                    .state
-                    .stores
-                    .get(id)
-                    .is_some_and(|store| store.is_behind)
-            };
-            match lacking
-                .iter()
-                .filter(|id| !is_behind(id))
-                .map(|id| next_base(id).unwrap_or(last))
-                .max()
-            {
-                Some(later) => (segment, time) = (later, Millis::MAX),
-                None => return Ok(Some(located.time)),
-            }
         }
-        Ok(Some(time))
+        Ok(problems)
     }
 
     /// Returns the stores whose newest state cannot be restored. `read` gets the bases that were found whole.
@@ -285,6 +246,37 @@ impl Check<'_> {
     }
 }
 
+async fn print_without_key(
+    timeline: &Timeline,
+    header: &Header,
+    out: &mut impl Write,
+    problems: &mut Vec<String>,
+) -> Result<()> {
+    match timeline
+        .bases_of(DEFAULT_STORE)
+        .iter()
+        .min_by_key(|base| base.revision)
+    {
+        Some(first) => {
+            writeln!(
+                out,
+                "  revisions  {} to {}",
+                first.revision, header.revision
+            )?;
+            let since = timeline
+                .header_of(first.segment)
+                .await
+                .map_or(header.first_time, |it| it.last_time);
+            times::print_range(since, header.last_time, out)?;
+        }
+        None => problems.push(format!("timeline {} has no base", timeline.number)),
+    }
+    Ok(writeln!(
+        out,
+        "  stores     unknown, and their bases not checked, without the timeline's own key"
+    )?)
+}
+
 fn stores<'a>(
     timeline: &'a Timeline,
     newest: &'a Located,
@@ -306,10 +298,10 @@ fn has_base(timeline: &Timeline, store: &StoreState) -> bool {
     (has_start && store.gap_until == 0) || bases.any(|base| base.revision >= store.gap_until)
 }
 
-fn print_ranges(
+fn print_revisions(
     newest: &Located,
     timeline: &Timeline,
-    (only, first_time): (Option<u64>, Option<Millis>),
+    only: Option<u64>,
     lacking: &BTreeSet<u64>,
     out: &mut impl Write,
 ) -> Result<()> {
@@ -324,12 +316,10 @@ fn print_ranges(
             newest.state.cursor(id).revision
         )?,
     }
-    if let Some(first) = first_time {
+    if only.is_none() && newest.state.last_store_id > 0 {
         writeln!(
             out,
-            "  times      {} to {}",
-            timestamp(first.min(newest.time)),
-            timestamp(newest.time)
+            "             of the default store alone; for all stores, give a time"
         )?;
     }
     if newest.state.cursor(id).users_version == UNKNOWN_USERS {
@@ -367,6 +357,18 @@ fn describe_stores(
         ),
     };
     let mut lines = Vec::from_iter(others.map(describe));
+    let is_kept = |store: &&crate::state::DeletedStore| {
+        only.is_none()
+            && !timeline.erased.contains(&store.id)
+            && timeline.segments.first() < Some(&store.segment)
+    };
+    let deleted = newest.state.deleted.iter().filter(is_kept);
+    lines.extend(deleted.map(|store| {
+        format!(
+            "deleted store {}: kept until the retention ends",
+            store.name.escape_debug()
+        )
+    }));
     lines.sort();
     lines
 }

@@ -1,4 +1,4 @@
-//! The commands that work on an archive. The server has them for directories, the operator for buckets.
+//! The commands that work on an archive. The server and the operator's agent both have them.
 
 use std::ffi::OsString;
 use std::io::{IsTerminal, Seek, Write};
@@ -83,6 +83,16 @@ pub enum Query<L: Args> {
         /// Deletes only the bases of the stores that had this name.
         #[arg(long, value_name = "NAME")]
         store: Option<String>,
+        /// Deletes it even if it may still grow, or if no later timeline can be restored.
+        #[arg(long)]
+        force: bool,
+    },
+    /// Adds the writes that an archiver could not store before it stopped.
+    Add {
+        /// The folder that the archiver has named. It is removed afterwards.
+        folder: PathBuf,
+        #[command(flatten)]
+        location: L,
     },
 }
 
@@ -185,7 +195,12 @@ impl<L: Args> Query<L> {
                     history::history(&archive, &target, is_chosen, &scratch, notes).await?;
                 print_changes(&changes, &mut out)?;
             }
+            Query::Add { folder, location } => {
+                let count = crate::unsaved::add(&open(location).await?, &folder).await?;
+                writeln!(out, "added {count} segments")?;
+            }
             Query::Delete {
+                force,
                 location,
                 timeline,
                 store,
@@ -195,7 +210,16 @@ impl<L: Args> Query<L> {
                 writeln!(
                     out,
                     "deleted {} files",
-                    delete::delete(&archive, &timeline, store).await?
+                    delete::delete(
+                        &archive,
+                        &timeline,
+                        store,
+                        (!force).then_some(&delete::Guard {
+                            scratch: &scratch,
+                            now: now()
+                        })
+                    )
+                    .await?
                 )?;
             }
         }
@@ -214,6 +238,7 @@ fn print_restored(restored: &Restored, file: &Path, out: &mut impl Write) -> Res
         ..
     } = restored;
     let file = file.display();
+    let time = crate::restore::show_time(*time);
     writeln!(
         out,
         "wrote {keys} keys of revision {revision} at {time} of timeline {timeline} to {file}"

@@ -9,9 +9,8 @@ use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use mainstay_bbolt::trailer;
-use object_store::ObjectStore;
 
-use crate::place::{Bucket, Damaged, Directory, Listing, Pieces, Place};
+use crate::place::{Bucket, Damaged, Directory, Listing, Pieces, Place, SplitDamage};
 use crate::{Key, blocking};
 
 /// Format 1 had an archive for each store in this folder.
@@ -36,7 +35,7 @@ pub fn split_store_folder(path: &Path) -> Option<(&Path, &str)> {
 }
 
 impl Archive {
-    pub fn new(bucket: Arc<dyn ObjectStore>, key: Option<Key>) -> Archive {
+    pub fn new(bucket: mainstay_bucket::Bucket, key: Option<Key>) -> Archive {
         Archive::in_place(Arc::new(Bucket::new(bucket)), key)
     }
 
@@ -96,10 +95,26 @@ impl Archive {
     }
 
     pub(crate) async fn exists(&self, name: &str) -> Result<bool> {
-        let found = self.place.read(&self.path(name)).await;
-        Ok(found
-            .with_context(|| format!("cannot read {name}"))?
-            .is_some())
+        let found = self.place.read_end(&self.path(name)).await.split_damage();
+        Ok(found.with_context(|| format!("cannot read {name}"))? != Ok(None))
+    }
+
+    /// False also if the file cannot be read.
+    pub(crate) async fn ends_with(&self, name: &str, end: &[u8]) -> Result<bool> {
+        let found = self.place.read_end(&self.path(name)).await.split_damage();
+        let found = found.with_context(|| format!("cannot read {name}"))?;
+        Ok(found.is_ok_and(|found| found.as_deref() == Some(end)))
+    }
+
+    /// Fails unless a file can be written and read back.
+    pub(crate) async fn probe(&self) -> Result<()> {
+        const NAME: &str = "probe";
+        self.create(NAME, NAME.into()).await?;
+        self.read(NAME, 1 << 10).await?;
+        if let Err(error) = self.delete(NAME.to_owned()).await {
+            tracing::warn!("{error:#}");
+        }
+        Ok(())
     }
 
     async fn pieces(&self, name: &str) -> Result<Pieces> {
@@ -140,14 +155,14 @@ impl Archive {
         deleted.with_context(|| format!("cannot delete {name}"))
     }
 
+    /// Tries each file, also after a failure.
     pub(crate) async fn delete_all(&self, names: Vec<String>) -> Result<usize> {
         let count = names.len();
         let deletions = stream::iter(names).map(|name| self.delete(name));
         deletions
             .buffered(PARALLEL_FILES)
-            .try_collect()
+            .fold(Ok(count), async |all, one| one.and(all))
             .await
-            .map(|()| count)
     }
 
     pub(crate) async fn remove_leftovers(&self, folder: &str) -> Result<()> {

@@ -5,12 +5,13 @@ use std::path::Path;
 use anyhow::{Result, bail};
 use bytes::Bytes;
 use jiff::Timestamp;
-use mainstay_client::KeyValue;
+use mainstay_client::{Event, EventType, KeyValue};
 
 use crate::backup::Replay;
-use crate::reader::Reader;
+use crate::reader::{Filter, Reader};
 use crate::restore::lack;
-use crate::{Archive, Target, blocking, timestamp, v1};
+use crate::target::Part;
+use crate::{Archive, Target, blocking, timestamp};
 
 /// One write of a key.
 pub struct Change {
@@ -32,7 +33,14 @@ pub async fn get(
 ) -> Result<KeyValue> {
     let target = target.within(archive);
     let replay = match (
-        at_target(archive, &target, scratch, notes).await,
+        at_target(
+            archive,
+            &target,
+            &mut newest_of(key.clone(), target.revision),
+            scratch,
+            notes,
+        )
+        .await,
         target.revision,
     ) {
         (Ok(replay), _) => replay,
@@ -45,6 +53,7 @@ pub async fn get(
                     revision: None,
                     ..target
                 },
+                &mut newest_of(key.clone(), Some(revision)),
                 scratch,
                 notes,
             )
@@ -71,6 +80,20 @@ pub async fn get(
     }
 }
 
+/// A [`Filter`] that accepts the last write of the key up to `revision`, and few others.
+fn newest_of(key: Vec<u8>, revision: Option<i64>) -> impl FnMut(&Event, crate::Millis) -> bool {
+    let mut wanted = 0..=revision.unwrap_or(i64::MAX);
+    move |event, _| {
+        let found = event
+            .kv
+            .as_ref()
+            .filter(|kv| kv.key == key && wanted.contains(&kv.mod_revision));
+        found
+            .inspect(|kv| wanted = kv.mod_revision..=*wanted.end())
+            .is_some()
+    }
+}
+
 /// The last write of the key up to `revision`, with its own revision. A delete has no value.
 async fn last_write(
     replay: Replay,
@@ -93,13 +116,14 @@ async fn last_write(
 async fn at_target(
     archive: &Archive,
     target: &Target,
+    filter: Filter<'_>,
     scratch: &Path,
     notes: &mut Vec<String>,
 ) -> Result<Replay> {
     let chosen = target.choose(archive).await?;
     notes.extend(chosen.notes);
-    let Some(timeline) = chosen.timeline else {
-        return v1::at_target(archive, target, scratch).await;
+    let Part::Timeline(timeline) = chosen.part else {
+        return archive.format_1().at_target(target, scratch).await;
     };
     let found = target.find(&timeline, None).await?;
     let mut reader = Reader::new(
@@ -108,6 +132,7 @@ async fn at_target(
         Some(found.store.cursor.id),
         scratch,
     )?;
+    reader.filter = Some(filter);
     let is_behind = found.store.is_behind && target.revision.is_none();
     match reader
         .read(&found.store, found.revision)
@@ -126,13 +151,14 @@ async fn at_target(
 async fn all_writes(
     archive: &Archive,
     target: &Target,
+    filter: Filter<'_>,
     scratch: &Path,
     notes: &mut Vec<String>,
 ) -> Result<Replay> {
     let chosen = target.choose(archive).await?;
     notes.extend(chosen.notes);
-    let Some(timeline) = chosen.timeline else {
-        return v1::all_writes(archive, target, scratch).await;
+    let Part::Timeline(timeline) = chosen.part else {
+        return archive.format_1().all_writes(target, scratch).await;
     };
     let found = target.find(&timeline, Some(notes)).await?;
     let mut reader = Reader::new(
@@ -141,6 +167,7 @@ async fn all_writes(
         Some(found.store.cursor.id),
         scratch,
     )?;
+    reader.filter = Some(filter);
     let (replay, is_whole) = reader.read_all(&found.store).await?;
     if !is_whole {
         notes.push(
@@ -154,11 +181,25 @@ async fn all_writes(
 pub async fn history(
     archive: &Archive,
     target: &Target,
-    is_chosen: impl Fn(&[u8]) -> bool + Send + 'static,
+    is_chosen: impl Fn(&[u8]) -> bool + Send + Sync + 'static,
     scratch: &Path,
     notes: &mut Vec<String>,
 ) -> Result<Vec<Change>> {
-    let replay = all_writes(archive, &target.within(archive), scratch, notes).await?;
+    let mut of_segments = Vec::new();
+    let mut note = |event: &Event, time| {
+        let chosen = event
+            .kv
+            .iter()
+            .filter(|kv| !kv.key.is_empty() && is_chosen(&kv.key));
+        of_segments.extend(chosen.map(|kv| Change {
+            revision: kv.mod_revision,
+            time: Some(timestamp(time)),
+            key: Bytes::copy_from_slice(&kv.key),
+            bytes: (event.r#type() == EventType::Put).then_some(kv.value.len()),
+        }));
+        false
+    };
+    let replay = all_writes(archive, &target.within(archive), &mut note, scratch, notes).await?;
     blocking(move || {
         let mut found = Vec::new();
         let extras = replay.writes(|position, kv| {
@@ -179,6 +220,10 @@ pub async fn history(
                 .partition_point(|(revision, _)| *revision < change.revision);
             change.time = extras.times.get(later).map(|(_, time)| timestamp(*time));
         }
+        of_segments
+            .retain(|change| of_base < change.revision && change.revision <= replay.revision);
+        of_segments.sort_by_key(|change| (change.revision, change.time));
+        found.append(&mut of_segments);
         Ok(found)
     })
     .await

@@ -26,6 +26,7 @@ mod segment;
 mod state;
 mod target;
 mod timeline;
+mod unsaved;
 mod v1;
 
 pub use encryption::Key;

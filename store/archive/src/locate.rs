@@ -96,6 +96,15 @@ impl Timeline {
         self.at(segment, usize::MAX).await
     }
 
+    /// `None` at the start of the timeline.
+    pub async fn step_before(&self, located: &Located) -> Result<Option<Located>> {
+        match located.steps {
+            2.. => self.at(located.segment, located.steps - 1).await.map(Some),
+            _ if self.segments.first() >= Some(&located.segment) => Ok(None),
+            _ => self.at_end_of(located.segment - 1).await.map(Some),
+        }
+    }
+
     /// The last cut, or the last step if a store has been behind for longer.
     pub async fn newest(&self) -> Result<Located> {
         self.last_in(self.last_segment()).await
@@ -114,6 +123,9 @@ impl Timeline {
     pub async fn newest_readable(&self) -> Result<(Option<Located>, Option<Damaged>)> {
         let damage = match self.newest().await.split_damage()? {
             Ok(newest) => return Ok((Some(newest), None)),
+            Err(damage) if self.header.is_none() => {
+                return Ok((None, self.refusal.clone().or(Some(damage))));
+            }
             Err(damage) => damage,
         };
         let mut blocked_by = damage.name.clone();
@@ -217,6 +229,18 @@ impl Timeline {
             .map(|step| step.time)
             .filter(|other| *other > time)
             .min();
+        match (earlier, later) {
+            (Some(end), None) if before == Some(self.last_segment()) => bail!(
+                "the state at {shown} is not stored yet: the archive ends at {}. While the cluster is idle, the end moves once a minute. \
+                 For the newest state, give no time",
+                timestamp(end)
+            ),
+            (None, Some(start)) if after == self.segments.first().copied() => bail!(
+                "{shown} is not in the archive, which begins at {}",
+                timestamp(start)
+            ),
+            _ => {}
+        }
         let nearest = Vec::from_iter(
             earlier
                 .into_iter()

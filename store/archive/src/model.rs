@@ -7,6 +7,7 @@ mod bucket;
 mod checks;
 mod cluster;
 mod image;
+mod neighbours;
 mod source;
 
 use std::cell::RefCell;
@@ -22,7 +23,7 @@ use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use crate::archiver::{Archiver, Progress, Rival, Settings};
+use crate::archiver::{Archiver, Progress, Settings};
 use crate::planted::{Fault, PLANTED};
 use crate::{Archive, Key};
 use bucket::{Bucket, Health};
@@ -52,17 +53,24 @@ struct Run {
 
 impl Run {
     fn start_archiver(&mut self) {
-        let (world, archive) = (
-            self.world.clone(),
-            Archive::in_place(self.bucket.clone(), self.key.clone()),
-        );
+        let archiver = self.archiver_of(self.world.clone(), self.bucket.clone(), RETENTION);
+        self.archivers.push(archiver);
+    }
+
+    fn archiver_of(
+        &mut self,
+        world: Rc<RefCell<World>>,
+        bucket: Arc<Bucket>,
+        retention: Duration,
+    ) -> Running {
+        let archive = Archive::in_place(bucket, self.key.clone());
         let (source, stop) = (
             ModelSource::new(world.clone(), self.random.random()),
             CancellationToken::new(),
         );
         let ((sender, progress), stopped) = (watch::channel(Progress::default()), stop.clone());
         let settings = Settings {
-            retention: RETENTION,
+            retention,
             interval: Duration::from_secs(5),
             scratch_dir: checks::scratch(),
             listen: None,
@@ -73,11 +81,11 @@ impl Run {
                 .run(stopped.cancelled())
                 .await
         });
-        self.archivers.push(Running {
+        Running {
             task,
             stop,
             progress,
-        });
+        }
     }
 
     fn kill_archivers(&mut self) {
@@ -124,9 +132,8 @@ impl Run {
             .extract_if(.., |archiver| archiver.task.is_finished())
         {
             let outcome = ended.task.await?;
-            let has_yielded = outcome.as_ref().is_err_and(|error| error.is::<Rival>());
             anyhow::ensure!(
-                ended.stop.is_cancelled() || has_yielded,
+                ended.stop.is_cancelled(),
                 "an archiver has ended: {outcome:?}"
             );
         }
@@ -143,6 +150,19 @@ impl Run {
         Ok(())
     }
 
+    /// Without the cluster, nothing can repair a deletion that has trusted a new base.
+    async fn spoil_new_bases(&mut self) -> Result<()> {
+        self.world.borrow_mut().change(&mut self.random);
+        sleep(Duration::from_secs(15)).await;
+        self.world.borrow_mut().health = Health::Down;
+        let target = checks::newest_of(&self.archivers[0].progress.borrow().timeline);
+        let before = checks::restore(&self.bucket.copy(&self.key), &target, false).await;
+        self.bucket.spoil_uploads();
+        sleep(RETENTION * 3).await;
+        let after = checks::restore(&self.bucket.copy(&self.key), &target, false).await;
+        before.map_or(Ok(()), |_| after.map(drop))
+    }
+
     /// Ends the faults, and lets the upkeep run.
     async fn heal(&mut self) -> Result<()> {
         self.bucket.set_health(Health::Good);
@@ -151,13 +171,7 @@ impl Run {
             self.kill_archivers();
             self.start_archiver();
         }
-        sleep(RETENTION).await;
-        // It may have yielded to the timeline of a killed one.
-        if self.archivers[0].task.is_finished() {
-            self.kill_archivers();
-            self.start_archiver();
-        }
-        sleep(RETENTION * 4).await;
+        sleep(RETENTION * 5).await;
         self.checks.keep_promises(&self.bucket, &self.world).await?;
         self.checks.verify(&self.bucket, &self.key).await?;
         let progress = self.archivers[0].progress.borrow().clone();
@@ -184,6 +198,11 @@ async fn run(seed: u64) -> Result<usize> {
         run.step().await.with_context(|| format!("step {step}"))?;
     }
     run.heal().await.context("after the faults")?;
+    match run.random.random() {
+        true => run.rehearse().await.context("in a rehearsal")?,
+        false => run.swap_place().await.context("in another place")?,
+    }
+    run.spoil_new_bases().await.context("with spoiled bases")?;
     Ok(run.checks.exact_restores)
 }
 
@@ -230,11 +249,13 @@ fn a_fault_against_each_rule_is_found() {
     // The search begins at a seed that has found the fault.
     for (fault, first) in [
         (Fault::TimelineGrowsWithoutProof, 6),
-        (Fault::OlderStoreCountsAsExact, 16),
+        (Fault::OlderStoreCountsAsExact, 19),
         (Fault::DeletedStoreStays, 2),
-        (Fault::SegmentIsOverwritten, 25),
-        (Fault::BaseIsNotReadBack, 18),
+        (Fault::SegmentIsOverwritten, 66),
+        (Fault::BaseIsNotReadBack, 1),
         (Fault::UnknownUsersAreUnchanged, 11),
+        (Fault::PlaceIsNotProved, 1),
+        (Fault::OverlapIsNotMarked, 1),
     ] {
         PLANTED.set(Some(fault));
         let found = (first..300).find_map(|seed| Some((seed, run_seed(seed).err()?)));

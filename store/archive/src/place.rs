@@ -11,7 +11,10 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 
 pub use bucket::Bucket;
-pub use directory::Directory;
+pub use directory::{Directory, MountedBucket};
+
+/// The length of a checksum.
+pub const END_BYTES: u64 = 32;
 
 /// The content of one folder, without its path.
 #[derive(Debug, Default)]
@@ -32,6 +35,9 @@ pub trait Place: Send + Sync {
     /// `None` if the file does not exist.
     async fn read(&self, name: &str) -> Result<Option<Pieces>>;
 
+    /// The last [`END_BYTES`] of the file, or fewer. `None` if it does not exist.
+    async fn read_end(&self, name: &str) -> Result<Option<Bytes>>;
+
     /// Returns false, and changes nothing, if the name is taken.
     async fn create(&self, name: &str, content: Bytes) -> Result<bool>;
 
@@ -50,30 +56,48 @@ pub trait Place: Send + Sync {
     async fn settle(&self) {}
 }
 
-/// A file is missing, or does not have what its name says. Unlike with other errors, a retry does not help.
+/// A file is missing, is refused to this user, or does not have what its name says. Unlike with other errors, a retry does not help.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 #[error("cannot read {name}: {reason}")]
 pub struct Damaged {
     pub name: String,
-    pub reason: String,
+    pub reason: Reason,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub enum Reason {
+    #[error("it is missing")]
+    Missing,
+    #[error("access is refused; it may have another owner, or a cold storage class")]
+    Refused,
+    #[error("{0}")]
+    Content(String),
 }
 
 impl Damaged {
-    const MISSING: &str = "it is missing";
-
     pub fn new(name: &str, reason: impl std::fmt::Display) -> Damaged {
         Damaged {
             name: name.to_owned(),
-            reason: format!("{reason:#}"),
+            reason: Reason::Content(format!("{reason:#}")),
         }
     }
 
     pub fn missing(name: &str) -> Damaged {
-        Damaged::new(name, Damaged::MISSING)
+        Damaged {
+            name: name.to_owned(),
+            reason: Reason::Missing,
+        }
+    }
+
+    pub fn refused(name: &str) -> Damaged {
+        Damaged {
+            name: name.to_owned(),
+            reason: Reason::Refused,
+        }
     }
 
     pub fn is_missing(&self) -> bool {
-        self.reason == Damaged::MISSING
+        self.reason == Reason::Missing
     }
 }
 

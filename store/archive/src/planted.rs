@@ -8,6 +8,8 @@ pub enum Fault {
     SegmentIsOverwritten,
     BaseIsNotReadBack,
     UnknownUsersAreUnchanged,
+    PlaceIsNotProved,
+    OverlapIsNotMarked,
 }
 
 #[cfg(test)]

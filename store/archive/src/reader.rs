@@ -11,16 +11,22 @@ use std::path::Path;
 use anyhow::Result;
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use mainstay_client::Event;
 use mainstay_proto::admin::{StoreCursor, Users};
+use prost::Message;
 
-use crate::backup::Replay;
+use crate::Millis;
+use crate::backup::{Backup, Replay};
 use crate::locate::Located;
 use crate::place::{Damaged, SplitDamage};
 use crate::planted::Fault;
-use crate::segment::{Body, Sealed};
+use crate::segment::{Body, Entry, Sealed};
 use crate::state::{DEFAULT_STORE, StoreState, UNKNOWN_USERS};
 use crate::timeline::{Base, Timeline};
 use spool::Spool;
+
+/// Gets each event with the time of its step, the newest steps first. Only the events that it accepts need scratch space.
+pub type Filter<'a> = &'a mut (dyn FnMut(&Event, Millis) -> bool + Send);
 
 pub struct Reader<'a> {
     timeline: &'a Timeline,
@@ -34,6 +40,7 @@ pub struct Reader<'a> {
     /// The last segment that was read for users.
     with_users: Option<(u64, Body)>,
     pub damage: BTreeSet<Damaged>,
+    pub filter: Option<Filter<'a>>,
 }
 
 /// The best state of a store that the archive has.
@@ -46,6 +53,8 @@ pub struct Reading {
     pub has_users: bool,
     /// The first segment that it needs.
     pub since: Option<u64>,
+    /// When the store had this revision, if its changes tell that.
+    pub time: Option<Millis>,
 }
 
 impl Reading {
@@ -75,6 +84,7 @@ impl<'a> Reader<'a> {
             reached: u64::MAX,
             spool: Spool::new(scratch)?,
             with_users: None,
+            filter: None,
             damage: BTreeSet::new(),
             timeline,
             located,
@@ -130,8 +140,7 @@ impl<'a> Reader<'a> {
     ) -> Result<Option<Reading>> {
         let mut backup = None;
         if let Some(base) = &base {
-            let downloaded = self.timeline.download(base, self.scratch).await;
-            backup = self.unless_damaged(downloaded)?;
+            backup = self.download(base).await?;
             if backup.is_none() {
                 return Ok(None);
             }
@@ -155,6 +164,7 @@ impl<'a> Reader<'a> {
         Ok(Some(Reading {
             base,
             has_users: has_users || Fault::UnknownUsersAreUnchanged.is_planted(),
+            time: changes.time(),
             since: changes.first_segment().into_iter().chain(users_in).min(),
             replay: Replay {
                 base: backup,
@@ -180,8 +190,7 @@ impl<'a> Reader<'a> {
             .iter()
             .filter(|base| !has_start && base.revision <= revision)
         {
-            let downloaded = self.timeline.download(base, self.scratch).await;
-            if let Some(found) = self.unless_damaged(downloaded)? {
+            if let Some(found) = self.download(base).await? {
                 (from, backup) = (base.revision, Some(found));
                 break;
             }
@@ -199,6 +208,46 @@ impl<'a> Reader<'a> {
             },
             is_whole,
         ))
+    }
+
+    /// When the store had this state. A base tells that only if the store has not changed until the end of its segment.
+    pub async fn time_of(&self, reading: &Reading) -> Result<Option<jiff::Timestamp>> {
+        let mut time = reading.time;
+        if let (None, Some(base)) = (time, reading.base)
+            && let Ok(then) = self.timeline.at_end_of(base.segment).await.split_damage()?
+            && then
+                .state
+                .stores
+                .get(&base.store)
+                .is_some_and(|store| reading.is_exact(store))
+        {
+            time = Some(then.time);
+        }
+        Ok(time.map(crate::timestamp))
+    }
+
+    async fn download(&mut self, base: &Base) -> Result<Option<Backup>> {
+        for name in self.timeline.files_of(base) {
+            let downloaded = self.timeline.download(base, &name, self.scratch).await;
+            if let Some(backup) = self.unless_damaged(downloaded)? {
+                return Ok(Some(backup));
+            }
+        }
+        Ok(None)
+    }
+
+    fn add(&mut self, mut entry: Entry, segment: u64, time: Millis) -> Result<()> {
+        if let Some(filter) = &mut self.filter {
+            let mut accepted = Vec::new();
+            while !entry.changes.events.is_empty() {
+                let event = Event::decode_length_delimited(&mut entry.changes.events)?;
+                if filter(&event, time) {
+                    event.encode_length_delimited(&mut accepted)?;
+                }
+            }
+            entry.changes.events = accepted.into();
+        }
+        self.spool.add_earlier(entry, segment, time)
     }
 
     fn unless_damaged<T>(&mut self, outcome: Result<T>) -> Result<Option<T>> {
@@ -232,7 +281,7 @@ impl<'a> Reader<'a> {
                     if self.only.is_none_or(|only| only == id)
                         && self.located.state.stores.contains_key(&id)
                     {
-                        self.spool.add_earlier(entry, number, step.time)?;
+                        self.add(entry, number, step.time)?;
                     }
                 }
             }

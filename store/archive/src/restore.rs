@@ -1,5 +1,7 @@
 //! Writes an ordinary backup from an archive. No server runs meanwhile, so no lease can expire.
 
+mod revision;
+
 use std::fs::File;
 use std::io::Seek;
 use std::path::Path;
@@ -9,18 +11,18 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use jiff::Timestamp;
 use mainstay_bbolt::{Writer, schema};
+use mainstay_connect::backup::NewFile;
 use mainstay_intent::revision_after_restore;
 use mainstay_proto::admin::StoreSettings;
 use prost::Message;
-use tempfile::NamedTempFile;
 
 use crate::backup::{self, Placement, Replay, Written};
 use crate::files::temporary;
 use crate::reader::{Reader, Reading};
 use crate::state::{DEFAULT_STORE, StoreState};
-use crate::target::{ACCEPT_STORES, ACCEPT_USERS, Found};
+use crate::target::{ACCEPT_STORES, ACCEPT_USERS, Found, Part};
 use crate::timeline::Timeline;
-use crate::{Archive, Target, blocking, timestamp, v1};
+use crate::{Archive, Target, blocking, timestamp};
 
 #[derive(Clone, Debug, Default, Args)]
 #[group(skip)]
@@ -48,8 +50,8 @@ pub struct Restore {
 pub struct Restored {
     pub timeline: String,
     pub revision: i64,
-    /// A time at which the cluster had this revision, or had just passed it.
-    pub time: Timestamp,
+    /// A time at which the cluster had this revision, or had just passed it. Damage can hide that.
+    pub time: Option<Timestamp>,
     /// The revision at which the restored cluster starts.
     pub new_revision: i64,
     pub keys: usize,
@@ -101,6 +103,10 @@ impl Restore {
     /// The file appears only when it is complete. Temporary files are beside it.
     pub async fn write(&self, archive: &Archive, path: &Path) -> Result<Restored> {
         let shown = path.display();
+        ensure!(
+            !mainstay_bucket::Location::is_url(path),
+            "the new backup must be a local file"
+        );
         ensure!(!path.exists(), "{shown} already exists");
         let dir = path
             .parent()
@@ -108,13 +114,10 @@ impl Restore {
             .unwrap_or(Path::new("."));
         let (mut file, restored) = self.build(archive, dir).await?;
         let mut save = || -> Result<()> {
-            // `tempfile` cannot give a name to a file that has none. The name is random, because restores can overlap.
-            let mut part = NamedTempFile::with_suffix_in(".part", dir)?;
+            let new = NewFile::create(path)?;
             file.rewind()?;
-            std::io::copy(&mut file, part.as_file_mut())?;
-            part.as_file().sync_all()?;
-            part.persist(path)?;
-            Ok(File::open(dir)?.sync_all()?)
+            std::io::copy(&mut file, &mut new.file())?;
+            new.rename().map(drop)
         };
         save().with_context(|| format!("cannot write {shown}"))?;
         Ok(restored)
@@ -139,13 +142,18 @@ impl Restore {
             },
         };
         let highest = chosen.highest_revision;
-        match &chosen.timeline {
-            Some(timeline) => {
+        match &chosen.part {
+            Part::Timeline(timeline) => {
                 restore
                     .add_stores(timeline, highest, &mut output, scratch)
                     .await?
             }
-            None => v1::restore(&restore, archive, highest, &mut output, scratch).await?,
+            Part::Format1 => {
+                archive
+                    .format_1()
+                    .restore(&restore, highest, &mut output, scratch)
+                    .await?
+            }
         }
         let writer = output.writer.context("the backup has failed")?;
         Ok((
@@ -200,6 +208,7 @@ impl Restore {
             .find(timeline, self.accept_older_stores.then_some(&mut *notes))
             .await?;
         let others = self.others(timeline, &found, notes)?;
+        self.check_revision(timeline, &found, notes).await?;
         let (located, first) = (&found.located, &found.store);
         if !found.has_users {
             let problem = format!(
@@ -218,53 +227,58 @@ impl Restore {
         let reading = self
             .read(&mut reader, first, (found.revision, is_behind), notes)
             .await?;
-        let replay = reading.with_context(|| lack(first, None, &reader))?.replay;
-        let id =
-            Some(located.state.last_store_id).filter(|id| *id > 0 && self.target.store.is_none());
-        (output.restored.timeline, output.restored.time) =
-            (timeline.number.to_string(), timestamp(located.time));
-        output
-            .add(
-                replay,
-                Placement {
-                    other: None,
-                    id,
-                    raised,
-                },
-            )
-            .await?;
+        let reading = reading.with_context(|| lack(first, None, &reader))?;
+        let is_exact = reading.replay.revision == found.revision && !is_behind;
+        output.restored.timeline = timeline.number.to_string();
+        output.restored.time = if is_exact {
+            Some(timestamp(located.time))
+        } else {
+            reader.time_of(&reading).await?
+        };
+        let placement = Placement {
+            other: None,
+            id: Some(located.state.last_store_id)
+                .filter(|id| *id > 0 && self.target.store.is_none()),
+            settings: (first.cursor.id != DEFAULT_STORE).then(|| first.settings.clone()),
+            raised,
+        };
+        output.add(reading.replay, placement).await?;
         for store in others {
-            let settings = StoreSettings::decode(&store.settings[..])?;
-            ensure!(
-                settings.encode_to_vec() == store.settings,
-                "the store {} has settings of a later release",
-                settings.name
-            );
-            let wanted = (store.cursor.revision, store.is_behind);
-            if let Some(reading) = self
-                .read(&mut reader, store, wanted, &mut output.restored.notes)
-                .await?
-            {
-                let other = Some((settings.name.clone(), store.settings.clone()));
-                let added = output
-                    .add(
-                        reading.replay,
-                        Placement {
-                            other,
-                            id: Some(store.cursor.id),
-                            raised,
-                        },
-                    )
-                    .await;
-                added.with_context(|| {
-                    format!(
-                        "store {}, which `--without-store` or `withoutStores` would leave out",
-                        settings.name
-                    )
-                })?;
-            }
+            self.add_other(&mut reader, store, raised, output).await?;
         }
         Ok(())
+    }
+
+    async fn add_other(
+        &self,
+        reader: &mut Reader<'_>,
+        store: &StoreState,
+        raised: Option<i64>,
+        output: &mut Output,
+    ) -> Result<()> {
+        let name = store.name();
+        let settings = StoreSettings::decode(&store.settings[..])?;
+        ensure!(
+            settings.encode_to_vec() == store.settings,
+            "the store {name} has settings of a later release"
+        );
+        let wanted = (store.cursor.revision, store.is_behind);
+        let Some(reading) = self
+            .read(reader, store, wanted, &mut output.restored.notes)
+            .await?
+        else {
+            return Ok(());
+        };
+        let placement = Placement {
+            other: Some((settings.name, store.settings.clone())),
+            id: Some(store.cursor.id),
+            settings: None,
+            raised,
+        };
+        let added = output.add(reading.replay, placement).await;
+        added.with_context(|| {
+            format!("store {name}, which `--without-store` or `withoutStores` would leave out")
+        })
     }
 
     /// The stores that come after the default store.
@@ -288,13 +302,6 @@ impl Restore {
         }
         others.retain(|store| !self.without_store.contains(&store.name()));
         others.sort_by_cached_key(|store| schema::store_prefix(&store.name()));
-        ensure!(
-            others.is_empty() || found.revision == found.store.cursor.revision,
-            "the archive does not know the other stores at revision {} of the default store. The next revision with all stores is {}. \
-             Choose that or a time, or restore the default store alone",
-            found.revision,
-            found.store.cursor.revision
-        );
         Ok(others)
     }
 
@@ -312,7 +319,13 @@ impl Restore {
         let reading = reader.read(store, revision).await?;
         let reached = reading.as_ref().map(|reading| reading.replay.revision);
         if reached != Some(revision) || is_behind {
-            let problem = lack(store, reached, reader);
+            let mut problem = lack(store, reached, reader);
+            if let Some(reading) = &reading {
+                problem += &format!(
+                    ". The store had that revision at {}",
+                    show_time(reader.time_of(reading).await?)
+                );
+            }
             // Without its first store, a backup has nothing.
             ensure!(
                 reached.is_some()
@@ -334,6 +347,10 @@ impl Restore {
         }
         Ok(reading)
     }
+}
+
+pub(crate) fn show_time(time: Option<Timestamp>) -> String {
+    time.map_or("an unknown time".to_owned(), |time| time.to_string())
 }
 
 /// Says why a store does not reach its target.

@@ -76,6 +76,12 @@ pub struct Header {
     pub highest_revision: i64,
     #[prost(message, optional, tag = "11")]
     pub proof: Option<Stamp>,
+    /// The highest later timeline after whose start the cluster has still answered.
+    #[prost(uint64, optional, tag = "12")]
+    pub outlived: Option<u64>,
+    /// The timelines up to this one were found when the place had changed. Those of other histories are not its past.
+    #[prost(uint64, optional, tag = "13")]
+    pub found_up_to: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -126,9 +132,39 @@ pub struct Evidence {
     /// Of the events of the last revision. Empty if the cluster has none.
     #[prost(bytes = "vec", tag = "2")]
     pub hash: Vec<u8>,
+    /// Only of a young cluster, because a script can end two of these with the same write.
+    #[prost(message, optional, tag = "3")]
+    pub history: Option<HistoryHash>,
+}
+
+/// The answer of `HashKV` for the last revision.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct HistoryHash {
+    #[prost(fixed32, tag = "1")]
+    pub hash: u32,
+    #[prost(int64, tag = "2")]
+    pub compact_revision: i64,
 }
 
 impl Header {
+    /// Whether this timeline has grown after the start of that later one.
+    pub fn has_outlived(&self, timeline: u64) -> bool {
+        self.origin.timeline < timeline && Some(timeline) <= self.outlived
+    }
+
+    /// Whether its end is later. Only for timelines that have grown side by side, the clocks decide.
+    pub fn ends_after(&self, other: &Header) -> bool {
+        match self.has_outlived(other.origin.timeline) || other.has_outlived(self.origin.timeline) {
+            true => self.last_time > other.last_time,
+            false => self.origin.timeline > other.origin.timeline,
+        }
+    }
+
+    /// The uptime at which the retention begins.
+    pub fn cutoff(&self) -> Millis {
+        self.uptime.saturating_sub(self.retention)
+    }
+
     /// Whether the timeline began with a restore after the end of another one. A restore raises the revision far, to a number
     /// that tells its time.
     pub fn was_restored_after(&self, revision: i64, time: Millis) -> bool {
@@ -137,6 +173,21 @@ impl Header {
         first.saturating_sub(revision) > 100_000_000
             && first >= revision_after_restore(0, earliest.into())
     }
+}
+
+/// Pairs of timelines of different histories that have grown side by side, as production does beside a rehearsal. The
+/// one that began first comes first.
+pub fn overlaps<'a>(headers: &[&'a Header]) -> Vec<[&'a Origin; 2]> {
+    let pairs = headers
+        .iter()
+        .flat_map(|first| headers.iter().map(move |second| (*first, *second)));
+    pairs
+        .filter(|(first, second)| {
+            first.origin.history != second.origin.history
+                && first.has_outlived(second.origin.timeline)
+        })
+        .map(|(first, second)| [&first.origin, &second.origin])
+        .collect()
 }
 
 impl Entry {

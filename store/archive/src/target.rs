@@ -1,6 +1,7 @@
 //! Finds the timeline and the step that a person asks for.
 
 mod choose;
+mod decide;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
@@ -10,6 +11,8 @@ use crate::locate::Located;
 use crate::state::{DEFAULT_NAME, StoreState};
 use crate::timeline::Timeline;
 use crate::{Archive, timestamp};
+pub(crate) use choose::Part;
+pub(crate) use decide::HISTORY_OF_FORMAT_1;
 
 pub(crate) const NO_TIMELINE: &str = "this directory has no timeline: it is not that of an archive, or the archiver has never reached its cluster";
 pub(crate) const ACCEPT_STORES: &str =

@@ -10,7 +10,7 @@ use futures::{Stream, StreamExt, stream};
 
 use crate::backup::Backup;
 use crate::files::PARALLEL_FILES;
-use crate::place::SplitDamage;
+use crate::place::{Damaged, Reason, SplitDamage};
 use crate::segment::{self, Body, Checksum, Header, Origin, Sealed};
 use crate::{Archive, blocking};
 
@@ -21,19 +21,29 @@ pub const DESCRIPTION_TEXT: &str = "{\"format\": 2}\n";
 pub const CUTS: &str = "cuts";
 pub const BASES: &str = "base";
 const ERASED: &str = ".deleted";
+const COPY: &str = ".copy";
+/// After so many refused segments, the others are not tried.
+const REFUSALS_MAX: usize = 16;
 
 /// Whether a folder is named like a timeline of any format.
 pub fn is_name(folder: &str) -> bool {
     number(folder).is_some() || crate::v1::is_id(folder)
 }
 
-fn number(folder: &str) -> Option<u64> {
+pub fn number(folder: &str) -> Option<u64> {
     let number = folder.parse::<u32>().ok()?;
     (number > 0 && number.to_string() == folder).then_some(number.into())
 }
 
 pub fn segment_name(timeline: u64, number: u64) -> String {
     format!("{timeline}/{CUTS}/{number:012}.seg")
+}
+
+pub fn segment_number(file_name: &str) -> Option<u64> {
+    let digits = file_name
+        .strip_suffix(".seg")
+        .filter(|digits| digits.len() == 12)?;
+    digits.parse().ok().filter(|segment| *segment > 0)
 }
 
 /// Says that a person has deleted the bases of this store.
@@ -104,7 +114,7 @@ impl Base {
         (base.file_name() == name).then_some(base)
     }
 
-    fn file_name(&self) -> String {
+    pub fn file_name(&self) -> String {
         let Base {
             store,
             segment,
@@ -119,6 +129,11 @@ impl Base {
     pub fn name(&self, timeline: u64) -> String {
         format!("{timeline}/{BASES}/{}", self.file_name())
     }
+
+    /// All stores need the default store, so its bases can have a second file.
+    pub fn copy_name(&self, timeline: u64) -> String {
+        self.name(timeline) + COPY
+    }
 }
 
 #[derive(Clone)]
@@ -131,8 +146,30 @@ pub struct Timeline {
     /// Sorted.
     pub bases: Vec<Base>,
     pub erased: BTreeSet<u64>,
+    /// The names of the second files.
+    copies: BTreeSet<String>,
+    /// Set if its files cannot be listed.
+    pub refusal: Option<Damaged>,
     /// Of the last segment that can be read.
     pub header: Option<Header>,
+    checksum: Checksum,
+}
+
+pub fn headers(timelines: &[Timeline]) -> Vec<&Header> {
+    timelines
+        .iter()
+        .flat_map(|timeline| &timeline.header)
+        .collect()
+}
+
+/// The timeline with the latest end.
+pub fn newest(timelines: &[Timeline]) -> Option<&Timeline> {
+    timelines
+        .iter()
+        .reduce(|best, next| match (&best.header, &next.header) {
+            (Some(header), Some(of_next)) if header.ends_after(of_next) => best,
+            _ => next,
+        })
 }
 
 pub struct Segment {
@@ -147,9 +184,11 @@ impl Archive {
         let mut timelines = Vec::new();
         for number in BTreeSet::from_iter(folders.iter().filter_map(|folder| number(folder))) {
             let timeline = Timeline::open(self, number).await?;
-            let has_files = !timeline.segments.is_empty() || !timeline.bases.is_empty();
             // A readable segment shows the format, whatever has happened to the description.
-            if timeline.header.is_some() || self.has_description(number).await? || has_files {
+            if timeline.header.is_some()
+                || self.has_description(number).await?
+                || timeline.has_files()
+            {
                 timelines.push(timeline);
             }
         }
@@ -205,15 +244,17 @@ impl Archive {
 impl Timeline {
     pub async fn open(archive: &Archive, number: u64) -> Result<Timeline> {
         // A base is stored after its segment, so in this order the list of segments has that too.
-        let bases = archive.list(&format!("{number}/{BASES}")).await?.files;
-        let cuts = archive.list(&format!("{number}/{CUTS}")).await?.files;
-        let parse = |(name, bytes): &(String, u64)| {
-            let digits = name
-                .strip_suffix(".seg")
-                .filter(|digits| digits.len() == 12)?;
-            let segment = digits.parse().ok().filter(|segment| *segment > 0)?;
-            Some((segment, *bytes))
-        };
+        let bases = archive
+            .list(&format!("{number}/{BASES}"))
+            .await
+            .split_damage()?;
+        let cuts = archive
+            .list(&format!("{number}/{CUTS}"))
+            .await
+            .split_damage()?;
+        let refusal = cuts.as_ref().and(bases.as_ref()).err().cloned();
+        let [bases, cuts] = [bases, cuts].map(|listing| listing.unwrap_or_default().files);
+        let parse = |(name, bytes): &(String, u64)| Some((segment_number(name)?, *bytes));
         let mut segment_bytes = BTreeMap::from_iter(cuts.iter().filter_map(parse));
         // A listing can miss a file that is created while it runs, and still have the next one.
         let last: u64 = segment_bytes.keys().next_back().copied().unwrap_or(0);
@@ -234,23 +275,79 @@ impl Timeline {
             segment_bytes,
             bases: bases
                 .iter()
-                .filter_map(|(name, bytes)| Base::parse(name, *bytes))
+                .filter_map(|(name, bytes)| {
+                    Base::parse(name.strip_suffix(COPY).unwrap_or(name), *bytes)
+                })
                 .collect(),
             erased: erased.collect(),
+            copies: bases
+                .iter()
+                .filter(|(name, _)| name.ends_with(COPY))
+                .map(|(name, _)| format!("{number}/{BASES}/{name}"))
+                .collect(),
+            refusal,
             header: None,
+            checksum: Checksum::default(),
         };
         timeline.bases.sort();
-        for segment in timeline.segments.iter().rev() {
-            if let Ok(sealed) = archive.sealed(number, *segment).await.split_damage()? {
-                timeline.header = Some(sealed.header);
-                break;
-            }
-        }
+        timeline
+            .bases
+            .dedup_by_key(|base| Base { bytes: 0, ..*base });
+        timeline.read_header().await?;
         Ok(timeline)
     }
 
+    async fn read_header(&mut self) -> Result<()> {
+        let mut refusals = 0;
+        for segment in self.segments.iter().rev() {
+            match self
+                .archive
+                .sealed(self.number, *segment)
+                .await
+                .split_damage()?
+            {
+                Ok(sealed) => {
+                    self.header = Some(sealed.header);
+                    self.checksum = sealed.checksum;
+                    break;
+                }
+                Err(_) if refusals == REFUSALS_MAX => break,
+                Err(damage) => refusals += usize::from(damage.reason == Reason::Refused),
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if the place no longer has the files that were listed. Another archive has the same names.
+    pub async fn check_place(&self) -> Result<()> {
+        let last = self.header.as_ref().map_or(1, |header| header.number);
+        let is_there = self
+            .archive
+            .ends_with(&segment_name(self.number, last), &self.checksum)
+            .await?;
+        ensure!(
+            is_there,
+            "the files of timeline {} have changed meanwhile",
+            self.number
+        );
+        Ok(())
+    }
+
+    pub fn has_files(&self) -> bool {
+        !self.segments.is_empty() || !self.bases.is_empty() || self.refusal.is_some()
+    }
+
+    /// The file of a base, and its copy.
+    pub fn files_of(&self, base: &Base) -> Vec<String> {
+        let copy = self.copies.get(&base.copy_name(self.number)).cloned();
+        [base.name(self.number)].into_iter().chain(copy).collect()
+    }
+
     pub fn bytes(&self) -> u64 {
-        let bases = self.bases.iter().map(|base| base.bytes);
+        let bases = self
+            .bases
+            .iter()
+            .map(|base| base.bytes * self.files_of(base).len() as u64);
         bases.chain(self.segment_bytes.values().copied()).sum()
     }
 
@@ -324,9 +421,9 @@ impl Timeline {
             .boxed()
     }
 
-    pub async fn download(&self, base: &Base, scratch: &Path) -> Result<Backup> {
-        let name = base.name(self.number);
-        let file = self.archive.download(&name, scratch).await?;
+    /// `name` is one of the base's files.
+    pub async fn download(&self, base: &Base, name: &str, scratch: &Path) -> Result<Backup> {
+        let file = self.archive.download(name, scratch).await?;
         let origin = self.header.clone().unwrap_or_default().origin;
         let found = Base::of(
             &file,
@@ -338,7 +435,7 @@ impl Timeline {
         if found.tag != base.tag {
             return Err(self
                 .archive
-                .damaged(&name, "it is another base than its name says"));
+                .damaged(name, "it is another base than its name says"));
         }
         Backup::open(file)
     }

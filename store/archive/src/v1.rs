@@ -22,9 +22,17 @@ use crate::{Archive, Target};
 pub use catalogue::is_id;
 use catalogue::{Base, Timeline};
 use changes::Changes;
-pub use check::check;
-pub use restore::restore;
-pub use upkeep::{End, delete, end, has_moved, keep_up};
+pub use upkeep::End;
+
+/// The part of an archive that has format 1. All other modules reach it through this type.
+#[derive(Clone, Copy)]
+pub struct Format1<'a>(&'a Archive);
+
+impl Archive {
+    pub(crate) fn format_1(&self) -> Format1<'_> {
+        Format1(self)
+    }
+}
 
 /// The archive of the store that the target names, and its timelines.
 async fn open(archive: &Archive, target: &Target) -> Result<(Archive, Vec<Timeline>)> {
@@ -33,56 +41,58 @@ async fn open(archive: &Archive, target: &Target) -> Result<(Archive, Vec<Timeli
     Ok((source, timelines))
 }
 
-/// `None` if format 1 has no state of the target's store.
-pub async fn describe(archive: &Archive, target: &Target) -> Result<Option<String>> {
-    let (_, timelines) = open(archive, target).await?;
-    let usable = Vec::from_iter(
-        timelines
+impl Format1<'_> {
+    /// `None` if format 1 has no state of the target's store.
+    pub async fn describe(self, target: &Target) -> Result<Option<String>> {
+        let (_, timelines) = open(self.0, target).await?;
+        let usable = Vec::from_iter(
+            timelines
+                .iter()
+                .filter(|timeline| !timeline.bases.is_empty()),
+        );
+        Ok((!usable.is_empty()).then(|| target::ranges(&usable)))
+    }
+
+    pub async fn has_target(self, target: &Target) -> Result<bool> {
+        let (_, timelines) = open(self.0, target).await?;
+        Ok(timelines
             .iter()
-            .filter(|timeline| !timeline.bases.is_empty()),
-    );
-    Ok((!usable.is_empty()).then(|| target::ranges(&usable)))
-}
+            .any(|timeline| target::fits(target, timeline)))
+    }
 
-pub async fn has_target(archive: &Archive, target: &Target) -> Result<bool> {
-    let (_, timelines) = open(archive, target).await?;
-    Ok(timelines
-        .iter()
-        .any(|timeline| target::fits(target, timeline)))
-}
+    /// Whether the archiver of format 1 has seen the end of this store, or its record does not tell.
+    pub async fn may_be_deleted(self, store: &str) -> Result<bool> {
+        let record = stores::record(self.0, store).await.split_damage()?;
+        Ok(!record.is_ok_and(|record| record.deleted.is_none()))
+    }
 
-/// Whether the archiver of format 1 has seen the end of this store, or its record does not tell.
-pub async fn may_be_deleted(archive: &Archive, store: &str) -> Result<bool> {
-    let record = stores::record(archive, store).await.split_damage()?;
-    Ok(!record.is_ok_and(|record| record.deleted.is_none()))
-}
+    pub async fn at_target(self, target: &Target, scratch: &Path) -> Result<Replay> {
+        let (source, timelines) = open(self.0, target).await?;
+        let found = target::find(target, &source, &timelines).await?;
+        Ok(read(
+            &source,
+            found.timeline,
+            &found.bases(),
+            found.revision,
+            scratch,
+        )
+        .await?
+        .0)
+    }
 
-pub async fn at_target(archive: &Archive, target: &Target, scratch: &Path) -> Result<Replay> {
-    let (source, timelines) = open(archive, target).await?;
-    let found = target::find(target, &source, &timelines).await?;
-    Ok(read(
-        &source,
-        found.timeline,
-        &found.bases(),
-        found.revision,
-        scratch,
-    )
-    .await?
-    .0)
-}
-
-/// The oldest base of the target's timeline, and all changes after it.
-pub async fn all_writes(archive: &Archive, target: &Target, scratch: &Path) -> Result<Replay> {
-    let (source, timelines) = open(archive, target).await?;
-    let timeline = target::choose(target, &timelines)?;
-    timeline.check_key(&source)?;
-    let mut bases = Vec::from_iter(&timeline.bases);
-    bases.sort_by_key(|base| base.revision);
-    Ok(
-        read(&source, timeline, &bases, timeline.last_revision(), scratch)
-            .await?
-            .0,
-    )
+    /// The oldest base of the target's timeline, and all changes after it.
+    pub async fn all_writes(self, target: &Target, scratch: &Path) -> Result<Replay> {
+        let (source, timelines) = open(self.0, target).await?;
+        let timeline = target::choose(target, &timelines)?;
+        timeline.check_key(&source)?;
+        let mut bases = Vec::from_iter(&timeline.bases);
+        bases.sort_by_key(|base| base.revision);
+        Ok(
+            read(&source, timeline, &bases, timeline.last_revision(), scratch)
+                .await?
+                .0,
+        )
+    }
 }
 
 /// Takes the first of `bases` that is not damaged.

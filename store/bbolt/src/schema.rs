@@ -48,6 +48,8 @@ pub const SCHEDULED_COMPACTION: &[u8] = b"scheduledCompactRev";
 pub const STORAGE_VERSION: &[u8] = b"storageVersion";
 /// Only in the backup of a cluster with stores: the id of a store, or in the default store the highest id so far.
 pub const STORE_ID: &[u8] = b"storeId";
+/// Only in the backup of one store: its settings, which tell its owner.
+pub const STORE_SETTINGS: &[u8] = b"storeSettings";
 pub const TERM: &[u8] = b"term";
 
 /// The latest storage version that can be imported. An export uses it if the store has no cluster

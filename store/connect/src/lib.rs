@@ -1,5 +1,6 @@
 //! The flags with which a command connects to running members. They and their variables are those of etcdctl.
 
+pub mod backup;
 mod source;
 
 use std::fs::File;

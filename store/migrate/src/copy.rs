@@ -1,7 +1,7 @@
 //! Saves a backup of the source, reads it, and restores it as a standby.
 
 use std::fs::File;
-use std::io::{Read, Seek, Write};
+use std::io::{Read, Seek};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -47,24 +47,22 @@ fn progress(work: &'static str) -> impl FnMut(u64, u64) {
 
 impl Backup {
     pub async fn save(source: &Source, scratch: &Scratch) -> Result<Backup> {
-        let mut file = scratch.file()?;
+        let file = scratch.file()?;
         // This finds a member that answers, and brings it up to date.
         source.revision().await?;
-        let mut show = progress("saving a backup of the source");
-        let mut snapshot = source
+        let show = progress("saving a backup of the source");
+        let snapshot = source
             .client()
             .maintenance()
             .within(BACKUP_SILENCE)
             .snapshot()
             .await
             .map_err(explain)?;
-        let mut saved = 0;
-        while let Some(piece) = snapshot.next().await.map_err(explain)? {
-            file.write_all(&piece)
-                .context("cannot save the backup in --scratch-dir")?;
-            saved += piece.len() as u64;
-            show(saved, saved.saturating_add(snapshot.remaining_bytes()));
-        }
+        let saved = mainstay_connect::backup::save(snapshot, &file, show).await;
+        saved.map_err(|error| match error.downcast() {
+            Ok(of_source) => explain(of_source),
+            Err(error) => error.context("cannot save the backup in --scratch-dir"),
+        })?;
         Ok(Backup(file))
     }
 

@@ -7,11 +7,9 @@ use std::time::Duration;
 
 use anyhow::{Error, Result, anyhow};
 use bytes::Bytes;
-use futures::future::try_join_all;
 use mainstay_client::{FeedError, Revision};
 use mainstay_proto::admin::DescribeRequest;
 use parking_lot::Mutex;
-use prost::Message;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
@@ -23,12 +21,6 @@ use crate::spool::{Scratch, Spool};
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(60);
 const SAMPLES_MAX: usize = 10_000;
-/// A watch that is behind gets 1,000 revisions from etcd every 100 ms, which is less than etcd can write. So several
-/// watches read one part each. A part repeats the last revision of the one before.
-const PART_REVISIONS: i64 = 999;
-const PARTS_MAX: usize = 64;
-/// The parts wait in memory.
-const PARTS_BYTES: usize = 64 << 20;
 
 /// The tasks end when this is dropped.
 pub struct Feed {
@@ -148,82 +140,39 @@ impl Shared {
             events: Vec::new(),
         };
         let mut watch = None;
-        let mut parts = 0;
         loop {
-            let mut revisions = if parts > 1 {
-                watch = None;
-                self.read_parts(&last, parts).await?
+            // One watch of Mainstay is fast enough.
+            let newest = if let Source::Etcd(_) = self.source {
+                self.newest()
             } else {
-                match watch
-                    .get_or_insert_with(|| self.source.client().feed(last.clone()))
-                    .next()
-                    .await
+                last.number
+            };
+            let mut revisions = match watch
+                .get_or_insert_with(|| self.source.client().feed(last.clone()))
+                .next_towards(newest)
+                .await
+            {
+                // A new stream repeats the last revision, from which a compaction can have removed events.
+                Err(FeedError::Diverged(number) | FeedError::Compacted(number))
+                    if number == last.number
+                        && !last.events.is_empty()
+                        && retry(|| self.source.compact_revision(1)).await? == number =>
                 {
-                    // A new stream repeats the last revision, from which a compaction can have removed events.
-                    Err(FeedError::Diverged(number) | FeedError::Compacted(number))
-                        if number == last.number
-                            && !last.events.is_empty()
-                            && retry(|| self.source.compact_revision(1)).await? == number =>
-                    {
-                        last.events.clear();
-                        watch = None;
-                        continue;
-                    }
-                    next => next.map_err(explain)?,
+                    last.events.clear();
+                    watch = None;
+                    continue;
                 }
+                next => next.map_err(explain)?,
             };
             revisions.retain(|revision| revision.number > *self.last.borrow());
             revisions
                 .iter()
                 .try_for_each(|revision| self.spool.lock().push(revision))?;
-            parts = self.parts_after(&revisions);
             if let Some(newest) = revisions.pop() {
                 self.last.send_replace(newest.number);
                 last = newest;
             }
         }
-    }
-
-    /// In how many parts to read what follows these revisions.
-    fn parts_after(&self, revisions: &[Revision]) -> usize {
-        // A watch that etcd serves at once gets the revisions one by one.
-        let (Source::Etcd(_), [_, .., last]) = (&self.source, revisions) else {
-            return 0;
-        };
-        let bytes: usize = revisions
-            .iter()
-            .flat_map(|revision| &revision.events)
-            .map(Message::encoded_len)
-            .sum();
-        let part_bytes = bytes.div_ceil(revisions.len()).max(1) * PART_REVISIONS as usize;
-        let missing = usize::try_from((self.newest() - last.number) / PART_REVISIONS).unwrap_or(0);
-        missing.min(PARTS_MAX).min(PARTS_BYTES / part_bytes)
-    }
-
-    async fn read_parts(&self, last: &Revision, parts: usize) -> Result<Vec<Revision>> {
-        let later = (1..parts as i64).map(|part| Revision {
-            number: last.number + part * PART_REVISIONS,
-            events: Vec::new(),
-        });
-        let reads = [last.clone()]
-            .into_iter()
-            .chain(later)
-            .map(|before| self.read_part(before));
-        Ok(try_join_all(reads).await?.into_iter().flatten().collect())
-    }
-
-    async fn read_part(&self, before: Revision) -> Result<Vec<Revision>> {
-        let wanted = before.number + 1..=before.number + PART_REVISIONS;
-        let mut watch = self.source.client().feed(before);
-        let mut revisions: Vec<Revision> = Vec::new();
-        while revisions.len() < PART_REVISIONS as usize {
-            let next = watch.next().await.map_err(explain)?;
-            revisions.extend(
-                next.into_iter()
-                    .filter(|revision| wanted.contains(&revision.number)),
-            );
-        }
-        Ok(revisions)
     }
 }
 

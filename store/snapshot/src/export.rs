@@ -111,14 +111,20 @@ fn write_stores(
         return write_buckets(writer, &[], store, None, Version::Omitted, cancel);
     }
     if content == Content::OneStore {
-        write_buckets(writer, &[], store, None, version, cancel)?;
+        let all = stores::list(&store.other(mainstay_mvcc::DEFAULT_STORE)?)?;
+        let own = all.iter().find(|(id, _)| *id == store.id());
+        let row =
+            own.map(|(_, settings)| (schema::STORE_SETTINGS.to_vec(), settings.encode_to_vec()));
+        write_buckets(writer, &[], store, row, version, cancel)?;
         return mark_standby(writer, &[], store);
     }
     write_buckets(
         writer,
         &[],
         store,
-        store.meta(rows::LAST_STORE)?.as_deref(),
+        store
+            .meta(rows::LAST_STORE)?
+            .map(|id| (schema::STORE_ID.to_vec(), id.to_vec())),
         version,
         cancel,
     )?;
@@ -129,7 +135,7 @@ fn write_stores(
             writer,
             &prefix,
             &store.other(id)?,
-            Some(&id.to_be_bytes()),
+            Some((schema::STORE_ID.to_vec(), id.to_be_bytes().to_vec())),
             version,
             cancel,
         )?;
@@ -159,7 +165,7 @@ fn write_buckets(
     writer: &mut Writer<impl Write>,
     prefix: &[u8],
     store: &FrozenStore<'_>,
-    id: Option<&[u8]>,
+    meta_row: Option<Row>,
     version: Version,
     cancel: &Cancel,
 ) -> Result<(), Error> {
@@ -181,7 +187,7 @@ fn write_buckets(
     write_bucket(writer, &name(schema::LEASE), leases(store)?)?;
     write_bucket(writer, &name(schema::MEMBERS), members(&raft)?)?;
     write_bucket(writer, &name(schema::MEMBERS_REMOVED), Vec::new())?;
-    meta.extend(id.map(|id| (schema::STORE_ID.to_vec(), id.to_vec())));
+    meta.extend(meta_row);
     write_bucket(writer, &name(schema::META), meta)
 }
 

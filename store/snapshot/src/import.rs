@@ -162,6 +162,24 @@ pub fn stores(file: File) -> Result<Vec<StoreSettings>, Error> {
         .collect()
 }
 
+/// The settings in the backup of one store. Files of etcd and of earlier releases have none.
+pub fn own_settings(file: File) -> Result<Option<StoreSettings>, Error> {
+    let db = open(file)?;
+    let mut scan = db.scan();
+    let buckets = Buckets::read(&mut scan)?.default;
+    let mut settings = None;
+    for_each_row(&mut scan, &buckets, schema::META, |key, value| {
+        if key == schema::STORE_SETTINGS {
+            settings = Some(
+                prost::Message::decode(value)
+                    .map_err(|_| Error::damaged("the store has no valid settings"))?,
+            );
+        }
+        Ok(())
+    })?;
+    Ok(settings)
+}
+
 /// The names of the stores in a file that were saved from a standby. In the backup of one store, that is `default`.
 pub fn standbys(file: File) -> Result<Vec<String>, Error> {
     let Buckets { default, others } = Buckets::read(&mut open(file)?.scan())?;

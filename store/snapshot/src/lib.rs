@@ -38,7 +38,7 @@ pub use etcd_v2::v2_warning;
 pub use export::{Cancel, Content, export, export_stream, export_without_version};
 pub use import::{
     Digest, ImportSummary, Origin, Restoration, RowsOf, auth, import, import_rows,
-    import_with_stores, origin, standbys, stores, voters,
+    import_with_stores, origin, own_settings, standbys, stores, voters,
 };
 pub use mainstay_bbolt::{self as bbolt, trailer};
 pub use member::Member;

@@ -7,6 +7,7 @@ mod fixture;
 mod forks;
 mod hosts;
 mod kubernetes;
+mod places;
 mod sources;
 mod tenants;
 
@@ -30,6 +31,11 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
             "random times of 50 stores after faults",
             async move |options: &Options| hosts::run(options, rounds, times).await,
         ),
+        case("a bucket whose keys change", places::bucket),
+        case("a place that is swapped", places::swapped),
+        case("a stop without the bucket", places::stop_without_bucket),
+        case("a rehearsal beside production", forks::rehearsal),
+        case("two etcd with the same last write", forks::same_last_write),
         case("a gap", forks::gap),
         case("a lost host", forks::lost_host),
         case("an archiver that wakes up late", forks::late_rival),

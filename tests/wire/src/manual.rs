@@ -63,7 +63,7 @@ async fn operate(options: &Options) -> Result<()> {
         ensure!(machines.run(0, &greeting).await? == "hello\n");
     }
 
-    let [archive, wait_for_base, verify, get_back, write_backup] = page("continuous-backup")?;
+    let [archive, wait_for_base, verify, get_back, write_backup, load] = page("continuous-backup")?;
     // The page runs the archiver in the foreground.
     let archive = format!(
         "{} >>\"$MACHINE/log\" 2>&1 &\ntrap \"kill $!\" EXIT\n",
@@ -77,6 +77,7 @@ async fn operate(options: &Options) -> Result<()> {
         &verify,
         &get_back,
         &write_backup,
+        &load,
         order,
     ]
     .concat();
@@ -109,7 +110,7 @@ async fn lose_all(
     archiver: &str,
     as_root: &impl Fn(&str) -> String,
 ) -> Result<()> {
-    let [look, restore, check, _, _, _, _] = page("disaster")?;
+    let [look, restore, check, _, _, _, _, rehearse] = page("disaster")?;
     let as_host = |block: &str| as_root(&[ARCHIVE_SETTINGS, block].concat());
     let as_tenant =
         "etcdctl --cert certs/clients/tenant/client.crt --key certs/clients/tenant/client.key";
@@ -120,7 +121,9 @@ async fn lose_all(
         {as_tenant} put order paid
         until mainstay archive get --dir $ARCHIVE --store team order; do sleep 0.2; done"
     );
-    machines.run(0, &as_host(&before)).await?;
+    machines
+        .run(0, &as_host(&format!("{before}\n{rehearse}")))
+        .await?;
     machines
         .run_on_all("systemctl stop mainstay\nrm -r \"$DATA_DIR\"")
         .await?;

@@ -95,9 +95,3 @@ fn with_bucket_in_host(endpoint: &str, bucket: &str) -> Result<String> {
         .with_context(|| format!("{host} is not a valid host name"))?;
     Ok(url.as_str().trim_end_matches('/').to_owned())
 }
-
-/// Whether an upload has failed because the store does not know the checksum headers.
-pub(super) fn refuses_checksums(error: &anyhow::Error) -> bool {
-    let text = format!("{error:#}").to_lowercase();
-    text.contains("checksum") || text.contains("notimplemented")
-}

@@ -73,13 +73,16 @@ async fn s3_requests_are_signed_with_the_keys_in_the_secret() {
         "bucket": "backups", "endpoint": endpoint, "region": "eu-central-1",
         "credentialsSecret": {"name": "bucket"},
     }}));
-    let bucket = Bucket::open(&destination, secret.path()).unwrap().unwrap();
-    put(&*bucket.store).await;
+    let bucket = open(&destination, secret.path()).unwrap().unwrap();
+    put(&*bucket.store()).await;
     let host = format!("host: {}\r\n", cloud.address);
     let requests = cloud.requests();
     assert!(requests[0].starts_with("PUT /backups/db/a.db HTTP/1.1\r\n"));
     let auth_header = "authorization: AWS4-HMAC-SHA256 Credential=AKEXAMPLE/";
     assert_has(&requests[0], &[&host, auth_header, "/eu-central-1/s3/"]);
+    std::fs::write(secret.path().join("accessKeyID"), "AKNEXT").unwrap();
+    put(&*bucket.store()).await;
+    assert_has(&cloud.requests()[1], &["Credential=AKNEXT/"]);
 }
 
 #[test]
@@ -94,7 +97,7 @@ fn the_error_names_the_missing_or_broken_key_of_a_secret() {
         (&complete[..1], "secretAccessKey"),
         (&broken[..], "ca.crt"),
     ] {
-        let error = Bucket::open(&destination, secret(entries).path()).unwrap_err();
+        let error = open(&destination, secret(entries).path()).unwrap_err();
         assert!(format!("{error:#}").contains(key), "{error:#}");
     }
 }

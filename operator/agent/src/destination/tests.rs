@@ -23,19 +23,23 @@ fn object_keys_start_with_the_prefix() {
         ("prod", "old/a.db", "prod/old/a.db"),
     ] {
         assert_eq!(
-            Bucket::in_memory(prefix).key(name).unwrap().as_ref(),
+            Bucket::in_memory(prefix)
+                .unwrap()
+                .key(name)
+                .unwrap()
+                .as_ref(),
             expected
         );
     }
     for name in ["a//b", "../a"] {
-        assert!(Bucket::in_memory("").key(name).is_err(), "{name}");
+        assert!(Bucket::in_memory("").unwrap().key(name).is_err(), "{name}");
     }
 }
 
 #[tokio::test]
 async fn a_bucket_stores_returns_and_deletes_files() {
     let dir = tempfile::tempdir().unwrap();
-    let destination = Destination::Bucket(Bucket::in_memory("nightly"));
+    let destination = Destination::Bucket(Bucket::in_memory("nightly").unwrap());
     let (from, to) = (dir.path().join("from"), dir.path().join("to"));
     // Two full parts and a smaller one.
     let content: Vec<u8> = (0..(16 << 20) + 7).map(|at| (at % 251) as u8).collect();
@@ -89,8 +93,11 @@ async fn a_failed_or_stopped_backup_leaves_nothing_in_the_volume() {
 /// If the error of the full disk were lost, the operator would report a damaged snapshot and would not enlarge the volume.
 #[tokio::test]
 async fn a_full_disk_is_reported_although_only_the_last_write_fails() {
-    let pieces = futures::stream::iter([Ok(Bytes::from_static(b"a"))]);
-    let error = write_pieces(pieces, Path::new("/dev/full")).await;
-    let error = error.unwrap_err().to_string();
+    let bucket = Bucket::in_memory("").unwrap();
+    bucket.store().put(&"a".into(), "a".into()).await.unwrap();
+    let error = Destination::Bucket(bucket)
+        .get("a", Path::new("/dev/full"))
+        .await;
+    let error = format!("{:#}", error.unwrap_err());
     assert!(error.contains("No space left on device"), "{error}");
 }

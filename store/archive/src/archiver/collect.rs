@@ -35,6 +35,9 @@ const STATE_SIZES: usize = 8;
 /// If the clock differs by more from the time that has passed, it has jumped.
 const CLOCK_DRIFT_MAX: Millis = 1_000;
 
+/// A reader compresses each step alone, so it gains less than a segment.
+const SPOOL_COMPRESSION: u64 = 3;
+
 /// The segment that is being filled.
 struct Open {
     /// The last closed segment, with the state after the open one.
@@ -119,14 +122,14 @@ impl Open {
                 .take()
                 .is_some_and(|end| end.is_continued_by(origin.cluster, &self.tip.state))
             {
-                origin.history = 0;
+                origin.history = crate::target::HISTORY_OF_FORMAT_1;
             }
         }
         self.answered = Some((arrived, time, self.last_time()));
     }
 
     /// Advances the tip, except for its checksum.
-    fn close(&mut self, wants_state: bool, first_segment: u64) -> Body {
+    fn close(&mut self, wants_state: bool, first_segment: Option<u64>) -> Body {
         let (steps, state, header) = (
             std::mem::take(&mut self.steps),
             &mut self.tip.state,
@@ -135,8 +138,10 @@ impl Open {
         state.has_forgotten |= state
             .deleted
             .iter()
-            .any(|store| store.segment <= first_segment);
-        state.deleted.retain(|store| store.segment > first_segment);
+            .any(|store| Some(store.segment) <= first_segment);
+        state
+            .deleted
+            .retain(|store| Some(store.segment) > first_segment);
         let before = std::mem::replace(&mut self.before, state.clone());
         let is_recent = |(segments, bytes): &(u64, usize)| {
             !wants_state
@@ -169,7 +174,7 @@ impl<S: Source> Archiver<'_, S> {
     /// Returns why the timeline has ended, or `None` after a request to stop.
     pub(super) async fn collect(
         &self,
-        Start { tip, format_1 }: Start,
+        Start { tip, format_1, .. }: Start,
         queue: Queue,
     ) -> Result<Option<End>> {
         let mut open = Open {
@@ -202,6 +207,7 @@ impl<S: Source> Archiver<'_, S> {
         loop {
             let (state, is_last) = (&open.tip.state, self.stopping.is_cancelled());
             stamp.number += 1;
+            let later_timeline = self.shared.lock().later_timeline;
             let request = ChangesRequest {
                 proof: state.proof.filter(|_| has_proof),
                 stores: state.stores.values().map(|store| store.cursor).collect(),
@@ -242,7 +248,7 @@ impl<S: Source> Archiver<'_, S> {
                     if time < open.last_time() {
                         self.close(open, queue).await?;
                     }
-                    self.shared.lock().is_guest = false;
+                    self.note_proof(open, later_timeline);
                     self.note_gaps(&open.tip.state, &response, time);
                     open.add(response, evidence, (asked, arrived, time));
                     if open.steps.last().is_some_and(|step| !step.is_cut()) {
@@ -275,9 +281,17 @@ impl<S: Source> Archiver<'_, S> {
                     return Ok(None);
                 }
             }
-            if self.shared.lock().superseded == open.tip.header.origin.timeline {
-                return Ok(Some(End::Superseded));
-            }
+        }
+    }
+
+    /// `later_timeline` existed before the call that the cluster has answered.
+    fn note_proof(&self, open: &mut Open, later_timeline: Option<u64>) {
+        if open.answered.is_none() && open.tip.checksum.is_some() {
+            self.adopt(open.tip.clone());
+        }
+        if later_timeline > open.tip.header.outlived && !Fault::OverlapIsNotMarked.is_planted() {
+            open.tip.header.outlived = later_timeline;
+            open.has_news = true;
         }
     }
 
@@ -334,15 +348,14 @@ impl<S: Source> Archiver<'_, S> {
         if open.steps.is_empty() {
             return Ok(());
         }
-        let (wants_state, (nonce, first_segment)) = {
+        let plain_bytes = open.bytes as u64;
+        let body = {
             let mut shared = self.shared.lock();
-            (
+            open.close(
                 std::mem::take(&mut shared.wants_state),
                 shared.first_segment,
             )
         };
-        let is_ours = nonce == open.tip.header.origin.nonce;
-        let body = open.close(wants_state, if is_ours { first_segment } else { 0 });
         let header = &mut open.tip.header;
         (header.uptime, header.retention) = (self.uptime(), millis(self.settings.retention));
         let (header, key) = (header.clone(), self.archive.key.clone());
@@ -357,6 +370,8 @@ impl<S: Source> Archiver<'_, S> {
         let bytes = sealed.file.len() as u64;
         self.progress
             .send_modify(|progress| progress.unsaved_bytes += bytes);
+        self.shared.lock().new_bytes += bytes.max(plain_bytes / SPOOL_COMPRESSION);
+        self.unsaved.lock().push_back(sealed.clone());
         queue.push(sealed, outline).await
     }
 }

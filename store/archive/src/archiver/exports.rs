@@ -8,7 +8,6 @@ use std::fs::File;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use mainstay_bbolt::trailer;
 use mainstay_proto::admin::Stamp;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -43,7 +42,6 @@ struct Exported {
 /// The bases of the timeline that is being written.
 struct Bases {
     timeline: Timeline,
-    nonce: u64,
     attempts: HashMap<u64, Attempt>,
 }
 
@@ -92,7 +90,21 @@ impl Bases {
 
 impl<S: Source> Archiver<'_, S> {
     pub(super) async fn keep_bases<T>(&self) -> T {
-        let mut bases = None;
+        let number = self.stored_header().await.origin.timeline;
+        let timeline = loop {
+            if let Ok(timeline) = self
+                .retry(Task::StoreBase, async || {
+                    Timeline::open(self.archive, number).await
+                })
+                .await
+            {
+                break timeline;
+            }
+        };
+        let mut bases = Bases {
+            timeline,
+            attempts: HashMap::new(),
+        };
         loop {
             if let Err(error) = self.export_lacking(&mut bases).await {
                 self.report(Task::StoreBase, Some(&error));
@@ -101,50 +113,29 @@ impl<S: Source> Archiver<'_, S> {
         }
     }
 
-    async fn export_lacking(&self, bases: &mut Option<Bases>) -> Result<()> {
-        let Some(origin) = self
-            .stored
-            .borrow()
-            .as_ref()
-            .map(|tip| tip.header.origin.clone())
-        else {
-            return Ok(());
-        };
-        let bases = match bases.take().filter(|bases| bases.nonce == origin.nonce) {
-            Some(known) => bases.insert(known),
-            None => {
-                let open = async || Timeline::open(self.archive, origin.timeline).await;
-                let timeline = self.retry(Task::StoreBase, open).await?;
-                bases.insert(Bases {
-                    timeline,
-                    nonce: origin.nonce,
-                    attempts: HashMap::new(),
-                })
-            }
-        };
+    /// For a timeline in which no store lacks a base.
+    async fn complete(&self, timeline: u64) -> Result<()> {
+        if self.progress.borrow().from.is_none() {
+            self.report_first_time(&Timeline::open(self.archive, timeline).await?)
+                .await?;
+        }
+        self.copy_default_base(timeline).await
+    }
+
+    async fn export_lacking(&self, bases: &mut Bases) -> Result<()> {
         let mut lacking = self.lacking(bases);
         let count = lacking.len() as u64;
         self.progress.send_if_modified(|progress| {
             std::mem::replace(&mut progress.unrestorable_stores, count) != count
         });
         if lacking.is_empty() {
-            if self.progress.borrow().from.is_none() {
-                let report = async || {
-                    self.report_first_time(&Timeline::open(self.archive, origin.timeline).await?)
-                        .await
-                };
-                if let Err(error) = report().await {
-                    sleep(RETRY_PAUSE).await;
-                    return Err(error);
-                }
+            if let Err(error) = self.complete(bases.timeline.number).await {
+                sleep(RETRY_PAUSE).await;
+                return Err(error);
             }
             self.report(Task::StoreBase, None);
         }
-        let is_stuck = self
-            .progress
-            .borrow()
-            .errors
-            .contains_key(&Task::StoreSegment);
+        let is_stuck = self.is_failing(Task::StoreSegment);
         lacking.retain(|store| !is_stuck && bases.attempt(*store).next <= Instant::now());
         // A store that always fails must not keep the others waiting.
         lacking.sort_by_key(|store| bases.attempt(*store).next);
@@ -178,10 +169,7 @@ impl<S: Source> Archiver<'_, S> {
 
     fn lacking(&self, bases: &mut Bases) -> Vec<u64> {
         let (stored, mut shared) = (self.stored.borrow(), self.shared.lock());
-        let Some(tip) = stored
-            .as_ref()
-            .filter(|tip| tip.header.origin.nonce == bases.nonce)
-        else {
+        let Some(tip) = stored.as_ref() else {
             return Vec::new();
         };
         bases
@@ -225,7 +213,6 @@ impl<S: Source> Archiver<'_, S> {
         let file = temporary(&self.settings.scratch_dir)?;
         let stamp = self.source.export(store, &file).await?;
         blocking(move || {
-            trailer::verify(&file)?;
             let backup = Backup::open(file.try_clone()?)?;
             Ok(Exported {
                 revision: backup.revision()?,
@@ -239,23 +226,20 @@ impl<S: Source> Archiver<'_, S> {
     }
 
     async fn store_batch(&self, bases: &mut Bases, mut batch: Vec<Exported>) -> Result<()> {
-        let nonce = bases.nonce;
-        let same_timeline = |tip: &Tip| tip.header.origin.nonce == nonce;
         let is_ready = |tip: &Option<Tip>| {
             let is_awaited = |tip: &Tip| {
                 batch
                     .iter()
                     .any(|exported| exported.is_reached_by(tip) == Some(false))
             };
-            !tip.as_ref()
-                .is_some_and(|tip| same_timeline(tip) && is_awaited(tip))
+            !tip.as_ref().is_some_and(is_awaited)
         };
         let (mut stored, limit) = (
             self.stored.subscribe(),
             REACH_LIMIT + 2 * self.settings.interval,
         );
         let is_late = timeout(limit, stored.wait_for(is_ready)).await.is_err();
-        let Some(tip) = stored.borrow().clone().filter(same_timeline) else {
+        let Some(tip) = stored.borrow().clone() else {
             return Ok(());
         };
         batch.retain(|exported| exported.is_reached_by(&tip) == Some(true));
@@ -269,7 +253,7 @@ impl<S: Source> Archiver<'_, S> {
         let Some((true, proved)) = proved.split_first() else {
             anyhow::bail!("the cluster has not proved that the backup belongs to the timeline");
         };
-        let (origin, scratch) = (&tip.header.origin, &self.settings.scratch_dir);
+        let origin = &tip.header.origin;
         for (exported, _) in batch.into_iter().zip(proved).filter(|(_, proved)| **proved) {
             let Exported {
                 store,
@@ -285,9 +269,8 @@ impl<S: Source> Archiver<'_, S> {
                 tip.header.number,
                 (revision, users_version),
             )?;
-            self.archive
-                .upload(&base.name(origin.timeline), file, scratch)
-                .await?;
+            self.upload(&base.name(origin.timeline), file).await?;
+            self.shared.lock().rely_on(base);
             tracing::info!(
                 store = tip.state.stores.get(&store).map(StoreState::name),
                 revision,

@@ -49,6 +49,10 @@ pub struct Progress {
     /// When the archiver last missed revisions, and how often it has.
     pub gap_at: Option<Timestamp>,
     pub gaps: u64,
+    /// How often its files were gone, or were those of another archive.
+    pub place_changes: u64,
+    /// The pairs of timelines of different clusters that have grown side by side.
+    pub overlaps: u64,
     /// The times that can be restored in this timeline. `from` is set as soon as its first stores have bases.
     pub from: Option<Timestamp>,
     pub until: Option<Timestamp>,
@@ -118,6 +122,16 @@ impl Progress {
                 "The size of the timelines of format 2",
                 self.bytes,
             ),
+            (
+                "mainstay_archive_overlapping_timelines",
+                "The pairs of timelines of different clusters that have grown side by side",
+                self.overlaps,
+            ),
+            (
+                "mainstay_archive_failing_tasks",
+                "The tasks whose last attempt has failed, such as the deletion of expired files",
+                self.errors.len() as u64,
+            ),
         ] {
             registry.register(name, help, ConstGauge::new(value));
         }
@@ -125,6 +139,11 @@ impl Progress {
             "mainstay_archive_gaps",
             "How often a store had compacted revisions before they were read",
             ConstCounter::new(self.gaps),
+        );
+        registry.register(
+            "mainstay_archive_place_changes",
+            "How often the files of the archiver were gone, or were those of another archive",
+            ConstCounter::new(self.place_changes),
         );
         let mut text = String::new();
         prometheus_client::encoding::text::encode(&mut text, &registry).map(|()| text)

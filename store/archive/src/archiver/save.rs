@@ -7,9 +7,10 @@ use anyhow::Result;
 use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
+use super::place::Obstacle;
 use super::source::{End, Source};
 use super::start::{Ended, Start};
-use super::{Archiver, Task, Tip};
+use super::{Archiver, Phase, Task, Tip};
 use crate::place::SplitDamage;
 use crate::planted::Fault;
 use crate::segment::{self, Body, Sealed, Step};
@@ -45,75 +46,85 @@ impl Queue {
     }
 }
 
-/// Another archiver has stored a segment with the same number.
-#[derive(Debug, thiserror::Error)]
-#[error("another archiver writes this timeline")]
-struct Taken;
-
 impl<S: Source> Archiver<'_, S> {
-    /// Writes one timeline. Returns `None` if it may go on, after a request to stop or when its files must be read again.
-    pub(super) async fn follow(&self, mut start: Start) -> Result<Option<Ended>> {
-        let (origin, mut has_lost) = (start.tip.header.origin.clone(), false);
-        self.shared.lock().superseded = 0;
-        self.shared.lock().complete_at = None;
-        tracing::info!(
-            timeline = origin.timeline,
-            reason = origin.reason,
-            "archiving"
-        );
-        loop {
-            self.stored
-                .send_replace(Some(start.tip.clone()).filter(|tip| tip.header.number > 0));
-            self.report_stored(None);
-            let (sender, waiting) = mpsc::unbounded_channel();
-            let queue = Queue {
-                room: Arc::new(Semaphore::new(WAITING_BYTES_MAX as usize)),
-                sender,
-            };
-            let outcome = tokio::try_join!(biased; self.collect(start, queue), self.save(waiting));
-            self.progress
-                .send_modify(|progress| progress.unsaved_bytes = 0);
-            match outcome {
-                Ok((Some(end), ())) => {
-                    tracing::warn!(timeline = origin.timeline, "the timeline has ended: {end}");
-                    self.shared.lock().is_guest |= end == End::Superseded;
-                    if end == End::Compacted {
-                        self.count_gap((self.clock)());
+    /// Writes one timeline.
+    pub(super) async fn follow(&self, mut start: Start, mut ended: Vec<Ended>) -> Result<Phase> {
+        let origin = start.tip.header.origin.clone();
+        let mut has_warned = false;
+        let end = loop {
+            match self.write(start).await? {
+                Ok(Some(end)) => break Some(end),
+                Ok(None) => {
+                    let last = self.stored_header().await.number;
+                    while self.shared.lock().complete_at != Some(last) {
+                        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
                     }
-                    return Ok(Some((origin.nonce, end)));
+                    return Ok(Phase::Stopped);
                 }
-                Ok((None, ())) => {
-                    self.shared.lock().has_read_all = true;
-                    return Ok(None);
+                Err(Obstacle::PlaceChanged) => {
+                    self.progress
+                        .send_modify(|progress| progress.place_changes += 1);
+                    break Some(End::PlaceChanged);
                 }
-                Err(error) if !error.is::<Taken>() => return Err(error),
-                Err(error) if !std::mem::replace(&mut has_lost, true) => tracing::warn!("{error}"),
-                Err(_) => {}
+                Err(taken) if !std::mem::replace(&mut has_warned, true) => {
+                    tracing::warn!("{taken}")
+                }
+                Err(Obstacle::Taken) => {}
             }
             let Some(stored) = self.stored.borrow().clone() else {
-                return Ok(None);
+                break None;
             };
             let Some(tip) = self
                 .retry(Task::Start, async || self.catch_up(stored.clone()).await)
                 .await?
             else {
-                return Ok(None);
+                break None;
             };
-            start = Start {
-                tip,
-                format_1: None,
-            };
+            self.adopt(tip.clone());
+            start = tip.into();
+        };
+        if self.stored.borrow().is_some() {
+            ended.clear();
         }
+        if let Some(end) = end {
+            tracing::warn!(
+                timeline = origin.timeline,
+                "cannot continue the timeline: {end}"
+            );
+            ended.push(Ended { origin, end });
+        }
+        Ok(Phase::Choosing(ended))
+    }
+
+    /// Returns no end after a request to stop.
+    async fn write(&self, start: Start) -> Result<Result<Option<End>, Obstacle>> {
+        let (sender, waiting) = mpsc::unbounded_channel();
+        let queue = Queue {
+            room: Arc::new(Semaphore::new(WAITING_BYTES_MAX as usize)),
+            sender,
+        };
+        let outcome = match tokio::try_join!(biased; self.collect(start, queue), self.save(waiting))
+        {
+            Ok((end, ())) => Ok(end),
+            Err(error) => Err(error.downcast()?),
+        };
+        self.unsaved.lock().clear();
+        self.progress
+            .send_modify(|progress| progress.unsaved_bytes = 0);
+        Ok(outcome)
+    }
+
+    /// Takes segments that are in the archive as its own.
+    pub(super) fn adopt(&self, tip: Tip) {
+        self.stored.send_replace(Some(tip));
+        self.report_stored(None);
     }
 
     async fn save(&self, mut waiting: mpsc::UnboundedReceiver<Waiting>) -> Result<()> {
         while let Some((sealed, outline, _room)) = waiting.recv().await {
-            if !self
-                .retry(Task::StoreSegment, async || self.create(&sealed).await)
-                .await?
-            {
-                return Err(Taken.into());
-            }
+            self.retry(Task::StoreSegment, async || self.create(&sealed).await)
+                .await??;
+            self.unsaved.lock().pop_front();
             let bytes = sealed.file.len() as u64;
             self.stored.send_modify(|stored| {
                 let mut state = stored.take().map_or_else(State::default, |tip| tip.state);
@@ -124,7 +135,6 @@ impl<S: Source> Archiver<'_, S> {
                     state,
                 });
             });
-            self.shared.lock().new_bytes += bytes;
             self.progress.send_modify(|progress| {
                 progress.unsaved_bytes = progress.unsaved_bytes.saturating_sub(bytes);
                 progress.bytes += bytes;
@@ -134,8 +144,10 @@ impl<S: Source> Archiver<'_, S> {
         Ok(())
     }
 
-    /// Returns false if another segment has its name.
-    async fn create(&self, sealed: &Sealed) -> Result<bool> {
+    async fn create(&self, sealed: &Sealed) -> Result<Result<(), Obstacle>> {
+        if let Some(obstacle) = self.obstacle(sealed).await? {
+            return Ok(Err(obstacle));
+        }
         let (timeline, number) = (sealed.header.origin.timeline, sealed.header.number);
         let name = segment_name(timeline, number);
         if Fault::SegmentIsOverwritten.is_planted() {
@@ -154,7 +166,7 @@ impl<S: Source> Archiver<'_, S> {
                 Err(damage) if damage.is_missing() => {
                     anyhow::bail!("another write of {name} is under way")
                 }
-                Ok(_) | Err(_) => return Ok(false),
+                Ok(_) | Err(_) => return Ok(Err(Obstacle::Taken)),
             }
         }
         let description = format!("{timeline}/{DESCRIPTION}");
@@ -168,15 +180,7 @@ impl<S: Source> Archiver<'_, S> {
                 .create(&description, DESCRIPTION_TEXT.into())
                 .await?;
         }
-        // Restores take the newest timeline, so only that may grow.
-        if self
-            .archive
-            .exists(&format!("{}/{DESCRIPTION}", timeline + 1))
-            .await?
-        {
-            self.shared.lock().superseded = timeline;
-        }
-        Ok(true)
+        Ok(Ok(()))
     }
 
     /// `cut` is the last one of the segment that was just stored.
@@ -188,6 +192,11 @@ impl<S: Source> Archiver<'_, S> {
         self.progress.send_modify(|progress| {
             let timeline = header.origin.timeline.to_string();
             if progress.timeline != timeline {
+                tracing::info!(
+                    timeline = header.origin.timeline,
+                    reason = header.origin.reason,
+                    "archiving"
+                );
                 (progress.timeline, progress.from) = (timeline, None);
                 progress.reason.clone_from(&header.origin.reason);
             }

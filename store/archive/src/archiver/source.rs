@@ -6,11 +6,10 @@ use std::fs::File;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use mainstay_client::maintenance::Snapshot;
 use mainstay_client::{Client, archive};
+use mainstay_connect::backup::save;
 use mainstay_proto::admin::{ChangesRequest, ChangesResponse, ExportRequest, Stamp};
 use parking_lot::Mutex;
-use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 
 use crate::segment::Evidence;
@@ -41,8 +40,8 @@ pub enum End {
     Compacted,
     #[error("the members were upgraded, and now prove their history")]
     Upgraded,
-    #[error("another archiver has begun a newer one")]
-    Superseded,
+    #[error("the files of the archiver were gone, or were those of another")]
+    PlaceChanged,
 }
 
 pub enum Answer {
@@ -237,12 +236,13 @@ impl Source for Cluster {
             store,
             stamp: Some(stamp),
         };
-        receive(
+        save(
             archive::export(&self.client, request, SILENCE_MAX).await?,
             to,
+            |_, _| {},
         )
-        .await
-        .map(|()| stamp)
+        .await?;
+        Ok(stamp)
     }
 
     async fn proves(&self, stamps: &[Stamp]) -> Result<Vec<bool>> {
@@ -254,13 +254,4 @@ impl Source for Cluster {
             proved => Ok(proved?),
         }
     }
-}
-
-async fn receive(mut pieces: Snapshot, to: &File) -> Result<()> {
-    let mut file =
-        tokio::io::BufWriter::with_capacity(1 << 20, tokio::fs::File::from_std(to.try_clone()?));
-    while let Some(piece) = pieces.next().await? {
-        file.write_all(&piece).await?;
-    }
-    Ok(file.flush().await?)
 }

@@ -1,99 +1,191 @@
-//! Continues the newest timeline, or begins a new one.
+//! Continues the newest timeline that the cluster proves, or begins a new one. Later timelines of other clusters do not
+//! matter, so no archiver displaces another.
 
 use anyhow::Result;
 
 use super::source::{End, Source};
-use super::{Archiver, KeyMissing, Rival, Tip};
+use super::{Archiver, KeyMissing, Tip};
 use crate::place::SplitDamage;
 use crate::segment::{Header, Origin};
 use crate::state::State;
-use crate::timeline::Timeline;
+use crate::timeline::{Timeline, headers};
 use crate::{Key, v1};
 
 pub(super) struct Start {
     pub tip: Tip,
     /// The end of format 1, if this is the first timeline after it.
     pub format_1: Option<v1::End>,
+    pub later_timeline: Option<u64>,
 }
 
-/// The nonce of a timeline, and why it has ended.
-pub(super) type Ended = (u64, End);
+pub(super) struct Ended {
+    pub origin: Origin,
+    pub end: End,
+}
+
+impl From<Tip> for Start {
+    fn from(tip: Tip) -> Start {
+        Start {
+            tip,
+            format_1: None,
+            later_timeline: None,
+        }
+    }
+}
+
+fn end_of(ended: &[Ended], header: &Header) -> Option<End> {
+    let own = ended
+        .iter()
+        .find(|ended| ended.origin.nonce == header.origin.nonce);
+    own.map(|ended| ended.end)
+}
 
 impl<S: Source> Archiver<'_, S> {
-    pub(super) async fn start(&self, ended: Option<&Ended>) -> Result<Start> {
+    pub(super) async fn start(&self, ended: &[Ended]) -> Result<Start> {
         let timelines = self.archive.timelines().await?;
-        let last_header = timelines
+        let cause = ended.first().map(|first| first.end);
+        let mut reason = cause.map(|end| end.to_string());
+        for (index, timeline) in timelines
             .iter()
+            .enumerate()
             .rev()
-            .find_map(|timeline| timeline.header.clone());
-        self.raise_uptime(last_header.as_ref().map_or(0, |header| header.uptime));
-        let format_1 = match timelines.is_empty() {
-            true => v1::end(self.archive).await?,
-            false => None,
-        };
-        let has_key = last_header
-            .as_ref()
-            .is_some_and(|header| header.origin.key_id.is_some());
-        if self.archive.key.is_none()
-            && (has_key || format_1.as_ref().is_some_and(|end| end.has_key))
+            .filter(|_| cause != Some(End::PlaceChanged))
         {
-            return Err(KeyMissing.into());
-        }
-        let end = ended.filter(|(nonce, _)| {
-            last_header
-                .as_ref()
-                .is_some_and(|it| it.origin.nonce == *nonce)
-        });
-        let reason = match (timelines.last(), end) {
-            (None, _) if format_1.is_some() => "the first one of format 2".to_owned(),
-            (None, _) => "the first one".to_owned(),
-            (Some(newest), Some((_, end))) if newest.header.is_some() => end.to_string(),
-            (Some(newest), _) if newest.check_key().is_err() => "the key has changed".to_owned(),
-            (Some(newest), _) => match self.tip_of(newest).await.split_damage()? {
-                Ok(tip) => {
+            let later = &timelines[index + 1..];
+            if timeline.check_key().is_err() {
+                reason.get_or_insert("the key has changed".to_owned());
+                continue;
+            }
+            let obstacle = match self.tip_of(timeline).await.split_damage()? {
+                Ok(tip)
+                    if timeline.erased.is_empty()
+                        && end_of(ended, &tip.header).is_none()
+                        && self.may_continue(&tip, &headers(later)).await? =>
+                {
                     return Ok(Start {
-                        tip,
-                        format_1: None,
+                        later_timeline: later.last().map(|last| last.number),
+                        ..tip.into()
                     });
                 }
+                Ok(_) => End::NoProof.to_string(),
                 Err(damage) => format!("the end of the last one is lost: {damage}"),
-            },
-        };
-        // Also an archiver whose cluster was gone must yield: it has stored nothing, so it has not met the newer timeline.
-        let own = self
-            .stored
-            .borrow()
-            .as_ref()
-            .map(|tip| tip.header.origin.timeline);
-        let is_superseded = own
-            .zip(timelines.last())
-            .is_some_and(|(own, newest)| newest.number > own);
-        if is_superseded || self.shared.lock().is_guest {
-            return Err(Rival.into());
+            };
+            reason.get_or_insert(obstacle);
         }
-        let timeline = timelines.last().map_or(1, |newest| newest.number + 1);
-        let continues = match (end, last_header.as_ref().and_then(|header| header.proof)) {
-            (Some((_, end)), _) => *end == End::Upgraded,
-            (None, Some(proof)) => self.source.proves(&[proof]).await? == [true],
-            (None, None) => false,
+        let start = self.begin(&timelines, ended, reason).await?;
+        if cause == Some(End::Compacted) {
+            self.count_gap((self.clock)());
+        }
+        Ok(start)
+    }
+
+    /// Whether it is worth asking the cluster, although these timelines began later.
+    async fn may_continue(&self, tip: &Tip, later: &[&Header]) -> Result<bool> {
+        let origin = &tip.header.origin;
+        let of_history = Vec::from_iter(
+            later
+                .iter()
+                .copied()
+                .filter(|later| later.origin.history == origin.history),
+        );
+        // A forgotten key must not lead back to a timeline from before the encryption.
+        let has_replaced =
+            |later: &&Header| origin.key_id.is_none() || later.origin.key_id == origin.key_id;
+        if of_history.iter().any(has_replaced) {
+            return Ok(false);
+        }
+        if tip.state.evidence.is_some() {
+            // Without stamps, a new key begins another history.
+            let has_added_key = |later: &&Header| {
+                origin.key_id.is_none()
+                    && later.origin.key_id.is_some()
+                    && later.origin.cluster == origin.cluster
+            };
+            return Ok(of_history.is_empty() && !later.iter().any(has_added_key));
+        }
+        Ok(later.is_empty()
+            || self
+                .proves_all(&[&of_history[..], &[&tip.header]].concat())
+                .await?)
+    }
+
+    async fn proves_all(&self, ends: &[&Header]) -> Result<bool> {
+        match Option::<Vec<_>>::from_iter(ends.iter().map(|header| header.proof)) {
+            Some(stamps) => Ok(self.source.proves(&stamps).await? == vec![true; stamps.len()]),
+            None => Ok(false),
+        }
+    }
+
+    /// The history whose latest end the cluster has.
+    async fn history(&self, headers: &[&Header], ended: &[Ended]) -> Result<Option<u64>> {
+        for header in headers.iter().rev() {
+            let is_passed = |other: &&Header| {
+                other.origin.history == header.origin.history && other.ends_after(header)
+            };
+            let continues = match end_of(ended, header) {
+                _ if headers.iter().any(is_passed) => false,
+                None | Some(End::PlaceChanged) => self.proves_all(&[header]).await?,
+                Some(end) => end == End::Upgraded,
+            };
+            if continues {
+                return Ok(Some(header.origin.history));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn begin(
+        &self,
+        timelines: &[Timeline],
+        ended: &[Ended],
+        reason: Option<String>,
+    ) -> Result<Start> {
+        let headers = headers(timelines);
+        let format_1 = match timelines.is_empty() {
+            true => self.archive.format_1().end().await?,
+            false => None,
         };
-        let last = last_header.unwrap_or_default();
-        let origin = Origin {
-            timeline,
-            nonce: rand::random(),
-            cluster: 0,
-            first_revision: 0,
-            key_id: self.archive.key.as_ref().map(Key::id),
-            history: if continues {
-                last.origin.history
-            } else {
-                timeline
-            },
-            reason,
+        let has_key = headers
+            .last()
+            .is_some_and(|last| last.origin.key_id.is_some())
+            || format_1.as_ref().is_some_and(|end| end.has_key);
+        if has_key && self.archive.key.is_none() {
+            return Err(KeyMissing.into());
+        }
+        // A number is not used again, also not that of a deleted timeline.
+        let mentioned = headers
+            .iter()
+            .filter_map(|header| header.outlived)
+            .chain(ended.iter().map(|ended| ended.origin.timeline));
+        let highest = timelines
+            .iter()
+            .map(|timeline| timeline.number)
+            .chain(mentioned)
+            .max();
+        let timeline = highest.map_or(1, |highest| highest + 1);
+        let first = if format_1.is_some() {
+            "the first one of format 2"
+        } else {
+            "the first one"
         };
         let header = Header {
-            origin,
-            highest_revision: last.highest_revision,
+            origin: Origin {
+                timeline,
+                nonce: rand::random(),
+                key_id: self.archive.key.as_ref().map(Key::id),
+                history: self.history(&headers, ended).await?.unwrap_or(timeline),
+                reason: reason.unwrap_or(first.to_owned()),
+                ..Origin::default()
+            },
+            highest_revision: headers
+                .iter()
+                .map(|header| header.highest_revision)
+                .fold(0, i64::max),
+            uptime: headers.iter().map(|header| header.uptime).fold(0, i64::max),
+            found_up_to: match ended.iter().any(|ended| ended.end == End::PlaceChanged) {
+                true => highest,
+                false => headers.iter().filter_map(|header| header.found_up_to).max(),
+            },
             ..Header::default()
         };
         let tip = Tip {
@@ -101,7 +193,10 @@ impl<S: Source> Archiver<'_, S> {
             checksum: None,
             state: State::default(),
         };
-        Ok(Start { tip, format_1 })
+        Ok(Start {
+            format_1,
+            ..tip.into()
+        })
     }
 
     async fn tip_of(&self, timeline: &Timeline) -> Result<Tip> {

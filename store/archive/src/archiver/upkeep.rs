@@ -1,6 +1,7 @@
 //! Deletes what has expired, reads the newest state of each store, and writes that as a new base. This costs the cluster nothing.
 
 use std::collections::BTreeSet;
+use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -14,9 +15,10 @@ use crate::files::temporary;
 use crate::locate::partition;
 use crate::place::Damaged;
 use crate::reader::{Reader, Reading};
-use crate::state::UNKNOWN_USERS;
-use crate::timeline::{BASES, Base, CUTS, Timeline};
-use crate::{Millis, blocking, millis, timestamp, v1};
+use crate::segment::{Header, overlaps};
+use crate::state::{StoreState, UNKNOWN_USERS};
+use crate::timeline::{BASES, Base, CUTS, Timeline, headers};
+use crate::{Millis, blocking, millis, timestamp};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// After failures, the pause grows from the first to the second.
@@ -31,7 +33,8 @@ struct Findings {
     damage: BTreeSet<Damaged>,
     /// The stores of the timeline that is being written that need a base from the cluster.
     broken: Vec<u64>,
-    /// The size of the newest bases of that timeline.
+    /// The whole bases of that timeline, and the size of those that were read.
+    bases: Vec<Base>,
     base_bytes: u64,
     /// Its list of stores could not be read.
     is_incomplete: bool,
@@ -40,34 +43,24 @@ struct Findings {
 }
 
 /// See [`super::Progress::lost_timeline`].
-fn lost_timeline(timelines: &[Timeline], format_1: Option<&String>) -> Option<String> {
-    let headers = Vec::from_iter(
-        timelines
-            .iter()
-            .filter_map(|timeline| timeline.header.as_ref()),
-    );
-    let is_lost = |number: u64, history: u64, revision: i64, time: Millis| {
-        let mut later = headers
-            .iter()
-            .filter(|later| later.origin.timeline > number)
-            .peekable();
-        later.peek().is_some()
-            && !later.any(|later| {
-                later.origin.history == history || later.was_restored_after(revision, time)
+fn lost_timeline(headers: &[&Header], format_1: Option<&String>) -> Option<String> {
+    let is_lost = |end: &Header| {
+        let later = Vec::from_iter(headers.iter().filter(|later| {
+            later.origin.timeline > end.origin.timeline && !end.has_outlived(later.origin.timeline)
+        }));
+        !later.is_empty()
+            && !later.iter().any(|later| {
+                later.origin.history == end.origin.history
+                    || later.was_restored_after(end.revision, end.last_time)
             })
     };
-    let lost = headers.iter().filter(|it| {
-        is_lost(
-            it.origin.timeline,
-            it.origin.history,
-            it.revision,
-            it.last_time,
-        )
-    });
-    let lost = lost.map(|it| format!("{} with revision {}", it.origin.timeline, it.revision));
+    let lost = headers
+        .iter()
+        .filter(|end| is_lost(end))
+        .map(|end| format!("{} with revision {}", end.origin.timeline, end.revision));
     let names = Vec::from_iter(
         format_1
-            .filter(|_| is_lost(0, 0, 0, 0))
+            .filter(|_| is_lost(&Header::default()))
             .cloned()
             .into_iter()
             .chain(lost),
@@ -75,20 +68,28 @@ fn lost_timeline(timelines: &[Timeline], format_1: Option<&String>) -> Option<St
     (!names.is_empty()).then(|| names.join(", and "))
 }
 
+fn is_full(error: &anyhow::Error) -> bool {
+    let mut causes = error
+        .chain()
+        .filter_map(|cause| cause.downcast_ref::<io::Error>());
+    causes.any(|cause| {
+        matches!(
+            cause.kind(),
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+        )
+    })
+}
+
 impl<S: Source> Archiver<'_, S> {
     pub(super) async fn keep_up<T>(&self) -> T {
-        let (mut stored, mut retry_pause) = (self.stored.subscribe(), RETRY_MIN);
+        let mut retry_pause = RETRY_MIN;
         let mut new_bytes_max = NEW_BYTES_MIN;
         loop {
-            let Ok(Some(current)) = stored
-                .wait_for(Option::is_some)
-                .await
-                .map(|tip| tip.as_ref().map(|tip| tip.header.origin.timeline))
-            else {
-                continue;
-            };
+            let mut own = self.stored_header().await;
+            own.uptime = self.uptime();
+            own.retention = millis(self.settings.retention);
             let is_large = std::mem::take(&mut self.shared.lock().new_bytes) > new_bytes_max;
-            let outcome = self.tidy(current, is_large).await;
+            let outcome = self.tidy(&own, is_large).await;
             self.report(
                 Task::Upkeep,
                 outcome
@@ -96,12 +97,9 @@ impl<S: Source> Archiver<'_, S> {
                     .map_or_else(Some, |found| found.lesser_error.as_ref()),
             );
             let pause = match outcome {
-                Ok(Findings {
-                    base_bytes,
-                    is_incomplete: false,
-                    ..
-                }) => {
-                    (retry_pause, new_bytes_max) = (RETRY_MIN, NEW_BYTES_MIN.max(2 * base_bytes));
+                Ok(found) if !found.is_incomplete => {
+                    retry_pause = RETRY_MIN;
+                    new_bytes_max = NEW_BYTES_MIN.max(2 * found.base_bytes);
                     self.period()
                 }
                 Ok(_) | Err(_) => {
@@ -109,138 +107,152 @@ impl<S: Source> Archiver<'_, S> {
                     std::mem::replace(&mut retry_pause, doubled)
                 }
             };
-            let began = Instant::now();
-            let is_due = || {
-                // A full disk may have room after the next expiry.
-                let is_stuck = self
-                    .progress
-                    .borrow()
-                    .errors
-                    .contains_key(&Task::StoreSegment);
-                let is_ended = self
-                    .stored
-                    .borrow()
-                    .as_ref()
-                    .is_some_and(|tip| tip.header.origin.timeline != current);
-                is_ended
-                    || (is_stuck && began.elapsed() >= RETRY_MAX)
-                    || self.shared.lock().new_bytes > new_bytes_max
-            };
-            let wait = async {
-                while !is_due()
-                    && timeout(CHECK_INTERVAL, self.damage_seen.notified())
-                        .await
-                        .is_err()
-                {}
-                sleep(CHECK_INTERVAL).await;
-            };
-            timeout(pause.min(self.period()), wait)
-                .await
-                .unwrap_or_default();
+            timeout(
+                pause.min(self.period()),
+                self.wait_for_cause(&own, new_bytes_max),
+            )
+            .await
+            .unwrap_or_default();
         }
     }
 
-    /// `is_large` makes all bases due.
-    async fn tidy(&self, current: u64, is_large: bool) -> Result<Findings> {
-        let (began, uptime, scratch) = (Instant::now(), self.uptime(), &self.settings.scratch_dir);
-        let cutoff = uptime.saturating_sub(millis(self.settings.retention));
-        let (mut timelines, mut findings) = (self.archive.timelines().await?, Findings::default());
+    /// Waits for a reason to run the upkeep early.
+    async fn wait_for_cause(&self, own: &Header, new_bytes_max: u64) {
+        let began = Instant::now();
+        let is_due = || {
+            // A full disk may have room after the next expiry.
+            (self.is_failing(Task::StoreSegment) && began.elapsed() >= RETRY_MAX)
+                || self
+                    .stored
+                    .borrow()
+                    .as_ref()
+                    .is_some_and(|tip| tip.header.outlived != own.outlived)
+                || self.shared.lock().new_bytes > new_bytes_max
+        };
+        while !is_due()
+            && timeout(CHECK_INTERVAL, self.damage_seen.notified())
+                .await
+                .is_err()
+        {}
+        sleep(CHECK_INTERVAL).await;
+    }
+
+    /// `own` has today's uptime and retention. `is_large` makes all bases due.
+    async fn tidy(&self, own: &Header, is_large: bool) -> Result<Findings> {
+        let began = Instant::now();
+        let mut timelines = self.archive.timelines().await?;
+        let is_own = |timeline: &Timeline| {
+            timeline
+                .header
+                .as_ref()
+                .is_some_and(|header| header.origin == own.origin)
+        };
+        let current = timelines
+            .iter()
+            .position(is_own)
+            .context("its timeline is gone, or is that of another archive")?;
+        let cutoff = |timeline: &Timeline| expiry::cutoff(own, timeline.header.as_ref()?);
+        let mut findings = Findings::default();
         // Deletions come first, because the rest needs space. If they are not allowed, the rest still runs.
         for timeline in &mut timelines {
-            let expired = self.expire(timeline, cutoff, &mut findings).await;
-            findings.lesser_error = expired.err().or(findings.lesser_error);
-        }
-        // The newest first, so that a failure in an old one cannot hide its damage.
-        for timeline in timelines
-            .iter_mut()
-            .rev()
-            .filter(|timeline| timeline.check_key().is_ok())
-        {
-            if timeline.number == current {
-                let due = if is_large {
-                    uptime
-                } else {
-                    uptime - millis(self.period()) / 2
-                };
-                let renewed = self.renew(timeline, due, &mut findings).await;
-                let mut shared = self.shared.lock();
-                shared.broken = findings
-                    .broken
-                    .iter()
-                    .map(|store| (*store, began))
-                    .collect();
-                shared.wants_state |= findings.is_incomplete;
-                renewed?;
-            } else {
-                // A timeline that has ended shrinks to bases of its last state.
-                let has_expired = timeline
-                    .header
-                    .as_ref()
-                    .is_some_and(|header| header.uptime <= cutoff);
-                let mut own = Findings::default();
-                let renewed = self
-                    .renew(timeline, if has_expired { uptime } else { -1 }, &mut own)
-                    .await;
-                findings.lesser_error =
-                    renewed.err().or(own.lesser_error).or(findings.lesser_error);
-                findings.damage.extend(own.damage);
+            if let Some(cutoff) = cutoff(timeline) {
+                match self.expire(timeline, cutoff).await {
+                    Ok(damage) if is_own(timeline) => findings.damage.extend(damage),
+                    outcome => findings.lesser_error = outcome.err().or(findings.lesser_error),
+                }
             }
         }
-        let format_1 = v1::keep_up(
-            self.archive,
-            cutoff > 0 && findings.broken.is_empty(),
-            scratch,
-        )
-        .await?;
+        let current = &timelines[current];
+        let due = if is_large {
+            own.uptime
+        } else {
+            own.uptime - millis(self.period()) / 2
+        };
+        let renewed = self.renew(current, Some(due), &mut findings).await;
+        {
+            let mut shared = self.shared.lock();
+            shared.first_segment = current.segments.first().copied();
+            shared.broken = findings
+                .broken
+                .iter()
+                .map(|store| (*store, began))
+                .collect();
+            shared.wants_state |= findings.is_incomplete;
+            findings.bases.iter().for_each(|base| shared.rely_on(*base));
+        }
+        renewed?;
+        for timeline in timelines
+            .iter()
+            .filter(|timeline| !is_own(timeline) && timeline.check_key().is_ok())
+        {
+            // A timeline that has ended shrinks to bases of its last state.
+            let end = timeline.header.as_ref().map(|header| header.uptime);
+            let mut of_ended = Findings::default();
+            let renewed = self
+                .renew(
+                    timeline,
+                    end.filter(|_| end <= cutoff(timeline)),
+                    &mut of_ended,
+                )
+                .await;
+            findings.lesser_error = renewed
+                .err()
+                .or(of_ended.lesser_error)
+                .or(findings.lesser_error);
+            if end.is_none_or(|end| end >= own.cutoff()) {
+                findings.damage.extend(of_ended.damage);
+            }
+        }
+        let has_expired =
+            own.cutoff() > 0 && own.found_up_to.is_none() && findings.broken.is_empty();
+        let format_1 = self
+            .archive
+            .format_1()
+            .keep_up(has_expired, &self.settings.scratch_dir)
+            .await?;
+        self.report_findings(&findings, &timelines, &format_1);
+        if self.progress.borrow().from.is_some() && !findings.is_incomplete {
+            self.report_first_time(current).await?;
+        }
+        Ok(findings)
+    }
+
+    fn report_findings(&self, findings: &Findings, timelines: &[Timeline], format_1: &[String]) {
         for damage in &findings.damage {
             tracing::warn!("{damage}");
         }
         self.progress.send_modify(|progress| {
-            progress.verified_at = Some(timestamp((self.clock)()))
-                .filter(|_| !findings.is_incomplete)
-                .or(progress.verified_at);
+            if !findings.is_incomplete {
+                progress.verified_at = Some(timestamp((self.clock)()));
+            }
             progress.damaged_files = findings.damage.len() as u64;
             progress.ended_timelines = (timelines.len() + format_1.len()).saturating_sub(1) as u64;
-            progress.lost_timeline = lost_timeline(&timelines, format_1.last());
+            progress.lost_timeline = lost_timeline(&headers(timelines), format_1.last());
+            progress.overlaps = overlaps(&headers(timelines)).len() as u64;
             progress.bytes = timelines.iter().map(Timeline::bytes).sum();
         });
-        let timeline = timelines.iter().find(|timeline| timeline.number == current);
-        if let Some(timeline) =
-            timeline.filter(|_| self.progress.borrow().from.is_some() && !findings.is_incomplete)
-        {
-            self.report_first_time(timeline).await?;
-        }
-        if timeline.is_none() {
-            self.shared.lock().wants_state = true;
-        }
-        findings.is_incomplete |= timeline.is_none();
-        Ok(findings)
     }
 
-    async fn expire(
-        &self,
-        timeline: &mut Timeline,
-        cutoff: Millis,
-        findings: &mut Findings,
-    ) -> Result<()> {
+    async fn expire(&self, timeline: &mut Timeline, cutoff: Millis) -> Result<BTreeSet<Damaged>> {
         for folder in [BASES, CUTS] {
             self.archive
                 .remove_leftovers(&format!("{}/{folder}", timeline.number))
                 .await?;
         }
-        if timeline.check_key().is_ok() {
-            findings
-                .damage
-                .extend(expiry::expire(timeline, cutoff, &self.settings.scratch_dir).await?);
+        match timeline.check_key() {
+            Ok(()) => expiry::expire(timeline, cutoff, &self.settings.scratch_dir).await,
+            Err(_) => Ok(BTreeSet::new()),
         }
-        if let Some((header, first)) = timeline.header.as_ref().zip(timeline.segments.first()) {
-            self.shared.lock().first_segment = (header.origin.nonce, *first);
-        }
-        Ok(())
     }
 
-    /// Reads all stores. Writes a base for each that has changed, unless its base is from after the uptime `due`.
-    async fn renew(&self, timeline: &Timeline, due: Millis, findings: &mut Findings) -> Result<()> {
+    /// Reads all stores. Writes a base for each that has changed, unless its base is from after the uptime `due`. Without
+    /// `due`, it writes nothing.
+    async fn renew(
+        &self,
+        timeline: &Timeline,
+        due: Option<Millis>,
+        findings: &mut Findings,
+    ) -> Result<()> {
         let (newest, damage) = timeline.newest_readable().await?;
         findings.is_incomplete = damage.is_some();
         findings.damage.extend(damage);
@@ -250,58 +262,77 @@ impl<S: Source> Archiver<'_, S> {
         else {
             return Ok(());
         };
-        let is_recent = async |number| Ok(timeline.header_of(number).await?.uptime > due);
+        let is_recent = async |number| Ok(Some(timeline.header_of(number).await?.uptime) > due);
         let recent = partition(&timeline.segments, is_recent)
             .await?
             .1
             .unwrap_or(u64::MAX);
         let (scratch, mut uploaded) = (&self.settings.scratch_dir, Ok(()));
         let mut reader = Reader::new(timeline, &newest, None, scratch)?;
-        for (id, store) in newest
+        let mut stores = newest
             .state
             .stores
-            .iter()
-            .filter(|(id, _)| !timeline.erased.contains(id))
-        {
-            let (cursor, damaged_before) = (store.cursor, reader.damage.len());
-            let reading = reader.read(store, cursor.revision).await?;
+            .values()
+            .filter(|store| !timeline.erased.contains(&store.cursor.id));
+        while let Some(store) = stores.next() {
+            let cursor = store.cursor;
+            let damaged_before = reader.damage.len();
+            let reading = reader.read(store, cursor.revision).await;
+            if reading.as_ref().is_err_and(is_full) {
+                // A base from the cluster needs no scratch space for the changes.
+                let has_changed = |store: &&StoreState| {
+                    timeline
+                        .bases_of(store.cursor.id)
+                        .iter()
+                        .all(|base| base.segment < store.changed_in.min(recent))
+                };
+                findings.broken.extend(
+                    [store]
+                        .into_iter()
+                        .chain(&mut stores)
+                        .filter(has_changed)
+                        .map(|store| store.cursor.id),
+                );
+            }
             let Some(reading) =
-                reading.filter(|reading| reading.replay.revision == cursor.revision)
+                reading?.filter(|reading| reading.replay.revision == cursor.revision)
             else {
-                findings.broken.push(*id);
+                findings.broken.push(cursor.id);
                 continue;
             };
             findings.base_bytes += reading.base.map_or(0, |base| base.bytes);
-            let is_due = reading.base.map_or(store.since, |base| base.segment) < recent
-                || reader.damage.len() > damaged_before;
+            findings.bases.extend(reading.base);
+            let is_damaged = reader.damage.len() > damaged_before;
+            let is_due = due.is_some()
+                && (is_damaged || reading.base.map_or(store.since, |base| base.segment) < recent);
             if !reading.has_users {
                 findings
                     .broken
-                    .extend((is_due || cursor.users_version != UNKNOWN_USERS).then_some(*id));
+                    .extend((is_due || cursor.users_version != UNKNOWN_USERS).then_some(cursor.id));
             } else if is_due
-                && (reading.since.is_some() || reading.base.is_none())
+                && (is_damaged || reading.since.is_some() || reading.base.is_none())
                 && uploaded.is_ok()
             {
                 // One store or a full disk must not end the check.
-                match self
-                    .rebuild(reading)
-                    .await
-                    .with_context(|| format!("store {}", store.name()))
-                {
+                match self.rebuild(reading).await {
                     Ok(file) => {
                         let base = Base::of(
                             &file,
                             &header.origin,
-                            *id,
+                            cursor.id,
                             newest.segment,
                             (cursor.revision, cursor.users_version),
                         )?;
                         uploaded = self
-                            .archive
-                            .upload(&base.name(timeline.number), file, scratch)
-                            .await;
+                            .upload(&base.name(timeline.number), file)
+                            .await
+                            .inspect(|()| findings.bases.push(base));
                     }
-                    Err(error) => findings.lesser_error = Some(error),
+                    Err(error) => {
+                        findings.broken.push(cursor.id);
+                        findings.lesser_error =
+                            Some(error.context(format!("store {}", store.name())));
+                    }
                 }
             }
         }

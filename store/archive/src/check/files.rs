@@ -1,20 +1,16 @@
 //! Checks each file of a timeline, and the chain of its segments.
 
 use std::collections::BTreeSet;
-use std::io::Write;
 use std::path::Path;
 
 use anyhow::Result;
 use futures::StreamExt;
 
-use crate::locate::CUT_AGE_MAX;
-use crate::place::{Damaged, SplitDamage};
-use crate::segment::Entry;
+use super::times::Times;
+use crate::files::PARALLEL_FILES;
+use crate::place::{Damaged, Reason, SplitDamage};
 use crate::timeline::{Base, Timeline, segment_name};
-use crate::{Millis, timestamp};
 
-/// Of each kind of hole, only the newest are printed.
-const HOLES_SHOWN: usize = 10;
 /// No whole file is smaller than its checksum.
 const FILE_BYTES_MIN: u64 = 32;
 
@@ -52,89 +48,67 @@ pub fn check_names(timeline: &Timeline, problems: &mut Vec<String>) {
     }
 }
 
-/// Also prints the times and revisions that the timeline has never had. The bases in `read` need no check.
-pub async fn read_all(
+/// A file that was listed and is missing now has expired meanwhile.
+fn report<T>(outcome: Result<T>, problems: &mut Vec<String>) -> Result<Option<T>> {
+    let report = |damage: Damaged| {
+        problems.extend((damage.reason != Reason::Missing).then(|| damage.to_string()))
+    };
+    Ok(outcome.split_damage()?.map_err(report).ok())
+}
+
+/// Of each base in `read`, one file is known to be whole.
+pub async fn whole_bases(
     timeline: &Timeline,
     only: Option<u64>,
     read: &BTreeSet<Base>,
     scratch: &Path,
-    out: &mut impl Write,
     problems: &mut Vec<String>,
-) -> Result<()> {
-    let has_key = timeline.check_key().is_ok();
-    // A file that was listed and is missing now has expired meanwhile.
-    let mut report =
-        |damage: Damaged| problems.extend((!damage.is_missing()).then(|| damage.to_string()));
-    let (mut times, mut gaps, mut next_cut) = (Vec::new(), Vec::new(), None::<Millis>);
-    let mut segments = timeline.backwards(timeline.segments.clone().into_iter().rev());
-    while let Some((_, sealed)) = segments.next().await {
-        let unsealed = match sealed {
-            Ok(_) if !has_key => continue,
-            Ok(sealed) => timeline.archive.unseal(sealed).await,
-            Err(error) => Err(error),
-        };
-        let steps = unsealed
-            .split_damage()?
-            .map_err(&mut report)
-            .map(|segment| segment.body.steps);
-        for step in steps.iter().flatten().rev() {
-            if step.is_cut()
-                && let Some(next) = next_cut.replace(step.time)
-                && next > step.fresh_until.saturating_add(CUT_AGE_MAX)
-                && times.len() < HOLES_SHOWN
-            {
-                times.push(format!(
-                    "no cut between {} and {}",
-                    timestamp(step.last_time()),
-                    timestamp(next)
-                ));
-            }
-            let lacks_base = |entry: &&Entry| {
-                let (id, revision) = (entry.before.id, entry.after().revision);
-                let has_base = timeline.erased.contains(&id)
-                    || timeline
-                        .bases_of(id)
-                        .iter()
-                        .any(|base| base.revision >= revision);
-                entry.changes.has_gap && !has_base && only.is_none_or(|only| only == id)
-            };
-            for entry in step
-                .entries
-                .iter()
-                .filter(lacks_base)
-                .take(HOLES_SHOWN.saturating_sub(gaps.len()))
-            {
-                gaps.push(format!(
-                    "the store with the id {} has no base from {} on",
-                    entry.before.id,
-                    timestamp(step.time)
-                ));
-            }
-            for entry in step
-                .entries
-                .iter()
-                .filter(|entry| entry.changes.has_gap && entry.before.revision > 1)
-            {
-                if only.is_none_or(|id| id == entry.before.id) && gaps.len() < HOLES_SHOWN {
-                    let (id, first, last) = (
-                        entry.before.id,
-                        entry.before.revision + 1,
-                        entry.after().revision,
-                    );
-                    let time = timestamp(step.time);
-                    gaps.push(format!("revisions {first} to {last} of the store with the id {id} were compacted before {time}"));
-                }
-            }
+) -> Result<BTreeSet<Base>> {
+    let mut whole = read.clone();
+    let is_wanted =
+        |base: &&Base| timeline.check_key().is_ok() && only.is_none_or(|id| id == base.store);
+    for base in timeline.bases.iter().filter(is_wanted) {
+        let names = timeline.files_of(base);
+        for name in names
+            .iter()
+            .filter(|_| names.len() > 1 || !read.contains(base))
+        {
+            whole.extend(
+                report(timeline.download(base, name, scratch).await, problems)?.map(|_| *base),
+            );
         }
     }
-    for hole in times.iter().rev().chain(gaps.iter().rev()) {
-        writeln!(out, "  hole       {hole}")?;
-    }
-    let is_due =
-        |base: &&Base| has_key && !read.contains(base) && only.is_none_or(|id| id == base.store);
-    for base in timeline.bases.iter().filter(is_due) {
-        if let Err(damage) = timeline.download(base, scratch).await.split_damage()? {
-            report(damage);
+    Ok(whole)
+}
+
+/// Passes the whole segments to `times`, oldest first. One that the next does not follow counts as damaged.
+pub async fn read_segments(
+    timeline: &Timeline,
+    times: &mut Times<'_>,
+    problems: &mut Vec<String>,
+) -> Result<()> {
+    let reads =
+        futures::stream::iter(timeline.segments.clone()).map(|number| timeline.sealed(number));
+    let mut reads = std::pin::pin!(reads.buffered(PARALLEL_FILES).peekable());
+    while let Some(sealed) = reads.next().await {
+        let Some(sealed) = report(sealed, problems)? else {
+            continue;
+        };
+        let number = sealed.header.number;
+        times.add_header(&sealed.header);
+        if let Some(Ok(next)) = reads.as_mut().peek().await
+            && next.header.number == number + 1
+            && !next.follows(&sealed.checksum)
+        {
+            problems.push(
+                timeline
+                    .damaged(number, "the next segment follows another one")
+                    .to_string(),
+            );
+        } else if timeline.check_key().is_ok()
+            && let Some(segment) = report(timeline.archive.unseal(sealed).await, problems)?
+        {
+            times.add(&segment.sealed.header, segment.body.into_outline());
         }
     }
     Ok(())

@@ -16,7 +16,7 @@ use rand::seq::IteratorRandom;
 use rand::{Rng, SeedableRng};
 use tokio::time::sleep;
 
-use crate::place::{Listing, Pieces, Place};
+use crate::place::{Damaged, END_BYTES, Listing, Pieces, Place};
 use crate::{Archive, Key};
 
 /// Of the bucket, or of the cluster.
@@ -59,6 +59,9 @@ impl Health {
     }
 }
 
+/// Stands for the content of a file that may not be read.
+const REFUSED: &[u8] = b"this file has another owner, or a cold storage class";
+
 pub struct Bucket(Mutex<Content>);
 
 struct Content {
@@ -69,6 +72,7 @@ struct Content {
     /// The files that were changed, with what they have now.
     spoiled: BTreeMap<String, Bytes>,
     was_damaged: bool,
+    spoils_uploads: bool,
 }
 
 impl Bucket {
@@ -79,6 +83,7 @@ impl Bucket {
             random: StdRng::seed_from_u64(seed),
             spoiled: BTreeMap::new(),
             was_damaged: false,
+            spoils_uploads: false,
         }))
     }
 
@@ -93,6 +98,25 @@ impl Bucket {
         (content.files, content.health) = (self.0.lock().files.clone(), None);
         drop(content);
         Archive::in_place(Arc::new(copy), key.clone())
+    }
+
+    pub fn files(&self) -> BTreeMap<String, Bytes> {
+        self.0.lock().files.clone()
+    }
+
+    pub fn spoil_uploads(&self) {
+        self.0.lock().spoils_uploads = true;
+    }
+
+    /// Like a mount.
+    pub fn replace(&self, files: BTreeMap<String, Bytes>) {
+        self.0.lock().files = files;
+    }
+
+    async fn file(&self, name: &str) -> Result<Option<Bytes>> {
+        let file = self.call(false, |files| files.get(name).cloned()).await?;
+        ensure!(file.as_deref() != Some(REFUSED), Damaged::refused(name));
+        Ok(file)
     }
 
     pub fn was_damaged(&self) -> bool {
@@ -138,6 +162,7 @@ impl Bucket {
             // Two bases can have the same content.
             14..19 if other != file && !spoiled.contains_key(&other_name) => file = other,
             19..25 => file.truncate(place),
+            25..30 => file = REFUSED.to_vec(),
             _ => file[place] ^= 1,
         }
         files.insert(name.clone(), file.clone().into());
@@ -192,8 +217,17 @@ impl Place for Bucket {
     }
 
     async fn read(&self, name: &str) -> Result<Option<Pieces>> {
-        let file = self.call(false, |files| files.get(name).cloned()).await?;
-        Ok(file.map(|file| stream::iter([Ok(file)]).boxed()))
+        Ok(self
+            .file(name)
+            .await?
+            .map(|file| stream::iter([Ok(file)]).boxed()))
+    }
+
+    async fn read_end(&self, name: &str) -> Result<Option<Bytes>> {
+        Ok(self
+            .file(name)
+            .await?
+            .map(|file| file.slice(file.len().saturating_sub(END_BYTES as usize)..)))
     }
 
     async fn create(&self, name: &str, content: Bytes) -> Result<bool> {
@@ -207,6 +241,7 @@ impl Place for Bucket {
         let mut content = Vec::new();
         file.rewind()?;
         file.read_to_end(&mut content)?;
+        content[0] ^= u8::from(self.0.lock().spoils_uploads);
         self.call(true, |files| {
             drop(files.insert(name.to_owned(), content.into()))
         })

@@ -10,7 +10,7 @@ use rand::seq::{IndexedRandom, IteratorRandom};
 
 use super::RETENTION;
 use super::bucket::Bucket;
-use super::cluster::World;
+use super::cluster::{Cluster, World};
 use super::image::{self, Image};
 use crate::archiver::Progress;
 use crate::check::Check;
@@ -36,6 +36,8 @@ struct Promise {
     image: Image,
     /// When it may expire, since the start.
     until: Millis,
+    /// For the last state of a timeline, its number and its last segment. Its cluster can come back.
+    end: Option<(u64, u64)>,
 }
 
 #[derive(Default)]
@@ -44,7 +46,11 @@ pub struct Checks {
     pub exact_restores: usize,
 }
 
-async fn restore(archive: &Archive, target: &Target, accepts: bool) -> Result<(Image, Restored)> {
+pub async fn restore(
+    archive: &Archive,
+    target: &Target,
+    accepts: bool,
+) -> Result<(Image, Restored)> {
     let restore = Restore {
         target: target.clone(),
         accept_older_stores: accepts,
@@ -56,7 +62,48 @@ async fn restore(archive: &Archive, target: &Target, accepts: bool) -> Result<(I
     Ok((image::read(file).expect("a valid backup"), restored))
 }
 
-fn newest_of(timeline: impl ToString) -> Target {
+async fn ends(archive: &Archive) -> Result<Vec<(u64, u64)>> {
+    Ok(archive
+        .timelines()
+        .await?
+        .iter()
+        .map(|timeline| (timeline.number, timeline.last_segment()))
+        .collect())
+}
+
+/// Restores both ends and the middle of each span of time that the report of `verify` offers.
+async fn restore_offers(archive: &Archive, report: &str) -> Result<()> {
+    for part in format!("\n{report}")
+        .split("\ntimeline ")
+        .filter(|part| !part.contains("own key"))
+    {
+        let lines = part
+            .lines()
+            .filter(|line| line.starts_with("  times") || line.contains("no whole state"));
+        let mut ends = Vec::from_iter(
+            lines
+                .flat_map(|line| line.split(' '))
+                .filter_map(|word| word.parse::<jiff::Timestamp>().ok())
+                .map(|time| time.as_millisecond()),
+        );
+        ends.sort();
+        for time in ends
+            .chunks(2)
+            .flat_map(|span| [span[0], span[0].midpoint(span[1]), span[1]])
+        {
+            let target = Target {
+                time: Some(timestamp(time)),
+                ..newest_of(part.lines().next().unwrap_or_default())
+            };
+            restore(archive, &target, false)
+                .await
+                .with_context(|| format!("verify has offered {target:?}: {part}"))?;
+        }
+    }
+    Ok(())
+}
+
+pub fn newest_of(timeline: impl ToString) -> Target {
     Target {
         timeline: Some(timeline.to_string()),
         ..Target::default()
@@ -65,6 +112,20 @@ fn newest_of(timeline: impl ToString) -> Target {
 
 /// The latest time since the start at which the cluster had this image, at most `before` the clock showed `time`.
 fn when(world: &World, image: &Image, time: Millis, before: Millis) -> Option<Millis> {
+    when_it(
+        world,
+        |cluster| image::of_cluster(cluster) == *image,
+        time,
+        before,
+    )
+}
+
+fn when_it(
+    world: &World,
+    fits: impl Fn(&Cluster) -> bool,
+    time: Millis,
+    before: Millis,
+) -> Option<Millis> {
     let ends = world
         .offsets
         .iter()
@@ -90,7 +151,7 @@ fn when(world: &World, image: &Image, time: Millis, before: Millis) -> Option<Mi
             .iter()
             .zip(ends)
             .filter(|((since, _), end)| since <= at && at - before <= *end);
-        states.any(|((_, cluster), _)| image::of_cluster(cluster) == *image)
+        states.any(|((_, cluster), _)| fits(cluster))
     };
     instants.filter(has_image).min()
 }
@@ -170,21 +231,34 @@ impl Checks {
                 let name = if own.is_empty() { &name } else { own };
                 ensure!(has_existed(&world.borrow(), name, store, is_exact), wrong());
             }
+            if let (None, Some(time)) = (target.revision, restored.time) {
+                let has_revision =
+                    |cluster: &Cluster| cluster.stores[&0].revision == restored.revision;
+                let at = when_it(
+                    &world.borrow(),
+                    has_revision,
+                    time.as_millisecond(),
+                    CALL_TIME_MAX,
+                );
+                at.with_context(|| format!("the time is not that of the data: {restored:?}"))?;
+            }
             return Ok(());
         }
-        let time = restored.time.as_millisecond();
+        let time = restored.time.context("no time")?.as_millisecond();
         let before = target.time.map_or(CALL_TIME_MAX, |wanted| {
             CUT_AGE_MAX - (wanted.as_millisecond() - time)
         });
         ensure!(
-            target.time.is_none_or(|wanted| restored.time <= wanted) && before >= 0,
+            target
+                .time
+                .is_none_or(|wanted| restored.time <= Some(wanted))
+                && before >= 0,
             wrong()
         );
         let at = when(&world.borrow(), &image, time, before).with_context(wrong)?;
         self.exact_restores += 1;
         let timeline = Some(restored.timeline.clone());
         let (target, key) = (Target { timeline, ..target }, key.clone());
-        // An archiver that has not noticed a newer timeline still writes the older one.
         let has_ended = numbers.last().map(u64::to_string) != target.timeline;
         match target.time {
             Some(_) => self.promises.push(Promise {
@@ -192,12 +266,17 @@ impl Checks {
                 key,
                 image,
                 until: at + millis(RETENTION),
+                end: None,
             }),
             None if has_ended => self.promises.push(Promise {
                 target,
                 key,
                 image,
                 until: Millis::MAX,
+                end: ends(&archive)
+                    .await?
+                    .into_iter()
+                    .find(|(number, _)| number.to_string() == restored.timeline),
             }),
             None => {}
         }
@@ -207,7 +286,11 @@ impl Checks {
     /// No deletion of an archiver takes a state within the retention, or the last state of a timeline.
     pub async fn keep_promises(&mut self, bucket: &Bucket, world: &RefCell<World>) -> Result<()> {
         let now = world.borrow().elapsed();
-        self.promises.retain(|promise| now < promise.until);
+        let ends = ends(&bucket.copy(&None)).await?;
+        let has_grown =
+            |(number, last): (u64, u64)| ends.iter().any(|now| now.0 == number && now.1 > last);
+        self.promises
+            .retain(|promise| now < promise.until && !promise.end.is_some_and(has_grown));
         for Promise {
             target, key, image, ..
         } in &self.promises
@@ -219,7 +302,7 @@ impl Checks {
                         || when(
                             &world.borrow(),
                             &found,
-                            restored.time.as_millisecond(),
+                            restored.time.context("no time")?.as_millisecond(),
                             CALL_TIME_MAX,
                         )
                         .is_some();
@@ -250,9 +333,19 @@ impl Checks {
             max_age: None,
             now: 0,
         };
-        let verdict = check.run(&archive, &mut Vec::new()).await;
+        let mut report = Vec::new();
+        let verdict = check.run(&archive, &mut report).await;
+        let report = String::from_utf8(report)?;
+        restore_offers(&archive, &report).await?;
+        let verdict = verdict.and(
+            report
+                .find("  damage ")
+                .map_or(Ok(()), |_| Err(anyhow::anyhow!("{report}"))),
+        );
         let timelines = archive.timelines().await?;
-        let mut is_whole = !bucket.was_damaged() && !timelines.is_empty();
+        let mut is_whole = !bucket.was_damaged()
+            && !timelines.is_empty()
+            && crate::segment::overlaps(&crate::timeline::headers(&timelines)).is_empty();
         for timeline in &timelines {
             let (has_key, folder) = (
                 timeline.check_key().is_ok(),
@@ -327,14 +420,14 @@ pub async fn healed(
         "the newest state is {image:?}, not {expected:?}"
     );
     ensure!(
-        (0..70_000).contains(&(clock - restored.time.as_millisecond())),
+        (0..70_000).contains(&(clock - restored.time.context("no time")?.as_millisecond())),
         "the newest state is old: {restored:?}"
     );
     let is_healthy = progress.errors.is_empty()
         && progress.unrestorable_stores == 0
         && progress.unsaved_bytes == 0;
     ensure!(
-        is_healthy && progress.until == Some(restored.time) && progress.from.is_some(),
+        is_healthy && progress.until == restored.time && progress.from.is_some(),
         "{progress:?}"
     );
     ensure!(

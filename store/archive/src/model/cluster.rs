@@ -127,6 +127,23 @@ impl World {
         }
     }
 
+    /// Another cluster that is restored from this one now.
+    pub fn restored(&self) -> World {
+        let mut now = self.now.clone();
+        now.stamps.clear();
+        let revision =
+            mainstay_intent::revision_after_restore(0, crate::timestamp(self.clock()).into());
+        now.stores
+            .values_mut()
+            .for_each(|store| Rc::make_mut(store).raise(revision));
+        World {
+            states: vec![(self.elapsed(), now.clone())],
+            now,
+            offsets: self.offsets.clone(),
+            ..*self
+        }
+    }
+
     fn empty(id: u64) -> Cluster {
         Cluster {
             id,

@@ -140,6 +140,7 @@ fn evidence(cluster: &Cluster, revision: i64) -> Evidence {
     Evidence {
         cluster: cluster.id,
         hash: hash.unwrap_or_default(),
+        history: None,
     }
 }
 

@@ -1,60 +1,74 @@
 //! An archive in the bucket of a cloud.
 
 use std::fs::File;
-use std::io::Seek;
-use std::sync::Arc;
+use std::io::{Read, Seek};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
-use object_store::buffered::BufWriter;
 use object_store::path::Path as Name;
-use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode};
-use tokio::io::{AsyncWriteExt, BufReader};
+use object_store::{Error, ObjectStoreExt, PutMode};
 use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::{Listing, Pieces, Place};
+use super::{Damaged, END_BYTES, Listing, Pieces, Place};
 
-/// S3 accepts 10,000 parts of at least 5 MiB.
-const PART_BYTES_MIN: u64 = 8 << 20;
-const PARTS_MAX: u64 = 9_000;
-const PARALLEL_PARTS: usize = 4;
+/// A longer file is sent in parts.
+const REQUEST_BYTES_MAX: u64 = 8 << 20;
 
 pub struct Bucket {
-    store: Arc<dyn ObjectStore>,
+    bucket: mainstay_bucket::Bucket,
     /// Whether the bucket can refuse to overwrite a file.
     is_conditional: OnceCell<bool>,
     uploads: TaskTracker,
 }
 
 impl Bucket {
-    pub fn new(store: Arc<dyn ObjectStore>) -> Bucket {
+    pub fn new(bucket: mainstay_bucket::Bucket) -> Bucket {
         Bucket {
-            store,
+            bucket,
             is_conditional: OnceCell::new(),
             uploads: TaskTracker::new(),
         }
     }
 
-    async fn put(&self, name: &Name, content: Bytes, mode: PutMode) -> Result<bool, Error> {
-        match self.store.put_opts(name, content.into(), mode.into()).await {
-            Err(Error::AlreadyExists { .. }) => Ok(false),
-            written => written.map(|_| true),
+    /// A refusal is about the file only if the same credentials can list the bucket. Azure refuses a cold file with status 409.
+    async fn get<T, F: Future<Output = Result<T, Error>>>(
+        &self,
+        name: &str,
+        request: impl Fn(Name) -> F,
+    ) -> Result<Option<T>> {
+        let is_refusal = |error: &Error| {
+            matches!(
+                error,
+                Error::PermissionDenied { .. } | Error::AlreadyExists { .. }
+            )
+        };
+        let mut outcome = request(self.bucket.key(name)?).await;
+        if outcome.as_ref().is_err_and(is_refusal) {
+            self.list("").await?;
+            outcome = request(self.bucket.key(name)?).await;
+        }
+        match outcome {
+            Err(Error::NotFound { .. }) => Ok(None),
+            Err(error) if is_refusal(&error) => Err(Damaged::refused(name).into()),
+            found => Ok(Some(found?)),
         }
     }
 
     /// Some stores ignore the condition, and some refuse each request that has one.
     async fn try_condition(&self) -> Result<bool> {
         let name = format!("probe-{:016x}", rand::random::<u64>());
-        let (path, mut is_conditional) = (Name::from(&*name), false);
+        let (path, mut is_conditional) = (self.bucket.key(&name)?, false);
         // The second round tells a refusal from an outage that began after the first write.
         for _ in 0..2 {
-            self.put(&path, "1".into(), PutMode::Overwrite).await?;
+            self.bucket
+                .put(&path, "1".into(), PutMode::Overwrite)
+                .await?;
             is_conditional = matches!(
-                self.put(&path, "2".into(), PutMode::Create).await,
+                self.bucket.put(&path, "2".into(), PutMode::Create).await,
                 Ok(false)
             );
             if is_conditional {
@@ -76,7 +90,11 @@ impl Bucket {
 #[async_trait]
 impl Place for Bucket {
     async fn list(&self, folder: &str) -> Result<Listing> {
-        let listed = self.store.list_with_delimiter(Some(&folder.into())).await;
+        let listed = self
+            .bucket
+            .store()
+            .list_with_delimiter(Some(&self.bucket.key(folder)?))
+            .await;
         let listed = listed.context("cannot list the archive")?;
         let name = |path: &Name| path.filename().map(str::to_owned);
         let files = listed.objects.iter();
@@ -89,43 +107,71 @@ impl Place for Bucket {
     }
 
     async fn read(&self, name: &str) -> Result<Option<Pieces>> {
-        match self.store.get(&name.into()).await {
-            Err(Error::NotFound { .. }) => Ok(None),
-            found => Ok(Some(found?.into_stream().err_into().boxed())),
-        }
+        let pieces = self
+            .get(name, |key| async move { self.bucket.read(&key).await })
+            .await?;
+        Ok(pieces.map(|pieces| pieces.err_into().boxed()))
+    }
+
+    async fn read_end(&self, name: &str) -> Result<Option<Bytes>> {
+        // Azure has no ranges that count from the end.
+        let request = |key| async move {
+            let store = self.bucket.store();
+            match store.head(&key).await?.size {
+                0 => Ok(Bytes::new()),
+                size => {
+                    store
+                        .get_range(&key, size.saturating_sub(END_BYTES)..size)
+                        .await
+                }
+            }
+        };
+        self.get(name, request).await
     }
 
     async fn create(&self, name: &str, content: Bytes) -> Result<bool> {
-        let name = Name::from(name);
+        let name = self.bucket.key(name)?;
         if *self
             .is_conditional
             .get_or_try_init(|| self.try_condition())
             .await?
         {
-            return Ok(self.put(&name, content, PutMode::Create).await?);
+            return self.bucket.put(&name, content, PutMode::Create).await;
         }
-        match self.store.head(&name).await {
-            Err(Error::NotFound { .. }) => Ok(self.put(&name, content, PutMode::Overwrite).await?),
+        match self.bucket.store().head(&name).await {
+            Err(Error::NotFound { .. }) => {
+                Ok(self.bucket.put(&name, content, PutMode::Overwrite).await?)
+            }
             found => Ok(found.map(|_| false)?),
         }
     }
 
     async fn upload(&self, name: &str, mut file: File) -> Result<()> {
-        file.rewind()?;
-        let part = file
-            .metadata()?
-            .len()
-            .div_ceil(PARTS_MAX)
-            .max(PART_BYTES_MIN);
-        let upload = BufWriter::with_capacity(self.store.clone(), name.into(), part.try_into()?);
+        let key = self.bucket.key(name)?;
+        if file.metadata()?.len() <= REQUEST_BYTES_MAX {
+            let mut content = Vec::new();
+            file.rewind()?;
+            file.read_to_end(&mut content)?;
+            return self
+                .bucket
+                .put(&key, content.into(), PutMode::Overwrite)
+                .await
+                .and_then(|is_stored| {
+                    is_stored
+                        .then_some(())
+                        .context("the bucket refuses to replace it")
+                });
+        }
         let cancel = CancellationToken::new();
         let _on_drop = cancel.clone().drop_guard();
-        let upload = upload.with_max_concurrency(PARALLEL_PARTS);
-        self.uploads.spawn(send(file, upload, cancel)).await?
+        let bucket = self.bucket.clone();
+        self.uploads
+            .spawn(async move { bucket.upload(&key, &file, cancel.cancelled()).await })
+            .await?
     }
 
     async fn delete(&self, name: &str) -> Result<()> {
-        match self.store.delete(&name.into()).await {
+        match self.bucket.store().delete(&self.bucket.key(name)?).await {
             Err(Error::NotFound { .. }) => Ok(()),
             deleted => Ok(deleted?),
         }
@@ -135,20 +181,4 @@ impl Place for Bucket {
         self.uploads.close();
         self.uploads.wait().await;
     }
-}
-
-async fn send(file: File, mut upload: BufWriter, cancel: CancellationToken) -> Result<()> {
-    let mut from = BufReader::with_capacity(1 << 20, tokio::fs::File::from_std(file));
-    let copied = cancel
-        .run_until_cancelled(tokio::io::copy_buf(&mut from, &mut upload))
-        .await;
-    if let Some(Ok(_)) = copied {
-        return Ok(upload.shutdown().await?);
-    }
-    // The cloud would charge for the parts.
-    if let Err(error) = upload.abort().await {
-        tracing::warn!(%error, "cannot delete the parts of an unfinished upload");
-    }
-    copied.transpose()?;
-    bail!("the upload was cancelled")
 }

@@ -2,7 +2,7 @@
 //! and it hides what a killed writer leaves behind.
 
 use std::fs::{self, DirBuilder, DirEntry, File};
-use std::io::{self, ErrorKind, Read, Seek, Write};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 
-use super::{Damaged, Listing, Pieces, Place};
+use super::{Damaged, END_BYTES, Listing, Pieces, Place};
 use crate::blocking;
 
 const PIECE_BYTES: u64 = 1 << 20;
@@ -24,6 +24,12 @@ const EIO: i32 = 5;
 /// A link to itself.
 const ELOOP: i32 = 40;
 
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "this file system cannot refuse to replace a file. If it is a mounted bucket, give its URL instead: s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH"
+)]
+pub struct MountedBucket;
+
 pub struct Directory(PathBuf);
 
 impl Directory {
@@ -34,6 +40,17 @@ impl Directory {
         }
         ensure!(dir.is_dir(), "{shown} is not a directory");
         Ok(Directory(std::path::absolute(dir)?))
+    }
+
+    async fn file(&self, name: &str) -> Result<Option<File>> {
+        let path = self.0.join(name);
+        match blocking(move || Ok(File::open(path))).await? {
+            Err(error) if is_absent(&error) => Ok(None),
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+                Err(Damaged::refused(name).into())
+            }
+            opened => Ok(Some(opened?)),
+        }
     }
 }
 
@@ -64,11 +81,6 @@ impl Place for Directory {
     }
 
     async fn read(&self, name: &str) -> Result<Option<Pieces>> {
-        let path = self.0.join(name);
-        let file = blocking(move || match File::open(path) {
-            Err(error) if is_absent(&error) => Ok(None),
-            opened => Ok(Some(opened?)),
-        });
         let next = |(file, name): (File, String)| {
             blocking(move || {
                 let mut piece = Vec::new();
@@ -85,7 +97,22 @@ impl Place for Directory {
             })
         };
         let pieces = |file| stream::try_unfold((file, name.to_owned()), next).boxed();
-        Ok(file.await?.map(pieces))
+        Ok(self.file(name).await?.map(pieces))
+    }
+
+    async fn read_end(&self, name: &str) -> Result<Option<Bytes>> {
+        let Some(mut file) = self.file(name).await? else {
+            return Ok(None);
+        };
+        blocking(move || {
+            let mut end = Vec::new();
+            file.seek(SeekFrom::Start(
+                file.metadata()?.len().saturating_sub(END_BYTES),
+            ))?;
+            file.read_to_end(&mut end)?;
+            Ok(Some(end.into()))
+        })
+        .await
     }
 
     async fn create(&self, name: &str, content: Bytes) -> Result<bool> {
@@ -143,6 +170,9 @@ fn is_absent(error: &io::Error) -> bool {
 fn entries(folder: &Path) -> Result<Vec<DirEntry>> {
     match fs::read_dir(folder).and_then(Iterator::collect) {
         Err(error) if is_absent(&error) => Ok(Vec::new()),
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+            Err(Damaged::refused(&folder.to_string_lossy()).into())
+        }
         listed => listed.with_context(|| format!("cannot list {}", folder.display())),
     }
 }
@@ -191,6 +221,7 @@ fn write(
     };
     let is_new = match named.map_err(|failed| failed.error) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => false,
+        Err(error) if error.kind() == ErrorKind::Unsupported => return Err(MountedBucket.into()),
         named => named.map(|_| true)?,
     };
     File::open(folder)?.sync_all()?;

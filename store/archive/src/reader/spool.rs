@@ -3,13 +3,15 @@
 
 use std::collections::HashMap;
 use std::fs::File;
-use std::io::{BufWriter, Write};
+use std::io::{BufWriter, Read, Write};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
+use flate2::Compression;
+use flate2::bufread::{DeflateDecoder, DeflateEncoder};
 use mainstay_client::Event;
 use mainstay_proto::admin::{StoreChanges, StoreCursor};
 use prost::Message;
@@ -18,6 +20,9 @@ use crate::Millis;
 use crate::backup::{Changes, Extras};
 use crate::files::temporary;
 use crate::segment::Entry;
+
+/// For less, the start of a compression costs more than it gains.
+const COMPRESSED_BYTES_MIN: usize = 4 << 10;
 
 /// A revision, and the number of events of the next one.
 type Position = (i64, u32);
@@ -29,6 +34,8 @@ struct Extent {
     offset: u64,
     #[prost(uint64, tag = "2")]
     bytes: u64,
+    #[prost(bool, tag = "3")]
+    is_compressed: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -43,9 +50,11 @@ struct Piece {
     segment: u64,
     #[prost(int64, tag = "5")]
     time: Millis,
-    /// A `StoreChanges`.
-    #[prost(message, required, tag = "6")]
-    content: Extent,
+    /// A `StoreChanges`, unless it has no events.
+    #[prost(message, optional, tag = "6")]
+    content: Option<Extent>,
+    #[prost(bool, tag = "8")]
+    is_behind: bool,
     #[prost(message, optional, tag = "7")]
     next: Option<Extent>,
 }
@@ -57,6 +66,9 @@ fn position(cursor: &StoreCursor) -> Position {
 fn read(file: &File, extent: Extent) -> Result<Bytes> {
     let mut bytes = vec![0; extent.bytes.try_into()?];
     file.read_exact_at(&mut bytes, extent.offset)?;
+    if extent.is_compressed {
+        DeflateDecoder::new(&std::mem::take(&mut bytes)[..]).read_to_end(&mut bytes)?;
+    }
     Ok(bytes.into())
 }
 
@@ -64,8 +76,8 @@ pub struct Spool {
     file: Arc<File>,
     writer: BufWriter<Arc<File>>,
     bytes: u64,
-    /// For each store, its earliest piece, and where that begins.
-    first: HashMap<u64, (Extent, Position)>,
+    /// For each store, its earliest piece, which is not in the file yet.
+    first: HashMap<u64, Piece>,
 }
 
 /// The events of one store after the revision `after`, up to `last`.
@@ -88,13 +100,20 @@ impl Spool {
     }
 
     fn append(&mut self, message: &impl Message) -> Result<Extent> {
-        let (offset, encoded) = (self.bytes, message.encode_to_vec());
+        let offset = self.bytes;
+        let mut encoded = message.encode_to_vec();
+        let is_compressed = encoded.len() >= COMPRESSED_BYTES_MIN;
+        if is_compressed {
+            DeflateEncoder::new(&std::mem::take(&mut encoded)[..], Compression::fast())
+                .read_to_end(&mut encoded)?;
+        }
         self.writer
             .write_all(&encoded)
             .context("cannot write a temporary file")?;
         self.bytes += encoded.len() as u64;
         Ok(Extent {
             offset,
+            is_compressed,
             bytes: encoded.len() as u64,
         })
     }
@@ -104,27 +123,45 @@ impl Spool {
         if position(&before) == position(&after) {
             return Ok(());
         }
-        let piece = Piece {
-            is_gap: entry.changes.has_gap,
-            content: self.append(&StoreChanges {
-                users: None,
-                ..entry.changes
-            })?,
-            next: self.first.get(&before.id).map(|(extent, _)| *extent),
-            before,
-            after,
-            segment,
-            time,
+        let changes = StoreChanges {
+            users: None,
+            ..entry.changes
         };
-        let extent = self.append(&piece)?;
-        self.first.insert(before.id, (extent, position(&before)));
+        let has_events = !changes.events.is_empty();
+        let piece = match self.first.remove(&before.id) {
+            // After a filter, most pieces have no events. These share one.
+            Some(next)
+                if !has_events
+                    && !changes.has_gap
+                    && next.content.is_none()
+                    && !next.is_gap
+                    && position(&next.before) == position(&after) =>
+            {
+                Piece {
+                    before,
+                    segment,
+                    ..next
+                }
+            }
+            next => Piece {
+                is_gap: changes.has_gap,
+                is_behind: changes.is_behind,
+                content: has_events.then(|| self.append(&changes)).transpose()?,
+                next: next.map(|next| self.append(&next)).transpose()?,
+                before,
+                after,
+                segment,
+                time,
+            },
+        };
+        self.first.insert(before.id, piece);
         Ok(())
     }
 
     pub fn reaches(&self, store: u64, revision: i64) -> bool {
         self.first
             .get(&store)
-            .is_some_and(|(_, first)| *first <= (revision, 0))
+            .is_some_and(|first| position(&first.before) <= (revision, 0))
     }
 
     /// All that the spool has between these revisions, even if some are missing.
@@ -132,17 +169,16 @@ impl Spool {
         self.writer
             .flush()
             .context("cannot write a temporary file")?;
-        let (mut next, mut pieces) = (
-            self.first.get(&store).map(|(extent, _)| *extent),
-            Vec::new(),
-        );
-        while let Some(extent) = next {
-            let piece = Piece::decode(read(&self.file, extent)?)?;
+        let mut next = self.first.get(&store).copied();
+        let mut pieces = Vec::new();
+        while let Some(piece) = next.take() {
             if !piece.is_gap && position(&piece.after) > (after, 0) && piece.before.revision < last
             {
                 pieces.push(piece);
             }
-            next = piece.next;
+            if let Some(extent) = piece.next {
+                next = Some(Piece::decode(read(&self.file, extent)?)?);
+            }
         }
         Ok(Spooled {
             file: self.file.clone(),
@@ -170,6 +206,12 @@ impl Spool {
 }
 
 impl Spooled {
+    /// When the store had the revision `last`.
+    pub fn time(&self) -> Option<Millis> {
+        let piece = self.pieces.last()?;
+        (!piece.is_behind && piece.after.revision == self.last).then_some(piece.time)
+    }
+
     pub fn first_segment(&self) -> Option<u64> {
         self.pieces.first().map(|piece| piece.segment)
     }
@@ -179,9 +221,12 @@ impl Changes for Spooled {
     fn visit(&self, take: &mut dyn FnMut(i64, i64, Event) -> Result<()>) -> Result<Extras> {
         let mut extras = Extras::default();
         for piece in &self.pieces {
+            let Some(content) = piece.content else {
+                continue;
+            };
             let StoreChanges {
                 mut events, leases, ..
-            } = StoreChanges::decode(read(&self.file, piece.content)?)?;
+            } = StoreChanges::decode(read(&self.file, content)?)?;
             let (mut revision, mut place) =
                 (piece.before.revision + 1, i64::from(piece.before.events));
             while !events.is_empty() {

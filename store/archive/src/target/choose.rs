@@ -1,173 +1,150 @@
-//! Chooses the timeline that has a target.
+//! Reads what `decide.rs` needs to choose the timeline of a target.
 
 use anyhow::{Result, bail, ensure};
 
 use super::Target;
+use super::decide::{Decision, End, HISTORY_OF_FORMAT_1, Summary, decide};
 use crate::locate::Located;
 use crate::state::{DEFAULT_NAME, DEFAULT_STORE, StoreState};
-use crate::timeline::Timeline;
-use crate::{Archive, Millis, timestamp, v1};
+use crate::timeline::{Timeline, headers, newest};
+use crate::{Archive, timestamp};
+
+pub(crate) enum Part {
+    Format1,
+    Timeline(Box<Timeline>),
+}
 
 pub(crate) struct Chosen {
-    /// `None` if the target is in the part of the archive that has format 1.
-    pub timeline: Option<Timeline>,
+    pub part: Part,
     /// The highest revision of the timelines that the archive has.
     pub highest_revision: i64,
     pub notes: Vec<String>,
 }
 
-/// A timeline that may have the target.
-struct Candidate {
-    timeline: Option<Timeline>,
-    history: u64,
-    /// The uptime at its end.
-    end: Millis,
-    last_time: Millis,
-    /// Of the default store, at its end.
-    revision: i64,
-    description: String,
-}
-
 impl Target {
+    fn wants_newest(&self) -> bool {
+        self.revision.is_none() && self.time.is_none()
+    }
+
     pub(crate) async fn choose(&self, archive: &Archive) -> Result<Chosen> {
         let timelines = archive.timelines().await?;
-        let headers = || {
-            timelines
+        let mut notes = Vec::new();
+        let timeline = match timelines
+            .iter()
+            .find(|timeline| self.timeline == Some(timeline.number.to_string()))
+        {
+            Some(named) => Some(named),
+            None => self.search(archive, &timelines, &mut notes).await?,
+        };
+        Ok(Chosen {
+            part: timeline.map_or(Part::Format1, |timeline| {
+                Part::Timeline(timeline.clone().into())
+            }),
+            highest_revision: headers(&timelines)
                 .iter()
-                .filter_map(|timeline| timeline.header.as_ref())
-        };
-        let highest_revision = headers()
-            .map(|header| header.highest_revision)
-            .max()
-            .unwrap_or(0);
-        let chosen = |timeline, notes| {
-            Ok(Chosen {
-                timeline,
-                highest_revision,
-                notes,
-            })
-        };
-        let is_newest = self.revision.is_none() && self.time.is_none();
-        let Some(newest) = timelines.last() else {
+                .map(|header| header.highest_revision)
+                .fold(0, i64::max),
+            notes,
+        })
+    }
+
+    /// `None` is format 1.
+    async fn search<'a>(
+        &self,
+        archive: &Archive,
+        timelines: &'a [Timeline],
+        notes: &mut Vec<String>,
+    ) -> Result<Option<&'a Timeline>> {
+        let Some(newest) = newest(timelines) else {
             ensure!(
-                !is_newest || self.timeline.is_some() || !v1::has_moved(archive).await?,
+                !self.wants_newest()
+                    || self.timeline.is_some()
+                    || !archive.format_1().has_moved().await?,
                 "this folder of a store ends at the upgrade of its archiver; give the whole archive, and `--store`"
             );
-            return chosen(None, Vec::new());
+            return Ok(None);
         };
-        let (mut all, mut fitting) = (Vec::new(), Vec::new());
-        if let Some(description) = v1::describe(archive, self).await? {
-            all.push(description.clone());
-            if v1::has_target(archive, self).await? {
-                fitting.push(Candidate {
-                    timeline: None,
-                    history: 0,
-                    end: 0,
-                    last_time: 0,
-                    revision: 0,
-                    description,
-                });
-            }
-        }
-        for timeline in &timelines {
-            let description = describe(timeline).await?;
-            all.push(description.clone());
-            let is_named = self
-                .timeline
-                .as_ref()
-                .map(|id| *id == timeline.number.to_string());
-            if is_named == Some(true) {
-                return chosen(Some(timeline.clone()), Vec::new());
-            }
-            let header = timeline.header.as_ref();
-
-            if is_named.is_none()
-                && (timeline.bytes() > 0 || timeline.number == newest.number)
-                && self.may_be_in(timeline).await?
-            {
-                fitting.push(Candidate {
-                    timeline: Some(timeline.clone()),
-                    history: header.map_or(u64::MAX, |header| header.origin.history),
-                    end: header.map_or(Millis::MAX, |header| header.uptime),
-                    last_time: header.map_or(0, |header| header.last_time),
-                    revision: header.map_or(0, |header| header.revision),
-                    description,
-                });
-            }
-        }
-        // Of the timelines of one history, any gives the same state at a time or a revision.
-        let has_key = |it: &Candidate| it.timeline.as_ref().is_none_or(|it| it.check_key().is_ok());
-        let place = fitting.iter().rposition(|it| is_newest || has_key(it));
-        let Some(best) = place
-            .or(fitting.len().checked_sub(1))
-            .map(|place| fitting.remove(place))
+        let parts = self.summaries(archive, timelines, newest.number).await?;
+        let Some(Decision { index, replaced }) =
+            decide(&parts, self.wants_newest() && self.timeline.is_none())?
         else {
-            return match (&self.timeline, &timelines[..]) {
-                (Some(id), _) => bail!(
-                    "no timeline {id:?} has the target. The archive has {}",
-                    all.join("; ")
-                ),
+            let all = Vec::from_iter(parts.iter().map(|part| &*part.description)).join("; ");
+            return match &self.timeline {
+                Some(id) => bail!("no timeline {id:?} has the target. The archive has {all}"),
                 // Its own error is more exact.
-                (None, [only]) if all.len() == 1 => chosen(Some(only.clone()), Vec::new()),
-                (None, _) => bail!(
-                    "the target is not in the archive, which has {}",
-                    all.join("; ")
-                ),
+                None if parts.len() == 1 => Ok(Some(newest)),
+                None => bail!("the target is not in the archive, which has {all}"),
             };
         };
-        fitting.retain(|other| other.history != best.history);
-        let cutoff = newest
-            .header
-            .as_ref()
-            .map_or(0, |header| header.uptime.saturating_sub(header.retention));
-        let others = Vec::from_iter(fitting.iter().map(|other| &*other.description)).join("; ");
-        // A cluster that was created again has the newest timeline, but not the data.
-        let header = best
-            .timeline
-            .as_ref()
-            .and_then(|timeline| timeline.header.as_ref());
-        let is_replaced = |other: &Candidate| {
-            other.end < cutoff
-                || header.is_some_and(|it| it.was_restored_after(other.revision, other.last_time))
-        };
-        ensure!(
-            fitting.iter().all(|other| is_newest && is_replaced(other)),
-            "several timelines fit; name one with the option `timeline`: {others}; {}",
-            best.description
-        );
-        let number = best.timeline.as_ref().map_or(0, |timeline| timeline.number);
-        let may_go_on = number == 0
-            && timelines[0].number == 1
-            && !v1::may_be_deleted(archive, self.store_name()).await?;
-        for later in timelines.iter().filter(|timeline| timeline.number > number) {
-            ensure!(
-                !self.may_be_other_store(later, may_go_on).await?,
-                "timeline {} may have had another store named {}. To read the earlier one, name its timeline: {}",
-                later.number,
-                self.store_name(),
-                best.description
-            );
+        let best = index
+            .checked_sub(parts.len() - timelines.len())
+            .map(|index| &timelines[index]);
+        let number = best.map(|best| best.number);
+        if number != Some(newest.number) {
+            let name = self.store_name();
+            let may_go_on = best.is_none()
+                && timelines[0].number == 1
+                && !archive.format_1().may_be_deleted(name).await?;
+            for later in timelines.iter().filter(|timeline| {
+                Some(timeline.number) > number || timeline.number == newest.number
+            }) {
+                ensure!(
+                    !self.may_be_other_store(later, may_go_on).await?,
+                    "timeline {} may have had another store named {name}. To read the earlier one, name its timeline: {}",
+                    later.number,
+                    parts[index].description
+                );
+            }
+            if self.time.is_none()
+                && self.timeline.is_none()
+                && (self.wants_newest() || self.store.is_some())
+            {
+                notes.push(format!(
+                    "this state of the store {name} is not from the newest timeline, {}",
+                    newest.number
+                ));
+            }
         }
-        let mut notes = Vec::new();
-        if (is_newest || (self.time.is_none() && self.store.is_some()))
-            && self.timeline.is_none()
-            && best
-                .timeline
-                .as_ref()
-                .is_none_or(|it| it.number != newest.number)
-        {
+        if !replaced.is_empty() {
             notes.push(format!(
-                "this state of the store {} is not from the newest timeline, {}",
-                self.store_name(),
-                newest.number
+                "the archive also has the last state of an earlier cluster: {}",
+                replaced.join("; ")
             ));
         }
-        if !fitting.is_empty() {
-            notes.push(format!(
-                "the archive also has the last state of an earlier cluster: {others}"
-            ));
+        Ok(best)
+    }
+
+    /// Format 1 comes first, if it has the store.
+    async fn summaries(
+        &self,
+        archive: &Archive,
+        timelines: &[Timeline],
+        newest: u64,
+    ) -> Result<Vec<Summary>> {
+        let mut parts = Vec::new();
+        if let Some(description) = archive.format_1().describe(self).await? {
+            let may_have_target = archive.format_1().has_target(self).await?;
+            parts.push(Summary {
+                end: End::Format1,
+                may_have_target,
+                has_key: true,
+                description,
+            });
         }
-        chosen(best.timeline, notes)
+        for timeline in timelines {
+            parts.push(Summary {
+                end: timeline
+                    .header
+                    .clone()
+                    .map_or(End::Damaged, |header| End::Known(header.into())),
+                may_have_target: self.timeline.is_none()
+                    && (timeline.has_files() || timeline.number == newest)
+                    && self.may_be_in(timeline).await?,
+                has_key: timeline.check_key().is_ok(),
+                description: describe(timeline).await?,
+            });
+        }
+        Ok(parts)
     }
 
     /// Without a time, a name means the last store that had it. With `may_go_on`, the target is in a store that
@@ -183,8 +160,9 @@ impl Target {
         let (Some(Located { state, .. }), None) = later.newest_readable().await? else {
             return Ok(true);
         };
-        let is_continued =
-            |store: &StoreState| may_go_on && header.origin.history == 0 && store.since == 1;
+        let is_continued = |store: &StoreState| {
+            may_go_on && header.origin.history == HISTORY_OF_FORMAT_1 && store.since == 1
+        };
         Ok(match state.named(name) {
             Some(store) => !is_continued(store),
             None => state.has_forgotten || state.deleted.iter().any(|store| store.name == name),

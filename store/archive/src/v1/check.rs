@@ -14,72 +14,74 @@ use crate::place::SplitDamage;
 use crate::state::DEFAULT_NAME;
 use crate::{Archive, Millis, timestamp};
 
-/// Returns the last time. With `is_newest`, the archive has no timeline of a later format.
-pub async fn check(
-    check: &Check<'_>,
-    archive: &Archive,
-    is_newest: bool,
-    out: &mut impl Write,
-    problems: &mut Vec<String>,
-) -> Result<Option<Millis>> {
-    let source = stores::archive_of(archive, check.store.unwrap_or(DEFAULT_NAME))?;
-    let timelines = catalogue::timelines(&source).await?;
-    for timeline in &timelines {
-        print(timeline, out)?;
-    }
-    problems.extend(problems_of(&source, &timelines, check.scratch).await?);
-    if let Some(newest) = timelines
-        .last()
-        .filter(|_| is_newest && (archive.key.is_some() || check.scratch.is_some()))
-    {
-        problems.extend(
-            newest
-                .check_key(&source)
-                .err()
-                .map(|error| error.to_string()),
-        );
-    }
-    for name in stores::names(archive)
-        .await?
-        .iter()
-        .filter(|_| check.store.is_none())
-    {
-        let source = stores::archive_of(archive, name)?;
+impl super::Format1<'_> {
+    /// Returns the last time. With `is_newest`, the archive has no timeline of a later format.
+    pub async fn check(
+        self,
+        check: &Check<'_>,
+        is_newest: bool,
+        out: &mut impl Write,
+        problems: &mut Vec<String>,
+    ) -> Result<Option<Millis>> {
+        let source = stores::archive_of(self.0, check.store.unwrap_or(DEFAULT_NAME))?;
         let timelines = catalogue::timelines(&source).await?;
-        let until = timelines
-            .iter()
-            .rfind(|timeline| !timeline.bases.is_empty())
-            .map(Timeline::last_time);
-        writeln!(
-            out,
-            "store {name}: {}",
-            until.map_or("no base yet".to_owned(), |time| format!(
-                "until {}",
-                timestamp(time)
-            ))
-        )?;
-        let mut found = problems_of(&source, &timelines, check.scratch).await?;
-        found.extend(timelines.is_empty().then(|| format!("it {NO_BASE}")));
-        if check.scratch.is_some()
-            && timelines
-                .last()
-                .is_some_and(|newest| newest.check_key(&source).is_ok())
+        for timeline in &timelines {
+            print(timeline, out)?;
+        }
+        problems.extend(problems_of(&source, &timelines, check.scratch).await?);
+        if let Some(newest) = timelines
+            .last()
+            .filter(|_| is_newest && (self.0.key.is_some() || check.scratch.is_some()))
         {
-            found.extend(
-                stores::record(archive, name)
-                    .await
-                    .split_damage()?
+            problems.extend(
+                newest
+                    .check_key(&source)
                     .err()
-                    .map(|damage| damage.to_string()),
+                    .map(|error| error.to_string()),
             );
         }
-        problems.extend(
-            found
+        for name in stores::names(self.0)
+            .await?
+            .iter()
+            .filter(|_| check.store.is_none())
+        {
+            let source = stores::archive_of(self.0, name)?;
+            let timelines = catalogue::timelines(&source).await?;
+            let until = timelines
                 .iter()
-                .map(|problem| format!("store {name}: {problem}")),
-        );
+                .rfind(|timeline| !timeline.bases.is_empty())
+                .map(Timeline::last_time);
+            writeln!(
+                out,
+                "store {name}: {}",
+                until.map_or("no base yet".to_owned(), |time| format!(
+                    "until {}",
+                    timestamp(time)
+                ))
+            )?;
+            let mut found = problems_of(&source, &timelines, check.scratch).await?;
+            found.extend(timelines.is_empty().then(|| format!("it {NO_BASE}")));
+            if check.scratch.is_some()
+                && timelines
+                    .last()
+                    .is_some_and(|newest| newest.check_key(&source).is_ok())
+            {
+                found.extend(
+                    stores::record(self.0, name)
+                        .await
+                        .split_damage()?
+                        .err()
+                        .map(|damage| damage.to_string()),
+                );
+            }
+            problems.extend(
+                found
+                    .iter()
+                    .map(|problem| format!("store {name}: {problem}")),
+            );
+        }
+        Ok(timelines.last().map(Timeline::last_time))
     }
-    Ok(timelines.last().map(Timeline::last_time))
 }
 
 fn print(timeline: &Timeline, out: &mut impl Write) -> Result<()> {

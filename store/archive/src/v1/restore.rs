@@ -28,76 +28,78 @@ struct Moment {
     limit: Option<Millis>,
 }
 
-pub async fn restore(
-    restore: &Restore,
-    archive: &Archive,
-    highest: i64,
-    output: &mut Output,
-    scratch: &Path,
-) -> Result<()> {
-    let (source, timelines) = open(archive, &restore.target).await?;
-    let found = target::find(&restore.target, &source, &timelines).await?;
-    let name = restore.target.store_name();
-    let replay = read_store(
-        restore,
-        (&source, name),
-        &found,
-        &mut output.restored.notes,
-        scratch,
-    )
-    .await?;
-    let (timeline, target) = (found.timeline, &restore.target);
-    let next = timelines.iter().find(|other| other.id > timeline.id);
-    let marked = found.mark.map_or(timeline.first_time(), |mark| mark.time);
-    let moment = match (target.time, target.revision) {
-        (Some(time), _) => Moment {
-            time: time.as_millisecond(),
-            limit: None,
-        },
-        (None, Some(_)) => Moment {
-            time: marked,
-            limit: None,
-        },
-        (None, None) => Moment {
-            time: timeline.last_time(),
-            limit: Some(next.map_or(Millis::MAX, Timeline::start)),
-        },
-    };
-    let is_marked = found
-        .mark
-        .is_some_and(|mark| mark.revision == found.revision);
-    output.restored.time = timestamp(if is_marked { marked } else { moment.time });
-    output.restored.timeline.clone_from(&timeline.id);
-    let raised = restore.raise(highest_of(&timelines).max(highest));
-    output
-        .add(
-            replay,
-            Placement {
-                raised,
-                ..Placement::default()
-            },
+impl super::Format1<'_> {
+    pub async fn restore(
+        self,
+        restore: &Restore,
+        highest: i64,
+        output: &mut Output,
+        scratch: &Path,
+    ) -> Result<()> {
+        let (source, timelines) = open(self.0, &restore.target).await?;
+        let found = target::find(&restore.target, &source, &timelines).await?;
+        let name = restore.target.store_name();
+        let replay = read_store(
+            restore,
+            (&source, name),
+            &found,
+            &mut output.restored.notes,
+            scratch,
         )
         .await?;
-    if restore.without_stores || target.store.is_some() {
-        return Ok(());
+        let (timeline, target) = (found.timeline, &restore.target);
+        let next = timelines.iter().find(|other| other.id > timeline.id);
+        let marked = found.mark.map_or(timeline.first_time(), |mark| mark.time);
+        let moment = match (target.time, target.revision) {
+            (Some(time), _) => Moment {
+                time: time.as_millisecond(),
+                limit: None,
+            },
+            (None, Some(_)) => Moment {
+                time: marked,
+                limit: None,
+            },
+            (None, None) => Moment {
+                time: timeline.last_time(),
+                limit: Some(next.map_or(Millis::MAX, Timeline::start)),
+            },
+        };
+        let is_marked = found
+            .mark
+            .is_some_and(|mark| mark.revision == found.revision);
+        output.restored.time = Some(timestamp(if is_marked { marked } else { moment.time }));
+        output.restored.timeline.clone_from(&timeline.id);
+        let raised = restore.raise(highest_of(&timelines).max(highest));
+        output
+            .add(
+                replay,
+                Placement {
+                    raised,
+                    ..Placement::default()
+                },
+            )
+            .await?;
+        if restore.without_stores || target.store.is_some() {
+            return Ok(());
+        }
+        let mut names = Vec::from_iter(stores::names(self.0).await?);
+        restore.check_left_out(&names)?;
+        names.retain(|name| !restore.without_store.contains(name));
+        names.sort_by_cached_key(|name| schema::store_prefix(name));
+        for name in names {
+            let added = add_store(restore, self.0, &name, (moment, highest), output, scratch).await;
+            added.with_context(|| {
+                format!("store {name}, which `--without-store` or `withoutStores` would leave out")
+            })?;
+        }
+        if output.restored.stores > 0 && moment.limit != Some(Millis::MAX) {
+            output.restored.notes.push(
+                "format 1 has only the newest settings of each store, so check their clients"
+                    .to_owned(),
+            );
+        }
+        Ok(())
     }
-    let mut names = Vec::from_iter(stores::names(archive).await?);
-    restore.check_left_out(&names)?;
-    names.retain(|name| !restore.without_store.contains(name));
-    names.sort_by_cached_key(|name| schema::store_prefix(name));
-    for name in names {
-        let added = add_store(restore, archive, &name, (moment, highest), output, scratch).await;
-        added.with_context(|| {
-            format!("store {name}, which `--without-store` or `withoutStores` would leave out")
-        })?;
-    }
-    if output.restored.stores > 0 && moment.limit != Some(Millis::MAX) {
-        output.restored.notes.push(
-            "format 1 has only the newest settings of each store, so check their clients"
-                .to_owned(),
-        );
-    }
-    Ok(())
 }
 
 fn highest_of(timelines: &[Timeline]) -> i64 {
@@ -277,6 +279,7 @@ async fn add_store(
             Placement {
                 other,
                 id: None,
+                settings: None,
                 raised: restore.raise(highest_of(&timelines).max(highest)),
             },
         )

@@ -241,7 +241,7 @@ async fn a_later_store_counts_before_it_has_a_base_and_is_not_deleted_with_the_e
     let sample = Sample::new(None).await;
     let mut store = sample.add_store().await;
     store.start(B, 8500).await;
-    let deleted = super::delete(&sample.archive, A, Some("s")).await;
+    let deleted = sample.archive.format_1().delete(A, Some("s")).await;
     assert_eq!(deleted.unwrap(), 3, "only the files of the earlier store");
 
     let sample = Sample::new(None).await;
@@ -283,7 +283,7 @@ async fn an_ended_timeline_gets_no_store_of_the_next_cluster() {
         ("19700101T000030Z-d", Some("s")),
         ("19700101T000030Z-d", None),
     ] {
-        assert!(super::delete(&sample.archive, id, store).await.is_err());
+        assert!(sample.archive.format_1().delete(id, store).await.is_err());
     }
 }
 
@@ -359,7 +359,10 @@ async fn a_timeline_shrinks_only_to_a_base_that_was_read_back() {
             .upload(&name, file, sample.dir.path())
             .await
             .unwrap();
-        super::keep_up(&sample.archive, true, sample.dir.path())
+        sample
+            .archive
+            .format_1()
+            .keep_up(true, sample.dir.path())
             .await
             .unwrap();
         assert_eq!(sample.get(&Target::default()).await.unwrap(), "v9");

@@ -45,62 +45,107 @@ impl End {
     }
 }
 
-pub async fn end(archive: &Archive) -> Result<Option<End>> {
-    let timelines = catalogue::timelines(archive).await?;
-    let Some(newest) = timelines
-        .iter()
-        .rfind(|timeline| !timeline.bases.is_empty())
-    else {
-        return Ok(None);
-    };
-    let mut live = Vec::new();
-    for name in stores::names(archive).await? {
-        let record = stores::record(archive, &name).await.split_damage()?;
-        if !record.is_ok_and(|record| record.deleted.is_some()) {
-            let own = catalogue::timelines(&stores::archive_of(archive, &name)?).await?;
-            live.push((
-                name,
-                own.iter().map(Timeline::last_revision).max().unwrap_or(0),
-            ));
-        }
-    }
-    Ok(Some(End {
-        has_key: newest.description.key_id.is_some(),
-        cluster: newest.description.cluster.clone(),
-        revision: timelines
+impl super::Format1<'_> {
+    pub async fn end(self) -> Result<Option<End>> {
+        let timelines = catalogue::timelines(self.0).await?;
+        let Some(newest) = timelines
             .iter()
-            .map(Timeline::last_revision)
-            .max()
-            .unwrap_or(0),
-        stores: live,
-    }))
-}
+            .rfind(|timeline| !timeline.bases.is_empty())
+        else {
+            return Ok(None);
+        };
+        let mut live = Vec::new();
+        for name in stores::names(self.0).await? {
+            let record = stores::record(self.0, &name).await.split_damage()?;
+            if !record.is_ok_and(|record| record.deleted.is_some()) {
+                let own = catalogue::timelines(&stores::archive_of(self.0, &name)?).await?;
+                live.push((
+                    name,
+                    own.iter().map(Timeline::last_revision).max().unwrap_or(0),
+                ));
+            }
+        }
+        Ok(Some(End {
+            has_key: newest.description.key_id.is_some(),
+            cluster: newest.description.cluster.clone(),
+            revision: timelines
+                .iter()
+                .map(Timeline::last_revision)
+                .max()
+                .unwrap_or(0),
+            stores: live,
+        }))
+    }
 
-/// Returns the timelines of the default store, oldest first.
-pub async fn keep_up(archive: &Archive, has_expired: bool, scratch: &Path) -> Result<Vec<String>> {
-    let (names, all_moved) = (
-        stores::names(archive).await?,
-        format!("{STORES}/{ALL_MOVED}"),
-    );
-    if !names.is_empty() && !archive.exists(&all_moved).await? {
-        for name in &names {
-            let moved = format!("{STORES}/{name}/{MOVED}/{DESCRIPTION}");
-            archive.create(&moved, DESCRIPTION_TEXT.into()).await?;
+    /// Returns the timelines of the default store, oldest first.
+    pub async fn keep_up(self, has_expired: bool, scratch: &Path) -> Result<Vec<String>> {
+        let (names, all_moved) = (
+            stores::names(self.0).await?,
+            format!("{STORES}/{ALL_MOVED}"),
+        );
+        if !names.is_empty() && !self.0.exists(&all_moved).await? {
+            for name in &names {
+                let moved = format!("{STORES}/{name}/{MOVED}/{DESCRIPTION}");
+                self.0.create(&moved, DESCRIPTION_TEXT.into()).await?;
+            }
+            self.0.create(&all_moved, DESCRIPTION_TEXT.into()).await?;
         }
-        archive.create(&all_moved, DESCRIPTION_TEXT.into()).await?;
+        for name in names
+            .iter()
+            .map(String::as_str)
+            .chain([DEFAULT_NAME])
+            .filter(|_| has_expired)
+        {
+            let source = stores::archive_of(self.0, name)?;
+            for timeline in catalogue::timelines(&source).await? {
+                shrink(&source, &timeline, scratch).await?;
+            }
+        }
+        ids(self.0).await
     }
-    for name in names
-        .iter()
-        .map(String::as_str)
-        .chain([DEFAULT_NAME])
-        .filter(|_| has_expired)
-    {
-        let source = stores::archive_of(archive, name)?;
-        for timeline in catalogue::timelines(&source).await? {
-            shrink(&source, &timeline, scratch).await?;
+
+    /// A store goes with the last timeline of the default store. Returns the number of deleted files.
+    pub async fn delete(self, id: &str, store: Option<&str>) -> Result<usize> {
+        let (source, of_default) = (
+            stores::archive_of(self.0, store.unwrap_or(DEFAULT_NAME))?,
+            ids(self.0).await?,
+        );
+        let own = ids(&source).await?;
+        let is_one_store = catalogue::timelines(&source)
+            .await?
+            .iter()
+            .skip(1)
+            .all(Timeline::is_of_same_store);
+        match store {
+            None if of_default == [id] => {
+                Ok(delete_folder(self.0, STORES).await? + delete_folder(self.0, id).await?)
+            }
+            // The start of a timeline shows where the stores of the one before it end.
+            None if of_default.iter().skip(1).any(|other| other == id)
+                && !stores::names(self.0).await?.is_empty() =>
+            {
+                bail!(
+                    "timeline {id} separates the stores of earlier timelines from later ones; delete the earlier timelines first"
+                )
+            }
+            Some(name)
+                if own == [id] || (!own.is_empty() && is_one_store && of_default == [id]) =>
+            {
+                let count = delete_folder(self.0, &format!("{STORES}/{name}")).await?;
+                Ok(count + self.0.delete_all(vec![stores::record_name(name)]).await?)
+            }
+            _ if own.iter().any(|other| other == id) => delete_folder(&source, id).await,
+            _ => bail!(
+                "there is no timeline {id:?} of this store; in format 1 it has [{}]",
+                own.join(", ")
+            ),
         }
     }
-    ids(archive).await
+
+    /// Whether this is the folder of a store whose archive has gone on in format 2.
+    pub async fn has_moved(self) -> Result<bool> {
+        self.0.exists(&format!("{MOVED}/{DESCRIPTION}")).await
+    }
 }
 
 async fn ids(archive: &Archive) -> Result<Vec<String>> {
@@ -159,42 +204,6 @@ async fn shrink(archive: &Archive, timeline: &Timeline, scratch: &Path) -> Resul
     }
 }
 
-/// A store goes with the last timeline of the default store. Returns the number of deleted files.
-pub async fn delete(archive: &Archive, id: &str, store: Option<&str>) -> Result<usize> {
-    let (source, of_default) = (
-        stores::archive_of(archive, store.unwrap_or(DEFAULT_NAME))?,
-        ids(archive).await?,
-    );
-    let own = ids(&source).await?;
-    let is_one_store = catalogue::timelines(&source)
-        .await?
-        .iter()
-        .skip(1)
-        .all(Timeline::is_of_same_store);
-    match store {
-        None if of_default == [id] => {
-            Ok(delete_folder(archive, STORES).await? + delete_folder(archive, id).await?)
-        }
-        // The start of a timeline shows where the stores of the one before it end.
-        None if of_default.iter().skip(1).any(|other| other == id)
-            && !stores::names(archive).await?.is_empty() =>
-        {
-            bail!(
-                "timeline {id} separates the stores of earlier timelines from later ones; delete the earlier timelines first"
-            )
-        }
-        Some(name) if own == [id] || (!own.is_empty() && is_one_store && of_default == [id]) => {
-            let count = delete_folder(archive, &format!("{STORES}/{name}")).await?;
-            Ok(count + archive.delete_all(vec![stores::record_name(name)]).await?)
-        }
-        _ if own.iter().any(|other| other == id) => delete_folder(&source, id).await,
-        _ => bail!(
-            "there is no timeline {id:?} of this store; in format 1 it has [{}]",
-            own.join(", ")
-        ),
-    }
-}
-
 async fn delete_folder(archive: &Archive, folder: &str) -> Result<usize> {
     let (mut folders, mut count) = (vec![folder.to_owned()], 0);
     while let Some(folder) = folders.pop() {
@@ -216,9 +225,4 @@ async fn delete_folder(archive: &Archive, folder: &str) -> Result<usize> {
             .await?;
     }
     Ok(count)
-}
-
-/// Whether this is the folder of a store whose archive has gone on in format 2.
-pub async fn has_moved(archive: &Archive) -> Result<bool> {
-    archive.exists(&format!("{MOVED}/{DESCRIPTION}")).await
 }

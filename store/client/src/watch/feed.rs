@@ -4,6 +4,8 @@
 //! does not show that. So each new stream starts at the last known revision, and the feed continues
 //! only if that revision has the same events.
 
+mod parts;
+
 use bytes::Bytes;
 use mainstay_proto::etcdserverpb::WatchCreateRequest;
 use mainstay_proto::mvccpb::Event;
@@ -46,6 +48,8 @@ pub struct Feed {
     stream: Option<Stream>,
     backoff: Backoff,
     reconnects: bool,
+    /// How many parts fit into the memory, if they are like the last response.
+    parts_max: usize,
 }
 
 impl Client {
@@ -58,6 +62,7 @@ impl Client {
             stream: None,
             backoff: Backoff::new(RETRY_FIRST, RETRY_MAX),
             reconnects: true,
+            parts_max: 0,
         }
     }
 }

@@ -9,11 +9,10 @@ use mainstay_connect::Server;
 use super::backup_file::NewBackup;
 use super::offline::stopped::Stopped;
 use super::online::download::download;
-use crate::data_dir;
 
 #[derive(Debug, Args)]
 pub struct Arguments {
-    /// File for the backup. An existing file is replaced when the new backup is complete.
+    /// File for the backup, or its URL in a bucket. An existing file is replaced when the new backup is complete.
     file: PathBuf,
     #[command(flatten)]
     server: Server,
@@ -31,12 +30,13 @@ pub fn run(arguments: &Arguments) -> Result<()> {
 fn write(arguments: &Arguments, backup: &NewBackup) -> Result<String> {
     let Some(dir) = &arguments.stopped.data_dir else {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
-        return runtime
-            .enable_all()
-            .build()?
-            .block_on(download(&arguments.server, None, backup));
+        return runtime.enable_all().build()?.block_on(download(
+            &arguments.server,
+            None,
+            backup.file(),
+        ));
     };
-    let scratch = data_dir::parent(&arguments.file);
+    let scratch = &super::backup_file::scratch(&arguments.file);
     arguments
         .stopped
         .save(dir, backup.file().try_clone()?, scratch)?;

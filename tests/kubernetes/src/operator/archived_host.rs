@@ -86,7 +86,7 @@ fn connect(host: &Cluster) -> Result<Vec<Etcdctl>> {
 /// The host and its volumes are deleted under writes, and the commands of "After a disaster" bring it back.
 pub fn lose(kubectl: &Kubectl) -> Result<()> {
     let commands = manual::blocks(&paths::read("docs/disaster.md")?, "sh");
-    let [_, _, _, keep_ca, restore, check, one_store] = &commands[..] else {
+    let [_, _, _, keep_ca, restore, check, one_store, _] = &commands[..] else {
         bail!("the page has other blocks than this test runs");
     };
     let folder = tempfile::tempdir()?;

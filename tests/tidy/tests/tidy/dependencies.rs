@@ -14,8 +14,9 @@ const STORE_CRATES: &[(&str, &str)] = &[
     // The client library uses only the network API, no code of the server.
     ("client", "proto transport"),
     ("bbolt", ""),
-    ("archive", "bbolt client intent proto"),
-    ("connect", "client"),
+    ("bucket", "transport"),
+    ("connect", "bbolt client"),
+    ("archive", "bbolt bucket client connect intent proto"),
     ("migrate", "bbolt client connect proto"),
     ("wal", ""),
     ("rocksdb", ""),
@@ -35,7 +36,7 @@ const STORE_CRATES: &[(&str, &str)] = &[
     ),
     (
         "server",
-        "api archive client connect intent migrate raft snapshot transport wal apply mvcc lease auth watch proto threads",
+        "api archive bucket client connect intent migrate raft snapshot transport wal apply mvcc lease auth watch proto threads",
     ),
 ];
 
@@ -60,7 +61,8 @@ const OPERATOR_CRATES: &[(&str, &str)] = &[
     ),
 ];
 /// The crates of the store that the operator may use. None of them needs RocksDB.
-const STORE_CRATES_OF_OPERATOR: &str = "proto transport client intent bbolt archive migrate";
+const STORE_CRATES_OF_OPERATOR: &str =
+    "proto transport client intent bbolt bucket connect archive migrate";
 
 fn find<'a>(manifests: &'a [Manifest], folder: &str) -> Result<&'a Manifest> {
     let found = manifests.iter().find(|manifest| manifest.folder == folder);

@@ -1,4 +1,4 @@
-//! An S3 server on loopback, which the operator's agent uses as the place of an archive.
+//! An S3 server on loopback, as the place of an archive.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,6 +20,7 @@ pub struct Bucket {
     program: PathBuf,
     dir: PathBuf,
     port: u16,
+    secret: &'static str,
     server: Option<Background>,
 }
 
@@ -33,6 +34,7 @@ impl Bucket {
             program,
             dir: dir.to_owned(),
             port: free_port()?,
+            secret: KEY[1].1,
             server: None,
         })
     }
@@ -48,12 +50,33 @@ impl Bucket {
         ]
     }
 
+    /// Makes this the only bucket that the command of the server can reach.
+    pub fn configure(&self, command: &mut tokio::process::Command) {
+        command.env_clear().env(
+            "AWS_ENDPOINT_URL",
+            format!("http://127.0.0.1:{}", self.port),
+        );
+        command.env("AWS_SHARED_CREDENTIALS_FILE", self.dir.join("credentials"));
+    }
+
+    /// The server refuses the old one before the file has the new one.
+    pub async fn set_secret(&mut self, secret: &'static str) -> Result<()> {
+        self.kill();
+        self.secret = secret;
+        self.start().await?;
+        let profile = format!(
+            "[default]\naws_access_key_id = {}\naws_secret_access_key = {secret}\n",
+            KEY[0].1
+        );
+        Ok(fs::write(self.dir.join("credentials"), profile)?)
+    }
+
     /// Does nothing if the server runs.
     pub async fn start(&mut self) -> Result<()> {
         if self.server.is_none() {
             let mut server = Command::new(&self.program);
             server.arg(format!("--port=127.0.0.1:{}", self.port));
-            server.args(["--access", KEY[0].1, "--secret", KEY[1].1, "posix"]);
+            server.args(["--access", KEY[0].1, "--secret", self.secret, "posix"]);
             server.arg(self.dir.join("buckets"));
             self.server = Some(Background::start(&mut server, &self.dir.join("s3.log"))?);
         }

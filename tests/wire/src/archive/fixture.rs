@@ -86,13 +86,32 @@ impl Fixture {
         self.bucket.insert(bucket).start().await
     }
 
+    /// Like [`Fixture::use_bucket`], with the commands of the server.
+    pub async fn use_url(&mut self, options: &Options) -> Result<()> {
+        self.use_bucket(options).await?;
+        self.flags = vec!["--dir=s3://backups/db".to_owned()];
+        self.bucket()?.set_secret("first").await
+    }
+
+    fn uses_agent(&self) -> bool {
+        !self.flags[0].starts_with("--dir")
+    }
+
+    pub fn mainstay(&self, word: &str) -> Command {
+        let mut command = self.tools.command(word);
+        self.bucket
+            .iter()
+            .for_each(|bucket| bucket.configure(&mut command));
+        command
+    }
+
     pub fn bucket(&mut self) -> Result<&mut Bucket> {
         self.bucket.as_mut().context("there is no bucket")
     }
 
     fn command(&self) -> Result<Command> {
-        if self.bucket.is_none() {
-            return Ok(self.tools.command("archive"));
+        if !self.uses_agent() {
+            return Ok(self.mainstay("archive"));
         }
         let mut agent = Command::new(xtask::paths::debug_program("mainstay-operator")?);
         agent.args(["agent", "archive"]);
@@ -121,7 +140,7 @@ impl Fixture {
     }
 
     fn connection_flags(&self) -> Result<Vec<String>> {
-        let (Some(certificates), Some(_)) = (&self.cluster.certificates, &self.bucket) else {
+        let (Some(certificates), true) = (&self.cluster.certificates, self.uses_agent()) else {
             return Ok(self.cluster.command_flags());
         };
         let dir = self.cluster.dir().join("agent");

@@ -5,11 +5,9 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use mainstay_client::stores::StoreSettings;
-use mainstay_harness::process::wait_async;
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::time::sleep;
 
-use super::fixture::{Fixture, WAIT};
+use super::fixture::Fixture;
 use crate::options::Options;
 use crate::snapshot::Product;
 use crate::stores::hosting::{self, expect_content};
@@ -164,11 +162,51 @@ pub async fn late_rival(options: &Options) -> Result<()> {
     let get = ["get", "k", "--timeline=2"];
     fixture.wait_output(&get, "first").await?;
     kill_process(Pid::from_child(&old.child), Signal::CONT)?;
-    wait_async("an archiver ends", WAIT, sleep, async || {
-        Ok(old.check_running().and(new.check_running()).is_err())
-    })
-    .await?;
-    new.check_running()?;
+    fixture.wait_timelines(3).await?;
+    old.check_running().and(new.check_running())?;
     fixture.client.put("k", "second").await?;
     fixture.wait_output(&get, "second").await
+}
+
+/// A script installs etcd twice, and its last write is the same.
+pub async fn same_last_write(options: &Options) -> Result<()> {
+    let mut fixture = Fixture::start(options, Product::Etcd, 1).await?;
+    for timeline in ["1", "2"] {
+        fixture.lose_data().await?;
+        fixture.client.get("secret").await?;
+        fixture.client.put("secret", timeline).await?;
+        fixture.client.put("ready", "yes").await?;
+        let _archiver = fixture.archiver().await?;
+        fixture
+            .wait_output(&["get", "secret", "--timeline", timeline], timeline)
+            .await?;
+    }
+    Ok(())
+}
+
+/// The archiver of a rehearsal starts while that of production restarts.
+pub async fn rehearsal(options: &Options) -> Result<()> {
+    let mut fixture = Fixture::start(options, Product::Mainstay, 1).await?;
+    drop(fixture.archiver().await?);
+    let (mut other, drill) = fixture.restore(Product::Mainstay, &[]).await?;
+    drill.put("k", "rehearsal").await?;
+    std::mem::swap(&mut fixture.cluster, &mut other);
+    let of_drill = fixture.archiver().await?;
+    fixture.wait_timelines(2).await?;
+    std::mem::swap(&mut fixture.cluster, &mut other);
+    let _archiver = fixture.archiver().await?;
+    fixture.client.put("k", "production").await?;
+    fixture
+        .wait_output(&["get", "k", "--timeline=1"], "production")
+        .await?;
+    fixture.expect_error(&["get", "k"], "--timeline").await?;
+    fixture
+        .expect_error(&["delete", "--timeline=1"], "may still grow")
+        .await?;
+    drop(of_drill);
+    fixture
+        .output(&["delete", "--timeline=2", "--force"])
+        .await?;
+    ensure!(fixture.output(&["get", "k"]).await? == "production");
+    Ok(())
 }

@@ -45,6 +45,23 @@ pub async fn name_used_again(options: &Options) -> Result<()> {
         )?;
     }
 
+    let one = fixture.cluster.dir().join("one.db").display().to_string();
+    fixture
+        .expect_error(&["restore", &one, "--revision=1"], "other stores changed")
+        .await?;
+    fixture
+        .output(&["restore", &one, "--store=a", &before])
+        .await?;
+    let mut replace = fixture.mainstay("store");
+    replace
+        .args(["restore", "a", &one, "--replace"])
+        .args(fixture.cluster.command_flags());
+    let refused = crate::command::run(&mut replace, "", crate::command::LIMIT).await?;
+    ensure!(
+        !refused.success() && refused.stderr.contains("earlier owner"),
+        "{refused:?}"
+    );
+
     // In another timeline, nothing shows which store has the name.
     fixture.restore_in_place(&[]).await?;
     fixture.wait_timelines(2).await?;

@@ -17,7 +17,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-use crate::bucket::{Access, connect, network};
+use crate::bucket::{Access, connect, options};
 
 /// A pattern and a response body. If a request contains the pattern, the server responds with the body. A body that
 /// starts with `<Error>` has the status 400, or 403 if it contains `AccessDenied`.
@@ -66,7 +66,7 @@ impl Cloud {
 
     /// Stores an object. All requests go to this server. Returns all requests that the server has received.
     pub async fn put(&self, destination: &Destination, access: &Access<'_>) -> Vec<String> {
-        let options = network::options(destination, &|_| None).unwrap();
+        let options = options(destination, &|_| None).unwrap();
         put(&*connect(destination, access, options, Redirect(self.address)).unwrap()).await;
         self.requests()
     }

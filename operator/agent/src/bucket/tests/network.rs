@@ -47,7 +47,7 @@ async fn the_bucket_can_be_in_the_host_name() {
     for endpoint in ["http://127.0.0.1:9000", "http://[::1]"] {
         let mut s3 = s3_at(endpoint);
         s3["s3"]["addressingStyle"] = json!("VirtualHosted");
-        let error = Bucket::open(&destination(s3), secret.path()).unwrap_err();
+        let error = open(&destination(s3), secret.path()).unwrap_err();
         assert!(error.to_string().contains("IP address"), "{error}");
     }
 }
@@ -114,7 +114,7 @@ async fn requests_go_through_the_proxy() {
         let mut s3 = destination(s3_at(&format!("http://{}", cloud.address)));
         s3.proxy = field.then(|| url.clone());
         let environment = environment([(variable, &url), ("NO_PROXY", no_proxy)]);
-        let options = crate::bucket::network::options(&s3, &environment).unwrap();
+        let options = crate::bucket::options(&s3, &environment).unwrap();
         let access = Access::Secret(secret.path());
         put(&*connect(&s3, &access, options, ReqwestConnector::default()).unwrap()).await;
         let counts = (proxy.requests().len(), cloud.requests().len());
@@ -130,7 +130,7 @@ async fn no_proxy_gets_requests_for_the_identity_of_the_pod() {
         ("HTTP_PROXY", "0.0.0.0/0"),
     ] {
         let environment = environment([(variable, "http://proxy.example")]);
-        let options = crate::bucket::network::options(&s3(), &environment).unwrap();
+        let options = crate::bucket::options(&s3(), &environment).unwrap();
         let hosts = options.get_config_value(&ClientConfigKey::ProxyExcludes);
         assert_has(&hosts.unwrap(), &[excluded]);
     }
@@ -138,7 +138,7 @@ async fn no_proxy_gets_requests_for_the_identity_of_the_pod() {
 
 #[tokio::test]
 async fn silence_has_a_time_limit_and_a_long_download_has_none() {
-    let options = crate::bucket::network::options(&s3(), &|_| None).unwrap();
+    let options = crate::bucket::options(&s3(), &|_| None).unwrap();
     assert!(
         options
             .get_config_value(&ClientConfigKey::ReadTimeout)
@@ -169,7 +169,7 @@ async fn a_store_with_a_private_ca_is_reached_by_its_name() {
             cloud.address.port()
         )));
         let secret = secret(&[KEYS[0], KEYS[1], ("ca.crt", &ca)]);
-        put(&*Bucket::open(&s3, secret.path()).unwrap().unwrap().store).await;
+        put(&*open(&s3, secret.path()).unwrap().unwrap().store()).await;
         assert_has(&cloud.requests()[0], &["PUT /backups/db/a.db "]);
     }
 }
@@ -197,7 +197,7 @@ async fn a_file_of_100_gibibytes_is_sent_in_larger_parts() {
     let cloud = Cloud::start([("?uploads", UPLOAD_STARTED)]).await;
     let secret = secret(&KEYS);
     let s3 = destination(s3_at(&format!("http://{}", cloud.address)));
-    let bucket = Bucket::open(&s3, secret.path()).unwrap().unwrap();
+    let bucket = open(&s3, secret.path()).unwrap().unwrap();
     // The file is sparse, so it needs no space.
     let (file, bytes) = (secret.path().join("file"), 100 << 30);
     let created = std::fs::File::create(&file).unwrap();
@@ -208,7 +208,8 @@ async fn a_file_of_100_gibibytes_is_sent_in_larger_parts() {
         }
         cloud.requests().swap_remove(1)
     };
-    let key = Key::from("a.db");
+    let key = bucket.key("a.db").unwrap();
+    let file = std::fs::File::open(file).unwrap();
     let request = tokio::select! {
         request = first_part => request,
         sent = bucket.upload(&key, &file, std::future::pending::<()>()) => panic!("{sent:?}"),
@@ -237,9 +238,9 @@ async fn requests_share_connections() {
         }
     });
     let (s3, secret) = (destination(s3_at(&endpoint)), secret(&KEYS));
-    let bucket = Bucket::open(&s3, secret.path()).unwrap().unwrap();
+    let bucket = open(&s3, secret.path()).unwrap().unwrap();
     for _ in 0..REQUESTS {
-        put(&*bucket.store).await;
+        put(&*bucket.store()).await;
     }
     let connections = connections.load(Ordering::Relaxed);
     assert!(connections < REQUESTS, "{connections} connections");
@@ -253,7 +254,7 @@ async fn the_proxy_is_also_used_with_a_private_ca() {
     s3.proxy = Some(format!("http://{}", proxy.address));
     let ca = Authority::new("store").unwrap().pem();
     let secret = secret(&[KEYS[0], KEYS[1], ("ca.crt", &ca)]);
-    put(&*Bucket::open(&s3, secret.path()).unwrap().unwrap().store).await;
+    put(&*open(&s3, secret.path()).unwrap().unwrap().store()).await;
     assert_eq!((proxy.requests().len(), cloud.requests().len()), (1, 0));
 }
 

@@ -21,8 +21,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Answer, End, receive};
-use crate::segment::{Evidence, sha256};
+use super::{Answer, End, save};
+use crate::segment::{Evidence, HistoryHash, sha256};
 use crate::state::{DEFAULT_STORE, UNKNOWN_USERS};
 
 /// Of the revisions that wait for the next call.
@@ -34,6 +34,9 @@ const FIRST_EVENTS_LIMIT: Duration = Duration::from_secs(1);
 /// A member may write the whole backup before it sends the first piece.
 const PIECE_LIMIT: Duration = Duration::from_secs(3600);
 const PROOF_LIMIT: Duration = Duration::from_secs(60);
+/// The hash of a larger cluster costs it too much.
+const HASHED_REVISIONS_MAX: i64 = 10_000;
+const HASHED_BYTES_MAX: i64 = 4 << 20;
 const PARALLEL_LEASES: usize = 64;
 
 pub struct FeedSource {
@@ -57,6 +60,8 @@ struct Session {
     evidence: Evidence,
     /// The last revision that an answer has had.
     revision: i64,
+    /// That of the cluster.
+    newest: watch::Sender<i64>,
     arrivals: mpsc::UnboundedReceiver<Result<Arrival, FeedError>>,
     next: Option<Arrival>,
     _task: AbortOnDropHandle<()>,
@@ -75,9 +80,11 @@ impl Session {
             mpsc::unbounded_channel(),
             Arc::new(Semaphore::new(WAITING_BYTES_MAX as usize)),
         );
+        let (newest, wanted) = watch::channel(revision);
         let task = tokio::spawn(async move {
             loop {
-                let revisions = match feed.next().await {
+                let newest = *wanted.borrow();
+                let revisions = match feed.next_towards(newest).await {
                     Ok(revisions) => revisions,
                     Err(error) => return sender.send(Err(error)).unwrap_or_default(),
                 };
@@ -116,8 +123,9 @@ impl Session {
             id: rand::random(),
             evidence: Evidence {
                 cluster,
-                hash: Vec::new(),
+                ..Evidence::default()
             },
+            newest,
             revision,
             arrivals,
             next: None,
@@ -146,6 +154,7 @@ impl Session {
         deadline: Instant,
     ) -> Result<(Vec<u8>, BTreeSet<i64>), FeedError> {
         let (mut events, mut leases, mut last_begins) = (Vec::new(), BTreeSet::new(), None);
+        self.newest.send_replace(last);
         // An error must show even if no revision is due.
         self.peek(Instant::now()).await?;
         while self.revision < last && events.len() < bytes_max && Instant::now() < deadline {
@@ -204,10 +213,11 @@ impl FeedSource {
         let (revision, users_version) = self
             .revisions(known.map(|known| known.users_version))
             .await?;
-        let cluster = self.client.maintenance().status().await?.cluster_id;
+        let status = self.client.maintenance().status().await?;
+        let cluster = status.cluster_id;
         let mut changes = StoreChanges::default();
         let (deadline, bytes_max) = (Instant::now() + patience, request.bytes_max as usize);
-        let session = match (known, evidence) {
+        let mut session = match (known, evidence) {
             (None, _) => {
                 let mut session = Session::open(&self.client, cluster, revision);
                 session
@@ -239,6 +249,15 @@ impl FeedSource {
                 session
             }
             (Some(_), _) => return Ok(Answer::End(End::NoProof)),
+        };
+        session.evidence.history = match known {
+            Some(known) if known.revision == session.revision => {
+                evidence.and_then(|evidence| evidence.history)
+            }
+            _ if revision <= HASHED_REVISIONS_MAX && status.db_size <= HASHED_BYTES_MAX => {
+                self.history_hash(session.revision).await?
+            }
+            _ => None,
         };
         changes.is_behind = session.revision < revision;
         let is_slow = changes.is_behind && changes.events.len() < bytes_max;
@@ -322,9 +341,33 @@ impl FeedSource {
                 );
             }
         }
-        match !evidence.hash.is_empty() && session.evidence == *evidence {
+        if let Some(before) = evidence.history
+            && let Some(now) = self.history_hash(known.revision).await?
+            && now.compact_revision == before.compact_revision
+            && now.hash != before.hash
+        {
+            return Err(FeedError::Diverged(known.revision).into());
+        }
+        match !evidence.hash.is_empty() && session.evidence.hash == evidence.hash {
             true => Ok(session),
             false => Err(FeedError::Diverged(known.revision).into()),
+        }
+    }
+
+    /// `None` if the member refuses.
+    async fn history_hash(&self, revision: i64) -> Result<Option<HistoryHash>> {
+        match self.client.maintenance().hash(revision).await {
+            Ok(found) => Ok(Some(HistoryHash {
+                hash: found.hash,
+                compact_revision: found.compact_revision,
+            })),
+            Err(error)
+                if error.code().is_some()
+                    || matches!(error, mainstay_client::Error::Compacted { .. }) =>
+            {
+                Ok(None)
+            }
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -371,7 +414,7 @@ impl FeedSource {
             .within(PIECE_LIMIT)
             .snapshot()
             .await;
-        receive(pieces.context("cannot get a backup")?, to).await?;
+        save(pieces.context("cannot get a backup")?, to, |_, _| {}).await?;
         Ok(Stamp {
             id,
             number: self.answered.borrow().number + 2,

@@ -1,11 +1,8 @@
 //! Writes small archives of format 1.
 
-use std::sync::Arc;
-
 use mainstay_bbolt::{Writer, schema, trailer};
 use mainstay_client::{Event, EventType, KeyValue};
 use mainstay_proto::admin::StoreSettings;
-use object_store::memory::InMemory;
 use prost::Message;
 
 use crate::check::Check;
@@ -68,7 +65,7 @@ impl Sample {
     /// An empty base, and the revisions 2 to 9 in three segments.
     pub async fn new(key: Option<Key>) -> Sample {
         let (archive, dir) = (
-            Archive::new(Arc::new(InMemory::new()), key),
+            Archive::new(mainstay_bucket::Bucket::in_memory("").unwrap(), key),
             tempfile::tempdir().unwrap(),
         );
         let mut sample = Sample {

@@ -1,7 +1,8 @@
 //! `mainstay snapshot restore`: creates a data directory from a backup, like etcdutl.
 
+use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, bail};
@@ -16,7 +17,7 @@ use crate::progress;
 
 #[derive(Debug, Args)]
 pub struct Arguments {
-    /// The backup.
+    /// The backup, or its URL in a bucket.
     file: PathBuf,
     #[command(flatten)]
     pub cluster: NewCluster,
@@ -55,8 +56,12 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     let clock = revision_after_restore(0, SystemTime::now());
     let stores_min = arguments.raise_stores_to.or(is_alone.then_some(clock));
     let imported = match arguments.standby {
-        true => dir.import_standby(file),
-        false => dir.import_with_stores(file, arguments.bump_revision, stores_min.unwrap_or(0)),
+        true => dir.import_standby(file.try_clone()?),
+        false => dir.import_with_stores(
+            file.try_clone()?,
+            arguments.bump_revision,
+            stores_min.unwrap_or(0),
+        ),
     };
     let imported = imported.with_context(|| arguments.file.display().to_string())?;
     if !is_alone {
@@ -65,7 +70,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     }
     if imported.is_standby {
         // A member that was restored without the flag, or from another backup of the running source, must stay out.
-        dir.add_to_cluster_id(end_of_checksum(&arguments.file)? | 1);
+        dir.add_to_cluster_id(end_of_checksum(&file)? | 1);
     }
     report(&dir, &imported);
     if imported.stores > 0 && arguments.mark_compacted && stores_min.is_none() {
@@ -78,8 +83,8 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     dir.finish(imported.digest)
 }
 
-fn end_of_checksum(path: &Path) -> Result<u32> {
-    let (mut file, mut end) = (open(path)?, [0; 4]);
+fn end_of_checksum(mut file: &File) -> Result<u32> {
+    let mut end = [0; 4];
     file.seek(SeekFrom::End(-4))?;
     file.read_exact(&mut end)?;
     Ok(u32::from_be_bytes(end))

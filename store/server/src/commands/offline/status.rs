@@ -10,7 +10,7 @@ use crate::commands::backup_file::{open, warn_about_standbys};
 
 #[derive(Debug, Args)]
 pub struct Arguments {
-    /// The backup.
+    /// The backup, or its URL in a bucket.
     file: PathBuf,
     /// Output format.
     #[arg(short, long, value_enum, default_value_t = Format::Simple)]
@@ -26,7 +26,14 @@ enum Format {
 
 pub fn run(arguments: &Arguments) -> Result<()> {
     let file = open(&arguments.file)?;
-    let status = status(file).with_context(|| arguments.file.display().to_string())?;
+    let name = || arguments.file.display().to_string();
+    let status = status(file.try_clone()?).with_context(name)?;
+    // A copy of etcd's database has whole pages.
+    if file.metadata()?.len().is_multiple_of(512) {
+        eprintln!("warning: the file has no checksum, so a restore needs --skip-hash-check");
+    } else {
+        crate::progress::verify(&file).with_context(name)?;
+    }
     match arguments.write_out {
         Format::Simple => println!("{}", cells(&status).join(", ")),
         Format::Json => println!("{}", serde_json::to_string(&status)?),
@@ -41,7 +48,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
             );
         }
     }
-    warn_about_standbys(&arguments.file)
+    warn_about_standbys(&file)
 }
 
 const HEADERS: [&str; 5] = ["HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"];

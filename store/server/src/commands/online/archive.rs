@@ -1,4 +1,4 @@
-//! `mainstay archive`: continuous backup into a directory. The work is in `store/archive`.
+//! `mainstay archive`: continuous backup into a directory or a bucket. The work is in `store/archive`.
 
 use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
@@ -6,13 +6,16 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use mainstay_archive::{Archive, Key, archiver, commands, split_store_folder};
+use mainstay_bucket::Location as Place;
 use mainstay_connect::Server;
+use tracing::Level;
+use tracing_subscriber::{filter::Targets, prelude::*};
 
 use crate::process::signals;
 
 #[derive(Debug, Args)]
 pub struct Location {
-    /// The directory of the archive. It belongs to one cluster.
+    /// The directory of the archive, or `s3://BUCKET/PATH`, `gs://BUCKET/PATH` or `az://CONTAINER/PATH`. It belongs to one cluster.
     #[arg(long)]
     dir: PathBuf,
     /// A file with the key that encrypts the archive: at least 32 random characters.
@@ -38,11 +41,21 @@ pub enum Action {
 impl Location {
     fn open(&self, dir: &Path, create: bool) -> Result<Archive> {
         let key = self.encryption_key_file.as_deref().map(Key::read);
-        Archive::in_directory(dir, create, key.transpose()?)
+        match Place::open(dir)? {
+            Place::Local(dir) => Archive::in_directory(&dir, create, key.transpose()?),
+            Place::Bucket(bucket) => Ok(Archive::new(bucket, key.transpose()?)),
+        }
+    }
+
+    fn absolute(&self) -> Result<PathBuf> {
+        match Place::is_url(&self.dir) {
+            true => Ok(self.dir.clone()),
+            false => Ok(std::path::absolute(&self.dir)?),
+        }
     }
 
     async fn open_to_read(&self) -> Result<Archive> {
-        if let Some((whole, store)) = split_store_folder(&std::path::absolute(&self.dir)?)
+        if let Some((whole, store)) = split_store_folder(&self.absolute()?)
             && let Some(archive) = Archive::select_store(self.open(whole, false), store).await?
         {
             return Ok(archive);
@@ -69,10 +82,20 @@ pub fn run(action: Action) -> Result<()> {
                 let log = tracing_subscriber::fmt().with_writer(std::io::stderr);
                 log.with_ansi(std::io::stderr().is_terminal())
                     .with_target(false)
+                    .finish()
+                    // It logs each retry.
+                    .with(
+                        Targets::new()
+                            .with_default(Level::INFO)
+                            .with_target("object_store", Level::WARN),
+                    )
                     .init();
                 let (client, mut signals) = (server.client()?, signals::install()?);
                 let archive = location.open(&location.dir, true)?;
-                archiver::run(&archive, &client, &settings, signals.recv()).await
+                let shown = archiver::quoted(&location.absolute()?);
+                tracing::info!("the archive is {shown}");
+                let add = format!("mainstay archive add --dir {shown}");
+                archiver::run(&archive, &client, &settings, &add, signals.recv()).await
             }
         }
     });

@@ -137,10 +137,9 @@ async fn call(action: Action) -> Result<()> {
         Action::Cancel(pair) => migrate::cancel(&pair.from, &pair.target.connect()?).await,
         Action::Open { options, target } => migrate::open(&target.connect()?, options).await,
         Action::Back { file, target } => {
-            anyhow::ensure!(!file.is_dir(), "{} is a directory", file.display());
             let backup = NewBackup::create(&file)?;
             migrate::back(&target.connect()?, async |snapshot| {
-                receive(snapshot, &backup).await.map(drop)
+                receive(snapshot, backup.file()).await.map(drop)
             })
             .await?;
             backup.finish("")

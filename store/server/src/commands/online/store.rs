@@ -169,7 +169,7 @@ async fn call(action: Action) -> Result<String> {
         Action::Backup { target, file } => {
             visit(&target.server.client()?, &target.name).await?;
             let backup = backup_file::NewBackup::create(&file)?;
-            let version = download(&target.server, Some(&target.name), &backup).await?;
+            let version = download(&target.server, Some(&target.name), backup.file()).await?;
             backup.finish(&version)?;
             String::new()
         }

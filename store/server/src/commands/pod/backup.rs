@@ -38,9 +38,9 @@ pub async fn run(config: &Config, Arguments { dir, keep }: &Arguments) -> Result
     let suffix = format!("-{cluster:x}.db");
     let name = format!("{}{suffix}", Utc::now().format(TIME_FORMAT));
     // The temporary name has no time, so that the next run removes the file of a killed one.
-    let backup = NewBackup::create(&dir.join(format!("{cluster:x}")))?;
-    let version = download_from(&client, &backup).await?;
-    backup.named(dir.join(&name)).finish(&version)?;
+    let backup = mainstay_connect::backup::NewFile::create(&dir.join(format!("{cluster:x}")))?;
+    let version = download_from(&client, backup.file()).await?;
+    NewBackup::Local(backup.named(dir.join(&name))).finish(&version)?;
     let read_voters = |name: &str| anyhow::Ok(voters(File::open(dir.join(name))?)?);
     let present = read_voters(&name)?;
     let is_continued = |name: &str| match read_voters(name) {

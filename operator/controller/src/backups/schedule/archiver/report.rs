@@ -53,7 +53,11 @@ impl State {
                 progress.unrestorable_stores
             )),
             errors if !errors.is_empty() && progress.lost_timeline.is_none() => State::Untidy(errors),
-_ => progress.lost_timeline.as_ref().map_or(State::Running, |timeline| {
+            _ if progress.overlaps > 0 => State::Replaced(
+                "another cluster has written this archive at the same time, so a restore needs a timeline. If that was a rehearsal, \
+                 remove its timeline with `archive delete`".to_owned()
+            ),
+            _ => progress.lost_timeline.as_ref().map_or(State::Running, |timeline| {
                 State::Replaced(format!(
                     "the cluster of today was not restored from the former ones in the archive: timeline {timeline}. \
                      `archive status` lists their stores. Restore one with --timeline, or remove them with `archive delete`"

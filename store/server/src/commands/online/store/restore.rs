@@ -20,7 +20,7 @@ const UPLOAD_PART_BYTES: u64 = 256 << 10;
 pub struct Restore {
     #[command(flatten)]
     target: Target,
-    /// The backup.
+    /// The backup, or its URL in a bucket.
     file: PathBuf,
     /// If the store exists, replaces all its data. Settings without a flag stay, and it serves until the backup is loaded.
     #[arg(long)]
@@ -58,8 +58,13 @@ pub async fn run(arguments: Restore) -> Result<Store> {
         arguments.replace || existing.is_none(),
         "the store {name} exists; to replace its data, add --replace"
     );
-    let in_file = mainstay_snapshot::stores(backup_file::open(&arguments.file)?)?;
-    let in_file = Vec::from_iter(in_file.into_iter().map(StoreSettings::from));
+    let source = arguments.from_store.as_ref().unwrap_or(name);
+    let own = mainstay_snapshot::own_settings(file.try_clone()?)?.filter(|own| own.name == *source);
+    let is_one_store = own.is_some();
+    let in_file = mainstay_snapshot::stores(file.try_clone()?)?
+        .into_iter()
+        .chain(own);
+    let in_file = Vec::from_iter(in_file.map(StoreSettings::from));
     let saved = saved_settings(&arguments, &in_file);
     let before = existing
         .as_ref()
@@ -76,6 +81,16 @@ pub async fn run(arguments: Restore) -> Result<Store> {
     );
     check_clients(&stores, &settings).await?;
     if let Some(store) = &existing {
+        let standbys = mainstay_snapshot::standbys(file.try_clone()?)?;
+        let name_in_file = if is_one_store || saved.is_none() {
+            "default"
+        } else {
+            source
+        };
+        ensure!(
+            arguments.accept_standby || standbys.iter().all(|standby| standby != name_in_file),
+            "{path} was saved from a standby, so its data can be much older than the file; to restore it anyway, add --accept-standby"
+        );
         check_source(&arguments, &in_file, &settings)?;
         // Clients that leave must not see the new data.
         let mut staying = store.settings.clone();
@@ -90,7 +105,7 @@ pub async fn run(arguments: Restore) -> Result<Store> {
             );
         }
     }
-    let (bytes, file) = (file.metadata()?.len(), backup_file::open(&arguments.file)?);
+    let bytes = file.metadata()?.len();
     let bar = progress::bytes("uploading", bytes);
     let uploaded = bar.clone();
     // After an error of this file, the member finds that the checksum is missing.
@@ -106,7 +121,7 @@ pub async fn run(arguments: Restore) -> Result<Store> {
     let mut options = RestoreOptions::default();
     (options.replace, options.keep_revision) = (arguments.replace, arguments.keep_revision);
     options.standby = arguments.standby;
-    options.from_store = arguments.from_store;
+    options.from_store = arguments.from_store.filter(|_| !is_one_store);
     let show = |loaded| {
         bar.set_message("loading");
         bar.set_position(loaded);
@@ -137,19 +152,12 @@ fn check_source(
     settings: &StoreSettings,
 ) -> Result<()> {
     let (name, path) = (&arguments.target.name, arguments.file.display());
-    let source = saved_settings(arguments, in_file)
-        .map_or("default", |_| arguments.from_store.as_ref().unwrap_or(name));
-    let standbys = mainstay_snapshot::standbys(backup_file::open(&arguments.file)?)?;
-    ensure!(
-        arguments.accept_standby || standbys.iter().all(|standby| standby != source),
-        "{path} was saved from a standby, so its data can be much older than the file; to restore it anyway, add --accept-standby"
-    );
     match (
         arguments.from_store.as_deref(),
         saved_settings(arguments, in_file),
     ) {
         (None, Some(saved)) => ensure!(
-            has_one_owner(&saved, settings),
+            saved.clients == settings.clients || has_one_owner(&saved, settings),
             "the store {name} in {path} had the clients {:?}, so it may be that of an earlier owner; to restore it \
              anyway, add --from-store {name}",
             saved.clients
@@ -182,7 +190,7 @@ fn has_one_owner(one: &StoreSettings, other: &StoreSettings) -> bool {
             .any(|client| other.clients.contains(client))
 }
 
-/// Only the backup of a cluster has settings. A copy under another name does not get the clients.
+/// A copy under another name does not get the clients.
 fn saved_settings(arguments: &Restore, in_file: &[StoreSettings]) -> Option<StoreSettings> {
     let name = &arguments.target.name;
     let source = arguments.from_store.as_ref().unwrap_or(name);

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use mainstay_operator_api::backup::Destination;
 use mainstay_transport::{ClientFiles, ClientTls, Resolver};
 use object_store::client::{DnsFuture, DnsResolver, HttpClient, HttpConnector, ReqwestConnector};
 use object_store::{ClientConfigKey, ClientOptions};
@@ -24,16 +23,20 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(120);
 const IDENTITY_HOSTS: &str = "169.254.0.0/16,fd00:ec2::/32,metadata.google.internal";
 const ALL_HOSTS: &str = "*,0.0.0.0/0,::/0";
 
-pub fn options(destination: &Destination, environment: Environment<'_>) -> Result<ClientOptions> {
-    let endpoint = destination.endpoint().unwrap_or_default();
-    let is_plain = endpoint.starts_with("http://");
+/// `own_proxy` replaces the proxy of the environment.
+pub fn options(
+    endpoint: Option<&str>,
+    own_proxy: Option<&str>,
+    environment: Environment<'_>,
+) -> Result<ClientOptions> {
+    let is_plain = endpoint.is_some_and(|url| url.starts_with("http://"));
     let mut options = ClientOptions::new()
         .with_allow_http(is_plain)
         .with_dns_resolver(Arc::new(Names(AssertUnwindSafe(Resolver::system()?))))
         .with_connect_timeout(CONNECT_TIMEOUT)
         .with_read_timeout(SILENCE_TIMEOUT)
         .with_timeout_disabled();
-    if let Some((url, excluded)) = proxy(destination, is_plain, environment) {
+    if let Some((url, excluded)) = proxy(own_proxy, is_plain, environment) {
         options = options.with_proxy_url(url).with_proxy_excludes(excluded);
     }
     Ok(options)
@@ -83,12 +86,12 @@ fn trusting(ca: &Path, options: &ClientOptions) -> Result<reqwest::Client> {
 
 /// The URL of the proxy, and the hosts that are reached without it.
 fn proxy(
-    destination: &Destination,
+    own: Option<&str>,
     is_plain: bool,
     environment: Environment<'_>,
 ) -> Option<(String, String)> {
-    if let Some(url) = &destination.proxy {
-        return Some((url.clone(), IDENTITY_HOSTS.to_owned()));
+    if let Some(url) = own {
+        return Some((url.to_owned(), IDENTITY_HOSTS.to_owned()));
     }
     let variable = |name: &str| {
         let value = environment(name).or_else(|| environment(&name.to_lowercase()));

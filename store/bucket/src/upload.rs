@@ -1,14 +1,13 @@
 //! Uploads a file to a bucket in parts.
 
-use std::path::Path;
+use std::io::Seek;
+use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use object_store::path::Path as Key;
 use object_store::{ObjectStore, ObjectStoreExt, WriteMultipart};
 use tokio::fs::File;
 use tokio::io::AsyncReadExt;
-
-use crate::unless_stopped;
 
 /// The size of the parts of all but very large files. S3 accepts no parts below 5 MiB.
 const PART_BYTES_MIN: usize = 8 << 20;
@@ -20,18 +19,24 @@ const READ_BYTES: usize = 1 << 20;
 
 /// Fails if `stop` resolves while the parts are being sent.
 pub async fn upload(
-    store: &dyn ObjectStore,
+    store: Arc<dyn ObjectStore>,
     key: &Key,
-    from: &Path,
+    mut from: &std::fs::File,
     stop: impl Future,
 ) -> Result<()> {
-    let file = File::open(from).await?;
+    from.rewind()?;
+    let file = File::from_std(from.try_clone()?);
     let part_bytes = part_bytes(file.metadata().await?.len());
     let upload = store.put_multipart(key).await;
     let upload = upload.context("cannot start the upload")?;
     let mut upload = WriteMultipart::new_with_chunk_size(upload, part_bytes);
     let parallel_parts = (SENDING_BYTES / part_bytes).max(1);
-    if let Err(error) = unless_stopped(stop, send(&mut upload, file, parallel_parts)).await {
+    let sent = tokio::select! {
+        biased;
+        _ = stop => Err(anyhow::anyhow!("the upload was stopped")),
+        sent = send(&mut upload, file, parallel_parts) => sent,
+    };
+    if let Err(error) = sent {
         // The cloud would charge for the parts of an unfinished upload.
         if let Err(error) = upload.abort().await {
             tracing::warn!(%error, "cannot delete the uploaded parts of {key}");

@@ -1,0 +1,268 @@
+//! Finds all times that can be restored, in one pass over the segments. The model test compares them with restores.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::io::{self, Write};
+use std::ops::RangeInclusive;
+
+use mainstay_proto::admin::StoreCursor;
+
+use crate::locate::CUT_AGE_MAX;
+use crate::segment::{Body, Entry, Header, Step};
+use crate::state::{DEFAULT_STORE, State, StoreState, UNKNOWN_USERS};
+use crate::timeline::{Base, Timeline};
+use crate::{Millis, timestamp};
+
+/// A revision, and the number of events of the next one.
+type Position = (i64, u32);
+type Span = RangeInclusive<Millis>;
+
+pub struct Times<'a> {
+    timeline: &'a Timeline,
+    whole_bases: BTreeSet<Base>,
+    whole_segments: BTreeSet<u64>,
+    only: Option<u64>,
+    /// The uptime at which the retention begins.
+    cutoff: Millis,
+    /// `None` from a lost segment until the next list of stores.
+    state: Option<State>,
+    /// For each store, its newest changes that join up.
+    chains: HashMap<u64, RangeInclusive<Position>>,
+    lacking: BTreeSet<u64>,
+    /// The times in which the clock did not go back, by their first segment.
+    stretches: BTreeMap<u64, Stretch>,
+    gaps: Vec<String>,
+}
+
+struct Stretch {
+    all: Span,
+    restorable: Vec<Span>,
+}
+
+fn position(cursor: &StoreCursor) -> Position {
+    (cursor.revision, cursor.events)
+}
+
+pub fn print_range(first: Millis, last: Millis, out: &mut impl Write) -> io::Result<()> {
+    writeln!(
+        out,
+        "  times      {} to {}",
+        timestamp(first),
+        timestamp(last)
+    )
+}
+
+impl Stretch {
+    fn end_before(&mut self, time: Millis) {
+        if let Some(last) = self.restorable.last_mut() {
+            *last = *last.start()..=(*last.end()).min(time - 1);
+        }
+    }
+
+    /// A cut stands for the time until the next one, but not for long.
+    fn add_cut(&mut self, step: &Step, is_whole: bool) {
+        self.end_before(step.time);
+        let end = step.fresh_until.saturating_add(CUT_AGE_MAX);
+        if is_whole && step.time <= end {
+            let before = self.restorable.pop_if(|last| last.end() + 1 == step.time);
+            self.restorable
+                .push(before.map_or(step.time, |before| *before.start())..=end);
+        }
+    }
+}
+
+impl<'a> Times<'a> {
+    pub fn new(
+        timeline: &'a Timeline,
+        whole_bases: BTreeSet<Base>,
+        only: Option<u64>,
+        cutoff: Millis,
+    ) -> Times<'a> {
+        Times {
+            timeline,
+            whole_bases,
+            whole_segments: BTreeSet::new(),
+            only,
+            cutoff,
+            state: None,
+            chains: HashMap::new(),
+            lacking: BTreeSet::new(),
+            stretches: BTreeMap::new(),
+            gaps: Vec::new(),
+        }
+    }
+
+    pub fn add_header(&mut self, header: &Header) {
+        let new = Stretch {
+            all: header.first_time..=header.last_time,
+            restorable: Vec::new(),
+        };
+        let stretch = self.stretches.entry(header.clock_since).or_insert(new);
+        stretch.all = *stretch.all.start()..=header.last_time;
+        if header.uptime < self.cutoff {
+            stretch.restorable.clear();
+        } else if self.whole_segments.last() != Some(&(header.number - 1)) {
+            stretch.end_before(header.first_time);
+        }
+    }
+
+    pub fn add(&mut self, header: &Header, body: Body) {
+        let before = self
+            .state
+            .take()
+            .filter(|_| self.whole_segments.last() == Some(&(header.number - 1)));
+        self.whole_segments.insert(header.number);
+        let is_continued = before.is_some();
+        self.state = body.state.or(before);
+        if let Some(state) = self.state.as_ref().filter(|_| !is_continued) {
+            self.lacking = state.stores.keys().copied().collect();
+        }
+        for step in &body.steps {
+            step.entries
+                .iter()
+                .for_each(|entry| self.follow(entry, step.time));
+            let is_whole = self.apply(step, header.number);
+            if let Some(stretch) = self
+                .stretches
+                .get_mut(&header.clock_since)
+                .filter(|_| step.is_cut())
+            {
+                stretch.add_cut(step, is_whole);
+            }
+        }
+    }
+
+    fn is_wanted(&self, id: u64) -> bool {
+        self.only.is_none_or(|only| only == id) && !self.timeline.erased.contains(&id)
+    }
+
+    fn bases_of(&self, id: u64) -> impl Iterator<Item = &Base> {
+        self.timeline
+            .bases_of(id)
+            .iter()
+            .filter(|base| self.whole_bases.contains(base))
+    }
+
+    fn follow(&mut self, entry: &Entry, time: Millis) {
+        let id = entry.before.id;
+        let after = position(&entry.after());
+        let start = if entry.changes.has_gap {
+            after
+        } else {
+            self.start_of_chain(&entry.before)
+        };
+        self.chains.insert(id, start..=after);
+        if entry.changes.has_gap && entry.before.revision > 1 && self.is_wanted(id) {
+            let next = self
+                .bases_of(id)
+                .map(|base| base.revision)
+                .filter(|revision| *revision >= after.0)
+                .min();
+            self.gaps.push(format!(
+                "revisions {} to {} of the store with the id {id}: some were compacted before {}",
+                entry.before.revision + 1,
+                next.map_or("the newest".to_owned(), |revision| (revision - 1)
+                    .to_string()),
+                timestamp(time)
+            ));
+        }
+    }
+
+    fn start_of_chain(&self, end: &StoreCursor) -> Position {
+        let chain = self
+            .chains
+            .get(&end.id)
+            .filter(|chain| *chain.end() == position(end));
+        chain.map_or(position(end), |chain| *chain.start())
+    }
+
+    /// Returns whether all wanted stores can be restored after this step.
+    fn apply(&mut self, step: &Step, segment: u64) -> bool {
+        let Some(mut state) = self.state.take() else {
+            return false;
+        };
+        state.apply(step, segment);
+        let doubtful = std::mem::take(&mut self.lacking)
+            .into_iter()
+            .chain(step.entries.iter().map(|entry| entry.before.id));
+        self.lacking = doubtful
+            .filter(|id| {
+                self.is_wanted(*id)
+                    && state
+                        .stores
+                        .get(id)
+                        .is_some_and(|store| !self.is_whole(store))
+            })
+            .collect();
+        let has_store = self
+            .only
+            .is_none_or(|id| state.stores.contains_key(&id) && self.is_wanted(id));
+        self.state = Some(state);
+        has_store && self.lacking.is_empty()
+    }
+
+    fn is_whole(&self, store: &StoreState) -> bool {
+        let cursor = &store.cursor;
+        let may_begin_empty =
+            cursor.id != DEFAULT_STORE && store.has_start_in(&self.timeline.segments);
+        let empty = may_begin_empty
+            .then(|| StoreCursor::of_new_store(cursor.id))
+            .map(|new| (new.revision, new.users_version));
+        let has_users =
+            cursor.users_version == UNKNOWN_USERS || self.whole_segments.contains(&store.users_in);
+        let chain = self.start_of_chain(cursor)..=position(cursor);
+        let mut starts = self
+            .bases_of(cursor.id)
+            .map(|base| (base.revision, base.users_version))
+            .chain(empty);
+        starts.any(|(revision, users)| {
+            chain.contains(&(revision, 0)) && (has_users || users == cursor.users_version)
+        })
+    }
+
+    /// Sorted, and without the times that the clock has shown twice.
+    fn spans(&self) -> Vec<Span> {
+        let mut all = Vec::new();
+        for (since, stretch) in &self.stretches {
+            let others = self
+                .stretches
+                .iter()
+                .filter(|(other, _)| *other != since)
+                .map(|(_, other)| other.all.clone());
+            let mut spans = stretch.restorable.clone();
+            for hole in others.chain([stretch.all.end() + 1..=Millis::MAX - 1]) {
+                let around = |span: Span| {
+                    [
+                        *span.start()..=(hole.start() - 1).min(*span.end()),
+                        (hole.end() + 1).max(*span.start())..=*span.end(),
+                    ]
+                };
+                spans = spans
+                    .into_iter()
+                    .flat_map(around)
+                    .filter(|span| !span.is_empty())
+                    .collect();
+            }
+            all.extend(spans);
+        }
+        all.sort_by_key(|span| *span.start());
+        all
+    }
+
+    pub fn print(&self, out: &mut impl Write) -> io::Result<()> {
+        let spans = self.spans();
+        if let Some((first, last)) = spans.first().zip(spans.last()) {
+            print_range(*first.start(), *last.end(), out)?;
+        }
+        for (before, after) in spans.iter().zip(spans.iter().skip(1)) {
+            writeln!(
+                out,
+                "  hole       no whole state between {} and {}",
+                timestamp(*before.end()),
+                timestamp(*after.start())
+            )?;
+        }
+        self.gaps
+            .iter()
+            .try_for_each(|gap| writeln!(out, "  hole       {gap}"))
+    }
+}

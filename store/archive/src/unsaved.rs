@@ -1,0 +1,90 @@
+//! Keeps the segments that a stopping archiver cannot store. They may be the last copy of these writes.
+
+use std::fs::{self, File};
+use std::io::Write;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, ensure};
+
+use crate::Archive;
+use crate::segment::Sealed;
+use crate::timeline::segment_name;
+
+const PREFIX: &str = "mainstay-unsaved-";
+const ENDING: &str = "seg";
+
+/// Returns the new folder, which only the owner can read. After an error, it has the first segments.
+pub fn save<'a>(segments: impl IntoIterator<Item = &'a Sealed>, scratch: &Path) -> Result<PathBuf> {
+    let mut builder = tempfile::Builder::new();
+    let folder = builder
+        .prefix(PREFIX)
+        .permissions(PermissionsExt::from_mode(0o700))
+        .tempdir_in(scratch)?
+        .keep();
+    for sealed in segments {
+        let mut file = tempfile::NamedTempFile::new_in(&folder)?;
+        file.write_all(&sealed.file)?;
+        file.as_file().sync_all()?;
+        file.persist(folder.join(format!("{:012}.{ENDING}", sealed.header.number)))?;
+    }
+    File::open(&folder)?.sync_all()?;
+    File::open(scratch)?.sync_all()?;
+    Ok(folder)
+}
+
+fn paths(folder: &Path) -> Result<Vec<PathBuf>> {
+    let entries =
+        fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))?;
+    let mut paths = Result::<Vec<_>>::from_iter(entries.map(|entry| Ok(entry?.path())))?;
+    paths.sort();
+    Ok(paths)
+}
+
+fn has_our_name(folder: &Path) -> bool {
+    folder
+        .file_name()
+        .is_some_and(|name| name.to_string_lossy().starts_with(PREFIX))
+}
+
+/// Returns the number of segments. If it is interrupted, run it again.
+pub async fn add(archive: &Archive, folder: &Path) -> Result<usize> {
+    let mut files = paths(folder)?;
+    files.retain(|path| path.extension().is_some_and(|ending| ending == ENDING));
+    ensure!(!files.is_empty(), "{} has no segments", folder.display());
+    for path in &files {
+        let sealed =
+            Sealed::read(fs::read(path)?.into()).with_context(|| path.display().to_string())?;
+        let header = &sealed.header;
+        let name = segment_name(header.origin.timeline, header.number);
+        let before = segment_name(header.origin.timeline, header.number.saturating_sub(1));
+        ensure!(
+            archive.ends_with(&before, &header.previous).await?,
+            "these segments do not continue this archive: {before} is missing, or is another one"
+        );
+        archive.create(&name, sealed.file.clone()).await?;
+        ensure!(
+            archive.ends_with(&name, &sealed.checksum).await?,
+            "an archiver has continued the timeline from its cluster, so these segments no longer fit"
+        );
+    }
+    // A typing error must not delete a folder of the archive itself.
+    if has_our_name(folder) {
+        fs::remove_dir_all(folder)?;
+    }
+    Ok(files.len())
+}
+
+/// Adds what earlier archivers have left in `scratch`.
+pub async fn add_all(archive: &Archive, scratch: &Path) -> Result<()> {
+    for folder in paths(scratch)?.iter().filter(|path| has_our_name(path)) {
+        match add(archive, folder).await {
+            Ok(segments) => tracing::info!(?folder, segments, "added the writes of the last stop"),
+            Err(error) => tracing::warn!(
+                ?folder,
+                "cannot add the writes of an earlier stop: {error:#}"
+            ),
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,187 @@
+//! Saves a backup. Its file is private, and gets its name only when it is complete.
+
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, ensure};
+use mainstay_bbolt::trailer::{self, Hasher};
+use mainstay_client::maintenance::Snapshot;
+use tempfile::NamedTempFile;
+use tokio::io::{AsyncWriteExt, BufWriter};
+
+const PART_SUFFIX: &str = ".part";
+const RANDOM_CHARACTERS: usize = 6;
+
+/// Verifies the checksum, and returns the version of the member. `progress` gets the saved bytes and the expected ones.
+pub async fn save(
+    mut snapshot: Snapshot,
+    to: &File,
+    mut progress: impl FnMut(u64, u64),
+) -> Result<String> {
+    const FAILURE: &str = "cannot write the backup";
+    let mut file = BufWriter::with_capacity(1 << 20, tokio::fs::File::from_std(to.try_clone()?));
+    let mut hasher = Hasher::default();
+    let mut end = Vec::new();
+    let mut saved = 0;
+    while let Some(piece) = snapshot.next().await? {
+        file.write_all(&piece).await.context(FAILURE)?;
+        end.extend_from_slice(&piece);
+        hasher.add(
+            end.drain(..end.len().saturating_sub(trailer::BYTES as usize))
+                .as_slice(),
+        );
+        saved += piece.len() as u64;
+        progress(saved, saved.saturating_add(snapshot.remaining_bytes()));
+    }
+    file.flush().await.context(FAILURE)?;
+    ensure!(
+        end == hasher.finish(),
+        "the backup is incomplete: its checksum is wrong"
+    );
+    Ok(snapshot.version().to_owned())
+}
+
+fn folder_of(file: &Path) -> io::Result<PathBuf> {
+    Ok(std::path::absolute(file)?.with_file_name(""))
+}
+
+/// A backup that is being written, in the file `NAME.RANDOM.part`. Each run has a file of its own, so that runs with the same
+/// name can overlap. Only the owner can read it, and it is removed when this value is dropped.
+pub struct NewFile {
+    part: NamedTempFile,
+    destination: PathBuf,
+}
+
+impl NewFile {
+    pub fn create(destination: &Path) -> Result<NewFile> {
+        let is_folder = destination.is_dir() || destination.to_string_lossy().ends_with('/');
+        ensure!(!is_folder, "{} is a directory", destination.display());
+        let name = destination.file_name();
+        let name = name.with_context(|| format!("{} is no file", destination.display()))?;
+        let mut prefix = name.to_owned();
+        prefix.push(".");
+        let dir = &folder_of(destination)?;
+        if let Err(error) = remove_abandoned_parts(dir, &prefix)
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            eprintln!("warning: cannot remove incomplete backups from {dir:?}: {error}");
+        }
+        let part = tempfile::Builder::new()
+            .prefix(&prefix)
+            .rand_bytes(RANDOM_CHARACTERS)
+            .suffix(PART_SUFFIX)
+            .tempfile_in(dir)
+            .with_context(|| destination.display().to_string())?;
+        // The lock shows other runs that this one is alive. If the file system has no locks, they remove nothing.
+        let _ = part.as_file().try_lock();
+        Ok(NewFile {
+            part,
+            destination: destination.to_owned(),
+        })
+    }
+
+    /// Gives the complete backup another name in the same directory.
+    pub fn named(self, destination: PathBuf) -> NewFile {
+        NewFile {
+            destination,
+            ..self
+        }
+    }
+
+    pub fn file(&self) -> &File {
+        self.part.as_file()
+    }
+
+    /// Gives the complete backup its name.
+    pub fn rename(self) -> Result<PathBuf> {
+        self.file().sync_all()?;
+        let renamed = self.part.persist(&self.destination);
+        renamed.with_context(|| self.destination.display().to_string())?;
+        // Without this, a power cut could undo the rename.
+        File::open(folder_of(&self.destination)?)?.sync_all()?;
+        Ok(self.destination)
+    }
+}
+
+/// Removes the files that killed runs have left. Otherwise they could fill the disk.
+fn remove_abandoned_parts(dir: &Path, prefix: &OsStr) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        let name = entry.file_name();
+        let is_part = name
+            .as_encoded_bytes()
+            .strip_prefix(prefix.as_encoded_bytes())
+            .and_then(|rest| rest.strip_suffix(PART_SUFFIX.as_bytes()))
+            .is_some_and(|random| {
+                random.len() == RANDOM_CHARACTERS && random.iter().all(u8::is_ascii_alphanumeric)
+            });
+        if is_part && entry.file_type()?.is_file() && File::open(entry.path())?.try_lock().is_ok() {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+    use std::os::unix::fs::{PermissionsExt, symlink};
+
+    use super::*;
+
+    fn begin(destination: &Path, content: &str) -> NewFile {
+        let backup = NewFile::create(destination).unwrap();
+        backup.file().write_all(content.as_bytes()).unwrap();
+        backup
+    }
+
+    fn names(dir: &Path) -> Vec<String> {
+        let entries = fs::read_dir(dir).unwrap();
+        let mut names =
+            Vec::from_iter(entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()));
+        names.sort();
+        names
+    }
+
+    #[test]
+    fn a_backup_is_not_written_through_an_existing_link() {
+        let dir = tempfile::tempdir().unwrap();
+        let other_file = dir.path().join("other");
+        fs::write(&other_file, "content").unwrap();
+        for name in ["backup", "backup.part", "backup.abcdef.part"] {
+            symlink(&other_file, dir.path().join(name)).unwrap();
+        }
+        let saved = begin(&dir.path().join("backup"), "new").rename().unwrap();
+        assert_eq!(fs::read_to_string(&other_file).unwrap(), "content");
+        assert_eq!(
+            saved.metadata().unwrap().permissions().mode() & 0o777,
+            0o600
+        );
+    }
+
+    #[test]
+    fn overlapping_runs_leave_only_a_complete_backup() {
+        let dir = tempfile::tempdir().unwrap();
+        let destination = dir.path().join("backup");
+        let slow = begin(&destination, "complete");
+        drop(begin(&destination, "failed at once"));
+        let cut = begin(&destination, "half");
+        slow.rename().unwrap();
+        drop(cut);
+        assert_eq!(fs::read_to_string(&destination).unwrap(), "complete");
+        assert_eq!(names(dir.path()), ["backup"]);
+    }
+
+    #[test]
+    fn only_the_parts_of_killed_runs_are_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let others = ["backup.1.abcdef.part", "backup.abcdef", "other.abcdef.part"];
+        for name in others.iter().chain(&["backup.abcdef.part"]) {
+            fs::write(dir.path().join(name), "half").unwrap();
+        }
+        drop(begin(&dir.path().join("backup"), "half"));
+        assert_eq!(names(dir.path()), others);
+    }
+}
