@@ -1,5 +1,4 @@
-//! Formats the report: the medians of etcd and of Mainstay, and the median, minimum and maximum of the
-//! ratio Mainstay / etcd.
+//! Formats the report: the medians of etcd and of Mainstay, their ratio, and the lowest and highest ratio of a round.
 
 use crate::readings::{Better, QUANTITIES, Quantity, Readings};
 
@@ -63,22 +62,23 @@ fn describe_outcome(reached: bool) -> &'static str {
 }
 
 /// The cells of a table row: the medians of the reference and of our product, and the ratio. Also
-/// returns the median of the ratio. In each pair, the reference comes first.
+/// returns that ratio. In each pair, the reference comes first.
 pub fn compare_values(pairs: &[[f64; 2]], decimals: usize, unit: &str) -> Option<(String, f64)> {
     let spread = |of: fn(&[f64; 2]) -> f64| Spread::of(pairs.iter().map(of).collect());
     let (reference, ours) = (
         spread(|pair| pair[0])?.median,
         spread(|pair| pair[1])?.median,
     );
-    let Spread { min, median, max } = spread(|pair| pair[1] / pair[0])?;
+    let Spread { min, max, .. } = spread(|pair| pair[1] / pair[0])?;
+    let ratio = ours / reference;
     // Small ratios need a third decimal: `bench threads` compares one of our threads with all threads of
     // etcd.
-    let digits = if median < 0.2 { 3 } else { 2 };
+    let digits = if ratio < 0.2 { 3 } else { 2 };
     let cells = format!(
-        "{reference:.decimals$} {unit} | {ours:.decimals$} {unit} | **{median:.digits$}** \
+        "{reference:.decimals$} {unit} | {ours:.decimals$} {unit} | **{ratio:.digits$}** \
          ({min:.digits$} to {max:.digits$})"
     );
-    Some((cells, median))
+    Some((cells, ratio))
 }
 
 /// Minimum, median and maximum of some values.
@@ -117,10 +117,10 @@ mod tests {
     }
 
     #[test]
-    fn the_ratio_is_computed_for_each_round() {
+    fn the_ratio_fits_its_row() {
         let rounds = [round(100.0, 150.0), round(50.0, 150.0), round(10.0, 25.0)];
         let text = table(&rounds, 1.0);
-        let row = "| throughput | 50 /s | 150 /s | **2.50** (1.50 to 3.00) | 3 x, not reached |";
+        let row = "| throughput | 50 /s | 150 /s | **3.00** (1.50 to 3.00) | 3 x, reached |";
         assert!(text.contains(row), "{text}");
         assert!(
             !text.contains("range one key"),
