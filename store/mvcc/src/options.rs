@@ -63,7 +63,18 @@ pub struct BlockCache(pub(crate) Cache);
 
 impl BlockCache {
     pub fn new(bytes: usize) -> BlockCache {
-        BlockCache(Cache::new_lru_cache(bytes))
+        // The block of a long value must fit into a shard. A lookup of another record can pass it, and would read it each time.
+        const SHARD_BYTES_MIN: usize = 4 << 20;
+        const SHARDS_MAX: usize = 64;
+        let mut options = mainstay_rocksdb::LruCacheOptions::default();
+        options.set_capacity(bytes);
+        options.set_num_shard_bits(
+            (bytes / SHARD_BYTES_MIN)
+                .clamp(1, SHARDS_MAX)
+                .ilog2()
+                .cast_signed(),
+        );
+        BlockCache(Cache::new_lru_cache_opts(&options))
     }
 }
 

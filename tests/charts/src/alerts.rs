@@ -169,7 +169,13 @@ fn declared_names(name: &str) -> impl Iterator<Item = &str> {
                 .iter()
                 .find_map(|suffix| short.strip_suffix(suffix))
         });
-        [Some(name), short, without_unit].into_iter().flatten()
+        // The registry of the archiver adds this ending itself.
+        let of_archiver = name
+            .strip_suffix("_total")
+            .filter(|name| name.starts_with("mainstay_archive_"));
+        [Some(name), short, without_unit, of_archiver]
+            .into_iter()
+            .flatten()
     })
 }
 
