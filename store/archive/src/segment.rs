@@ -15,6 +15,13 @@ use prost::Message;
 use crate::state::State;
 use crate::{Key, Millis, timestamp};
 
+/// A revision, and the number of events of the next one.
+pub type Position = (i64, u32);
+
+pub fn position(cursor: &StoreCursor) -> Position {
+    (cursor.revision, cursor.events)
+}
+
 const MAGIC: &[u8; 8] = b"MSTYSEG\x02";
 /// Applies with and without compression. Only one revision of etcd that deletes millions of keys comes near it.
 pub const BYTES_MAX: u64 = 1 << 31;

@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
+use mainstay_connect::backup::NewFile;
 
 use crate::Archive;
 use crate::segment::Sealed;
@@ -23,12 +24,10 @@ pub fn save<'a>(segments: impl IntoIterator<Item = &'a Sealed>, scratch: &Path) 
         .tempdir_in(scratch)?
         .keep();
     for sealed in segments {
-        let mut file = tempfile::NamedTempFile::new_in(&folder)?;
-        file.write_all(&sealed.file)?;
-        file.as_file().sync_all()?;
-        file.persist(folder.join(format!("{:012}.{ENDING}", sealed.header.number)))?;
+        let new = NewFile::create(&folder.join(format!("{:012}.{ENDING}", sealed.header.number)))?;
+        new.file().write_all(&sealed.file)?;
+        new.rename()?;
     }
-    File::open(&folder)?.sync_all()?;
     File::open(scratch)?.sync_all()?;
     Ok(folder)
 }

@@ -36,6 +36,8 @@ pub async fn save(
         progress(saved, saved.saturating_add(snapshot.remaining_bytes()));
     }
     file.flush().await.context(FAILURE)?;
+    // Some file systems report a full disk only now.
+    file.get_ref().sync_all().await.context(FAILURE)?;
     ensure!(
         end == hasher.finish(),
         "the backup is incomplete: its checksum is wrong"

@@ -255,6 +255,7 @@ mod tests {
         let main = delete.commit(b"").expect("a commit").revision;
 
         let before = load(&store, main - 1, main, usize::MAX).expect("a window");
+        assert!(before.bytes < 10_000, "{} bytes", before.bytes);
         assert_eq!((before.revisions.len(), before.to), (1, main - 1));
         let window = load(&store, main, main, usize::MAX).expect("a window");
         assert!(window.bytes < 50_000, "{} bytes", window.bytes);

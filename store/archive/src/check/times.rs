@@ -7,13 +7,11 @@ use std::ops::RangeInclusive;
 use mainstay_proto::admin::StoreCursor;
 
 use crate::locate::CUT_AGE_MAX;
-use crate::segment::{Body, Entry, Header, Step};
+use crate::segment::{Body, Entry, Header, Position, Step, position};
 use crate::state::{DEFAULT_STORE, State, StoreState, UNKNOWN_USERS};
 use crate::timeline::{Base, Timeline};
 use crate::{Millis, timestamp};
 
-/// A revision, and the number of events of the next one.
-type Position = (i64, u32);
 type Span = RangeInclusive<Millis>;
 
 pub struct Times<'a> {
@@ -36,10 +34,6 @@ pub struct Times<'a> {
 struct Stretch {
     all: Span,
     restorable: Vec<Span>,
-}
-
-fn position(cursor: &StoreCursor) -> Position {
-    (cursor.revision, cursor.events)
 }
 
 pub fn print_range(first: Millis, last: Millis, out: &mut impl Write) -> io::Result<()> {

@@ -19,13 +19,10 @@ use prost::Message;
 use crate::Millis;
 use crate::backup::{Changes, Extras};
 use crate::files::temporary;
-use crate::segment::Entry;
+use crate::segment::{Entry, position};
 
 /// For less, the start of a compression costs more than it gains.
 const COMPRESSED_BYTES_MIN: usize = 4 << 10;
-
-/// A revision, and the number of events of the next one.
-type Position = (i64, u32);
 
 /// The offset of a piece, and its length.
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -57,10 +54,6 @@ struct Piece {
     is_behind: bool,
     #[prost(message, optional, tag = "7")]
     next: Option<Extent>,
-}
-
-fn position(cursor: &StoreCursor) -> Position {
-    (cursor.revision, cursor.events)
 }
 
 fn read(file: &File, extent: Extent) -> Result<Bytes> {

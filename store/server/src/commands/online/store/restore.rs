@@ -91,7 +91,12 @@ pub async fn run(arguments: Restore) -> Result<Store> {
             arguments.accept_standby || standbys.iter().all(|standby| standby != name_in_file),
             "{path} was saved from a standby, so its data can be much older than the file; to restore it anyway, add --accept-standby"
         );
-        check_source(&arguments, &in_file, &settings)?;
+        // Without clients there is no owner to compare. Only a file that was saved for this one store then counts as its own.
+        let has_no_clients =
+            settings.clients.is_empty() && saved.is_some_and(|saved| saved.clients.is_empty());
+        if !(is_one_store && has_no_clients) {
+            check_source(&arguments, &in_file, &settings)?;
+        }
         // Clients that leave must not see the new data.
         let mut staying = store.settings.clone();
         staying
@@ -157,7 +162,7 @@ fn check_source(
         saved_settings(arguments, in_file),
     ) {
         (None, Some(saved)) => ensure!(
-            saved.clients == settings.clients || has_one_owner(&saved, settings),
+            has_one_owner(&saved, settings),
             "the store {name} in {path} had the clients {:?}, so it may be that of an earlier owner; to restore it \
              anyway, add --from-store {name}",
             saved.clients
