@@ -1,5 +1,6 @@
 # Publishes a release when a tag such as v0.3.0 is pushed: images for amd64 and arm64 (server, operator, and the server
-# for kubeadm), the charts, archives of the programs, their software bills of materials (SBOMs), and checksums.
+# for kubeadm), the charts, archives of the programs, their software bills of materials (SBOMs), checksums, signatures
+# and provenance.
 #
 # The owner of the repository must set the following in Settings > Secrets and variables > Actions:
 #   the variable REGISTRY, such as registry.example.com/team
@@ -76,6 +77,9 @@ jobs:
     permissions:
       # Needed to create the GitHub release.
       contents: write
+      # Needed for signatures and provenance.
+      id-token: write
+      attestations: write
     steps:
       - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
@@ -91,6 +95,18 @@ jobs:
           REGISTRY_PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
         run: printf %s "$REGISTRY_PASSWORD" | docker login "${REGISTRY%%/*}" --username "$REGISTRY_USER" --password-stdin
       - run: cargo xtask dist push "$REGISTRY"
+      - uses: sigstore/cosign-installer@faadad0cce49287aee09b3a48701e75088a2c6ad # v4.0.0
+      - name: Sign the images, the charts and the checksums with the identity of this workflow
+        working-directory: dist/release
+        run: |
+          while read -r digest name; do cosign sign --yes "$name@sha256:$digest"; done < DIGESTS
+          cosign sign-blob --yes --bundle SHA256SUMS.sigstore.json SHA256SUMS
+      - uses: actions/attest-build-provenance@977bb373ede98d70efdf65b84cb5f73e068dcc2a # v3.0.0
+        with:
+          subject-checksums: dist/release/DIGESTS
+      - uses: actions/attest-build-provenance@977bb373ede98d70efdf65b84cb5f73e068dcc2a # v3.0.0
+        with:
+          subject-checksums: dist/release/SHA256SUMS
       - name: Create the GitHub release
         env:
           GH_TOKEN: ${{ github.token }}

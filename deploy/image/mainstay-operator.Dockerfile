@@ -5,14 +5,12 @@ WORKDIR /src
 COPY . .
 # .cargo/config.toml links the program statically.
 RUN cargo build --release --locked --package mainstay-operator --bin mainstay-operator \
-    && mkdir /out \
-    && cp "${CARGO_TARGET_DIR:-target}"/*-linux-gnu/release/mainstay-operator /out/mainstay-operator
+    && sh deploy/image/files.sh mainstay-operator target/*/release/mainstay-operator /out/mainstay-operator
 
-FROM scratch
-COPY deploy/image/passwd deploy/image/group /etc/
-# The CAs that sign the certificates of cloud storage.
-COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
-COPY --from=build /out/mainstay-operator /usr/local/bin/mainstay-operator
+FROM scratch AS mainstay-operator
+COPY --from=build /out/mainstay-operator/ /
+ENV PATH=/usr/local/bin:/bin
+WORKDIR /data
 # A numeric user ID: with runAsNonRoot the kubelet cannot check names.
 USER 65532:65532
 EXPOSE 8080

@@ -7,17 +7,19 @@ FROM docker.io/library/rust:1.95-bookworm AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends clang libclang-dev
 WORKDIR /src
 COPY . .
-# .cargo/config.toml links the program statically.
-RUN cargo build --release --locked --package mainstay-server --bin mainstay \
-    && mkdir /out \
-    && cp "${CARGO_TARGET_DIR:-target}"/*-linux-gnu/release/mainstay /out/mainstay \
-    && ln --symbolic mainstay /out/etcd
+# Some ARM kernels use pages of 64 KiB. A jemalloc built for smaller pages aborts there.
+ENV AARCH64_UNKNOWN_LINUX_GNU_JEMALLOC_SYS_WITH_LG_PAGE=16
+# .cargo/config.toml links the program statically. Each job of RocksDB needs up to 2 GB.
+RUN jobs=$(awk -v cores="$(nproc)" '/MemTotal/ { n = int($2 / 2000000); print (n < 1 ? 1 : n < cores ? n : cores) }' /proc/meminfo) \
+    && cargo build --jobs "$jobs" --release --locked --package mainstay-server --bin mainstay \
+    && sh deploy/image/files.sh mainstay target/*/release/mainstay /out/mainstay \
+    && sh deploy/image/files.sh kubeadm target/*/release/mainstay /out/kubeadm
 
 # kubeadm's manifest runs the command `etcd`, on files that only root can read.
 FROM scratch AS kubeadm
-COPY deploy/image/passwd deploy/image/group /etc/
-COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
-COPY --from=build /out/ /usr/local/bin/
+COPY --from=build /out/kubeadm/ /
+ENV PATH=/usr/local/bin:/bin
+WORKDIR /
 USER 0:0
 ENV ETCD_IMPORT_ETCD_DATA=true
 ENTRYPOINT ["/usr/local/bin/mainstay"]
@@ -25,10 +27,10 @@ LABEL org.opencontainers.image.title="mainstay-kubeadm" \
       org.opencontainers.image.description="Mainstay under the name etcd, for the static pod of kubeadm" \
       org.opencontainers.image.licenses="Apache-2.0"
 
-FROM scratch
-COPY deploy/image/passwd deploy/image/group /etc/
-COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
-COPY --from=build /out/mainstay /usr/local/bin/mainstay
+FROM scratch AS mainstay
+COPY --from=build /out/mainstay/ /
+ENV PATH=/usr/local/bin:/bin
+WORKDIR /data
 # A numeric user ID: with runAsNonRoot the kubelet cannot check names.
 USER 65532:65532
 EXPOSE 2379 2380 2381

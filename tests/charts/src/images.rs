@@ -26,29 +26,18 @@ pub fn check(helm: &Helm) -> Result<()> {
         let name = format!("{program}.Dockerfile");
         let text = paths::read(&format!("deploy/image/{name}"))?;
         let last_stage = text.rsplit("\nFROM ").next().unwrap_or_default();
-        let user = format!("USER {user}:{user}\n");
-        let program = format!("/usr/local/bin/{program}");
-        let wanted = [
-            "scratch\n",
-            "COPY deploy/image/passwd deploy/image/group /etc/\n",
-            "/etc/ssl/certs/ca-certificates.crt\n",
-            &format!(" {program}\n"),
-            &user,
-            &format!("ENTRYPOINT [\"{program}\"]\n"),
-        ];
-        for line in wanted {
-            if !last_stage.contains(line) {
-                bail!("the last stage of {name} lacks {:?}", line.trim());
-            }
-        }
-        if last_stage.contains("RUN ") || !last_stage.starts_with("scratch\n") {
-            bail!("the last stage of {name} must start FROM scratch and have no RUN");
+        if !last_stage.starts_with("scratch ")
+            || !last_stage.contains(&format!("USER {user}:{user}\n"))
+        {
+            bail!(
+                "the last stage of {name} must start FROM scratch, and have the user of the chart"
+            );
         }
     }
     check_kubeadm_stage()
 }
 
-/// The stage for kubeadm has what `cargo xtask dist` puts into its image, and the manual has the name of that image.
+/// The stage for kubeadm imports the data as root, and the manual has the name of that image.
 fn check_kubeadm_stage() -> Result<()> {
     let name = images::local_name(images::KUBEADM, env!("CARGO_PKG_VERSION"));
     let text = paths::read("deploy/image/mainstay.Dockerfile")?;
@@ -56,9 +45,7 @@ fn check_kubeadm_stage() -> Result<()> {
     let stage = stages.find(|stage| stage.starts_with("scratch AS kubeadm\n"));
     let stage = stage.context("there is no stage kubeadm")?;
     for (text, wanted) in [
-        (&*text, "ln --symbolic mainstay /out/etcd"),
-        (&text, &name),
-        (stage, " /out/ /usr/local/bin/\n"),
+        (&*text, &*name),
         (stage, "USER 0:0\n"),
         (stage, "ENV ETCD_IMPORT_ETCD_DATA=true\n"),
         (&paths::read("docs/kubeadm.md")?, &name),

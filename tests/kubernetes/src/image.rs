@@ -6,6 +6,7 @@
 //! <https://github.com/opencontainers/image-spec/blob/main/image-layout.md>
 
 mod archive;
+mod recipe;
 
 use std::fs;
 use std::path::Path;
@@ -15,7 +16,7 @@ use mainstay_harness::command;
 use serde_json::{Value, json};
 use tar::{Builder, EntryType};
 use tempfile::{NamedTempFile, TempPath};
-use xtask::images;
+use xtask::{images, paths};
 
 use crate::worker;
 pub use archive::digest;
@@ -24,9 +25,6 @@ use archive::{Archive, add_file, header};
 /// The unprivileged user and group that our images run as; distroless images use the same ids.
 const USER: &str = "65532:65532";
 const ROOT: &str = "0:0";
-const ACCOUNTS: &str = "root:x:0:0:root:/:/sbin/nologin\n\
-                        nonroot:x:65532:65532:nonroot:/:/sbin/nologin\n";
-const GROUPS: &str = "root:x:0:\nnonroot:x:65532:\n";
 
 /// The architecture of this machine, as the OCI specification names it.
 pub const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") {
@@ -34,9 +32,6 @@ pub const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") {
 } else {
     "amd64"
 };
-
-/// The file with the certificates of the public CAs. Programs need it to connect to public S3 endpoints.
-const CA_CERTIFICATES: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 /// A file, folder or link in an image.
 #[derive(Debug)]
@@ -55,40 +50,44 @@ pub struct Image {
     /// Registry, repository and tag.
     name: String,
     entries: Vec<(String, Entry)>,
-    /// The program and its first arguments.
-    entrypoint: Vec<String>,
-    user: &'static str,
-    /// Variables in addition to `PATH`, as `NAME=value`.
-    variables: &'static [&'static str],
+    /// The `config` of the OCI specification.
+    settings: Value,
 }
 
-/// An image with one of our programs in `/usr/local/bin`, like the images of `deploy/`.
+/// One of the images of `deploy/image`.
 pub fn program(name: &str, version: &str, binary: &Path) -> Result<Image> {
-    let path = format!("usr/local/bin/{}", images::program(name));
-    let mut entries = base_entries();
-    entries.push((path.clone(), read_program(binary)?));
-    let mut image = Image::new(
+    let dockerfile = paths::read(&format!(
+        "deploy/image/{}.Dockerfile",
+        images::program(name)
+    ))?;
+    let stage = if name == images::KUBEADM {
+        "kubeadm"
+    } else {
+        name
+    };
+    Ok(Image {
+        name: images::local_name(name, version),
+        entries: recipe::files(stage, binary)?,
+        settings: recipe::settings(&dockerfile, stage)?,
+    })
+}
+
+/// An image with any other static program.
+pub fn other(name: &str, version: &str, binary: &Path) -> Result<Image> {
+    let path = format!("/usr/local/bin/{name}");
+    Ok(Image::new(
         images::local_name(name, version),
-        entries,
-        &format!("/{path}"),
-    );
-    if name == images::KUBEADM {
-        // kubeadm's manifest runs the command `etcd`, on files that only root can read.
-        let link = Entry::Link("mainstay".into());
-        image.entries.push(("usr/local/bin/etcd".into(), link));
-        image.user = ROOT;
-        image.variables = &["ETCD_IMPORT_ETCD_DATA=true"];
-    }
-    Ok(image)
+        recipe::files(name, binary)?,
+        &path,
+    ))
 }
 
 /// An image like those of etcd, with this full name.
 pub fn etcd(name: &str, binary: &Path) -> Result<Image> {
-    Ok(Image {
-        name: name.into(),
-        user: ROOT,
-        ..program("etcd", "", binary)?
-    })
+    let mut image = other("etcd", "", binary)?;
+    image.name = name.into();
+    image.settings["User"] = json!(ROOT);
+    Ok(image)
 }
 
 /// Like [`program`], for a program that was built for arm64. The image runs it in QEMU.
@@ -96,7 +95,7 @@ pub fn emulated_arm64_program(name: &str, version: &str, binary: &Path) -> Resul
     let mut image = program(name, version, binary)?;
     let emulator = read_program(Path::new("/usr/bin/qemu-aarch64-static"))?;
     image.entries.push(("qemu".into(), emulator));
-    image.entrypoint.insert(0, "/qemu".into());
+    image.settings["Entrypoint"] = json!(["/qemu", image.settings["Entrypoint"][0]]);
     Ok(image)
 }
 
@@ -111,22 +110,15 @@ pub fn busybox() -> Result<Image> {
     let binary = Path::new("/usr/bin/busybox");
     let commands = command::output(std::process::Command::new(binary).arg("--list"))?;
     let commands = commands.lines().filter(|name| *name != "busybox");
-    let mut entries = base_entries();
+    let mut entries = recipe::files("busybox", binary)?;
     entries.push(("bin/".into(), Entry::Folder(0o755)));
-    entries.push(("bin/busybox".into(), read_program(binary)?));
+    entries.push((
+        "bin/busybox".into(),
+        Entry::Link("/usr/local/bin/busybox".into()),
+    ));
     entries.extend(commands.map(|name| (format!("bin/{name}"), Entry::Link("busybox".into()))));
     let name = "mainstay.invalid/busybox:1".into();
     Ok(Image::new(name, entries, "/bin/sh"))
-}
-
-/// The files and folders that most programs expect.
-fn base_entries() -> Vec<(String, Entry)> {
-    vec![
-        ("etc/".into(), Entry::Folder(0o755)),
-        ("etc/group".into(), Entry::File(0o644, GROUPS.into())),
-        ("etc/passwd".into(), Entry::File(0o644, ACCOUNTS.into())),
-        ("tmp/".into(), Entry::Folder(0o1777)),
-    ]
 }
 
 fn read_program(path: &Path) -> Result<Entry> {
@@ -145,9 +137,6 @@ pub fn write_release(
     let (mut archive, mut manifests) = (Archive::default(), Vec::new());
     for (architecture, binary) in programs {
         let mut image = program(name, version, binary)?;
-        let certificates = fs::read(CA_CERTIFICATES).context("cannot read the public CAs")?;
-        let path = CA_CERTIFICATES.trim_start_matches('/').to_owned();
-        image.entries.push((path, Entry::File(0o644, certificates)));
         // In Docker's format a name means one architecture. The first one gets the plain name.
         if !manifests.is_empty() {
             image.name = format!("{}-{architecture}", image.name);
@@ -174,9 +163,7 @@ impl Image {
         Image {
             name,
             entries,
-            entrypoint: vec![program.to_owned()],
-            user: USER,
-            variables: &[],
+            settings: json!({"User": USER, "Env": ["PATH=/usr/local/bin:/bin"], "Entrypoint": [program], "WorkingDir": "/"}),
         }
     }
 
@@ -194,14 +181,7 @@ impl Image {
 
     /// Returns the descriptor of the image's manifest.
     fn add_to(&self, archive: &mut Archive, architecture: &str) -> Result<Value> {
-        let variables = [&["PATH=/usr/local/bin:/bin"], self.variables].concat();
-        let settings = json!({
-            "User": self.user,
-            "Env": variables,
-            "Entrypoint": self.entrypoint,
-            "WorkingDir": "/",
-        });
-        Ok(archive.add_image(&self.name, architecture, &settings, self.layer()?))
+        Ok(archive.add_image(&self.name, architecture, &self.settings, self.layer()?))
     }
 
     fn layer(&self) -> Result<Vec<u8>> {

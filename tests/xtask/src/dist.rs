@@ -3,6 +3,8 @@
 //! `build` compiles the programs for one architecture. `pack` makes images, archives, Debian packages and checksums of everything that
 //! was built. `push` uploads the images and the charts to a registry. `.github/workflows/release.yml` runs all three.
 
+mod publish;
+
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -11,7 +13,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 use clap::Subcommand;
 use mainstay_harness::command;
-use xtask::{images, paths, peers, server, setup, tasks, tools};
+use xtask::{images, paths, server, setup, tasks, tools};
 
 use crate::{deb, image};
 
@@ -37,8 +39,6 @@ const PROGRAMS: [(&str, &str); 3] = [
 /// Programs that are released as archives.
 const ARCHIVES: &[&str] = &["mainstay", "kubectl-mainstay"];
 
-/// Folders in `charts`.
-const CHARTS: &[&str] = &["mainstay", "mainstay-operator"];
 const SUMS: &str = "SHA256SUMS";
 /// The version of the workspace, which every crate has.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -82,7 +82,9 @@ pub fn run(task: &Task) -> Result<()> {
             println!("{}\n{}", archive.display(), package.display());
             Ok(())
         }
-        Task::Push { registry } => push(registry),
+        Task::Push { registry } => {
+            publish::push(&folder()?.join("release"), registry.trim_end_matches('/'))
+        }
     }
 }
 
@@ -175,10 +177,7 @@ fn pack() -> Result<()> {
     for (architecture, path) in &servers {
         deb::pack(path, architecture, &local_server, &release)?;
     }
-    let mut helm = helm()?;
-    helm.current_dir(paths::checkout()?.join("charts"));
-    helm.arg("package").args(CHARTS);
-    tasks::run_command(helm.arg("--destination").arg(&release))?;
+    publish::pack_charts(&release, None)?;
     write_sboms(&release)?;
     write_checksums(&release)?;
     println!("{}", release.display());
@@ -237,37 +236,15 @@ fn image_path(release: &Path, name: &str) -> PathBuf {
     release.join(format!("{name}-{VERSION}-image.tar"))
 }
 
-fn helm() -> Result<Command> {
-    Ok(Command::new(peers::ensure(&["helm"])?.join("helm")))
-}
-
 /// Writes `SHA256SUMS`, which `sha256sum --check` reads.
 fn write_checksums(release: &Path) -> Result<()> {
     let mut names = Vec::new();
     for entry in fs::read_dir(release)? {
         names.push(entry?.file_name());
     }
+    names.retain(|name| name != SUMS);
     names.sort();
     let mut sha256sum = Command::new("sha256sum");
     let sums = command::output(sha256sum.current_dir(release).args(names))?;
     fs::write(release.join(SUMS), sums).context("cannot write the checksums")
-}
-
-/// Pushes the images with skopeo and the charts with helm. Both use the credentials of the user, such as those of
-/// `docker login`.
-fn push(registry: &str) -> Result<()> {
-    let release = folder()?.join("release");
-    for name in image::ALL {
-        let archive = format!("oci-archive:{}", image_path(&release, name).display());
-        let target = format!("docker://{registry}/{}", images::reference(name, VERSION));
-        let mut skopeo = Command::new("skopeo");
-        // `--all`: every architecture, not only that of this machine.
-        tasks::run_command(skopeo.args(["copy", "--all", &archive, &target]))?;
-    }
-    for name in CHARTS {
-        let chart = release.join(format!("{name}-{VERSION}.tgz"));
-        let target = format!("oci://{registry}/charts");
-        tasks::run_command(helm()?.arg("push").arg(chart).arg(target))?;
-    }
-    Ok(())
 }

@@ -14,7 +14,7 @@ use crate::kubectl::Kubectl;
 use crate::objects::{core_object, restricted_pod};
 
 pub fn write_archive() -> Result<TempPath> {
-    image::program("etcd", "1", &paths::peer("etcd")?)?.write_temporary()
+    image::other("etcd", "1", &paths::peer("etcd")?)?.write_temporary()
 }
 
 /// Creates the StatefulSet without a pod, and returns its URL. Writes the CA and the certificate of root into `folder`.

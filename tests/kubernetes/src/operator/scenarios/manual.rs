@@ -18,7 +18,7 @@ const NAMESPACE: &str = "manual";
 
 /// Writes the archive of an image with etcdctl.
 pub fn write_archive() -> Result<TempPath> {
-    image::program("etcdctl", "1", &paths::peer("etcdctl")?)?.write_temporary()
+    image::other("etcdctl", "1", &paths::peer("etcdctl")?)?.write_temporary()
 }
 
 /// Runs shell commands of the manual in the namespace of the cluster, and returns their output.
