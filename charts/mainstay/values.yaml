@@ -7,12 +7,14 @@ nameOverride: ""
 fullnameOverride: ""
 # Labels for all objects.
 commonLabels: {}
+# Annotations for all objects but pods and the claims of members.
+commonAnnotations: {}
 # The DNS domain of the Kubernetes cluster, for generated certificates.
 clusterDomain: cluster.local
 
 # The image of the server.
 image:
-  # Required, because Mainstay publishes no images. global.imageRegistry is put before it.
+  # Required, unless the chart is that of a release. global.imageRegistry is put before it.
   repository: ""
   # Default: the version of the chart.
   tag: ""
@@ -28,9 +30,17 @@ replicaCount: 3
 
 # Whether an upgrade may restart a member that the quorum needs, because others are down. Set it for one upgrade only.
 allowOutage: false
+# That of the StatefulSet. With `type: OnDelete`, a pod is replaced only when you evict or delete it.
+updateStrategy: {}
+# How long a deleted pod goes on serving, while the nodes and load balancers take it out of the Service.
+stopDelaySeconds: 5
 
 # The volumes of the members. Kubernetes does not let an upgrade change these values.
 persistence:
+  # Set it to false only for tests. The data then ends with the last pod, and the cluster starts empty again.
+  enabled: true
+  # Annotations of the claims. For Argo CD, see docs/kubernetes/chart-gitops.md.
+  annotations: {}
   # Twice the quota, which is 2 GiB by default, and 1 GiB for the log are a safe size.
   size: 8Gi
   # Default: global.defaultStorageClass, or else the default of the Kubernetes cluster. "-" means no class.
@@ -46,6 +56,16 @@ auth:
   existingSecret: ""
   # The key of the password in existingSecret.
   existingSecretPasswordKey: password
+  # Tokens that each member accepts, also after a restart. Without a Secret, clients log in again then.
+  jwt:
+    # The Secret with the private key.
+    existingSecret: ""
+    # The key of the PEM file in that Secret.
+    key: jwt-token.pem
+    # The algorithm, such as RS256, ES256 or EdDSA.
+    signMethod: RS256
+    # How long a token is valid.
+    ttl: 10m
 
 # Encryption. Your own Secrets need the keys ca.crt, tls.crt and tls.key.
 tls:
@@ -57,7 +77,7 @@ tls:
     requireCertificate: false
     # The Secret with the certificate of the members. Default: the chart generates it.
     existingSecret: ""
-    # More DNS names for the generated certificate.
+    # More DNS names and IP addresses for the generated certificate.
     extraHosts: []
   # Between members. Without it, every pod that reaches them can read and change all data.
   peer:
@@ -70,17 +90,45 @@ tls:
 init:
   # With Argo CD or `helm template`, set this to false after the first installation.
   enabled: true
-  # Whether to start an empty cluster although the volume of the backups has some. Set it for one installation or upgrade only.
+  # Whether to start an empty cluster although there are backups. Set it for one installation or upgrade only.
   ignoreBackups: false
+  # Whether to run the Job although a cluster may have run before, if no member is ready. Set it for one upgrade only.
+  again: false
 
 # A backup with which a new cluster starts.
 restore:
-  # The path of the backup on its volume.
+  # The name of the backup on its volume or in the bucket, `latest`, or a whole URL.
   file: ""
   # The PersistentVolumeClaim of that volume. Default: the claim of the scheduled backups.
   existingClaim: ""
+  # Restores the continuous backup instead: `latest`, or a time such as "2026-03-01T14:30:00Z".
+  time: ""
+  # More flags of `mainstay archive restore`, such as --timeline=ID.
+  extraArgs: []
+  # NAMESPACE/NAME of another cluster in the same bucket. Default: this one.
+  from: ""
 
-# Scheduled backups to a volume.
+# The bucket for all backups. See docs/reference/buckets.md.
+bucket:
+  # s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH. The cluster uses the folder NAMESPACE/NAME in it.
+  url: ""
+  # A Secret with a key for each variable, such as AWS_ACCESS_KEY_ID. Default: the identity of serviceAccountName.
+  existingSecret: ""
+  # More variables, with `name` and `value` or `valueFrom`.
+  extraEnvVars: []
+
+# Copies every write into the bucket.
+continuousBackup:
+  # Whether to run the archiver.
+  enabled: false
+  # How far back a restore can go.
+  retention: 7d
+  # A Secret whose `key` encrypts the archive. Keep a copy outside of Kubernetes.
+  encryptionKeySecret: ""
+  # Requests and limits of the archiver. Default: those of a member.
+  resources: {}
+
+# Scheduled backups to the bucket, or else to a volume.
 backup:
   # Whether to create the CronJob.
   enabled: false
@@ -92,8 +140,10 @@ backup:
   timeoutSeconds: 3600
   # Your own PersistentVolumeClaim. Default: the chart creates one, and `helm uninstall` keeps it.
   existingClaim: ""
-  # The size of the volume. It needs room for one backup more than `keep`.
+  # The size of the volume. When it is full, the oldest backups make room.
   size: 20Gi
+  # Annotations of the claim.
+  annotations: {}
   # As in persistence.
   storageClass: ""
 
@@ -107,6 +157,14 @@ logLevel: ""
 extraArgs: []
 # More variables of the server, with `name` and `value` or `valueFrom`.
 extraEnvVars: []
+# More volumes of the members' pods.
+extraVolumes: []
+# More mounts of the server's container.
+extraVolumeMounts: []
+# More containers in the members' pods.
+sidecars: []
+# Containers that run before a member prepares its volume, which has the name `member`.
+initContainers: []
 
 # The Service for clients. It leads to the ready members.
 service:
@@ -116,13 +174,31 @@ service:
   port: 2379
   # Annotations of the Service.
   annotations: {}
+  # Annotations of the headless Service.
+  headlessAnnotations: {}
+  # Labels of the Service.
+  labels: {}
+  # The port on the nodes. With 0, Kubernetes chooses it.
+  nodePort: 0
+  # These are the fields of a Service with the same names.
+  clusterIP: ""
+  externalIPs: []
+  externalTrafficPolicy: ""
+  internalTrafficPolicy: ""
+  ipFamilies: []
+  ipFamilyPolicy: ""
+  loadBalancerClass: ""
+  loadBalancerIP: ""
+  loadBalancerSourceRanges: []
+  sessionAffinity: ""
+  trafficDistribution: ""
 
 # Requests and limits of each member. The member sizes its caches by the limit of memory.
 resources:
   requests:
     cpu: 100m
     memory: 256Mi
-# Requests and limits of the Jobs, which only copy a backup.
+# Requests and limits of the Jobs. A restore by restore.time needs memory for the names of all keys.
 jobResources:
   requests:
     cpu: 50m

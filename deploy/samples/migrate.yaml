@@ -5,6 +5,11 @@ kind: Job
 metadata:
   name: db-migrate
 spec:
+  # An eviction uses up no retry.
+  podFailurePolicy:
+    rules:
+      - action: Ignore
+        onPodConditions: [{type: DisruptionTarget, status: "True"}]
   template:
     spec:
       restartPolicy: Never
@@ -32,6 +37,8 @@ spec:
             - name: SOURCE
               valueFrom:
                 secretKeyRef: {name: etcd-source, key: endpoints}
+          resources:
+            requests: {cpu: 100m, memory: 256Mi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -4,12 +4,14 @@
 {{- $domain := include "mainstay.memberDomain" . }}
 {{- $client := ternary "https" "http" .Values.tls.client.enabled }}
 {{- $peer := ternary "https" "http" .Values.tls.peer.enabled }}
-{{- $volumes := list . (list "pod" "root" "server-tls" "peer-tls") }}
+{{- $volumes := list "pod" "root" "server-tls" "peer-tls" }}
+{{- $hasVolume := include "mainstay.hasVolumes" . }}
+{{- $stopDelay := hasKey .Values "stopDelaySeconds" | ternary .Values.stopDelaySeconds 5 | int }}
 metadata:
   {{- include "mainstay.podMetadata" (list . "member") | nindent 2 }}
 spec:
   {{- include "mainstay.podSettings" . | nindent 2 }}
-  terminationGracePeriodSeconds: 60
+  terminationGracePeriodSeconds: {{ add 60 $stopDelay }}
   {{- with .Values.affinity }}
   affinity: {{ toJson . }}
   {{- else }}
@@ -35,10 +37,18 @@ spec:
           {{- include "mainstay.members" . | nindent 10 }}
   {{- end }}
   initContainers:
+    {{- range .Values.initContainers }}
+    - {{ toJson . }}
+    {{- end }}
     - name: prepare
       {{- include "mainstay.containerSettings" . | nindent 6 }}
+      {{- if or $hasVolume (include "mainstay.restoreSource" .) (not .Values.init.enabled) }}
       args: [pod, prepare]
+      {{- else }}
+      args: [pod, prepare, --start-empty]
+      {{- end }}
       env:
+        {{- include "mainstay.namespaceVariable" . | nindent 8 }}
         - name: POD_NAME
           valueFrom:
             fieldRef:
@@ -51,7 +61,7 @@ spec:
       volumeMounts:
         - name: member
           mountPath: /var/lib/mainstay
-        {{- include "mainstay.mounts" $volumes | trim | nindent 8 }}
+        {{- include "mainstay.mounts" (list . $volumes) | trim | nindent 8 }}
   containers:
     - name: mainstay
       {{- include "mainstay.containerSettings" . | nindent 6 }}
@@ -82,6 +92,11 @@ spec:
         # DNS learns the address of a new pod late.
         - --peer-skip-client-san-verification=true
         {{- end }}
+        {{- if (.Values.auth.jwt).existingSecret }}
+        {{- with .Values.auth.jwt }}
+        - --auth-token=jwt,priv-key=/etc/mainstay/jwt/{{ default "jwt-token.pem" .key }},sign-method={{ default "RS256" .signMethod }},ttl={{ default "10m" .ttl }}
+        {{- end }}
+        {{- end }}
         {{- with .Values.autoCompactionMode }}
         - --auto-compaction-mode={{ . }}
         {{- end }}
@@ -109,6 +124,12 @@ spec:
           containerPort: 2380
         - name: metrics
           containerPort: 2381
+      {{- with $stopDelay }}
+      lifecycle:
+        preStop:
+          sleep:
+            seconds: {{ . }}
+      {{- end }}
       # /livez also succeeds during a slow start, so there is no startup probe.
       livenessProbe: {{ toJson (merge (dict "httpGet" (dict "path" "/livez" "port" "metrics")) .Values.livenessProbe) }}
       readinessProbe: {{ toJson (merge (dict "httpGet" (dict "path" "/readyz" "port" "metrics")) .Values.readinessProbe) }}
@@ -116,9 +137,22 @@ spec:
       volumeMounts:
         - name: member
           mountPath: /var/lib/mainstay
-        {{- include "mainstay.mounts" (list . (list "pod" "server-tls" "peer-tls")) | trim | nindent 8 }}
+        {{- include "mainstay.mounts" (list . (list "pod" "server-tls" "peer-tls" "jwt")) | trim | nindent 8 }}
+        {{- range .Values.extraVolumeMounts }}
+        - {{ toJson . }}
+        {{- end }}
+    {{- range .Values.sidecars }}
+    - {{ toJson . }}
+    {{- end }}
   volumes:
-    {{- include "mainstay.volumes" $volumes | trim | nindent 4 }}
+    {{- include "mainstay.volumes" (list . (append $volumes "jwt")) | trim | nindent 4 }}
+    {{- if not $hasVolume }}
+    - name: member
+      emptyDir: {}
+    {{- end }}
+    {{- range .Values.extraVolumes }}
+    - {{ toJson . }}
+    {{- end }}
 {{- end -}}
 
 {{- define "mainstay.podHash" -}}

@@ -63,11 +63,35 @@ app.kubernetes.io/component: member
 {{- toYaml (merge $own (last .) $root.Values.commonLabels) -}}
 {{- end -}}
 
-{{- /* Takes the root, the suffix of the name, a component, and more labels. */ -}}
+{{- /* Takes the root, the suffix of the name, a component, more labels, and optionally annotations. */ -}}
 {{- define "mainstay.metadata" -}}
 {{- $root := first . -}}
 name: {{ printf "%s%s" (include "mainstay.fullname" $root) (index . 1) | quote }}
 namespace: {{ $root.Release.Namespace | quote }}
 labels:
-  {{- include "mainstay.labels" (list $root (index . 2) (last .)) | nindent 2 }}
+  {{- include "mainstay.labels" (list $root (index . 2) (index . 3)) | nindent 2 }}
+{{- with merge dict (slice . 4 | first | default dict) (default dict $root.Values.commonAnnotations) }}
+annotations:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end -}}
+
+{{- /* Annotations of an object that outlives the release. */ -}}
+{{- define "mainstay.kept" -}}
+helm.sh/resource-policy: keep
+argocd.argoproj.io/sync-options: Prune=false,Delete=false
+{{- end -}}
+
+{{- /* The folder of this cluster in the bucket, or nothing. So a second release with the same values has another one. */ -}}
+{{- define "mainstay.bucketFolder" -}}
+{{- with (.Values.bucket).url }}{{ trimSuffix "/" . }}/{{ $.Release.Namespace }}/{{ include "mainstay.fullname" $ }}{{ end -}}
+{{- end -}}
+
+{{- define "mainstay.backupFolder" -}}
+{{ include "mainstay.bucketFolder" . }}/backups
+{{- end -}}
+
+{{- /* `helm upgrade --reuse-values` leaves out the defaults of newer values, so each of them can be missing. */ -}}
+{{- define "mainstay.hasVolumes" -}}
+{{- if dig "enabled" true .Values.persistence }}true{{ end -}}
 {{- end -}}

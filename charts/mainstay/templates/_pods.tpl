@@ -71,6 +71,12 @@ securityContext:
 {{- $_ := set $sources $volume (dict "secret" (dict "secretName" (default (printf "%s-%s" $name $volume) $tls.existingSecret))) -}}
 {{- end -}}
 {{- end -}}
+{{- $_ := set $sources "revision" (dict "configMap" (dict "name" (printf "%s-revision" $name) "optional" true)) -}}
+{{- range $volume, $secret := dict "bucket" ($root.Values.bucket).existingSecret "archive-key" ($root.Values.continuousBackup).encryptionKeySecret "jwt" ($root.Values.auth.jwt).existingSecret -}}
+{{- if $secret -}}
+{{- $_ := set $sources $volume (dict "secret" (dict "secretName" $secret)) -}}
+{{- end -}}
+{{- end -}}
 {{- range $volume, $source := $sources -}}
 {{- if has $volume (last $) }}
 {{ toYaml (dict $volume $source) }}
@@ -105,9 +111,69 @@ resources:
     storage: {{ (last .).size | quote }}
 {{- end -}}
 
+{{- /* A copy of the pod in another namespace refuses to run. */ -}}
+{{- define "mainstay.namespaceVariable" -}}
+- name: MAINSTAY_NAMESPACE
+  value: {{ quote .Release.Namespace }}
+{{- end -}}
+
 {{- /*
-The spec of a Job. Takes a dict with root, component, args, volumes, and optionally the claim that is mounted at /backups.
+A pod that runs one command. Takes a dict with root, component, args, volumes, and optionally the claim that is mounted at
+/backups. The volume "bucket" brings the bucket's variables, and /tmp.
 */ -}}
+{{- define "mainstay.commandPod" -}}
+{{- $usesBucket := has "bucket" .volumes -}}
+metadata:
+  {{- include "mainstay.podMetadata" (list .root .component) | nindent 2 }}
+spec:
+  restartPolicy: Never
+  {{- include "mainstay.podSettings" .root | nindent 2 }}
+  containers:
+    - name: {{ .component }}
+      {{- include "mainstay.containerSettings" .root | nindent 6 }}
+      {{- /* The kubelet replaces $(NAME) and $$ in arguments. */}}
+      args: {{ toJson .args | replace "$" "$$" }}
+      env:
+        {{- include "mainstay.namespaceVariable" .root | nindent 8 }}
+        {{- if has "revision" .volumes }}
+        - name: MAINSTAY_REVISION
+          value: {{ quote .root.Release.Revision }}
+        {{- end }}
+        {{- if $usesBucket }}
+        {{- if (.root.Values.bucket).existingSecret }}
+        - name: MAINSTAY_BUCKET_SETTINGS
+          value: /etc/mainstay/bucket
+        {{- end }}
+        {{- range (.root.Values.bucket).extraEnvVars }}
+        - {{ toJson . }}
+        {{- end }}
+        {{- end }}
+      resources: {{ toJson .root.Values.jobResources }}
+      volumeMounts:
+        {{- include "mainstay.mounts" (list .root .volumes) | trim | nindent 8 }}
+        {{- if .claim }}
+        - name: backups
+          mountPath: /backups
+          readOnly: {{ eq .component "init" }}
+        {{- end }}
+        {{- if $usesBucket }}
+        - name: scratch
+          mountPath: /tmp
+        {{- end }}
+  volumes:
+    {{- include "mainstay.volumes" (list .root .volumes) | trim | nindent 4 }}
+    {{- with .claim }}
+    - name: backups
+      persistentVolumeClaim:
+        claimName: {{ quote . }}
+    {{- end }}
+    {{- if $usesBucket }}
+    - name: scratch
+      emptyDir: {}
+    {{- end }}
+{{- end -}}
+
+{{- /* The spec of a Job. Takes the same as mainstay.commandPod. */ -}}
 {{- define "mainstay.job" -}}
 backoffLimit: 3
 podFailurePolicy:
@@ -117,29 +183,5 @@ podFailurePolicy:
         - type: DisruptionTarget
           status: "True"
 template:
-  metadata:
-    {{- include "mainstay.podMetadata" (list .root .component) | nindent 4 }}
-  spec:
-    restartPolicy: Never
-    {{- include "mainstay.podSettings" .root | nindent 4 }}
-    containers:
-      - name: {{ .component }}
-        {{- include "mainstay.containerSettings" .root | nindent 8 }}
-        {{- /* The kubelet replaces $(NAME) and $$ in arguments. */}}
-        args: {{ toJson .args | replace "$" "$$" }}
-        resources: {{ toJson .root.Values.jobResources }}
-        volumeMounts:
-          {{- include "mainstay.mounts" (list .root .volumes) | trim | nindent 10 }}
-          {{- if .claim }}
-          - name: backups
-            mountPath: /backups
-            readOnly: {{ eq .component "init" }}
-          {{- end }}
-    volumes:
-      {{- include "mainstay.volumes" (list .root .volumes) | trim | nindent 6 }}
-      {{- with .claim }}
-      - name: backups
-        persistentVolumeClaim:
-          claimName: {{ quote . }}
-      {{- end }}
+  {{- include "mainstay.commandPod" . | nindent 2 }}
 {{- end -}}

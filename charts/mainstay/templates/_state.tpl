@@ -8,54 +8,13 @@ every run looks like the first installation.
 auth.enabled={{ .Values.auth.enabled }}, tls.peer.enabled={{ .Values.tls.peer.enabled }}
 {{- end -}}
 
-{{- define "mainstay.restoreSource" -}}
-{{- with .Values.restore.file -}}
-{{ default (include "mainstay.backupClaim" $) $.Values.restore.existingClaim }}:{{ . }}
+{{- /* Not empty if lookup works. Helm itself lists Secrets, so it has that right. The answer is kept, because the list can be long. */ -}}
+{{- define "mainstay.hasLookup" -}}
+{{- if not (hasKey .Release "mainstayHasLookup") -}}
+{{- $found := or (lookup "apps/v1" "StatefulSet" .Release.Namespace (include "mainstay.fullname" .)) (lookup "v1" "Secret" .Release.Namespace "") -}}
+{{- $_ := set .Release "mainstayHasLookup" (not (empty $found)) -}}
 {{- end -}}
-{{- end -}}
-
-{{- /*
-Not empty if there is no StatefulSet, or if its first Job has not succeeded and no member is ready. Only then may a Job
-start a cluster.
-*/ -}}
-{{- define "mainstay.isNew" -}}
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "mainstay.fullname" .) -}}
-{{- $ready := dig "status" "readyReplicas" 0 . -}}
-{{- with dig "metadata" "annotations" "mainstay.dev/init-job" "" . -}}
-{{- with lookup "batch/v1" "Job" $.Release.Namespace . -}}
-{{- if not (or $ready (dig "status" "succeeded" 0 .)) }}true{{ end -}}
-{{- end -}}
-{{- end -}}
-{{- else -}}
-true
-{{- end -}}
-{{- end -}}
-
-{{- /* The claim that the Job reads: that of the backup to restore, or else that whose backups forbid an empty start. */ -}}
-{{- define "mainstay.initClaim" -}}
-{{- $backups := include "mainstay.backupClaim" . -}}
-{{- if .Values.restore.file -}}
-{{- default $backups .Values.restore.existingClaim -}}
-{{- else if not .Values.init.ignoreBackups -}}
-{{- if or .Values.backup.enabled (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $backups) }}{{ $backups }}{{ end -}}
-{{- end -}}
-{{- end -}}
-
-{{- define "mainstay.initJob" -}}
-{{- $job := dict "root" . "component" "init" "args" (list "pod" "init") "volumes" (list "pod" "root" "server-tls" "peer-tls") -}}
-{{- with include "mainstay.initClaim" . -}}
-{{- $file := $.Values.restore.file -}}
-{{- $_ := set $job "args" (append $job.args (empty $file | ternary "--unless-backups-in=/backups" (printf "--restore=/backups/%s" $file))) -}}
-{{- $_ = set $job "claim" . -}}
-{{- end -}}
-{{- include "mainstay.job" $job -}}
-{{- end -}}
-
-{{- /* The end of the Job's name, or nothing if there is no Job. A Job cannot be changed, so each change gives a new name. */ -}}
-{{- define "mainstay.initSuffix" -}}
-{{- if and (or .Values.init.enabled .Values.restore.file) (include "mainstay.isNew" .) -}}
--init-{{ print (include "mainstay.initJob" .) .Release.Revision | sha256sum | trunc 8 }}
-{{- end -}}
+{{- if .Release.mainstayHasLookup }}true{{ end -}}
 {{- end -}}
 
 {{- /*
@@ -68,7 +27,7 @@ new one, so a wrong image can be corrected.
 {{- $count := int $set.spec.replicas -}}
 {{- $ready := int (dig "status" "readyReplicas" 0 $set) -}}
 {{- $isChanged := ne (include "mainstay.podHash" $root) (get $set.metadata.annotations "mainstay.dev/pod") -}}
-{{- if and $isChanged (lt $ready $count) (eq $ready (int (add1 (div $count 2)))) (not $root.Values.allowOutage) -}}
+{{- if and $isChanged (lt $ready $count) (eq $ready (int (add1 (div $count 2)))) (not $root.Values.allowOutage) (ne (default "" ($root.Values.updateStrategy).type) "OnDelete") -}}
 {{- $last := printf "%s-%d" $set.metadata.name (sub $count 1) -}}
 {{- range dig "status" "conditions" list (lookup "v1" "Pod" $root.Release.Namespace $last) -}}
 {{- if and (eq .type "Ready") (eq .status "True") -}}
@@ -85,6 +44,8 @@ new one, so a wrong image can be corrected.
 {{- $count := int .Values.replicaCount -}}
 {{- $set := lookup "apps/v1" "StatefulSet" $namespace $name -}}
 {{- $claims := list -}}
+{{- $source := include "mainstay.restoreSource" . -}}
+{{- $value := empty .Values.restore.file | ternary "restore.time" "restore.file" -}}
 {{- if $set -}}
 {{- $claims = dig "spec" "volumeClaimTemplates" list $set -}}
 {{- if not (hasKey (dig "metadata" "annotations" dict $set) "mainstay.dev/init-job") -}}
@@ -94,15 +55,17 @@ new one, so a wrong image can be corrected.
 {{- fail (printf "replicaCount is %d, but %s has %d members. To remove members, see docs/kubernetes/chart.md" $count $name (int $set.spec.replicas)) -}}
 {{- end -}}
 {{- include "mainstay.checkRestart" (list . $set) -}}
-{{- $source := include "mainstay.restoreSource" . -}}
-{{- if and $source (ne $source (get $set.metadata.annotations "mainstay.dev/restore")) (not (include "mainstay.isNew" .)) -}}
-{{- fail (printf "restore.file is only for a new cluster, and %s exists. To replace its data, see docs/kubernetes/chart.md" $name) -}}
+{{- if and $source (ne $source (get $set.metadata.annotations "mainstay.dev/restore")) (dig "status" "readyReplicas" 0 $set) -}}
+{{- fail (printf "%s is only for a new cluster, and %s has ready members. To replace its data, see docs/kubernetes/chart-backups.md" $value $name) -}}
 {{- end -}}
 {{- end -}}
 {{- $hasVolume := false -}}
+{{- /* The rollback of a growth leaves claims, but has lowered the count already. */ -}}
+{{- $config := dig "data" "config.json" "{}" (lookup "v1" "ConfigMap" $namespace (print $name "-pod")) | fromJson -}}
+{{- $mayShrink := or (not $config.members) (gt (len (default list $config.members)) $count) -}}
 {{- range $ordinal := until 7 -}}
 {{- with lookup "v1" "PersistentVolumeClaim" $namespace (printf "member-%s-%d" $name $ordinal) -}}
-{{- if ge $ordinal $count -}}
+{{- if and $mayShrink (ge $ordinal $count) -}}
 {{- fail (printf "replicaCount is %d, but the volume %s exists. Raise replicaCount, or delete the volume if its member was removed" $count .metadata.name) -}}
 {{- end -}}
 {{- $claims = append $claims . -}}
@@ -110,16 +73,19 @@ new one, so a wrong image can be corrected.
 {{- end -}}
 {{- end -}}
 {{- /* The Job would fail on their data, and be tried again at each upgrade until the volumes are lost. */ -}}
-{{- if and .Values.restore.file $hasVolume (not $set) -}}
-{{- fail (printf "restore.file is only for a new cluster, and volumes of %s exist. Clear restore.file to keep their data. If they are left from a failed restore, delete them" $name) -}}
+{{- if and $source $hasVolume (not $set) -}}
+{{- fail (printf "%s is only for a new cluster, and volumes of %s exist. Clear %s to keep their data. If they are left from a failed restore, delete them" $value $name $value) -}}
+{{- end -}}
+{{- if and $claims (not (include "mainstay.hasVolumes" .)) -}}
+{{- fail (printf "persistence.enabled=false would start %s without the data on its volumes" $name) -}}
 {{- end -}}
 {{- range $claims -}}
 {{- $fixed := dig "metadata" "annotations" "mainstay.dev/fixed" "" . -}}
 {{- if and $fixed (ne $fixed (include "mainstay.fixed" $)) -}}
-{{- fail (printf "The data of %s needs %s. To change this, save a backup and restore it; see docs/kubernetes/chart.md" $name $fixed) -}}
+{{- fail (printf "The data of %s needs %s. To change this, save a backup and restore it; see docs/kubernetes/chart-backups.md" $name $fixed) -}}
 {{- end -}}
 {{- end -}}
-{{- if and .Values.init.enabled (not (or $set $hasVolume .Values.restore.file)) (lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-0" $name)) -}}
+{{- if and .Values.init.enabled (not (or $set $hasVolume $source)) (lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-0" $name)) -}}
 {{- fail (printf "The volume data-%s-0 is from another chart, and the new cluster would be empty. To move its data, see docs/kubernetes/from-bitnami.md" $name) -}}
 {{- end -}}
 {{- end -}}

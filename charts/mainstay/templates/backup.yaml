@@ -1,7 +1,9 @@
 {{- if .Values.backup.enabled }}
-{{- $claim := include "mainstay.backupClaim" . }}
-{{- $args := list "pod" "backup" "/backups" (printf "--keep=%d" (int .Values.backup.keep)) }}
-{{- $job := include "mainstay.job" (dict "root" . "component" "backup" "args" $args "volumes" (list "pod" "root" "server-tls") "claim" $claim) }}
+{{- $usesVolume := empty (.Values.bucket).url }}
+{{- $claim := $usesVolume | ternary (include "mainstay.backupClaim" .) "" }}
+{{- $volumes := $usesVolume | ternary (list "pod") (list "pod" "bucket") }}
+{{- $args := list "pod" "backup" (include "mainstay.backupFolder" .) (printf "--keep=%d" (int .Values.backup.keep)) }}
+{{- $job := include "mainstay.job" (dict "root" . "component" "backup" "args" $args "volumes" (concat $volumes (list "root" "server-tls")) "claim" $claim) }}
 {{- $job = printf "activeDeadlineSeconds: %d\n%s" (int .Values.backup.timeoutSeconds) $job }}
 apiVersion: batch/v1
 kind: CronJob
@@ -18,15 +20,28 @@ spec:
         {{- include "mainstay.labels" (list . "backup" dict) | nindent 8 }}
     spec:
       {{- $job | nindent 6 }}
-{{- if not .Values.backup.existingClaim }}
+---
+{{- /* Never runs by itself. A person makes a Job from it, to list and fetch backups. */}}
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  {{- include "mainstay.metadata" (list . "-files" "backup" dict) | nindent 2 }}
+spec:
+  schedule: "@yearly"
+  suspend: true
+  jobTemplate:
+    metadata:
+      labels:
+        {{- include "mainstay.labels" (list . "backup" dict) | nindent 8 }}
+    spec:
+      ttlSecondsAfterFinished: 0
+      {{- include "mainstay.job" (dict "root" . "component" "files" "args" (list "pod" "files" "wait") "volumes" $volumes "claim" $claim) | nindent 6 }}
+{{- if and $usesVolume (not .Values.backup.existingClaim) }}
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  {{- include "mainstay.metadata" (list . "-backups" "backup" dict) | nindent 2 }}
-  annotations:
-    helm.sh/resource-policy: keep
-    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+  {{- include "mainstay.metadata" (list . "-backups" "backup" dict (merge (include "mainstay.kept" . | fromYaml) (default dict .Values.backup.annotations))) | nindent 2 }}
 spec:
   {{- include "mainstay.claim" (list . .Values.backup) | nindent 2 }}
 {{- /* On another node, a backup that waits for the cluster would keep the volume from the Job that starts the cluster. */}}

@@ -5,7 +5,7 @@
 {{- $members := printf "*.%s" (include "mainstay.memberDomain" .) }}
 {{- $secrets := dict }}
 {{- $stored := dict }}
-{{- range list "peer-tls" "ca" "server-tls" "client-tls" }}
+{{- range list "peer-tls" "ca" "server-tls" "client-tls" "json-tls" }}
 {{- $_ := set $stored . (lookup "v1" "Secret" $namespace (printf "%s-%s" $name .)) }}
 {{- end }}
 
@@ -29,16 +29,28 @@
 {{- $_ := set $secrets "ca" (dict "data" $authority "hosts" "") }}
 {{- $caCert := get $authority "tls.crt" }}
 {{- $service := printf "%s.%s.svc" $name $namespace }}
+{{- $extraNames := list }}
+{{- $addresses := list "127.0.0.1" "::1" }}
+{{- range .Values.tls.client.extraHosts }}
+{{- if regexMatch `^((25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)\.){4}$|:` (print . ".") }}
+{{- $addresses = append $addresses . }}
+{{- else }}
+{{- $extraNames = append $extraNames . }}
+{{- end }}
+{{- end }}
 {{- $hosts := list $name (printf "%s.%s" $name $namespace) $service $members "localhost" }}
-{{- $hosts = concat $hosts (list (print $service "." .Values.clusterDomain) (print $members "." .Values.clusterDomain)) .Values.tls.client.extraHosts }}
+{{- $hosts = concat $hosts (list (print $service "." .Values.clusterDomain) (print $members "." .Values.clusterDomain)) $extraNames }}
 {{- $headless := trimPrefix "*." $members | splitList "." | first }}
 {{- $hosts = concat $hosts (list (print "*." $headless) (printf "*.%s.%s" $headless $namespace) $headless (printf "%s.%s" $headless $namespace)) }}
 {{- $hosts = concat $hosts (list (trimPrefix "*." $members) (print (trimPrefix "*." $members) "." .Values.clusterDomain)) }}
-{{- $server := dict "name" $name "addresses" (list "127.0.0.1" "::1") "hosts" $hosts }}
-{{- range $suffix, $wanted := dict "server-tls" $server "client-tls" (dict "name" "client" "addresses" list "hosts" list) }}
+{{- $server := dict "name" $name "addresses" $addresses "hosts" $hosts }}
+{{- $client := dict "name" "client" "addresses" list "hosts" list }}
+{{- /* With authentication, the JSON API refuses a certificate that has a common name. */}}
+{{- $json := dict "name" "" "addresses" list "hosts" (list "json.invalid") }}
+{{- range $suffix, $wanted := dict "server-tls" $server "client-tls" $client "json-tls" $json }}
 {{- $old := get $stored $suffix }}
 {{- $data := $old.data }}
-{{- $listed := join "," $wanted.hosts }}
+{{- $listed := concat $wanted.hosts (without $wanted.addresses "127.0.0.1" "::1") | join "," }}
 {{- if or (ne (dig "data" "ca.crt" "" $old) $caCert) (ne (dig "metadata" "annotations" "mainstay.dev/hosts" "" $old) $listed) }}
 {{- $pair := genSignedCert $wanted.name $wanted.addresses $wanted.hosts $days (buildCustomCert $caCert (get $authority "tls.key")) }}
 {{- $data = dict "ca.crt" $caCert "tls.crt" (b64enc $pair.Cert) "tls.key" (b64enc $pair.Key) }}
@@ -48,14 +60,22 @@
 {{- end }}
 
 {{- range $suffix, $secret := $secrets }}
+{{- $annotations := dict "mainstay.dev/hosts" $secret.hosts }}
+{{- $type := dig "type" "kubernetes.io/tls" (get $stored $suffix) }}
+{{- /*
+Without lookup, each run has another CA. The type of a Secret cannot change, so Kubernetes refuses to replace one. Unlike
+`immutable`, this also guards the Secret of an older chart, and pods still see a renewal.
+*/}}
+{{- if not (include "mainstay.hasLookup" $) }}
+{{- $type = printf "mainstay.dev/set-existingSecret-%s" (get $secret.data "tls.crt" | sha256sum | trunc 8) }}
+{{- $_ := set $annotations "argocd.argoproj.io/sync-options" "Prune=false" }}
+{{- end }}
 ---
 apiVersion: v1
 kind: Secret
 metadata:
-  {{- include "mainstay.metadata" (list $ (print "-" $suffix) "config" dict) | nindent 2 }}
-  annotations:
-    mainstay.dev/hosts: {{ quote $secret.hosts }}
-type: kubernetes.io/tls
+  {{- include "mainstay.metadata" (list $ (print "-" $suffix) "config" dict $annotations) | nindent 2 }}
+type: {{ $type }}
 data:
   {{- toYaml $secret.data | nindent 2 }}
 {{- end }}

@@ -7,6 +7,7 @@
 {{- $members = append $members (dict "name" $name "host" $host "peerUrl" $url "setupPort" 2382) }}
 {{- end }}
 {{- $config := dict "members" $members "volume" "/var/lib/mainstay" "endpoint" (include "mainstay.endpoint" .) }}
+{{- $_ := set $config "backups" (include "mainstay.backupFolder" .) }}
 {{- if .Values.auth.enabled }}
 {{- $_ := set $config "rootPasswordFile" "/etc/mainstay/root/password" }}
 {{- end }}

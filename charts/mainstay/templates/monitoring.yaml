@@ -9,28 +9,30 @@ metadata:
 spec:
   selector:
     matchLabels:
-      {{- include "mainstay.members" $ | nindent 6 }}
+      {{- include "mainstay.instance" $ | nindent 6 }}
   podMetricsEndpoints:
-    - port: metrics
+    {{- range $job, $port := dict "mainstay" "metrics" "mainstay-archive" "archive" }}
+    - port: {{ $port }}
       path: /metrics
-      interval: {{ .interval }}
+      interval: {{ $.Values.monitoring.podMonitor.interval }}
       relabelings:
         - targetLabel: job
-          replacement: mainstay
+          replacement: {{ $job }}
         - targetLabel: cluster
           replacement: {{ quote $name }}
+    {{- end }}
 {{- end }}
 {{- end }}
 
 {{- with $settings := .Values.monitoring.rules }}
 {{- if .enabled }}
-{{- /* The alerts for members, limited to this cluster: each release has its own rules. */}}
-{{- $own := printf `job="mainstay", namespace=%q, cluster=%q` $.Release.Namespace $name }}
+{{- /* The alerts for members and the archiver, limited to this cluster: each release has its own rules. */}}
+{{- $own := printf `${0}, namespace=%q, cluster=%q` $.Release.Namespace $name }}
 {{- $rules := list }}
 {{- range ($.Files.Get "files/alerts.yaml" | fromYaml).groups }}
-{{- if eq .name "mainstay-members" }}
+{{- if or (eq .name "mainstay-members") (and (eq .name "mainstay-archiver") ($.Values.continuousBackup).enabled) }}
 {{- range .rules }}
-{{- $_ := set . "expr" (replace `job="mainstay"` $own .expr) }}
+{{- $_ := set . "expr" (regexReplaceAll `job="mainstay(-archive)?"` .expr $own) }}
 {{- if $settings.runbook }}
 {{- $_ = set .annotations "runbook_url" (printf "%s#%s" $settings.runbook (lower .alert)) }}
 {{- end }}

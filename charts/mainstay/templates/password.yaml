@@ -5,14 +5,11 @@
 {{- if and $stored $given (ne $stored $given) }}
 {{- fail (printf "auth.rootPassword differs from the Secret %s, and the chart does not change the password of a cluster. See docs/kubernetes/chart.md, or delete the Secret if its cluster is gone" $name) }}
 {{- end }}
+{{- /* The volumes outlive the release, and are useless without the password. */}}
 apiVersion: v1
 kind: Secret
 metadata:
-  {{- include "mainstay.metadata" (list . "-root" "config" dict) | nindent 2 }}
-  annotations:
-    # The volumes outlive the release, and are useless without the password.
-    helm.sh/resource-policy: keep
-    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+  {{- include "mainstay.metadata" (list . "-root" "config" dict (include "mainstay.kept" . | fromYaml)) | nindent 2 }}
 # Without lookup, each run of the chart has another random password. It must not replace the one that the cluster has.
 immutable: true
 data:

@@ -92,6 +92,7 @@ pub fn workload_state(
             .and_then(|record| Some(record.members.get(&0)?.incarnation)),
         restore,
         default_requests: crate::render::resources::are_defaults_wanted(live),
+        stop_delay: crate::render::stop_delay::is_wanted(info, live),
         strict_cas: strict_cas::is_wanted(info, live),
     }
 }

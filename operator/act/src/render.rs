@@ -14,6 +14,7 @@ mod replacement;
 pub mod resources;
 pub mod security;
 pub mod services;
+pub mod stop_delay;
 pub mod strict_cas;
 pub mod workload;
 

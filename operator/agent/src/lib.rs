@@ -24,6 +24,7 @@ use destination::Destination;
 pub use file_name::FileName;
 pub use find::NOT_FOUND;
 use mainstay_bucket::Bucket;
+pub use mainstay_connect::namespace::VARIABLE as NAMESPACE_VARIABLE;
 
 #[derive(Debug, Subcommand)]
 pub enum Task {
@@ -118,6 +119,7 @@ impl SnapshotLocation {
 }
 
 pub async fn run(task: Task) -> Result<()> {
+    mainstay_connect::namespace::check()?;
     match task {
         Task::Backup(arguments) => backup::run(&arguments).await,
         Task::Fetch(arguments) => fetch::run(&arguments).await,

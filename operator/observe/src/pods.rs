@@ -93,11 +93,24 @@ fn read_pod(pod: &ApiPod) -> Pod {
         unready_since: changed_at
             .filter(|_| !ready)
             .filter(|time: &Timestamp| !time.is_zero()),
+        copied_from: advertised_namespace(pod)
+            .filter(|name| pod.namespace().is_some_and(|own| own != *name)),
         restores: has_restore_container(pod),
         has_fetched: restore_container(pod).and_then(exit_code) == Some(0),
         lacks_space_to_fetch: fetch_error(pod).is_some_and(|error| error.contains(NO_SPACE)),
         annotations: pod.annotations().clone(),
     }
+}
+
+fn advertised_namespace(pod: &ApiPod) -> Option<String> {
+    let mut args = pod
+        .spec
+        .as_ref()?
+        .containers
+        .iter()
+        .flat_map(|container| container.args.iter().flatten());
+    let url = args.find_map(|arg| arg.strip_prefix("--initial-advertise-peer-urls="))?;
+    Some(url.rsplit_once(".svc:")?.0.rsplit('.').next()?.to_owned())
 }
 
 /// Why the init container could not fetch the snapshot that the member must restore. `None` if the fetch has succeeded or has

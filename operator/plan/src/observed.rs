@@ -156,6 +156,8 @@ pub struct Pod {
     pub has_fetched: bool,
     /// Whether it could not fetch the snapshot because the volume is too small for the file.
     pub lacks_space_to_fetch: bool,
+    /// The namespace in its peer URL, if that is not its own.
+    pub copied_from: Option<String>,
     pub annotations: BTreeMap<String, String>,
 }
 

@@ -33,6 +33,7 @@ const STOP: &[Rule] = &[
     deletion::wait_for_kubernetes,
     paused,
     unreadable_record,
+    copied_pods,
 ];
 
 /// What a pod needs before it can start: certificates, Services, the record and the intents.
@@ -166,6 +167,22 @@ fn unreadable_record(view: &ClusterView<'_>) -> Option<Decision> {
     let problem = problems.find(|problem| problem.reason == Reason::RecordLost)?;
     activity(Phase::Degraded, problem.reason, problem.message.as_str())
         .stalled(problem.reason)
+        .wait()
+}
+
+/// Members keep the namespace of their peer URLs, so pods that a tool has copied from another one never form a cluster.
+fn copied_pods(view: &ClusterView<'_>) -> Option<Decision> {
+    let original = view
+        .observed
+        .pods
+        .values()
+        .find_map(|pod| pod.copied_from.as_ref())?;
+    let message = format!(
+        "the pods are copies from the namespace {original}, and cannot run in this one. Delete the copied StatefulSet and \
+         its pods, and create a cluster with another name from a backup; see docs/kubernetes/restore.md"
+    );
+    activity(Phase::Bootstrapping, Reason::VolumesFound, message)
+        .stalled(Reason::VolumesFound)
         .wait()
 }
 

@@ -35,6 +35,7 @@ use crate::timeline::Base;
 use crate::{Archive, Millis, millis};
 pub use progress::{Progress, Task};
 use source::{Cluster, Source};
+pub use source::{Purpose, new_stamp};
 use start::{Ended, Start};
 
 /// After a request to stop, the last segments get this long to be stored.

@@ -124,11 +124,7 @@ impl Restore {
     }
 
     /// A temporary backup.
-    pub(crate) async fn build(
-        &self,
-        archive: &Archive,
-        scratch: &Path,
-    ) -> Result<(File, Restored)> {
+    pub async fn build(&self, archive: &Archive, scratch: &Path) -> Result<(File, Restored)> {
         let restore = Restore {
             target: self.target.within(archive),
             ..self.clone()

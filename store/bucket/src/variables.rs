@@ -15,6 +15,8 @@ use object_store::{ClientOptions, ObjectStore};
 use crate::Clients;
 use crate::network::{self, Connector};
 
+/// Names a folder with one file for each variable, such as a mounted Secret.
+const FOLDER: &str = "MAINSTAY_BUCKET_SETTINGS";
 /// With `_FILE` after its name, each names a file with the value.
 const SECRETS: [&str; 7] = [
     "AWS_ACCESS_KEY_ID",
@@ -66,11 +68,34 @@ fn read_text(path: &Path) -> Result<String> {
 }
 
 impl Variables {
-    pub fn of_process() -> Variables {
+    pub fn of_process() -> Result<Variables> {
         let texts = std::env::vars_os().filter_map(|(name, value)| {
             Some((name.into_string().ok()?, value.to_str()?.trim().to_owned()))
         });
-        Variables(texts.filter(|(_, value)| !value.is_empty()).collect())
+        let mut all = Variables(texts.filter(|(_, value)| !value.is_empty()).collect());
+        if let Some(folder) = all.path(FOLDER) {
+            all.add_folder(&folder).context(FOLDER)?;
+        }
+        Ok(all)
+    }
+
+    fn add_folder(&mut self, folder: &Path) -> Result<()> {
+        for entry in std::fs::read_dir(folder)? {
+            let entry = entry?;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            let path = entry.path().display().to_string();
+            if SECRETS.contains(&&*name) {
+                self.0.insert(format!("{name}_FILE"), path);
+            } else if GOOGLE_FILES.contains(&&*name)
+                || name.ends_with("_FILE")
+                || name == "AWS_CA_BUNDLE"
+            {
+                self.0.insert(name, path);
+            } else if entry.path().is_file() {
+                self.0.insert(name, read_text(&entry.path())?);
+            }
+        }
+        Ok(())
     }
 
     fn get(&self, name: &str) -> Option<String> {

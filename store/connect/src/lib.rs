@@ -1,6 +1,7 @@
 //! The flags with which a command connects to running members. They and their variables are those of etcdctl.
 
 pub mod backup;
+pub mod namespace;
 mod source;
 
 use std::fs::File;

@@ -113,6 +113,10 @@ impl Handler {
             let mut response = self.probe_responder.probe(message.member);
             response.health = Some(self.health.report());
             response.leads = self.leadership.is_leader_of(self.leadership.term());
+            response.unreached = self.peers.ids();
+            response
+                .unreached
+                .retain(|id| self.peers.link(*id).contacts().probe.is_none());
             let client = self.peers.existing(message.member);
             response.has_spare = client.map(|client| client.target().spare.is_present());
             let applied = self.applied_state.applied_index();

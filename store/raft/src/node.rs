@@ -1,6 +1,7 @@
 //! The handle by which the rest of the server uses raft.
 
 mod ask_versions;
+mod reached;
 pub mod status;
 
 use std::sync::Arc;

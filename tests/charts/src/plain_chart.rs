@@ -1,6 +1,7 @@
 //! Tests of `charts/mainstay`, the chart without the operator, that need only helm.
 
 pub mod changes;
+pub mod gitops;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -19,6 +20,13 @@ const ALL: &[&str] = &[
     "backup.enabled=true",
     r#"restore:={"file":"a: \"b\" $(c).db","existingClaim":"old"}"#,
     "networkPolicy.enabled=true",
+    "bucket.url=s3://b/p,bucket.existingSecret=keys,continuousBackup.enabled=true,continuousBackup.encryptionKeySecret=key",
+    "auth.jwt.existingSecret=jwt,updateStrategy.type=OnDelete,commonAnnotations.team=a",
+    "service.type=LoadBalancer,service.nodePort=32379,service.loadBalancerSourceRanges={10.0.0.0/8}",
+    "tls.client.extraHosts={db.example,10.0.0.1,fd00::1}",
+    r#"extraVolumes:=[{"name":"more","emptyDir":{}}]"#,
+    r#"extraVolumeMounts:=[{"name":"more","mountPath":"/more"}]"#,
+    r#"sidecars:=[{"name":"a","image":"a","securityContext":{"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]}}}]"#,
     "monitoring.podMonitor.enabled=true",
     "monitoring.rules.enabled=true",
     r#"commonLabels:={"team":"1","app.kubernetes.io/name":"other"}"#,

@@ -146,6 +146,8 @@ const API_SERVER: &[(&str, Step)] = &[
     ("third-party-crds", samples::install_third_party_crds),
     ("plain-chart-objects", plain_chart::changes::check_objects),
     ("plain-chart-upgrades", plain_chart::changes::check_upgrades),
+    ("plain-chart-with-helm-3", plain_chart::gitops::check_helm_3),
+    ("plain-chart-with-helm-4", plain_chart::gitops::check_helm_4),
     (
         "operator-permissions",
         service_account::check_all_namespaces,

@@ -1,7 +1,9 @@
 //! End-to-end tests of the chart without the operator. They run the commands of its pages in the manual, while clients
 //! write and read.
 
+mod bucket;
 mod disasters;
+mod gitops;
 mod migration;
 pub(crate) mod terminal;
 mod under_load;
@@ -12,11 +14,13 @@ use mainstay_harness::stage;
 use self::terminal::Terminal;
 use crate::node::{Node, Options};
 use crate::operator::load::Load;
-use crate::operator::times;
+use crate::operator::{s3, times};
 
 /// Runs the tests on a new node and stops the node afterwards. Returns true if all cases passed. `only` is for [`stage::run`].
 pub fn run(options: &Options, is_long: bool, only: &[String]) -> Result<bool> {
-    let options = options.clone();
+    let s3_server = s3::write_archive(&options.peers.join("versitygw"))?;
+    let mut options = options.clone();
+    options.images.push(s3_server.to_path_buf());
     let peers = options.peers.clone();
     let conclusion = stage::run(only, |first| {
         let node = first.step("start the node", move |()| Node::up(&options));
@@ -36,11 +40,23 @@ pub fn run(options: &Options, is_long: bool, only: &[String]) -> Result<bool> {
                 load.wait_write()
             });
         }
+        loaded.case("rollouts fail no request", move |(terminal, load)| {
+            let levels = ["warn", "error", "warn"].into_iter();
+            let mut levels = levels.take(if is_long { 3 } else { 1 });
+            load.without_failures("rollouts", || {
+                levels.try_for_each(|level| under_load::upgrade(terminal, level))
+            })
+        });
         loaded.finish("no acknowledged write is lost", |(_, load)| {
             load.finish().map(drop)
         });
         shop.case("a backup is restored", |it| disasters::restore(it));
+        terminal.case(
+            "a bucket survives drills and brings the data back",
+            move |it| bucket::run(it, is_long),
+        );
         if is_long {
+            terminal.cases(gitops::CASES);
             shop.case("a rollback", |it| disasters::roll_back(it));
             shop.case("an upgrade without a member", |it| {
                 disasters::upgrade_without_a_member(it)

@@ -113,16 +113,22 @@ pub fn scheduler(node: &NodeConfig) -> Program {
 pub fn name_server(node: &NodeConfig) -> Result<Program> {
     let kubeconfig = node.folder.kubeconfig();
     let address = node.ip_families.node();
+    let (ttl, cache) = if node.caches_names {
+        (30, "cache 30")
+    } else {
+        (5, "")
+    };
     // The Corefile has two server blocks. In a single block, the plugin `template` would answer before the
     // plugin `kubernetes`.
     let corefile = format!(
         "cluster.local in-addr.arpa {{
             bind {address}
             errors
+            {cache}
             kubernetes cluster.local in-addr.arpa {{
                 kubeconfig {kubeconfig}
                 pods insecure
-                ttl 5
+                ttl {ttl}
             }}
         }}
         . {{

@@ -13,6 +13,7 @@ mod addresses;
 mod cgroup;
 pub mod chart;
 mod control_plane;
+mod copy;
 mod expect;
 mod folder;
 mod host_changes;

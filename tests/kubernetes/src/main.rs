@@ -89,6 +89,9 @@ struct NodeArguments {
     /// Where the API server stores its objects
     #[arg(long, default_value = "etcd", value_parser = ["etcd", "mainstay"])]
     datastore: String,
+    /// The name server keeps each answer for 30 s, as in many clusters
+    #[arg(long)]
+    cached_dns: bool,
     /// Image archives that are loaded into the node
     images: Vec<PathBuf>,
 }
@@ -145,6 +148,7 @@ impl NodeArguments {
     fn options(&self) -> Result<Options> {
         interrupt::listen()?;
         let mut options = Options::of_cache()?;
+        options.caches_names = self.cached_dns;
         if self.datastore == "mainstay" {
             options.datastore = server()?;
         }

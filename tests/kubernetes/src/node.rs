@@ -36,6 +36,8 @@ pub struct Options {
     /// The folder with the programs `mainstay-kubernetes` and `mainstay-pause`.
     pub program_folder: PathBuf,
     pub ip_families: IpFamilies,
+    /// The name server keeps each answer for 30 s.
+    pub caches_names: bool,
 }
 
 impl Options {
@@ -53,6 +55,7 @@ impl Options {
             images: Vec::new(),
             program_folder: program_folder.to_path_buf(),
             ip_families: IpFamilies::Ipv4,
+            caches_names: false,
         })
     }
 }
@@ -176,6 +179,7 @@ fn prepare(options: &Options) -> Result<()> {
         has_static_datastore: options.has_static_datastore,
         images: [vec![pause], options.images.clone()].concat(),
         ip_families: options.ip_families,
+        caches_names: options.caches_names,
     };
     config.write()
 }

@@ -25,6 +25,8 @@ pub struct NodeConfig {
     /// Image archives that are loaded during the start.
     pub images: Vec<PathBuf>,
     pub ip_families: IpFamilies,
+    /// The name server keeps each answer for 30 s.
+    pub caches_names: bool,
 }
 
 impl NodeConfig {

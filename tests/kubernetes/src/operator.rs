@@ -15,7 +15,7 @@ pub(crate) mod load;
 mod members;
 mod migration;
 mod plugin;
-mod s3;
+pub(crate) mod s3;
 mod same_name;
 mod scenarios;
 pub(crate) mod times;

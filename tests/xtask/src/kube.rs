@@ -135,6 +135,9 @@ fn start_node(
     {
         peer_names.extend(peers::S3);
     }
+    if command == "chart" {
+        peer_names.extend(peers::S3);
+    }
     if command == "operator" && (has_word("--cert-manager") || has_word("--long")) {
         peer_names.extend(peers::CERT_MANAGER);
     }

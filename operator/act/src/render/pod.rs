@@ -15,7 +15,8 @@ use mainstay_operator_plan::record;
 use super::meta::merge_labels;
 use super::workload::WorkloadState;
 use super::{
-    ClusterInfo, args, destination, replacement, resources, security, strict_cas, workload,
+    ClusterInfo, args, destination, replacement, resources, security, stop_delay, strict_cas,
+    workload,
 };
 use crate::labels::{self, CLIENT_PORT, METRICS_PORT, PEER_PORT};
 
@@ -157,6 +158,7 @@ fn container(info: &ClusterInfo<'_>, state: &WorkloadState) -> Container {
         image_pull_policy: Some(pull_policy(info.spec.image.pull_policy).to_owned()),
         args: Some(args::of(info)),
         env: Some(env),
+        lifecycle: state.stop_delay.then(stop_delay::lifecycle),
         // If the container fails, its status shows the last lines of the log.
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
         ports: Some(vec![

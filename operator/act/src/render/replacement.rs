@@ -58,6 +58,7 @@ mod tests {
             restore: serde_json::from_value(snapshot).unwrap(),
             replacement: Some(7),
             default_requests: false,
+            stop_delay: false,
             strict_cas: false,
         };
         let text = json!(pod::template(&info, &state)).to_string();

@@ -51,6 +51,7 @@ fn state() -> WorkloadState {
         replacement: None,
         strict_cas: false,
         default_requests: false,
+        stop_delay: false,
     }
 }
 
@@ -366,5 +367,33 @@ fn common_labels_change_no_selector_and_no_pod() {
     assert_eq!(service.spec, services::peer(&plain).spec);
     for metadata in [set.metadata, service.metadata] {
         assert_eq!(metadata.labels.unwrap()["team"], "shop");
+    }
+}
+
+#[test]
+fn an_old_cluster_gets_the_pause_before_a_stop_with_its_next_restart() {
+    let spec = serde_json::from_value(json!({})).unwrap();
+    let settings = Settings::default();
+    let none = BTreeMap::new();
+    let restart = BTreeMap::from([("mainstay.dev/restart".to_owned(), "1".to_owned())]);
+    let live = |stop_delay| {
+        workload::render(
+            &info(&spec, &none, &settings),
+            &WorkloadState {
+                stop_delay,
+                ..state()
+            },
+        )
+    };
+    for (annotations, live, expected) in [
+        (&none, None, true),
+        (&none, Some(live(true)), true),
+        (&none, Some(live(false)), false),
+        (&restart, Some(live(false)), true),
+    ] {
+        assert_eq!(
+            super::stop_delay::is_wanted(&info(&spec, annotations, &settings), live.as_ref()),
+            expected
+        );
     }
 }

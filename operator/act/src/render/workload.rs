@@ -40,6 +40,8 @@ pub struct WorkloadState {
     pub strict_cas: bool,
     /// See [`super::resources`].
     pub default_requests: bool,
+    /// See [`super::stop_delay`].
+    pub stop_delay: bool,
 }
 
 pub fn render(info: &ClusterInfo<'_>, state: &WorkloadState) -> StatefulSet {

@@ -151,6 +151,7 @@ impl BackupReconciler<'_> {
         checked.await.map_err(Error::Missing)?;
         let image = context.settings.operator_image.as_deref();
         Ok(AgentPod {
+            namespace: self.backup.namespace(),
             destination: &spec.destination,
             overrides: spec.pod_template.as_ref(),
             cluster: cluster.map(|cluster| &cluster.spec),

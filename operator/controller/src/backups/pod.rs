@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{
-    Affinity, Container, LocalObjectReference, PodAffinity, PodAffinityTerm, PodSpec,
+    Affinity, Container, EnvVar, LocalObjectReference, PodAffinity, PodAffinityTerm, PodSpec,
     PodTemplateSpec, ResourceRequirements, VolumeMount, WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use mainstay_operator_act::render::{ClusterInfo, Settings, destination, security};
+use mainstay_operator_agent::NAMESPACE_VARIABLE;
 use mainstay_operator_api::MainstayClusterSpec;
 use mainstay_operator_api::backup::{BackupPodTemplate, Destination};
 use mainstay_operator_api::quantity;
@@ -23,6 +24,8 @@ const EPHEMERAL_STORAGE: &str = "ephemeral-storage";
 
 /// What the pod of an agent is built from.
 pub struct AgentPod<'a> {
+    /// A copy of the pod in another namespace refuses to run.
+    pub namespace: Option<String>,
     pub destination: &'a Destination,
     /// `podTemplate` of the backup or schedule.
     pub overrides: Option<&'a BackupPodTemplate>,
@@ -41,11 +44,20 @@ impl AgentPod<'_> {
             task.to_owned(),
             format!("--destination={json}"),
         ];
+        let mut env = self
+            .cluster
+            .map(destination::proxy_variables)
+            .unwrap_or_default();
+        env.push(EnvVar {
+            name: NAMESPACE_VARIABLE.to_owned(),
+            value: self.namespace.clone(),
+            value_from: None,
+        });
         Ok(Container {
             name: AGENT.to_owned(),
             image: Some(self.operator_image.to_owned()),
             args: Some([first_args, args].concat()),
-            env: self.cluster.map(destination::proxy_variables),
+            env: Some(env),
             volume_mounts: Some(
                 destination::mount(self.destination, false)
                     .into_iter()

@@ -125,6 +125,7 @@ impl World {
             restores: pod.revision.ends_with(RESTORES),
             has_fetched: pod.revision.ends_with(RESTORES) && pod.running,
             lacks_space_to_fetch: false,
+            copied_from: None,
             annotations: pod.annotations.clone(),
         }
     }

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 #[derive(Debug, Default)]
 pub struct Link {
     contacts: Mutex<Contacts>,
+    unreached: Mutex<Option<Vec<u64>>>,
     /// The append streams that have timed out since the member last confirmed an entry.
     pub stream_timeouts: AtomicU32,
 }
@@ -54,7 +55,13 @@ impl Link {
         contacts.ack = contacts.ack.max(Some(sent_at));
     }
 
+    /// Whom the member does not reach. `None` if it has not answered the last probe.
+    pub fn unreached(&self) -> Option<Vec<u64>> {
+        self.unreached.lock().clone()
+    }
+
     pub fn record_probe(&self, sent_at: Instant, response: Option<&peer::ProbeResponse>) {
+        *self.unreached.lock() = response.map(|response| response.unreached.clone());
         let mut contacts = self.contacts.lock();
         if let Some(response) = response {
             contacts.durable_index = response.durable_index.unwrap_or(contacts.durable_index);

@@ -93,6 +93,7 @@ impl ProbeResponder for BootstrapState {
             has_spare: None,
             durable_index: None,
             leads: false,
+            unreached: Vec::new(),
         }
     }
 }

@@ -7,12 +7,16 @@
 mod backup;
 mod config;
 mod continue_alone;
+mod files;
 mod first_data;
 mod init;
 mod prepare;
 mod setup_port;
+mod shelf;
+mod shrink;
 mod volume;
 
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
@@ -33,16 +37,35 @@ pub struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Action {
     /// Runs before the member. If its volume is empty, waits until the member has joined the cluster or `init` has started one.
-    Prepare,
+    Prepare {
+        /// Starts an empty cluster whenever no member has data. Only for members without volumes.
+        #[arg(long)]
+        start_empty: bool,
+    },
     /// Starts the cluster if the volumes of all members are empty. Never changes existing data.
-    Init(init::Arguments),
-    /// Saves a backup into a directory, and then deletes the oldest backups of the same cluster.
+    Init(Box<init::Arguments>),
+    /// Saves a backup into a directory or a bucket, and then deletes the oldest backups of the same cluster.
     Backup(backup::Arguments),
+    /// Lists, prints or deletes the backups.
+    #[command(subcommand)]
+    Files(files::Action),
+    /// Runs before a rollback. Removes the members that will have no pod.
+    Shrink {
+        /// The number of members that stay.
+        count: NonZeroUsize,
+    },
     /// Continues with the data of this member after a majority has lost its volumes. Writes that only they had are lost.
     ContinueAlone(continue_alone::Arguments),
 }
 
 pub fn run(arguments: &Arguments) -> Result<()> {
+    if !matches!(&arguments.action, Action::Files(action) if action.only_reads()) {
+        mainstay_connect::namespace::check()?;
+    }
+    // A rollback can bring back a release that was uninstalled.
+    if matches!(arguments.action, Action::Shrink { .. }) && !arguments.config.try_exists()? {
+        return Ok(());
+    }
     let config = Config::read(&arguments.config)?;
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().build()?;
@@ -61,7 +84,9 @@ pub fn run(arguments: &Arguments) -> Result<()> {
 
 async fn act(action: &Action, config: Config) -> Result<()> {
     match action {
-        Action::Prepare => prepare::run(config).await,
+        Action::Prepare { start_empty } => prepare::run(config, *start_empty).await,
+        Action::Files(action) => files::run(&config, action).await,
+        Action::Shrink { count } => shrink::run(&config, count.get()).await,
         Action::Init(arguments) => init::run(&config, arguments).await,
         Action::Backup(arguments) => backup::run(&config, arguments).await,
         Action::ContinueAlone(arguments) => continue_alone::run(&config, arguments).await,

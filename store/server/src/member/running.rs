@@ -352,6 +352,11 @@ impl RunningMember<'_> {
             () = caught_up => {}
             () = serve_not_ready(&listeners, self.watched_intent, "the member is catching up with its cluster") => {}
         }
+        if self.watched_intent.is_some() {
+            let reason = "the member waits until the other members reach it";
+            let probes = serve_not_ready(&listeners, self.watched_intent, reason);
+            not_ready::during_step(node.wait_until_reached(), probes).await;
+        }
         // The applied log entries may contain logins whose tokens have expired.
         for tenant in context.applied_state.tenants().all() {
             tenant.auth.forget_tokens();

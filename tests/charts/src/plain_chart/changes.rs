@@ -14,7 +14,25 @@ const NAMESPACE: &str = "plain";
 pub fn check_objects(server: &Kubernetes) -> Result<()> {
     create_restricted_namespace(server, NAMESPACE)?;
     let mut objects = template(&server.helm, "1.all", ALL)?;
-    let plain = ["auth.enabled=false", "tls.peer.enabled=false"];
+    let is_annotated = |object: &Value| object["metadata"]["annotations"]["team"] == "a";
+    ensure!(
+        objects.iter().all(is_annotated),
+        "an object lacks commonAnnotations"
+    );
+    let ports = &manifest::find(
+        &template(&server.helm, "a", &[])?,
+        "Service plain/a-mainstay-headless",
+    )?["spec"]["ports"]
+        .clone();
+    ensure!(
+        ports[1]["appProtocol"] == "tcp" && ports[3]["appProtocol"] == "tcp",
+        "{ports}"
+    );
+    let plain = [
+        "auth.enabled=false",
+        "tls.peer.enabled=false",
+        "backup.enabled=true",
+    ];
     objects.extend(template(&server.helm, "plain", &plain)?);
     let is_local = |object| manifest::namespace(object) == Some(NAMESPACE);
     ensure!(objects.iter().all(is_local), "an object has no namespace");
@@ -43,7 +61,16 @@ pub fn check_upgrades(server: &Kubernetes) -> Result<()> {
     upgrade(server, "db", &["replicaCount=5"])?;
     ensure!(list("jobs")?.is_empty(), "a Job could start a new cluster");
     ensure!(secrets()? == first_secrets, "a Secret has changed");
+    server.patch_status(
+        NAMESPACE,
+        "statefulset/db-mainstay",
+        &json!({"replicas": 5, "readyReplicas": 5}),
+    )?;
     for (value, error) in [
+        (
+            "persistence.enabled=false",
+            "without the data on its volumes",
+        ),
         ("replicaCount=3", "has 5 members"),
         ("auth.enabled=false", "needs auth.enabled=true"),
         ("auth.rootPassword=new", "differs from the Secret"),
@@ -73,7 +100,7 @@ fn check_old_restore(server: &Kubernetes) -> Result<()> {
     upgrade(server, "again", &["persistence.size=9Gi"]).map(drop)
 }
 
-fn claim(name: &str) -> Value {
+pub fn claim(name: &str) -> Value {
     let spec =
         json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
     json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec})

@@ -79,6 +79,7 @@ impl Terminal {
             .env_clear()
             .env("PATH", format!("{}:/usr/bin:/bin", self.peers.display()))
             .env("HOME", self.folder.path())
+            .env("NAMESPACE", NAMESPACE)
             .env("IMAGE", "mainstay");
         command::output(bash.current_dir(self.folder.path()))
     }

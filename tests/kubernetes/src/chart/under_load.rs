@@ -11,10 +11,9 @@ use crate::suite::fetch;
 
 type Scenario = fn(&Terminal) -> Result<()>;
 
-pub const SCENARIOS: [(&str, Scenario); 3] = [
+pub const SCENARIOS: [(&str, Scenario); 2] = [
     ("a killed leader", kill_leader),
     ("a lost volume", lose_volume),
-    ("helm upgrade", upgrade),
 ];
 
 /// Also gives the user of the client certificate the rights that the load needs.
@@ -24,7 +23,10 @@ pub fn install(terminal: &Terminal) -> Result<()> {
     let output = terminal.connected(
         "env -u ETCDCTL_USER etcdctl get key 2>&1 || true
         etcdctl user add client --no-password
-        etcdctl user grant-role client root",
+        etcdctl user grant-role client root
+        for file in tls.crt tls.key; do secret shop-etcd-json-tls $file > json.$file; done
+        printf '{\"name\": \"root\", \"password\": \"%s\"}' ${ETCDCTL_USER#root:} |
+            curl -fsS --cacert ca.crt --cert json.tls.crt --key json.tls.key $ETCDCTL_ENDPOINTS/v3/auth/authenticate -d @-",
     )?;
     ensure!(output.contains("permission denied"), "{output}");
     Ok(())
@@ -73,14 +75,14 @@ fn lose_volume(terminal: &Terminal) -> Result<()> {
     Ok(())
 }
 
-fn upgrade(terminal: &Terminal) -> Result<()> {
+pub fn upgrade(terminal: &Terminal, log_level: &str) -> Result<()> {
     let kubectl = &terminal.cluster.kubectl;
     let secrets = || kubectl.field("secrets -l app.kubernetes.io/name=etcd", "{.items[*].data}");
     let members = "pods -l app.kubernetes.io/component=member";
     let pods = || kubectl.field(members, "{.items[*].metadata.uid}");
     let (old_secrets, old_pods) = (secrets()?, pods()?);
     let [upgrade] = section("chart.md", "Upgrade")?;
-    terminal.run(&upgrade)?;
+    terminal.run(&upgrade.replace("=warn", &format!("={log_level}")))?;
     ensure!(secrets()? == old_secrets, "a Secret has changed");
     let is_new = |uid: &str| !old_pods.contains(uid);
     ensure!(pods()?.split(' ').all(is_new), "a member has not restarted");

@@ -38,6 +38,17 @@ const KEEP_ALIVE: Duration = Duration::from_secs(2);
 const REFRESH: Duration = Duration::from_secs(5);
 /// After the clients have stopped, the watch event of the last write must arrive within this time.
 const EVENT_LIMIT: Duration = Duration::from_secs(60);
+const CONFIG: LoadConfig = LoadConfig {
+    clients: CLIENTS,
+    pause: 20,
+    timeout: TIMEOUT,
+    watchers: 0,
+    leases: false,
+    compaction: false,
+    padding: 0,
+};
+/// How long each of the brief clients stays.
+const VISIT: Duration = Duration::from_millis(100);
 
 /// The client Service of a cluster, and the TLS settings of a client with the administrator's
 /// certificate.
@@ -58,6 +69,10 @@ pub struct Load {
     stop_collector: watch::Sender<bool>,
     /// The name, start and end of each scenario. The times are in nanoseconds on the recorder's clock.
     periods: Vec<(&'static str, RangeInclusive<u64>)>,
+    /// The scenarios in which each request must succeed.
+    flawless: Vec<&'static str>,
+    service: ClientService,
+    next_client: u32,
 }
 
 impl Load {
@@ -75,23 +90,16 @@ impl Load {
         let (stop, _) = watch::channel(false);
         let (stop_collector, _) = watch::channel(false);
         let collector = Collector::spawn(vec![service.connect()?], stop_collector.subscribe());
-        let config = LoadConfig {
-            clients: CLIENTS,
-            pause: 20,
-            timeout: TIMEOUT,
-            watchers: 0,
-            leases: false,
-            compaction: false,
-            padding: 0,
-        };
         let mut clients = Vec::new();
         for id in 0..CLIENTS {
             let client = Client::new(id, recorder.clone(), vec![service.connect()?], TIMEOUT);
             let leases = SharedLeases::default();
-            let requests = load::run(client, config, 7, leases, stop.subscribe());
+            let requests = load::run(client, CONFIG, 7, leases, stop.subscribe());
             clients.push(runtime.spawn(requests));
         }
-        service.refresh_until(stop.subscribe(), cluster.clone());
+        service
+            .clone()
+            .refresh_until(stop.subscribe(), cluster.clone());
         Ok(Load {
             runtime,
             recorder,
@@ -100,6 +108,9 @@ impl Load {
             stop,
             stop_collector,
             periods: Vec::new(),
+            flawless: Vec::new(),
+            service,
+            next_client: CLIENTS,
         })
     }
 
@@ -112,6 +123,27 @@ impl Load {
         let from = self.recorder.now();
         let result = scenario();
         self.periods.push((name, from..=self.recorder.now()));
+        result
+    }
+
+    /// Like [`Load::during`], with more clients that each have a new connection. [`Load::finish`] fails if a request has.
+    pub fn without_failures(
+        &mut self,
+        name: &'static str,
+        scenario: impl FnOnce() -> Result<()>,
+    ) -> Result<()> {
+        self.flawless.push(name);
+        let (stop, stopped) = watch::channel(false);
+        let visits = visit(
+            self.service.clone(),
+            self.recorder.clone(),
+            self.next_client,
+            stopped,
+        );
+        let visits = self.runtime.spawn(visits);
+        let result = self.during(name, scenario);
+        stop.send_replace(true);
+        self.next_client = self.runtime.block_on(visits)??;
         result
     }
 
@@ -153,10 +185,48 @@ impl Load {
                 bail!("{}: {count} violations, the first: {first}", check.name);
             }
         }
-        let scenarios = self.periods.into_iter();
-        let gaps = scenarios.map(|(name, period)| (name, evaluate(name, &period, &history)));
-        Ok(gaps.collect())
+        let gaps = Vec::from_iter(
+            self.periods
+                .iter()
+                .map(|(name, period)| (*name, evaluate(name, period, &history))),
+        );
+        for (name, period) in self
+            .periods
+            .iter()
+            .filter(|(name, _)| self.flawless.contains(name))
+        {
+            let mut operations = history
+                .operations
+                .iter()
+                .filter(|op| period.contains(&op.call) && period.contains(&op.ret));
+            if let Some(failed) = operations.find(|op| !matches!(op.outcome, Outcome::Ok(_))) {
+                bail!("a request has failed during {name}: {failed:?}");
+            }
+        }
+        Ok(gaps)
     }
+}
+
+/// Runs one brief client after the other. Returns the next free id.
+async fn visit(
+    service: ClientService,
+    recorder: Arc<Recorder>,
+    mut id: u32,
+    stop: watch::Receiver<bool>,
+) -> Result<u32> {
+    while !*stop.borrow() {
+        let client = Client::new(id, recorder.clone(), vec![service.connect()?], TIMEOUT);
+        let (leave, has_left) = watch::channel(false);
+        tokio::join!(
+            load::run(client, CONFIG, 7, SharedLeases::default(), has_left),
+            async {
+                tokio::time::sleep(VISIT).await;
+                leave.send_replace(true);
+            }
+        );
+        id += 1;
+    }
+    Ok(id)
 }
 
 /// Records what the clients experienced during a scenario. Returns the longest time in which no

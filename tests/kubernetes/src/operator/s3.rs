@@ -28,7 +28,7 @@ pub const CLAIM: &str = "store-bucket";
 
 /// Writes the image archive of the S3 server.
 pub fn write_archive(program: &Path) -> Result<TempPath> {
-    image::program(NAME, IMAGE_VERSION, program)?.write_temporary()
+    image::other(NAME, IMAGE_VERSION, program)?.write_temporary()
 }
 
 /// The `destination` of a backup to the bucket.
@@ -47,6 +47,18 @@ pub fn secret(authority: &Authority) -> Value {
     let (id, key) = KEY;
     let data = json!({"accessKeyID": id, "secretAccessKey": key, "ca.crt": authority.pem()});
     objects::secret(SECRET, data)
+}
+
+/// A Secret with the variables for `s3://backups`.
+pub fn variables(name: &str, authority: &Authority) -> Value {
+    let data = json!({
+        "AWS_ACCESS_KEY_ID": KEY.0,
+        "AWS_SECRET_ACCESS_KEY": KEY.1,
+        "AWS_CA_BUNDLE": authority.pem(),
+        "AWS_ENDPOINT_URL": destination()["s3"]["endpoint"],
+        "AWS_REGION": destination()["s3"]["region"],
+    });
+    objects::secret(name, data)
 }
 
 /// Starts the server and waits until it accepts connections.

@@ -6,6 +6,7 @@ mod auth;
 mod backup_pods;
 mod cert_manager;
 mod certificates;
+mod copies;
 mod deletion;
 mod evictions;
 mod foreign_objects;
@@ -101,7 +102,19 @@ fn add_under_load(loaded: UnderLoad, scope: TestScope) {
         case("volumes grow", volumes::grow);
     }
     case("volume lost", members::lose_volume);
-    case("rolling update", members::rolling_update);
+    loaded.case("rolling update", |(cluster, load)| {
+        load.without_failures("rolling update", || members::rolling_update(cluster))
+    });
+    if scope > TestScope::Core {
+        loaded.case("two rolling restarts", |(cluster, load)| {
+            load.without_failures("two rolling restarts", || {
+                ["warn", "info"].into_iter().try_for_each(|level| {
+                    cluster.patch(&json!({"server": {"logLevel": level}}))?;
+                    cluster.wait_ready(3).map(drop)
+                })
+            })
+        });
+    }
     case("rotation of certificates", certificates::rotate_leaves);
     case("rotation of CAs", certificates::rotate_authorities);
     loaded.finish("the client history is linearizable", |(_, load)| {
@@ -187,6 +200,7 @@ const CASES: &[(&str, Case<Cluster>)] = &[
 ];
 
 const CASES_ON_SEPARATE_CLUSTERS: &[(&str, Case<Kubectl>)] = &[
+    ("a copied namespace changes nothing", copies::run),
     ("a version is rejected", foreign_objects::reject_version),
     ("a backup runs with a taint and a quota", backup_pods::check),
     (

@@ -61,7 +61,8 @@ pub const SUITES: &[Suite] = &[
     suite(Ci, "tools", 15, 100, "xtask step run-tests tools").after("build-tools").with(&[Git]),
     suite(Full, "charts", 25, 90, "mainstay-charts lint && mainstay-charts api-server")
         .long("mainstay-charts lint && mainstay-charts api-server && mainstay-charts platforms")
-        .after("etcd api-server helm linters"),
+        .after("etcd api-server helm linters")
+        .with(&[Micromamba]),
     suite(Ci, "script", 15, 35, "mainstay-wire script")
         .long("mainstay-wire script --long && mainstay-wire script::cluster --tls")
         .after("etcd"),
@@ -175,7 +176,12 @@ pub const SUITES: &[Suite] = &[
     demanding(All, "node", 10, 100, "xtask kube test && xtask kube test --datastore mainstay")
         .after("etcd api-server node-peers")
         .on_node(),
-    demanding(All, "plain-chart", 15, 100, "xtask kube test chart --long")
+    demanding(All, "cached-dns", 30, 100, "xtask kube test chart --cached-dns --long --only rollouts && \
+        xtask kube test operator --cached-dns --only rolling")
+        .after("etcd api-server node-peers")
+        .on_node(),
+    demanding(Full, "plain-chart", 20, 100, "xtask kube test chart")
+        .long("xtask kube test chart --long")
         .after("etcd api-server node-peers")
         .on_node(),
     demanding(All, "kubernetes-pages", 20, 100, "xtask kube test kubeadm && xtask kube test quick-start")

@@ -47,6 +47,7 @@ fn agent_pod<'a>(
     settings: &'a Settings,
 ) -> AgentPod<'a> {
     AgentPod {
+        namespace: Some("shop".to_owned()),
         destination: &backup.spec.destination,
         overrides: backup.spec.pod_template.as_ref(),
         cluster,
@@ -168,7 +169,7 @@ fn a_job_meets_the_same_policies_as_the_members() {
         let containers = [pod.init_containers.unwrap_or_default(), pod.containers].concat();
         assert_eq!(
             json!(containers[0].env),
-            json!([{"name": "https_proxy", "value": "http://proxy"}])
+            json!([{"name": "https_proxy", "value": "http://proxy"}, {"name": "MAINSTAY_NAMESPACE", "value": "shop"}])
         );
         for container in containers {
             assert_eq!(container.image_pull_policy.as_deref(), Some("Always"));

@@ -143,6 +143,7 @@ impl Drills<'_> {
     async fn render(&self, backup: &MainstayBackup) -> Result<Job, Error> {
         let settings = &self.context.settings;
         let pod = AgentPod {
+            namespace: self.schedule.namespace(),
             destination: &backup.spec.destination,
             overrides: self.schedule.spec.pod_template.as_ref(),
             cluster: self.cluster.map(|cluster| &cluster.spec),

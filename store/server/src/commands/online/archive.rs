@@ -17,10 +17,10 @@ use crate::process::signals;
 pub struct Location {
     /// The directory of the archive, or `s3://BUCKET/PATH`, `gs://BUCKET/PATH` or `az://CONTAINER/PATH`. It belongs to one cluster.
     #[arg(long)]
-    dir: PathBuf,
+    pub dir: PathBuf,
     /// A file with the key that encrypts the archive: at least 32 random characters.
     #[arg(long, value_name = "FILE")]
-    encryption_key_file: Option<PathBuf>,
+    pub encryption_key_file: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -54,7 +54,7 @@ impl Location {
         }
     }
 
-    async fn open_to_read(&self) -> Result<Archive> {
+    pub async fn open_to_read(&self) -> Result<Archive> {
         if let Some((whole, store)) = split_store_folder(&self.absolute()?)
             && let Some(archive) = Archive::select_store(self.open(whole, false), store).await?
         {
@@ -79,6 +79,7 @@ pub fn run(action: Action) -> Result<()> {
                 server,
                 settings,
             } => {
+                mainstay_connect::namespace::check()?;
                 let log = tracing_subscriber::fmt().with_writer(std::io::stderr);
                 log.with_ansi(std::io::stderr().is_terminal())
                     .with_target(false)

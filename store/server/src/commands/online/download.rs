@@ -4,7 +4,6 @@ use std::fs::File;
 use std::time::Duration;
 
 use anyhow::Result;
-use mainstay_client::Client;
 use mainstay_client::maintenance::Snapshot;
 use mainstay_connect::Server;
 
@@ -20,11 +19,6 @@ pub async fn download(server: &Server, store: Option<&str>, backup: &File) -> Re
     if let Some(store) = store {
         client = client.in_store(store);
     }
-    download_from(&client, backup).await
-}
-
-/// Like [`download`], with a client whose deadline is [`MESSAGE_TIMEOUT`].
-pub async fn download_from(client: &Client, backup: &File) -> Result<String> {
     receive(client.maintenance().snapshot().await?, backup).await
 }
 

@@ -19,6 +19,7 @@ pub const PATH: &str = "/etc/mainstay/pod/config.json";
 const NAME_VARIABLE: &str = "POD_NAME";
 /// The time limit for connecting to a member and asking it a question.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -26,6 +27,8 @@ pub struct Config {
     pub members: Vec<Member>,
     /// Where the volume of a member is mounted.
     pub volume: PathBuf,
+    /// The directory or the URL of the scheduled backups.
+    pub backups: Option<PathBuf>,
     /// The URL of the Service, which leads to the ready members.
     endpoint: String,
     /// Set if authentication is enabled.

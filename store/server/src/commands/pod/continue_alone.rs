@@ -9,7 +9,7 @@ use mainstay_intent::{Intent, Mode};
 use mainstay_proto::peer::{LogId, MembersResponse};
 
 use super::config::Config;
-use super::setup_port::Connection;
+use super::setup_port::is_empty;
 use super::volume::Volume;
 
 #[derive(Debug, Args)]
@@ -27,8 +27,7 @@ pub async fn run(config: &Config, Arguments { without }: &Arguments) -> Result<(
     let (mut silent, mut running) = (Vec::new(), Vec::new());
     // The list of this member can be old, so also ask those that it does not know as voters.
     for member in config.members.iter().filter(|it| it.name != own.name) {
-        if let Ok(connection) = Connection::to_empty(member, &dialler).await {
-            connection.close().await?;
+        if is_empty(member, &dialler).await {
             let url = &member.peer_url;
             lost += usize::from(voters.iter().any(|row| row.peer_urls.contains(url)));
         } else if let Ok(other) = member.cluster(&dialler).await {

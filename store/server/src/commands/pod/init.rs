@@ -1,70 +1,91 @@
 //! `mainstay pod init`: starts the cluster, empty or from a backup, if the volumes of all members are empty.
 
+mod source;
+
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use futures::future::join_all;
 use mainstay_raft::Dialler;
-use tokio::io::AsyncRead;
 
+use self::source::{Backup, Source};
+use super::Waiting;
 use super::config::{ANSWER_TIMEOUT, Config, Member};
 use super::setup_port::{Connection, Request};
-use super::{Waiting, backup};
-use crate::data_dir::parent;
+use super::shelf::Shelf;
+
+/// The revision of the release that has made this Job.
+const REVISION_VARIABLE: &str = "MAINSTAY_REVISION";
+/// The revision of the last installation or upgrade. A hook writes it, so a rollback leaves it as it is.
+const LAST_REVISION: &str = "/etc/mainstay/revision/last";
 
 #[derive(Debug, Args)]
 pub struct Arguments {
-    /// Starts with the data of this backup of Mainstay or etcd, or `-` for standard input. Fails if a member has data.
-    #[arg(long, value_name = "FILE")]
-    restore: Option<PathBuf>,
-    /// Refuses to start an empty cluster if this directory has backups.
-    #[arg(long, value_name = "DIR", conflicts_with = "restore")]
-    unless_backups_in: Option<PathBuf>,
+    #[command(flatten)]
+    source: Source,
+    /// Refuses to start an empty cluster if this directory or URL has backups, or cannot be read. Can be repeated.
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["restore", "archive"])]
+    unless_backups_in: Vec<PathBuf>,
+    /// The same for the archive of a continuous backup.
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["restore", "archive"])]
+    unless_archive_in: Option<PathBuf>,
 }
 
-type Backup = Box<dyn AsyncRead + Unpin>;
-
 pub async fn run(config: &Config, arguments: &Arguments) -> Result<()> {
-    let backup = arguments.restore.as_deref().map(open).transpose()?;
+    if is_from_rollback()? {
+        println!(
+            "no empty cluster was started and nothing was restored, because a rollback has brought this Job back"
+        );
+        return Ok(());
+    }
     let dialler = config.dialler()?;
-    match (wait_for_answers(config, &dialler).await, backup) {
-        (None, backup) => {
-            if let Some(dir) = &arguments.unless_backups_in {
-                check_no_backups(dir)?;
-            }
-            start(config.first_member()?, &dialler, backup).await
-        }
-        (Some(Member { name, .. }), Some(_)) => bail!(
+    if let Some(Member { name, .. }) = wait_for_answers(config, &dialler).await {
+        ensure!(
+            !arguments.source.is_given(),
             "nothing was restored, because {name} has data; a restore needs empty volumes on all members"
-        ),
-        (Some(Member { name, .. }), None) => {
-            println!("{name} has data, so the cluster exists already");
-            check_authentication(config).await
+        );
+        println!("{name} has data, so the cluster exists already");
+        return check_authentication(config).await;
+    }
+    check_no_backups(arguments).await.context(
+        "no empty cluster was started; set the value restore.file or restore.time, or init.ignoreBackups to start without data",
+    )?;
+    start(
+        config.first_member()?,
+        &dialler,
+        arguments.source.open().await?,
+    )
+    .await
+}
+
+fn is_from_rollback() -> Result<bool> {
+    match std::env::var(REVISION_VARIABLE) {
+        Ok(own) if Path::new(LAST_REVISION).try_exists()? => {
+            let last: u64 = std::fs::read_to_string(LAST_REVISION)?
+                .parse()
+                .context(LAST_REVISION)?;
+            Ok(last > own.parse().context(REVISION_VARIABLE)?)
         }
+        _ => Ok(false),
     }
 }
 
-/// A rollback or a sync can run the Job of the installation again. Backups show that there was a cluster before.
-fn check_no_backups(dir: &Path) -> Result<()> {
-    if let Some(last) = backup::list(dir)?.last() {
-        bail!(
-            "no empty cluster was started, because there are backups, such as {last:?}; set the value restore.file, or \
-             init.ignoreBackups to start without data"
+/// A sync can run the Job of the installation again. Backups show that there was a cluster before.
+async fn check_no_backups(arguments: &Arguments) -> Result<()> {
+    for dir in &arguments.unless_backups_in {
+        if let Some(last) = Shelf::open(dir)?.names().await?.last() {
+            bail!("there are backups, such as {last:?}");
+        }
+    }
+    if let Some(dir) = &arguments.unless_archive_in {
+        ensure!(
+            !Shelf::open(dir)?.has_folders().await?,
+            "{} has an archive",
+            dir.display()
         );
     }
     Ok(())
-}
-
-fn open(path: &Path) -> Result<Backup> {
-    if path == Path::new("-") {
-        return Ok(Box::new(tokio::io::stdin()));
-    }
-    let file = std::fs::File::open(path).with_context(|| match backup::list(parent(path)) {
-        Ok(names) => format!("cannot open {path:?} (the directory has {names:?})"),
-        Err(_) => format!("cannot open {path:?}"),
-    })?;
-    Ok(Box::new(tokio::fs::File::from(file)))
 }
 
 /// Returns a member that has data, or `None` if all volumes are empty. A member that does not answer may have data.

@@ -2,21 +2,21 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use futures::future::join_all;
+use mainstay_client::cluster::MemberList;
 use mainstay_raft::{Dialler, Identity};
 use mainstay_transport::{ListenSocket, RemoteAddress, Socket};
 use tokio::sync::Mutex;
 use tokio::task::{JoinSet, spawn_blocking};
 
-use super::config::{Config, Member};
-use super::setup_port::{Connection, Request};
+use super::config::{CALL_TIMEOUT, Config, Member};
+use super::setup_port::{Connection, Request, is_empty};
 use super::volume::{Content, Volume};
 use super::{Waiting, first_data};
 
 const CONNECTIONS_MAX: usize = 64;
-const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 struct Pod {
     config: Config,
@@ -26,7 +26,7 @@ struct Pod {
     filling: Mutex<()>,
 }
 
-pub async fn run(config: Config) -> Result<()> {
+pub async fn run(config: Config, start_empty: bool) -> Result<()> {
     let pod = Arc::new(Pod {
         member: config.own_member()?.clone(),
         dialler: config.dialler()?,
@@ -45,7 +45,9 @@ pub async fn run(config: Config) -> Result<()> {
     eprintln!(
         "the volume is empty; this member waits for a cluster with a quorum, or for `mainstay pod init`"
     );
+    let starts = start_empty && pod.member.name == pod.config.first_member()?.name;
     tokio::select! {
+        result = pod.start_when_all_are_empty(), if starts => result,
         result = pod.join_when_possible() => result,
         result = pod.clone().wait_for_init() => result,
     }
@@ -69,6 +71,44 @@ impl Pod {
                 own.cluster,
                 first.name,
                 running.cluster
+            );
+        }
+        Ok(())
+    }
+
+    async fn start_when_all_are_empty(self: &Arc<Self>) -> Result<()> {
+        let mut waiting = Waiting::default();
+        while self.count_empty(|_| true).await < self.config.members.len() {
+            waiting
+                .because("another member may have data".to_owned())
+                .await;
+        }
+        println!("{}", self.fill(None).await?);
+        Ok(())
+    }
+
+    /// Counts this member, and those of the chosen others that say that their volume is empty.
+    async fn count_empty(&self, is_chosen: impl Fn(&Member) -> bool) -> usize {
+        let others = self
+            .config
+            .members
+            .iter()
+            .filter(|other| other.name != self.member.name && is_chosen(other));
+        let answers = join_all(others.map(|other| is_empty(other, &self.dialler))).await;
+        1 + answers.into_iter().filter(|is_empty| *is_empty).count()
+    }
+
+    /// Two voters have no quorum when one is gone, as after the rollback of a growth that has failed.
+    async fn check_third_member(&self, list: &MemberList) -> Result<()> {
+        if let [only] = &list.members[..]
+            && self.config.members.len() > 2
+        {
+            let new = self
+                .count_empty(|other| !only.peer_urls.contains(&other.peer_url))
+                .await;
+            ensure!(
+                new > 1,
+                "a cluster of one member grows only when two new pods have started"
             );
         }
         Ok(())
@@ -103,7 +143,13 @@ impl Pod {
     async fn replace_member(&self) -> Result<Identity> {
         let cluster = self.config.connect(CALL_TIMEOUT).await?.cluster();
         let (list, url) = (cluster.members().await?, &self.member.peer_url);
+        self.check_third_member(&list).await?;
         if let Some(old) = list.members.iter().find(|it| it.peer_urls.contains(url)) {
+            let answer = self.member.cluster(&self.dialler).await;
+            ensure!(
+                !answer.is_ok_and(|answer| answer.cluster == list.cluster_id),
+                "a member still answers at {url}, so its data is not lost; this pod may be a copy"
+            );
             cluster.remove(old.id).await?;
             println!("removed member {:x}, whose data is lost", old.id);
         }
@@ -165,6 +211,10 @@ impl Pod {
                 Some(file.into_std().await)
             }
         };
+        self.fill(backup).await
+    }
+
+    async fn fill(self: &Arc<Self>, backup: Option<std::fs::File>) -> Result<String> {
         let _filling = self.filling.lock().await;
         let is_empty = self.volume().content()? == Content::Empty;
         ensure!(is_empty, "the volume has got data meanwhile");

@@ -35,6 +35,14 @@ pub enum Request {
     Restore,
 }
 
+/// False if the member has data, or does not answer.
+pub async fn is_empty(member: &Member, dialler: &Dialler) -> bool {
+    match Connection::to_empty(member, dialler).await {
+        Ok(connection) => connection.close().await.is_ok(),
+        Err(_) => false,
+    }
+}
+
 trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 

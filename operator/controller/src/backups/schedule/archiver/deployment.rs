@@ -39,6 +39,7 @@ pub async fn render(
 ) -> Result<Deployment, serde_json::Error> {
     let (namespace, name) = (schedule.namespace().unwrap_or_default(), cluster.name_any());
     let pod = AgentPod {
+        namespace: schedule.namespace(),
         destination: &schedule.spec.destination,
         overrides: schedule.spec.pod_template.as_ref(),
         cluster: Some(&cluster.spec),

@@ -1,0 +1,112 @@
+{{- /* The Job that starts a cluster, and when it may run. */ -}}
+
+{{- /* The URL of the backup or of the archive to restore. Empty for a file on a volume. */ -}}
+{{- define "mainstay.restoreUrl" -}}
+{{- $restore := .Values.restore -}}
+{{- $folder := include "mainstay.bucketFolder" . -}}
+{{- if and (or $restore.time $restore.from) (not $folder) -}}
+{{- fail "restore.time and restore.from need bucket.url" -}}
+{{- else if and $restore.time $restore.file -}}
+{{- fail "Set only one of restore.file and restore.time" -}}
+{{- else if and $restore.from (not (or $restore.time $restore.file)) -}}
+{{- fail "restore.from needs restore.file or restore.time" -}}
+{{- else if $restore.from -}}
+{{- $folder = printf "%s/%s" (trimSuffix "/" .Values.bucket.url) $restore.from -}}
+{{- end -}}
+{{- if $restore.time -}}
+{{ $folder }}/archive
+{{- else if contains "://" $restore.file -}}
+{{ $restore.file }}
+{{- else if and $restore.file $folder (not $restore.existingClaim) -}}
+{{ $folder }}/backups/{{ $restore.file }}
+{{- end -}}
+{{- end -}}
+
+{{- define "mainstay.restoreSource" -}}
+{{- $url := include "mainstay.restoreUrl" . -}}
+{{- if $url -}}
+{{ $url }}{{ with .Values.restore.time }} at {{ . }}{{ end }}
+{{- else if .Values.restore.file -}}
+{{ default (include "mainstay.backupClaim" .) .Values.restore.existingClaim }}:{{ .Values.restore.file }}
+{{- end -}}
+{{- end -}}
+
+{{- /*
+Takes the root and the StatefulSet. Not empty if the missing Job has never started a cluster: the revision with that Job has
+failed, and the first member still has the volume with which it was created. The new Job then finds out whether that is empty.
+*/ -}}
+{{- define "mainstay.hasNeverStarted" -}}
+{{- $release := (first .).Release -}}
+{{- $set := last . -}}
+{{- $record := lookup "v1" "Secret" $release.Namespace (printf "sh.helm.release.v1.%s.v%d" $release.Name (sub $release.Revision 1)) -}}
+{{- if eq (dig "metadata" "labels" "status" "" $record) "failed" -}}
+{{- with lookup "v1" "PersistentVolumeClaim" $release.Namespace (printf "member-%s-0" $set.metadata.name) -}}
+{{- $format := "2006-01-02T15:04:05Z07:00" -}}
+{{- $delay := sub (toDate $format .metadata.creationTimestamp | unixEpoch) (toDate $format $set.metadata.creationTimestamp | unixEpoch) -}}
+{{- if and (le $delay 10) (not .metadata.deletionTimestamp) }}true{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{- /* Not empty if a Job may start a cluster. The Job itself never changes a volume that has data. */ -}}
+{{- define "mainstay.isNew" -}}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "mainstay.fullname" .) -}}
+{{- $source := include "mainstay.restoreSource" . -}}
+{{- $lastJob := dig "metadata" "annotations" "mainstay.dev/init-job" "" $set -}}
+{{- $isSameSource := eq $source (dig "metadata" "annotations" "mainstay.dev/restore" "" $set) -}}
+{{- if not $set -}}
+true
+{{- else if dig "status" "readyReplicas" 0 $set -}}
+{{- else if or .Values.init.again (and $source (not $isSameSource)) -}}
+true
+{{- else if and $lastJob (or $isSameSource .Values.init.ignoreBackups) -}}
+{{- with lookup "batch/v1" "Job" .Release.Namespace $lastJob -}}
+{{- if not (dig "status" "succeeded" 0 .) }}true{{ end -}}
+{{- else -}}
+{{- include "mainstay.hasNeverStarted" (list . $set) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{- /* The claim that the Job reads: that of the backup to restore, or else that whose backups forbid an empty start. */ -}}
+{{- define "mainstay.initClaim" -}}
+{{- $backups := include "mainstay.backupClaim" . -}}
+{{- if include "mainstay.restoreUrl" . -}}
+{{- else if .Values.restore.file -}}
+{{- default $backups .Values.restore.existingClaim -}}
+{{- else if not .Values.init.ignoreBackups -}}
+{{- $isUsed := and .Values.backup.enabled (not (.Values.bucket).url) -}}
+{{- if or $isUsed (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $backups) }}{{ $backups }}{{ end -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "mainstay.initJob" -}}
+{{- $restore := .Values.restore -}}
+{{- $claim := include "mainstay.initClaim" . -}}
+{{- $url := include "mainstay.restoreUrl" . -}}
+{{- $folder := include "mainstay.bucketFolder" . -}}
+{{- $args := list "pod" "init" -}}
+{{- $volumes := list "pod" "root" "server-tls" "peer-tls" -}}
+{{- if $restore.time -}}
+{{- $args = concat $args (list (print "--archive=" $url)) (default list $restore.extraArgs) -}}
+{{- if ne $restore.time "latest" }}{{ $args = append $args (print "--time=" $restore.time) }}{{ end -}}
+{{- if (.Values.continuousBackup).encryptionKeySecret }}{{ $args = append $args "--encryption-key-file=/etc/mainstay/archive-key/key" }}{{ end -}}
+{{- $volumes = append $volumes "archive-key" -}}
+{{- else if $restore.file -}}
+{{- $args = append $args (print "--restore=" (default (print "/backups/" $restore.file) $url)) -}}
+{{- else if not .Values.init.ignoreBackups -}}
+{{- if $claim }}{{ $args = append $args "--unless-backups-in=/backups" }}{{ end -}}
+{{- with $folder }}{{ $args = concat $args (list (printf "--unless-backups-in=%s/backups" .) (printf "--unless-archive-in=%s/archive" .)) }}{{ end -}}
+{{- end -}}
+{{- if or $url $folder }}{{ $volumes = append $volumes "bucket" }}{{ end -}}
+{{- if include "mainstay.hasLookup" . }}{{ $volumes = append $volumes "revision" }}{{ end -}}
+{{- include "mainstay.job" (dict "root" . "component" "init" "args" $args "volumes" $volumes "claim" $claim) -}}
+{{- end -}}
+
+{{- /* The end of the Job's name, or nothing if there is no Job. A Job cannot be changed, so each change gives a new name. */ -}}
+{{- define "mainstay.initSuffix" -}}
+{{- $isWanted := or (and .Values.init.enabled (include "mainstay.hasVolumes" .)) (include "mainstay.restoreSource" .) -}}
+{{- if and $isWanted (include "mainstay.isNew" .) -}}
+-init-{{ print (include "mainstay.initJob" .) .Release.Revision | sha256sum | trunc 8 }}
+{{- end -}}
+{{- end -}}

@@ -1,0 +1,75 @@
+//! `mainstay pod files`: the backups for a person, because the image has no shell and no tar.
+
+use std::io::{self, IsTerminal as _, Write as _};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use clap::Subcommand;
+
+use super::config::Config;
+use super::shelf::{Saved, Shelf};
+use crate::commands::backup_file;
+
+/// A forgotten pod must not keep the volume from the backups for long.
+const LIFETIME: Duration = Duration::from_secs(1800);
+
+#[derive(Debug, Subcommand)]
+pub enum Action {
+    /// Keeps a pod running for half an hour, in which `kubectl exec` runs the other commands.
+    Wait,
+    /// Prints the name of each backup, and its size in bytes.
+    List,
+    /// Writes a backup to the standard output.
+    Get {
+        /// As `list` prints it.
+        name: String,
+    },
+    /// Deletes a backup for ever.
+    Delete {
+        /// As `list` prints it.
+        name: String,
+    },
+}
+
+impl Action {
+    pub fn only_reads(&self) -> bool {
+        !matches!(self, Action::Delete { .. })
+    }
+}
+
+async fn find(shelf: &Shelf, name: &str) -> Result<Saved> {
+    let found = shelf
+        .list()
+        .await?
+        .into_iter()
+        .find(|saved| saved.name == name);
+    found.with_context(|| format!("there is no backup {name:?}; see `mainstay pod files list`"))
+}
+
+pub async fn run(config: &Config, action: &Action) -> Result<()> {
+    let shelf = Shelf::open(
+        config
+            .backups
+            .as_deref()
+            .context("the release has no backups")?,
+    )?;
+    let mut out = io::stdout();
+    match action {
+        Action::Wait => tokio::time::sleep(LIFETIME).await,
+        Action::List => {
+            for saved in shelf.list().await? {
+                writeln!(out, "{} {}", saved.name.escape_debug(), saved.bytes)?;
+            }
+        }
+        Action::Get { name } => {
+            ensure!(
+                !out.is_terminal(),
+                "a terminal would damage the backup; run `kubectl exec` without -t"
+            );
+            let path = shelf.path(&find(&shelf, name).await?.name);
+            io::copy(&mut backup_file::open(&path)?, &mut out)?;
+        }
+        Action::Delete { name } => shelf.delete(&find(&shelf, name).await?).await?,
+    }
+    Ok(out.flush()?)
+}

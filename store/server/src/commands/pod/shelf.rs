@@ -1,0 +1,158 @@
+//! The scheduled backups in a directory or a bucket.
+//!
+//! Beside `NAME.db` lies the empty file `.NAME.db.ID-NUMBER`, with a stamp that the cluster committed after it had sent that
+//! backup. A cluster that proves the stamp has had all writes of the backup.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result};
+use mainstay_bucket::Location;
+use mainstay_proto::admin::Stamp;
+use object_store::{ObjectStoreExt as _, PutMode};
+
+pub struct Shelf {
+    path: PathBuf,
+    location: Location,
+}
+
+pub struct Saved {
+    pub name: String,
+    pub bytes: u64,
+    /// Older releases wrote none.
+    pub stamp: Option<Stamp>,
+}
+
+fn stamp_file(backup: &str, stamp: Stamp) -> String {
+    format!(".{backup}.{:x}-{}", stamp.id, stamp.number)
+}
+
+fn stamp_in(file: &str, backup: &str) -> Option<Stamp> {
+    let rest = file
+        .strip_prefix('.')?
+        .strip_prefix(backup)?
+        .strip_prefix('.')?;
+    let (id, number) = rest.split_once('-')?;
+    Some(Stamp {
+        id: u64::from_str_radix(id, 16).ok()?,
+        number: number.parse().ok()?,
+    })
+}
+
+impl Shelf {
+    pub fn open(path: &Path) -> Result<Shelf> {
+        Ok(Shelf {
+            location: Location::open(path)?,
+            path: path.to_owned(),
+        })
+    }
+
+    pub fn is_local(&self) -> bool {
+        matches!(self.location, Location::Local(_))
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.path.join(name)
+    }
+
+    /// The names of folders end with a slash.
+    async fn entries(&self) -> Result<Vec<(String, u64)>> {
+        let Location::Bucket(bucket) = &self.location else {
+            let entries = fs::read_dir(&self.path)?.map(|entry| {
+                let entry = entry?;
+                let metadata = entry.metadata()?;
+                let end = if metadata.is_dir() { "/" } else { "" };
+                Ok((
+                    format!("{}{end}", entry.file_name().display()),
+                    metadata.len(),
+                ))
+            });
+            return entries.collect();
+        };
+        let found = bucket
+            .store()
+            .list_with_delimiter(Some(&bucket.prefix))
+            .await?;
+        let files = found
+            .objects
+            .iter()
+            .filter_map(|file| Some((file.location.filename()?.to_owned(), file.size)));
+        let folders = found
+            .common_prefixes
+            .iter()
+            .filter_map(|folder| Some((format!("{}/", folder.filename()?), 0)));
+        Ok(files.chain(folders).collect())
+    }
+
+    async fn sorted_entries(&self) -> Result<Vec<(String, u64)>> {
+        let mut entries = self
+            .entries()
+            .await
+            .with_context(|| format!("cannot list {}", self.path.display()))?;
+        entries.sort();
+        Ok(entries)
+    }
+
+    /// An archive has one for each timeline.
+    pub async fn has_folders(&self) -> Result<bool> {
+        Ok(self
+            .sorted_entries()
+            .await?
+            .iter()
+            .any(|(name, _)| name.ends_with('/')))
+    }
+
+    /// Sorted by name.
+    pub async fn list(&self) -> Result<Vec<Saved>> {
+        let entries = self.sorted_entries().await?;
+        let backups = entries
+            .iter()
+            .filter(|(name, _)| Path::new(name).extension().is_some_and(|it| it == "db"));
+        let saved = backups.map(|(name, bytes)| Saved {
+            name: name.clone(),
+            bytes: *bytes,
+            stamp: entries
+                .iter()
+                .rev()
+                .find_map(|(file, _)| stamp_in(file, name)),
+        });
+        Ok(saved.collect())
+    }
+
+    pub async fn names(&self) -> Result<Vec<String>> {
+        Ok(self
+            .list()
+            .await?
+            .into_iter()
+            .map(|saved| saved.name)
+            .collect())
+    }
+
+    pub async fn add_stamp(&self, backup: &str, stamp: Stamp) -> Result<()> {
+        let name = stamp_file(backup, stamp);
+        match &self.location {
+            Location::Local(dir) => Ok(fs::write(dir.join(name), "")?),
+            Location::Bucket(bucket) => bucket
+                .put(&bucket.key(&name)?, "".into(), PutMode::Overwrite)
+                .await
+                .map(drop),
+        }
+    }
+
+    pub async fn delete(&self, saved: &Saved) -> Result<()> {
+        let stamp = saved.stamp.map(|stamp| stamp_file(&saved.name, stamp));
+        for name in [&saved.name].into_iter().chain(&stamp) {
+            let failure = || format!("cannot delete {name}");
+            match &self.location {
+                Location::Local(dir) => fs::remove_file(dir.join(name)).with_context(failure)?,
+                Location::Bucket(bucket) => bucket
+                    .store()
+                    .delete(&bucket.key(name)?)
+                    .await
+                    .with_context(failure)?,
+            }
+        }
+        println!("Deleted {}", saved.name);
+        Ok(())
+    }
+}

@@ -1,0 +1,81 @@
+//! A release with a bucket: copies of its namespace, and the loss of all its volumes.
+
+use anyhow::{Result, ensure};
+use mainstay_pki::Authority;
+
+use super::terminal::{Terminal, section};
+use crate::copy;
+use crate::operator::{cluster::NAMESPACE, s3};
+
+const OWN: &str = "-l app.kubernetes.io/instance=store";
+const UPGRADE: &str = "helm upgrade store charts/mainstay --values store.yaml";
+const READ: &str = "etcdctl get key --print-value-only";
+
+pub fn run(terminal: &Terminal, is_long: bool) -> Result<()> {
+    let kubectl = &terminal.cluster.kubectl;
+    let authority = Authority::new("bucket")?;
+    s3::start(&kubectl.in_namespace(NAMESPACE), &authority)?;
+    kubectl.apply(&[s3::variables("bucket", &authority)])?;
+    kubectl.run("label secret bucket app.kubernetes.io/instance=store")?;
+    let [_secret, install, verify] = section("chart-backups.md", "Back up to a bucket")?;
+    let [restore] = section("chart-backups.md", "Restore from the bucket")?;
+    let [drill] = section("chart-backups.md", "Rehearse")?;
+    terminal.run(&install)?;
+    terminal.connected_to(
+        "store",
+        "etcdctl put key saved
+        kubectl create job saved --from cronjob/store-mainstay-backup
+        kubectl wait job/saved --for condition=Complete --timeout 2m
+        etcdctl put key archived",
+    )?;
+    let get = verify.trim().replace("verify", "get key");
+    terminal.run(&format!(
+        "until test \"$({get})\" = archived; do sleep 1; done"
+    ))?;
+    copy_namespace(terminal, "empty-copy", "")?;
+    if is_long {
+        copy_namespace(terminal, "full-copy", "pvc,")?;
+        terminal.run(&drill)?;
+        expect_value(terminal, "drill", "saved")?;
+    }
+    terminal.run(&verify)?;
+
+    let members = format!("{OWN},app.kubernetes.io/component=member");
+    terminal.run(&format!(
+        "kubectl delete pvc {members} --wait=false; kubectl delete pod {members}
+        {UPGRADE} --set init.again=true"
+    ))?;
+    let log = format!("logs {OWN},app.kubernetes.io/component=init");
+    kubectl.wait_until("the Job refuses", &log, |log| {
+        log.contains("there are backups")
+    })?;
+    terminal.run(&restore)?;
+    expect_value(terminal, "store", "archived")
+}
+
+/// Also uninstalls the release.
+fn expect_value(terminal: &Terminal, release: &str, expected: &str) -> Result<()> {
+    let value = terminal.connected_to(release, READ)?;
+    ensure!(value.trim() == expected, "{release} has {value:?}");
+    terminal.run(&format!("helm uninstall {release}")).map(drop)
+}
+
+fn copy_namespace(terminal: &Terminal, to: &str, claims: &str) -> Result<()> {
+    let members = || terminal.connected_to("store", "etcdctl member list");
+    let before = members()?;
+    let objects = format!("{claims}secret,configmap,service,statefulset,deployment,cronjob {OWN}");
+    let drill = copy::namespace(&terminal.cluster.kubectl, &objects, to)?;
+    drill.run("create job backup --from cronjob/store-mainstay-backup")?;
+    for pod in [
+        "store-mainstay-0 -c prepare",
+        "store-mainstay-2 -c prepare",
+        "job/backup",
+        "deployment/store-mainstay-archiver",
+    ] {
+        drill.wait_until("the copy refuses", &format!("logs {pod}"), |log| {
+            log.contains("is a copy from")
+        })?;
+    }
+    ensure!(members()? == before, "the members have changed");
+    drill.run(&format!("delete namespace {to} --wait=false"))
+}
