@@ -40,6 +40,8 @@ use start::{Ended, Start};
 
 /// After a request to stop, the last segments get this long to be stored.
 const STOP_LIMIT: Duration = Duration::from_secs(20);
+/// Before that, they are saved in the scratch space, because Docker kills a process after 10 s.
+const SAVE_DELAY: Duration = Duration::from_secs(4);
 const SETTLE_LIMIT: Duration = Duration::from_secs(5);
 /// The upkeep runs at least this often.
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -110,11 +112,13 @@ enum Phase {
 struct Shared {
     /// A segment is due now, with the list of stores, because an earlier one is damaged.
     wants_state: bool,
+    /// The first segment that this process has stored. A copy from another place would replace it.
+    first_stored: Option<(String, Checksum)>,
     /// The highest timeline after this one.
     later_timeline: Option<u64>,
     /// The last segment at which no store lacked a base.
     complete_at: Option<u64>,
-    /// The oldest segment that exists.
+    /// The oldest segment that exists. `None` while files expire.
     first_segment: Option<u64>,
     /// The stores that the upkeep could not read, and when it began.
     broken: BTreeMap<u64, Instant>,
@@ -173,16 +177,13 @@ pub async fn run(
         let served = progress::serve(address, progress.subscribe()).await;
         served.with_context(|| format!("cannot listen on {address}"))?;
     }
-    let mut stop = std::pin::pin!(stop);
-    tokio::select! {
-        added = crate::unsaved::add_all(archive, &settings.scratch_dir) => added?,
-        _ = &mut stop => bail!(collect::UNREAD),
-    }
     let archiver = Archiver::new(archive, &source, settings, &progress, &crate::now);
-    let outcome = archiver
-        .run(stop)
-        .await
-        .map_err(|error| archiver.keep_unsaved(error, add_command));
+    let mut saved = None;
+    let outcome = tokio::select! {
+        outcome = archiver.run(stop) => outcome,
+        never = archiver.save_early(&mut saved, add_command) => never,
+    };
+    let outcome = archiver.keep_unsaved(outcome, saved, add_command);
     if timeout(SETTLE_LIMIT, archive.settle()).await.is_err() {
         tracing::warn!("the parts of an unfinished upload may stay in the bucket");
     }
@@ -239,7 +240,12 @@ impl<'a, S: Source> Archiver<'a, S> {
                         .stopping
                         .run_until_cancelled(start)
                         .await
-                        .context(collect::UNREAD)??;
+                        .with_context(|| {
+                            match self.progress.borrow().errors.get(&Task::Start) {
+                                Some(error) => format!("{}; {error}", collect::UNREAD),
+                                None => collect::UNREAD.to_owned(),
+                            }
+                        })??;
                     Phase::Following(start.into(), ended)
                 }
                 Phase::Following(start, ended) => {
@@ -262,19 +268,47 @@ impl<'a, S: Source> Archiver<'a, S> {
         }
     }
 
-    /// Adds to the error where the segments from the memory are.
-    fn keep_unsaved(&self, error: anyhow::Error, add_command: &str) -> anyhow::Error {
+    /// Returns the folder, if there are any segments. `folder` is that of an earlier call.
+    fn save_unsaved(&self, folder: Option<&Path>) -> Result<Option<PathBuf>> {
         let unsaved = self.unsaved.lock();
         // Without its first segment, a timeline has no bases either.
         if unsaved.front().is_none_or(|first| first.header.number == 1) {
-            return error;
+            return Ok(None);
         }
-        match crate::unsaved::save(&*unsaved, &self.settings.scratch_dir) {
-            Ok(folder) => anyhow::anyhow!(
+        crate::unsaved::save(&*unsaved, &self.settings.scratch_dir, folder).map(Some)
+    }
+
+    async fn save_early<T>(&self, folder: &mut Option<PathBuf>, add_command: &str) -> T {
+        self.stopping.cancelled().await;
+        sleep(SAVE_DELAY).await;
+        match self.save_unsaved(None) {
+            Ok(None) => {}
+            Ok(Some(saved)) => tracing::warn!(
+                "the last writes are not stored yet; if this process is killed, run: {add_command} {}",
+                quoted(folder.insert(saved))
+            ),
+            Err(error) => tracing::warn!("cannot save the last writes in --scratch-dir: {error:#}"),
+        }
+        std::future::pending().await
+    }
+
+    /// Adds to the error where the segments from the memory are.
+    fn keep_unsaved(
+        &self,
+        outcome: Result<()>,
+        saved: Option<PathBuf>,
+        add_command: &str,
+    ) -> Result<()> {
+        let Err(error) = outcome else {
+            return Ok(saved.map_or(Ok(()), std::fs::remove_dir_all)?);
+        };
+        match self.save_unsaved(saved.as_deref()) {
+            Ok(None) => Err(error),
+            Ok(Some(folder)) => bail!(
                 "{error:#}. They are saved. When the archive can be written, start the archiver again, or run: {add_command} {}",
                 quoted(&folder)
             ),
-            Err(failure) => anyhow::anyhow!(
+            Err(failure) => bail!(
                 "{error:#}. Only the cluster has them, because they cannot be saved in --scratch-dir: {failure:#}"
             ),
         }
@@ -329,7 +363,7 @@ impl<'a, S: Source> Archiver<'a, S> {
     /// Logs only the start and the end of a failure.
     fn report(&self, task: Task, error: Option<&anyhow::Error>) {
         self.progress
-            .send_modify(|progress| match error.map(|error| format!("{error:#}")) {
+            .send_modify(|progress| match error.map(mainstay_bucket::describe) {
                 Some(error) => {
                     if progress.errors.insert(task, error.clone()).is_none() {
                         tracing::warn!(error, "cannot {task}; trying again");

@@ -22,9 +22,8 @@ pub struct Guard<'a> {
 impl Guard<'_> {
     fn check_ended(&self, header: &Header, all: &[&Header]) -> Result<()> {
         let number = header.origin.timeline;
-        let is_beside = |other: &&Header| {
-            other.has_outlived(number) || header.has_outlived(other.origin.timeline)
-        };
+        let is_beside =
+            |other: &&Header| other.has_grown_beside(header) || header.has_grown_beside(other);
         ensure!(
             !all.iter().any(is_beside) || self.now.saturating_sub(header.last_time) > SILENCE_MIN,
             "timeline {number} may still grow: stop its archiver and wait two minutes, or add --force"
@@ -83,10 +82,13 @@ pub async fn delete(
     let is_later = |other: &&Timeline| {
         doomed.is_none_or(|doomed| {
             other.number > doomed.number
-                || other
-                    .header
-                    .as_ref()
-                    .is_some_and(|header| header.has_outlived(doomed.number))
+                || other.header.as_ref().is_some_and(|header| {
+                    header.has_outlived(doomed.number)
+                        || doomed
+                            .header
+                            .as_ref()
+                            .is_some_and(|end| header.has_grown_beside(end))
+                })
         })
     };
     let later = Vec::from_iter(timelines.iter().filter(is_later));
@@ -97,6 +99,18 @@ pub async fn delete(
     if let Some(guard) = guard {
         if let Some(header) = doomed.and_then(|doomed| doomed.header.as_ref()) {
             guard.check_ended(header, &headers(&timelines))?;
+            let has_its_data = |other: &Header| {
+                other.origin.history == header.origin.history
+                    || other.was_restored_after(header.revision, header.last_time)
+                    || other.has_grown_beside(header)
+            };
+            ensure!(
+                later
+                    .iter()
+                    .flat_map(|later| &later.header)
+                    .any(has_its_data),
+                "it may have the only state of its cluster: no later timeline continues it, or begins with a restore. To delete it anyway, add --force"
+            );
         }
         let bases = doomed
             .iter()

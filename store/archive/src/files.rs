@@ -106,6 +106,23 @@ impl Archive {
         Ok(found.is_ok_and(|found| found.as_deref() == Some(end)))
     }
 
+    /// Fails instead if no file can be read now.
+    pub(crate) async fn surely_ends_with(&self, name: &str, end: &[u8]) -> Result<bool> {
+        if self.is_refused(name).await? {
+            self.probe().await?;
+        }
+        self.ends_with(name, end).await
+    }
+
+    pub(crate) async fn is_refused(&self, name: &str) -> Result<bool> {
+        Ok(self
+            .place
+            .read_end(&self.path(name))
+            .await
+            .split_damage()?
+            .is_err())
+    }
+
     /// Fails unless a file can be written and read back.
     pub(crate) async fn probe(&self) -> Result<()> {
         const NAME: &str = "probe";

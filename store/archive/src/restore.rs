@@ -240,18 +240,47 @@ impl Restore {
         };
         output.add(reading.replay, placement).await?;
         for store in others {
-            self.add_other(&mut reader, store, raised, output).await?;
+            if !self.add_other(&mut reader, store, raised, output).await? {
+                self.check_no_other_has(timeline, store).await?;
+                output
+                    .restored
+                    .notes
+                    .push(format!("the store {} is left out", store.name()));
+            }
         }
         Ok(())
     }
 
+    /// A timeline that has just begun must not hide a store that the one before it has.
+    async fn check_no_other_has(&self, timeline: &Timeline, store: &StoreState) -> Result<()> {
+        if self.target.timeline.is_some() {
+            return Ok(());
+        }
+        let history =
+            |timeline: &Timeline| timeline.header.as_ref().map(|header| header.origin.history);
+        let has_store = |other: &&Timeline| {
+            other.number < timeline.number
+                && history(other) == history(timeline)
+                && !other.bases_of(store.cursor.id).is_empty()
+        };
+        match timeline.archive.timelines().await?.iter().rfind(has_store) {
+            Some(Timeline { number, .. }) => bail!(
+                "the store {name} is only in timeline {number}. Restore all with `--timeline {number}`, or add `--without-store {name}` and \
+                 then restore it with `--store {name} --timeline {number}`",
+                name = store.name()
+            ),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns false if the timeline has no state of the store.
     async fn add_other(
         &self,
         reader: &mut Reader<'_>,
         store: &StoreState,
         raised: Option<i64>,
         output: &mut Output,
-    ) -> Result<()> {
+    ) -> Result<bool> {
         let name = store.name();
         let settings = StoreSettings::decode(&store.settings[..])?;
         ensure!(
@@ -263,7 +292,7 @@ impl Restore {
             .read(reader, store, wanted, &mut output.restored.notes)
             .await?
         else {
-            return Ok(());
+            return Ok(false);
         };
         let placement = Placement {
             other: Some((settings.name, store.settings.clone())),
@@ -272,7 +301,7 @@ impl Restore {
             raised,
         };
         let added = output.add(reading.replay, placement).await;
-        added.with_context(|| {
+        added.map(|()| true).with_context(|| {
             format!("store {name}, which `--without-store` or `withoutStores` would leave out")
         })
     }

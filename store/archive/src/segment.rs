@@ -27,6 +27,8 @@ const MAGIC: &[u8; 8] = b"MSTYSEG\x02";
 pub const BYTES_MAX: u64 = 1 << 31;
 /// The file of a restore may be written this long before the cluster that it replaces stops.
 const RESTORE_LEAD_MAX: Millis = 600_000;
+/// The clocks of two archivers may differ by this much.
+const CLOCK_ERROR_MAX: Millis = 10_000;
 
 pub type Checksum = [u8; 32];
 
@@ -89,6 +91,12 @@ pub struct Header {
     /// The timelines up to this one were found when the place had changed. Those of other histories are not its past.
     #[prost(uint64, optional, tag = "13")]
     pub found_up_to: Option<u64>,
+    /// The timeline that a copy of the cluster has taken from this archiver.
+    #[prost(uint64, optional, tag = "14")]
+    pub forked_from: Option<u64>,
+    /// The first time of the timeline.
+    #[prost(int64, optional, tag = "15")]
+    pub began: Option<Millis>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -159,6 +167,17 @@ impl Header {
         self.origin.timeline < timeline && Some(timeline) <= self.outlived
     }
 
+    /// Like [`Header::has_outlived`], also if its archiver could not see the later one.
+    pub fn has_grown_beside(&self, later: &Header) -> bool {
+        let by_clocks = later
+            .began
+            .is_some_and(|began| self.last_time.saturating_sub(began) > CLOCK_ERROR_MAX);
+        self.has_outlived(later.origin.timeline)
+            || (self.origin.timeline < later.origin.timeline
+                && self.origin.history != later.origin.history
+                && by_clocks)
+    }
+
     /// Whether its end is later. Only for timelines that have grown side by side, the clocks decide.
     pub fn ends_after(&self, other: &Header) -> bool {
         match self.has_outlived(other.origin.timeline) || other.has_outlived(self.origin.timeline) {
@@ -191,7 +210,8 @@ pub fn overlaps<'a>(headers: &[&'a Header]) -> Vec<[&'a Origin; 2]> {
     pairs
         .filter(|(first, second)| {
             first.origin.history != second.origin.history
-                && first.has_outlived(second.origin.timeline)
+                && (first.has_grown_beside(second)
+                    || second.forked_from == Some(first.origin.timeline))
         })
         .map(|(first, second)| [&first.origin, &second.origin])
         .collect()

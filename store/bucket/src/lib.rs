@@ -22,6 +22,9 @@ use parking_lot::Mutex;
 
 pub use location::Location;
 
+const UPLOAD_ATTEMPTS: u32 = 6;
+const UPLOAD_PAUSE: std::time::Duration = std::time::Duration::from_secs(5);
+
 /// Reads an environment variable.
 pub type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 
@@ -146,8 +149,37 @@ impl Bucket {
     pub async fn upload(&self, key: &Key, from: &std::fs::File, stop: impl Future) -> Result<()> {
         let stop = pin!(async { drop(stop.await) });
         let stop = futures::FutureExt::shared(stop);
-        self.write(|store| upload::upload(store, key, from, stop.clone()))
-            .await
+        let mut attempts = 0;
+        loop {
+            attempts += 1;
+            let before = self.store();
+            match self
+                .write(|store| upload::upload(store, key, from, stop.clone()))
+                .await
+            {
+                // An upload of `object_store` keeps the credentials with which it began.
+                Err(error) if stop.peek().is_none() && !Arc::ptr_eq(&before, &self.store()) => {
+                    tracing::warn!(
+                        "uploading again with the new credentials: {}",
+                        describe(&error)
+                    )
+                }
+                // A first attempt that cannot even begin probably has a wrong address.
+                Err(error)
+                    if attempts < UPLOAD_ATTEMPTS
+                        && (attempts > 1 || !error.is::<upload::NotBegun>())
+                        && matches!(error.downcast_ref(), Some(Error::Generic { .. })) =>
+                {
+                    if tokio::time::timeout(UPLOAD_PAUSE, stop.clone())
+                        .await
+                        .is_ok()
+                    {
+                        return Err(error);
+                    }
+                }
+                outcome => return outcome,
+            }
+        }
     }
 
     async fn write<T, F: Future<Output = Result<T>>>(
@@ -178,6 +210,23 @@ impl std::fmt::Debug for Bucket {
     }
 }
 
+/// The error with its causes. Those of `object_store` repeat theirs, which this leaves out.
+pub fn describe(error: &anyhow::Error) -> String {
+    // The rest of a response can repeat the request, with its token.
+    let short = |text: String| match text.find("</Message>").or_else(|| text.find("</Code>")) {
+        Some(end) => text[..end].to_owned(),
+        None => text,
+    };
+    let causes = error.chain().skip(1).map(|cause| short(cause.to_string()));
+    causes.fold(short(error.to_string()), |text, cause| {
+        if text.contains(&cause) {
+            text
+        } else {
+            format!("{text}: {cause}")
+        }
+    })
+}
+
 fn parse_key(text: &str) -> Result<Key> {
     Key::parse(text).with_context(|| format!("{text:?} is not a valid object key"))
 }
@@ -186,4 +235,13 @@ fn parse_key(text: &str) -> Result<Key> {
 fn refuses_checksums(error: &anyhow::Error) -> bool {
     let text = format!("{error:#}").to_lowercase();
     text.contains("checksum") || text.contains("notimplemented")
+}
+
+#[test]
+fn an_error_has_each_cause_once_and_no_token() {
+    let body = "<Code>Expired</Code><Token>secret</Token>";
+    let error = anyhow::anyhow!(body)
+        .context(format!("GET: {body}"))
+        .context("cannot list");
+    assert_eq!(describe(&error), "cannot list: GET: <Code>Expired");
 }

@@ -48,6 +48,15 @@ impl Location {
 
 /// The errors do not repeat the URL, which may have a password.
 fn parse(text: &str) -> Result<Option<(Cloud, &str, &str)>> {
+    let lacks_colon = text.contains(";//")
+        || ["s3//", "gs//", "az//"]
+            .iter()
+            .any(|start| text.starts_with(start));
+    // Such as the `REMOTE:BUCKET/PATH` of rclone.
+    let is_remote = text
+        .split_once('/')
+        .is_some_and(|(first, _)| first.contains(':') && !Path::new(first).is_dir());
+    ensure!(!lacks_colon, "a colon is missing: give {FORMS}");
     let Some((scheme, rest)) = text
         .split_once(':')
         .filter(|(scheme, _)| !scheme.contains('/'))
@@ -58,7 +67,7 @@ fn parse(text: &str) -> Result<Option<(Cloud, &str, &str)>> {
         "s3" => Cloud::S3,
         "gs" => Cloud::Google,
         "az" => Cloud::Azure,
-        _ if rest.starts_with('/') => bail!(
+        _ if rest.starts_with('/') || is_remote || scheme == "arn" => bail!(
             "{scheme:?} is no known kind of URL: give {FORMS}, or a local path that begins with ./"
         ),
         _ => return Ok(None),
@@ -89,6 +98,9 @@ mod tests {
         for refused in [
             "s3:/b",
             "s3:b",
+            "s3//b/x",
+            "minio:b/x",
+            "arn:aws:s3:::b",
             "s3://",
             "s3://../a",
             " s3://b",

@@ -2,12 +2,14 @@
 
 use std::io::Seek;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use object_store::path::Path as Key;
-use object_store::{ObjectStore, ObjectStoreExt, WriteMultipart};
+use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt};
 use tokio::fs::File;
 use tokio::io::AsyncReadExt;
+use tokio::task::JoinSet;
 
 /// The size of the parts of all but very large files. S3 accepts no parts below 5 MiB.
 const PART_BYTES_MIN: usize = 8 << 20;
@@ -15,7 +17,12 @@ const PART_BYTES_MIN: usize = 8 << 20;
 const PARTS_MAX: u64 = 10_000;
 /// The memory for the parts that are being sent.
 const SENDING_BYTES: usize = 32 << 20;
-const READ_BYTES: usize = 1 << 20;
+/// Each request has a time limit. So parts share the link only while they take less than this.
+const FAST_PART: Duration = Duration::from_secs(15);
+
+#[derive(Debug, thiserror::Error)]
+#[error("cannot start the upload")]
+pub struct NotBegun;
 
 /// Fails if `stop` resolves while the parts are being sent.
 pub async fn upload(
@@ -28,13 +35,11 @@ pub async fn upload(
     let file = File::from_std(from.try_clone()?);
     let part_bytes = part_bytes(file.metadata().await?.len());
     let upload = store.put_multipart(key).await;
-    let upload = upload.context("cannot start the upload")?;
-    let mut upload = WriteMultipart::new_with_chunk_size(upload, part_bytes);
-    let parallel_parts = (SENDING_BYTES / part_bytes).max(1);
+    let mut upload = upload.context(NotBegun)?;
     let sent = tokio::select! {
         biased;
         _ = stop => Err(anyhow::anyhow!("the upload was stopped")),
-        sent = send(&mut upload, file, parallel_parts) => sent,
+        sent = send(&mut *upload, file, part_bytes) => sent,
     };
     if let Err(error) = sent {
         // The cloud would charge for the parts of an unfinished upload.
@@ -43,7 +48,6 @@ pub async fn upload(
         }
         return Err(error);
     }
-    upload.finish().await?;
     Ok(())
 }
 
@@ -52,15 +56,32 @@ fn part_bytes(file_bytes: u64) -> usize {
     needed.max(PART_BYTES_MIN)
 }
 
-async fn send(upload: &mut WriteMultipart, mut file: File, parallel_parts: usize) -> Result<()> {
-    let mut piece = vec![0; READ_BYTES];
+async fn send(upload: &mut dyn MultipartUpload, mut file: File, part_bytes: usize) -> Result<()> {
+    let mut left = file
+        .metadata()
+        .await?
+        .len()
+        .div_ceil(part_bytes as u64)
+        .max(1);
+    let mut sending = JoinSet::new();
+    let mut parallel = 1;
     loop {
-        let length = file.read(&mut piece).await?;
-        let Some(read) = piece.get(..length).filter(|read| !read.is_empty()) else {
-            return Ok(upload.wait_for_capacity(0).await?);
+        while left > 0 && sending.len() < parallel {
+            let mut part = Vec::with_capacity(part_bytes);
+            (&mut file)
+                .take(part_bytes as u64)
+                .read_to_end(&mut part)
+                .await?;
+            let began = Instant::now();
+            let request = upload.put_part(part.into());
+            sending.spawn(async move { request.await.map(|()| began.elapsed()) });
+            left -= 1;
+        }
+        parallel = match sending.join_next().await.transpose()?.transpose()? {
+            Some(time) if time < FAST_PART => (SENDING_BYTES / part_bytes).max(1),
+            Some(_) => 1,
+            None => return Ok(upload.complete().await.map(drop)?),
         };
-        upload.wait_for_capacity(parallel_parts).await?;
-        upload.write(read);
     }
 }
 

@@ -166,7 +166,7 @@ impl Variables {
     fn add_profile(&mut self) -> Result<()> {
         let profile = self.get("AWS_PROFILE").unwrap_or("default".to_owned());
         let has_keys = self.get("AWS_ACCESS_KEY_ID").is_some();
-        let mut entries = BTreeMap::new();
+        let mut entries = BTreeMap::<String, String>::new();
         for path in self
             .profile_files()
             .filter(|path| !has_keys || path.exists())
@@ -179,6 +179,13 @@ impl Variables {
             let section = sections
                 .remove(&format!("profile {profile}"))
                 .or_else(|| sections.remove(&profile));
+            if section
+                .iter()
+                .flatten()
+                .any(|(key, _)| key.eq_ignore_ascii_case("aws_access_key_id"))
+            {
+                entries.remove("AWS_SESSION_TOKEN");
+            }
             for (key, value) in section.into_iter().flatten() {
                 let name = format!("AWS_{}", key.to_uppercase().trim_start_matches("AWS_"));
                 entries.extend(
@@ -188,6 +195,14 @@ impl Variables {
                 );
             }
         }
+        ensure!(
+            !entries.contains_key("AWS_SERVICES")
+                || self
+                    .get("AWS_ENDPOINT_URL")
+                    .or(self.get("AWS_ENDPOINT_URL_S3"))
+                    .is_some(),
+            "the setting `services` of the AWS profile {profile:?} is not supported; set AWS_ENDPOINT_URL"
+        );
         for (name, value) in entries {
             let is_setting = matches!(&*name, "AWS_REGION" | "AWS_ENDPOINT_URL" | "AWS_CA_BUNDLE");
             if is_setting || (!has_keys && SECRETS.contains(&&*name)) {

@@ -33,7 +33,14 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         ),
         case("a bucket whose keys change", places::bucket),
         case("a place that is swapped", places::swapped),
-        case("a stop without the bucket", places::stop_without_bucket),
+        case("a stop without the bucket", async |options: &Options| {
+            places::stop_without_bucket(options, false).await
+        }),
+        case("a start without the bucket", async |options: &Options| {
+            places::stop_without_bucket(options, true).await
+        }),
+        case("a segment that is replaced", places::overwritten),
+        case("a rehearsal on a copied volume", forks::copied_volume),
         case("a rehearsal beside production", forks::rehearsal),
         case("two etcd with the same last write", forks::same_last_write),
         case("a gap", forks::gap),

@@ -123,6 +123,7 @@ impl Open {
                 .is_some_and(|end| end.is_continued_by(origin.cluster, &self.tip.state))
             {
                 origin.history = crate::target::HISTORY_OF_FORMAT_1;
+                self.tip.header.found_up_to = None;
             }
         }
         self.answered = Some((arrived, time, self.last_time()));
@@ -156,6 +157,9 @@ impl Open {
         header.number += 1;
         header.previous = self.tip.checksum.map_or(Vec::new(), Vec::from);
         header.first_time = steps.first().map_or(0, |step| step.time);
+        if header.number == 1 {
+            header.began = Some(header.first_time);
+        }
         if header.number == 1 || header.first_time < header.last_time {
             header.clock_since = header.number;
         }

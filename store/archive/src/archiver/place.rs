@@ -34,13 +34,7 @@ impl<S: Source> Archiver<'_, S> {
         let header = &sealed.header;
         let timeline = header.origin.timeline;
         let fits = match header.number {
-            1 => !self
-                .archive
-                .list(&format!("{timeline}/{CUTS}"))
-                .await?
-                .files
-                .iter()
-                .any(|(name, _)| timeline::segment_number(name).is_some()),
+            1 => self.is_next(timeline).await?,
             number => {
                 self.archive
                     .ends_with(&segment_name(timeline, number - 1), &header.previous)
@@ -71,7 +65,30 @@ impl<S: Source> Archiver<'_, S> {
             Obstacle::PlaceChanged
         );
         self.archive.probe().await?;
-        Ok(Some(Obstacle::PlaceChanged))
+        let is_back = self
+            .archive
+            .ends_with(&segment_name(timeline, header.number - 1), &header.previous)
+            .await?;
+        Ok((!is_back).then_some(Obstacle::PlaceChanged))
+    }
+
+    /// The place can have changed since the number was chosen.
+    async fn is_next(&self, timeline: u64) -> Result<bool> {
+        let folders = self.archive.list("").await?.folders;
+        for number in folders
+            .iter()
+            .filter_map(|folder| timeline::number(folder))
+            .filter(|number| *number >= timeline)
+        {
+            let files = self.archive.list(&format!("{number}/{CUTS}")).await?.files;
+            if files
+                .iter()
+                .any(|(name, _)| timeline::segment_number(name).is_some())
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// If not, the next segment is due, which decides what that means.
@@ -155,7 +172,13 @@ impl<S: Source> Archiver<'_, S> {
     /// `count` is the number of timelines at the last check.
     async fn check_place(&self, timeline: u64, count: &mut usize, with_bases: bool) -> Result<()> {
         let folders = self.archive.list("").await?.folders;
-        if !self.is_in_place().await? {
+        let is_in_place = self.is_in_place().await?;
+        // While the cluster is down, no segment would report it.
+        if self.unsaved.lock().is_empty() {
+            let error = (!is_in_place).then(|| Obstacle::PlaceChanged.into());
+            self.report(Task::StoreSegment, error.as_ref());
+        }
+        if !is_in_place {
             return Ok(());
         }
         let numbers = Vec::from_iter(folders.iter().filter_map(|folder| timeline::number(folder)));
@@ -175,8 +198,55 @@ impl<S: Source> Archiver<'_, S> {
                 self.shared.lock().later_timeline = Some(number);
             }
         }
+        // An idle archiver would not notice for a minute that another one continues its timeline.
+        let last = self.stored_header().await.number;
+        if self
+            .archive
+            .exists(&segment_name(timeline, last + 1))
+            .await?
+            && self.stored_header().await.number == last
+        {
+            self.shared.lock().wants_state = true;
+        }
         if with_bases {
+            self.check_first_stored().await?;
+            self.check_oldest(timeline).await?;
             self.check_bases(timeline).await?;
+        }
+        Ok(())
+    }
+
+    /// A rule of the bucket deletes this segment first.
+    async fn check_oldest(&self, timeline: u64) -> Result<()> {
+        let oldest = self.shared.lock().first_segment;
+        if let Some(number) = oldest
+            && !self.archive.exists(&segment_name(timeline, number)).await?
+        {
+            let mut shared = self.shared.lock();
+            if shared
+                .first_segment
+                .take_if(|first| *first == number)
+                .is_some()
+            {
+                shared.wants_state = true;
+                self.damage_seen.notify_one();
+            }
+        }
+        Ok(())
+    }
+
+    async fn check_first_stored(&self) -> Result<()> {
+        let first = self.shared.lock().first_stored.clone();
+        if let Some((name, checksum)) = first
+            && !self.archive.ends_with(&name, &checksum).await?
+        {
+            // Otherwise it has expired.
+            if self.archive.exists(&name).await? {
+                tracing::warn!("{name} was replaced, or cannot be read; checking the other files");
+                self.shared.lock().wants_state = true;
+                self.damage_seen.notify_one();
+            }
+            self.shared.lock().first_stored = None;
         }
         Ok(())
     }
@@ -188,11 +258,17 @@ impl<S: Source> Archiver<'_, S> {
             .list(&format!("{timeline}/{BASES}"))
             .await?
             .files;
-        let names: HashSet<String> = listed
+        let mut names: HashSet<String> = listed
             .into_iter()
             .filter(|(_, bytes)| *bytes > 0)
             .map(|(name, _)| name)
             .collect();
+        // A rule that moves old files to a cold class takes this one first.
+        if let Some(oldest) = needed.values().min_by_key(|base| base.segment)
+            && self.archive.is_refused(&oldest.name(timeline)).await?
+        {
+            names.remove(&oldest.file_name());
+        }
         for Base { store, .. } in needed
             .values()
             .filter(|base| !names.contains(&base.file_name()))

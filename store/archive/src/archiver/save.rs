@@ -13,7 +13,7 @@ use super::start::{Ended, Start};
 use super::{Archiver, Phase, Task, Tip};
 use crate::place::SplitDamage;
 use crate::planted::Fault;
-use crate::segment::{self, Body, Sealed, Step};
+use crate::segment::{self, Body, Header, Sealed, Step};
 use crate::state::State;
 use crate::timeline::{DESCRIPTION, DESCRIPTION_TEXT, segment_name};
 use crate::timestamp;
@@ -51,8 +51,13 @@ impl<S: Source> Archiver<'_, S> {
     pub(super) async fn follow(&self, mut start: Start, mut ended: Vec<Ended>) -> Result<Phase> {
         let origin = start.tip.header.origin.clone();
         let mut has_warned = false;
+        // The last segment before those of another archiver, and the last of these.
+        let mut taken: Option<(Header, Header)> = None;
         let end = loop {
             match self.write(start).await? {
+                Ok(Some(End::NoProof)) if self.is_fork(taken.as_ref()).await? => {
+                    break Some(End::Forked);
+                }
                 Ok(Some(end)) => break Some(end),
                 Ok(None) => {
                     let last = self.stored_header().await.number;
@@ -80,6 +85,7 @@ impl<S: Source> Archiver<'_, S> {
             else {
                 break None;
             };
+            taken = Some((stored.header, tip.header.clone()));
             self.adopt(tip.clone());
             start = tip.into();
         };
@@ -94,6 +100,17 @@ impl<S: Source> Archiver<'_, S> {
             ended.push(Ended { origin, end });
         }
         Ok(Phase::Choosing(ended))
+    }
+
+    /// Whether the cluster has this archiver's segments, though not those that another one has added.
+    async fn is_fork(&self, taken: Option<&(Header, Header)>) -> Result<bool> {
+        match taken {
+            Some((own, of_other)) if *of_other == self.stored_header().await => {
+                self.retry(Task::Start, async || self.proves_all(&[own]).await)
+                    .await
+            }
+            _ => Ok(false),
+        }
     }
 
     /// Returns no end after a request to stop.
@@ -169,6 +186,10 @@ impl<S: Source> Archiver<'_, S> {
                 Ok(_) | Err(_) => return Ok(Err(Obstacle::Taken)),
             }
         }
+        self.shared
+            .lock()
+            .first_stored
+            .get_or_insert((name, sealed.checksum));
         let description = format!("{timeline}/{DESCRIPTION}");
         if !self.archive.exists(&description).await? {
             if number > 1 {

@@ -42,6 +42,8 @@ pub enum End {
     Upgraded,
     #[error("the files of the archiver were gone, or were those of another")]
     PlaceChanged,
+    #[error("a copy of the cluster has continued the last timeline")]
+    Forked,
 }
 
 pub enum Answer {

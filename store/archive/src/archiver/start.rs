@@ -8,7 +8,7 @@ use super::{Archiver, KeyMissing, Tip};
 use crate::place::SplitDamage;
 use crate::segment::{Header, Origin};
 use crate::state::State;
-use crate::timeline::{Timeline, headers};
+use crate::timeline::{Timeline, headers, segment_name};
 use crate::{Key, v1};
 
 pub(super) struct Start {
@@ -42,7 +42,8 @@ fn end_of(ended: &[Ended], header: &Header) -> Option<End> {
 
 impl<S: Source> Archiver<'_, S> {
     pub(super) async fn start(&self, ended: &[Ended]) -> Result<Start> {
-        let timelines = self.archive.timelines().await?;
+        crate::unsaved::add_all(self.archive, &self.settings.scratch_dir).await?;
+        let timelines = self.timelines().await?;
         let cause = ended.first().map(|first| first.end);
         let mut reason = cause.map(|end| end.to_string());
         for (index, timeline) in timelines
@@ -79,6 +80,28 @@ impl<S: Source> Archiver<'_, S> {
         Ok(start)
     }
 
+    /// A policy that refuses all reads for a while must not look like damage, which would end a timeline.
+    async fn timelines(&self) -> Result<Vec<Timeline>> {
+        let timelines = self.archive.timelines().await?;
+        let is_unread = |timeline: &&Timeline| {
+            timeline
+                .header
+                .as_ref()
+                .is_none_or(|header| header.number < timeline.last_segment())
+        };
+        let Some(unread) = timelines.iter().rfind(is_unread) else {
+            return Ok(timelines);
+        };
+        if self
+            .archive
+            .is_refused(&segment_name(unread.number, unread.last_segment()))
+            .await?
+        {
+            self.archive.probe().await?;
+        }
+        self.archive.timelines().await
+    }
+
     /// Whether it is worth asking the cluster, although these timelines began later.
     async fn may_continue(&self, tip: &Tip, later: &[&Header]) -> Result<bool> {
         let origin = &tip.header.origin;
@@ -109,7 +132,7 @@ impl<S: Source> Archiver<'_, S> {
                 .await?)
     }
 
-    async fn proves_all(&self, ends: &[&Header]) -> Result<bool> {
+    pub(super) async fn proves_all(&self, ends: &[&Header]) -> Result<bool> {
         match Option::<Vec<_>>::from_iter(ends.iter().map(|header| header.proof)) {
             Some(stamps) => Ok(self.source.proves(&stamps).await? == vec![true; stamps.len()]),
             None => Ok(false),
@@ -168,12 +191,18 @@ impl<S: Source> Archiver<'_, S> {
         } else {
             "the first one"
         };
+        let history = self.history(&headers, ended).await?.unwrap_or(timeline);
+        let last_history = timelines
+            .last()
+            .and_then(|last| Some(last.header.as_ref()?.origin.history));
+        let is_foreign = last_history != Some(history)
+            && ended.iter().any(|ended| ended.end == End::PlaceChanged);
         let header = Header {
             origin: Origin {
                 timeline,
                 nonce: rand::random(),
                 key_id: self.archive.key.as_ref().map(Key::id),
-                history: self.history(&headers, ended).await?.unwrap_or(timeline),
+                history,
                 reason: reason.unwrap_or(first.to_owned()),
                 ..Origin::default()
             },
@@ -182,7 +211,11 @@ impl<S: Source> Archiver<'_, S> {
                 .map(|header| header.highest_revision)
                 .fold(0, i64::max),
             uptime: headers.iter().map(|header| header.uptime).fold(0, i64::max),
-            found_up_to: match ended.iter().any(|ended| ended.end == End::PlaceChanged) {
+            forked_from: ended
+                .iter()
+                .find(|ended| ended.end == End::Forked)
+                .map(|ended| ended.origin.timeline),
+            found_up_to: match is_foreign {
                 true => highest,
                 false => headers.iter().filter_map(|header| header.found_up_to).max(),
             },

@@ -153,6 +153,7 @@ impl<S: Source> Archiver<'_, S> {
             .context("its timeline is gone, or is that of another archive")?;
         let cutoff = |timeline: &Timeline| expiry::cutoff(own, timeline.header.as_ref()?);
         let mut findings = Findings::default();
+        self.shared.lock().first_segment = None;
         // Deletions come first, because the rest needs space. If they are not allowed, the rest still runs.
         for timeline in &mut timelines {
             if let Some(cutoff) = cutoff(timeline) {

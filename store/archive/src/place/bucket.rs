@@ -2,14 +2,16 @@
 
 use std::fs::File;
 use std::io::{Read, Seek};
+use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use object_store::path::Path as Name;
 use object_store::{Error, ObjectStoreExt, PutMode};
 use tokio::sync::OnceCell;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -17,6 +19,10 @@ use super::{Damaged, END_BYTES, Listing, Pieces, Place};
 
 /// A longer file is sent in parts.
 const REQUEST_BYTES_MAX: u64 = 8 << 20;
+/// A dead connection must not hold up all segments for minutes.
+const SHORT_LIMIT: Duration = Duration::from_secs(20);
+const BYTES_PER_SECOND_MIN: u64 = 16 << 10;
+const SILENT: &str = "the bucket does not answer";
 
 pub struct Bucket {
     bucket: mainstay_bucket::Bucket,
@@ -58,6 +64,35 @@ impl Bucket {
         }
     }
 
+    /// `object_store` fails at a key such as `FOLDER//x` or `FOLDER/./x`. These sort before `0`, and so before all our names.
+    async fn list_past_stray_objects(&self, folder: &str) -> Result<Listing> {
+        let folder = self.bucket.within(folder)?;
+        let list_after = |name: &str| {
+            anyhow::Ok(
+                folder
+                    .store()
+                    .list_with_offset(Some(&folder.prefix), &folder.key(name)?),
+            )
+        };
+        let mut listing = Listing::default();
+        let mut objects = list_after("0")?;
+        while let Some(object) = objects.try_next().await? {
+            match &Vec::from_iter(object.location.parts().skip(folder.prefix.parts().count()))[..] {
+                [] => {}
+                [file] => listing.files.push((file.as_ref().to_owned(), object.size)),
+                [inner, ..] => {
+                    ensure!(
+                        listing.folders.iter().all(|known| known != inner.as_ref()),
+                        "a key in it has `//` or `/./`"
+                    );
+                    listing.folders.push(inner.as_ref().to_owned());
+                    objects = list_after(&format!("{}0", inner.as_ref()))?;
+                }
+            }
+        }
+        Ok(listing)
+    }
+
     /// Some stores ignore the condition, and some refuse each request that has one.
     async fn try_condition(&self) -> Result<bool> {
         let name = format!("probe-{:016x}", rand::random::<u64>());
@@ -95,6 +130,12 @@ impl Place for Bucket {
             .store()
             .list_with_delimiter(Some(&self.bucket.key(folder)?))
             .await;
+        if let Err(Error::InvalidPath { .. }) = listed {
+            return self
+                .list_past_stray_objects(folder)
+                .await
+                .context("cannot list the archive; move this object out of it");
+        }
         let listed = listed.context("cannot list the archive")?;
         let name = |path: &Name| path.filename().map(str::to_owned);
         let files = listed.objects.iter();
@@ -126,7 +167,9 @@ impl Place for Bucket {
                 }
             }
         };
-        self.get(name, request).await
+        timeout(SHORT_LIMIT, self.get(name, request))
+            .await
+            .context(SILENT)?
     }
 
     async fn create(&self, name: &str, content: Bytes) -> Result<bool> {
@@ -136,7 +179,11 @@ impl Place for Bucket {
             .get_or_try_init(|| self.try_condition())
             .await?
         {
-            return self.bucket.put(&name, content, PutMode::Create).await;
+            let limit =
+                SHORT_LIMIT + Duration::from_secs(content.len() as u64 / BYTES_PER_SECOND_MIN);
+            return timeout(limit, self.bucket.put(&name, content, PutMode::Create))
+                .await
+                .context(SILENT)?;
         }
         match self.bucket.store().head(&name).await {
             Err(Error::NotFound { .. }) => {

@@ -3,7 +3,7 @@
 
 use std::fs::{self, DirBuilder, DirEntry, File};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -213,6 +213,14 @@ fn write(
     let mut file = tempfile::Builder::new()
         .prefix(UNFINISHED)
         .tempfile_in(folder)?;
+    // The service must be able to read what root adds.
+    let owner = folder.metadata()?;
+    if file.as_file().metadata()?.uid() == 0
+        && owner.uid() != 0
+        && let Err(error) = fchown(file.as_file(), Some(owner.uid()), Some(owner.gid()))
+    {
+        tracing::debug!(%error, "a file stays that of root");
+    }
     fill(file.as_file_mut())?;
     file.as_file().sync_all()?;
     let named = match replaces {

@@ -81,10 +81,14 @@ pub fn decide(parts: &[Summary], wants_newest: bool) -> Result<Option<Decision>>
     };
     let descriptions =
         |parts: &[&Summary]| Vec::from_iter(parts.iter().map(|part| part.description.clone()));
-    for [first, second] in overlaps(&Vec::from_iter(parts.iter().filter_map(Summary::header))) {
-        // Only the first of the two can have a target that is beyond doubt.
+    let headers = Vec::from_iter(parts.iter().filter_map(Summary::header));
+    for [first, second] in overlaps(&headers) {
+        // Only the first of the two can have a target that is beyond doubt, and only if one cluster has written all of it.
+        let is_forked = headers
+            .iter()
+            .any(|header| header.forked_from == Some(first.timeline));
         let is_in_doubt = best.history() == Some(second.history)
-            || (wants_newest && best.history() == Some(first.history));
+            || ((wants_newest || is_forked) && best.history() == Some(first.history));
         ensure!(
             !is_in_doubt,
             "timelines {} and {} have grown side by side, so one may be a rehearsal; name one with `--timeline`, or `timeline` in a resource: {}",
@@ -164,5 +168,22 @@ mod tests {
         assert_eq!(newest(&[(1, 9, None), (1, 6, None)]), Some(2));
         assert_eq!(newest(&[(1, 9, Some(2)), (1, 6, None)]), Some(1));
         assert_eq!(newest(&[(1, 5, Some(2)), (1, 6, None)]), Some(2));
+    }
+
+    #[test]
+    fn the_clocks_show_an_overlap_that_no_archiver_has_seen() {
+        let first = Header {
+            last_time: 60_000,
+            ..Header::default()
+        };
+        for (began, expected) in [(Some(0), 1), (Some(55_000), 0), (None, 0)] {
+            let mut second = Header {
+                began,
+                ..Header::default()
+            };
+            second.origin.timeline = 1;
+            second.origin.history = 1;
+            assert_eq!(overlaps(&[&first, &second]).len(), expected);
+        }
     }
 }

@@ -9,6 +9,7 @@ use mainstay_apply::DEFAULT_STORE_NAME;
 use mainstay_bucket::{Bucket, Location};
 use mainstay_connect::backup::NewFile;
 
+use crate::process::signals;
 use crate::{data_dir, progress};
 
 /// Where the temporary files for this backup are.
@@ -39,6 +40,7 @@ fn transfer(work: impl Future<Output = Result<()>> + Send) -> Result<()> {
     };
     std::thread::scope(|scope| scope.spawn(run).join())
         .map_err(|_| anyhow!("the transfer has failed"))?
+        .map_err(|error| anyhow!(mainstay_bucket::describe(&error)))
 }
 
 /// Each call downloads the backup again if it is in a bucket.
@@ -89,8 +91,12 @@ impl NewBackup {
             NewBackup::Local(new) => new.rename()?,
             NewBackup::InBucket { bucket, url, .. } => {
                 let _bar = progress::step("uploading");
-                transfer(bucket.upload(&bucket.prefix, &file, tokio::signal::ctrl_c()))
-                    .with_context(|| format!("cannot store {}", url.display()))?;
+                transfer(async {
+                    bucket
+                        .upload(&bucket.prefix, &file, signals::install()?.recv())
+                        .await
+                })
+                .with_context(|| format!("cannot store {}", url.display()))?;
                 url
             }
         };

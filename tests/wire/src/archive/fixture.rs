@@ -109,7 +109,7 @@ impl Fixture {
         self.bucket.as_mut().context("there is no bucket")
     }
 
-    fn command(&self) -> Result<Command> {
+    pub fn command(&self) -> Result<Command> {
         if !self.uses_agent() {
             return Ok(self.mainstay("archive"));
         }
@@ -162,14 +162,18 @@ impl Fixture {
     }
 
     /// `run` is the program with its word `archive`.
-    pub async fn archiver_of(&self, mut run: Command) -> Result<Background> {
+    pub fn start_archiver(&self, mut run: Command) -> Result<Background> {
         run.args(["run", "--interval=200ms"]).args(&self.run_flags);
         run.args(&self.flags).args(self.connection_flags()?);
         let log = self
             .cluster
             .dir()
             .join(format!("archiver-{}.log", rand::random::<u32>()));
-        let archiver = Background::start(run.as_std_mut(), &log)?;
+        Background::start(run.as_std_mut(), &log)
+    }
+
+    pub async fn archiver_of(&self, run: Command) -> Result<Background> {
+        let archiver = self.start_archiver(run)?;
         let based = self
             .wait_status("a base", |status| status.contains("  times "))
             .await;

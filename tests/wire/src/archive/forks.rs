@@ -124,6 +124,9 @@ pub async fn lost_host(options: &Options) -> Result<()> {
     fixture
         .wait_status("the old timeline has expired", has_shrunk)
         .await?;
+    fixture
+        .expect_error(&["delete", "--timeline=1"], "the only state")
+        .await?;
     let mut restored = fixture.restore_host(&["--timeline=1"]).await?;
     expect_content(&restored.client("a")?, "k=of the lost host").await?;
     ensure!(
@@ -209,4 +212,37 @@ pub async fn rehearsal(options: &Options) -> Result<()> {
         .await?;
     ensure!(fixture.output(&["get", "k"]).await? == "production");
     Ok(())
+}
+
+/// A copy of the volume proves the timeline of a quiet cluster, and its archiver is first to continue it.
+pub async fn copied_volume(options: &Options) -> Result<()> {
+    let mut fixture = Fixture::start(options, Product::Mainstay, 1).await?;
+    let original = fixture.archiver().await?;
+    fixture
+        .wait_archived(fixture.client.put("k", "production").await?.revision)
+        .await?;
+    kill_process(Pid::from_child(&original.child), Signal::STOP)?;
+    let data = fixture.cluster.data_dir(0);
+    let kept = fixture.cluster.dir().join("original");
+    fixture.cluster.kill_all()?;
+    mainstay_harness::command::output(Command::new("cp").arg("-a").arg(&data).arg(&kept))?;
+    fixture.cluster.start_all().await?;
+    let of_copy = fixture.archiver().await?;
+    let revision = fixture.client.put("k", "rehearsal").await?.revision;
+    fixture.wait_archived(revision).await?;
+    drop(of_copy);
+    fixture.cluster.kill_all()?;
+    fs::remove_dir_all(&data)?;
+    fs::rename(kept, data)?;
+    fixture.cluster.start_all().await?;
+    kill_process(Pid::from_child(&original.child), Signal::CONT)?;
+    fixture
+        .wait_output(&["get", "k", "--timeline=2"], "production")
+        .await?;
+    fixture
+        .expect_error(
+            &["get", "k", &format!("--revision={revision}")],
+            "side by side",
+        )
+        .await
 }

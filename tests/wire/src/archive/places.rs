@@ -80,7 +80,8 @@ pub async fn swapped(options: &Options) -> Result<()> {
     .await
 }
 
-pub async fn stop_without_bucket(options: &Options) -> Result<()> {
+/// With `restarts`, the next archiver adds the writes, though it starts before the bucket is back.
+pub async fn stop_without_bucket(options: &Options, restarts: bool) -> Result<()> {
     let mut fixture = Fixture::start(options, Product::Mainstay, 1).await?;
     fixture.use_url(options).await?;
     fixture
@@ -101,10 +102,39 @@ pub async fn stop_without_bucket(options: &Options) -> Result<()> {
         "{log}"
     );
     fixture.cluster.kill_all()?;
+    if restarts {
+        let next = fixture.start_archiver(fixture.command()?)?;
+        wait_async("a failed attempt", WAIT, sleep, async || {
+            Ok(next.log_tail().contains("still need"))
+        })
+        .await?;
+        fixture.bucket()?.start().await?;
+        return fixture.wait_output(&["get", "k"], "only in memory").await;
+    }
     fixture.bucket()?.start().await?;
     fixture
         .output(&["add", log.rsplit('\'').nth(1).context("no folder")?])
         .await?;
     ensure!(fixture.output(&["get", "k"]).await? == "only in memory");
     Ok(())
+}
+
+/// A late `sync` from the archive's former place replaces segments that are not the last one.
+pub async fn overwritten(options: &Options) -> Result<()> {
+    let fixture = Fixture::start(options, Product::Mainstay, 1).await?;
+    drop(fixture.archiver().await?);
+    let next = (1..)
+        .map(|number: u64| fixture.path(&format!("1/cuts/{number:012}.seg")))
+        .find(|path| !path.exists());
+    fixture.client.put("k", "first").await?;
+    let _archiver = fixture.archiver().await?;
+    for value in ["second", "third", "last"] {
+        fixture.client.put("other", value).await?;
+        fixture.wait_output(&["get", "other"], value).await?;
+    }
+    fs::copy(
+        fixture.path("1/cuts/000000000001.seg"),
+        next.context("no name")?,
+    )?;
+    fixture.wait_output(&["get", "k"], "first").await
 }

@@ -13,7 +13,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, ListParams};
 use kube::{Api, ResourceExt};
 use mainstay_archive::Key;
-use mainstay_archive::archiver::Progress;
+use mainstay_archive::archiver::{Progress, Task};
 use mainstay_operator_act::apply::DesiredObject;
 use mainstay_operator_api::archive::{self, ArchiveStatus, ContinuousSpec};
 use mainstay_operator_api::owner::owns;
@@ -111,6 +111,15 @@ impl Archiver<'_> {
             || (matches!(state, State::Unknown(_)) && !report::is_long_unknown(self.schedule));
         let archived = found.as_ref().and_then(deployment::cluster_uid);
         match report::cluster_to_archive(spec, cluster.as_ref(), archived) {
+            // A new pod has neither the memory nor the scratch space of this one.
+            Ok(_)
+                if has_unsaved_writes
+                    && progress
+                        .as_ref()
+                        .is_ok_and(|progress| progress.errors.contains_key(&Task::Read)) =>
+            {
+                Ok(Some(state))
+            }
             Ok(cluster) if must_stay && archived != cluster.uid().as_deref() => Ok(Some(state)),
             Ok(cluster) => {
                 let missing = self.start(

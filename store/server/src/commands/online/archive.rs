@@ -102,5 +102,10 @@ pub fn run(action: Action) -> Result<()> {
     });
     // Do not wait for a base that is still being built.
     runtime.shutdown_background();
-    outcome
+    outcome.map_err(
+        |error| match error.chain().any(|cause| cause.is::<object_store::Error>()) {
+            true => anyhow::anyhow!(mainstay_bucket::describe(&error)),
+            false => error,
+        },
+    )
 }
