@@ -31,6 +31,8 @@ pub fn excess(context: &Context) -> Option<String> {
 pub async fn enforce_index_limit(context: Arc<Context>) {
     let alarm = i32::from(AlarmType::Nospace);
     while context.index_bytes_max.is_some() {
+        let bytes = context.applied_state.tenants().needed_index_bytes();
+        context.response_limits.leave_room_for_index(bytes as usize);
         tokio::time::sleep(CHECK_INTERVAL).await;
         let Some(reason) = excess(&context) else {
             continue;

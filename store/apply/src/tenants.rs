@@ -117,9 +117,10 @@ impl Tenants {
         self.all().map(|tenant| tenant.store().index_bytes()).sum()
     }
 
-    /// The bytes to which the limit of the index applies.
+    /// The bytes to which the limit of the index applies. A restore that does not fit fails by itself, without an alarm.
     pub fn needed_index_bytes(&self) -> u64 {
         self.all()
+            .filter(|tenant| !tenant.is_loading())
             .map(|tenant| tenant.store().needed_index_bytes())
             .sum()
     }

@@ -138,7 +138,8 @@ impl State {
         let (others, more) = (self.held_by(owner) - from, to - from);
         let free = self.size.saturating_sub(self.used);
         if owner == Owner::Host {
-            return more <= free || others == 0;
+            // A large item must not wait until the last small one is gone.
+            return more <= free || others == 0 || (to > self.size / 2 && others <= self.size / 8);
         }
         let of_stores = self.used - self.held_by(Owner::Host);
         let part = (self.size - self.size.div_ceil(4)).max(1);

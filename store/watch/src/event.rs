@@ -31,10 +31,24 @@ const TYPE_DELETE: u8 = 1;
 pub(crate) struct Revision {
     pub main: i64,
     pub events: Vec<Event>,
+    pub is_left_out: bool,
     /// Estimated memory in bytes.
     pub bytes: usize,
     /// Counts `bytes` once for all streams that have yet to send the revision.
     pub counted: Mutex<Weak<PendingBytesGuard>>,
+}
+
+impl Revision {
+    /// Stands in the ring for a revision that is too large for it (`held.rs`).
+    pub(crate) fn left_out(main: i64) -> Revision {
+        Revision {
+            main,
+            events: Vec::new(),
+            bytes: size_of::<Revision>(),
+            counted: Mutex::default(),
+            is_left_out: true,
+        }
+    }
 }
 
 /// One change, encoded with tag and length so that it can be appended to an encoded
@@ -93,6 +107,7 @@ pub(crate) fn push(revisions: &mut Vec<Revision>, change: &Change) {
             events: vec![event],
             bytes,
             counted: Mutex::default(),
+            is_left_out: false,
         }),
     }
 }

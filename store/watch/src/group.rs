@@ -92,13 +92,25 @@ impl Group {
         self.ranges -= usize::from(is_range(watcher));
     }
 
-    pub(crate) fn ranges(&self) -> usize {
-        self.ranges
+    /// At least the number of events that the watches of ranges get of this revision, or a number that is too high to collect.
+    pub(crate) fn matches(&self, revision: &Revision) -> usize {
+        let most = self.ranges * revision.events.len();
+        if most <= BATCH_EVENTS_MAX || self.ranges == 1 {
+            return most;
+        }
+        let mut matches = 0;
+        for event in &revision.events {
+            self.by_scope.visit(&event.key, |ids| matches += ids.len());
+            if matches > REVISION_EVENTS_MAX {
+                return most;
+            }
+        }
+        matches
     }
 
     /// Whether all watches can get this revision together.
     pub(crate) fn can_collect(&self, revision: &Revision) -> bool {
-        self.ranges <= ranges_max(revision)
+        self.ranges <= ranges_max(revision) || self.matches(revision) <= REVISION_EVENTS_MAX
     }
 
     /// Moves as many watches to a new group as can get this revision together.
@@ -120,8 +132,10 @@ impl Group {
         part
     }
 
-    /// Collects the events of the revisions for each watch. `header_revision` is the revision in the
-    /// header of the responses. It is `None` for live watches. As in etcd, they get one response for each
+    /// Collects the events of the revisions for each watch. For slow watches, `revisions` is complete up to `complete_to`.
+    /// No header is above what its watch has got, because grpc-proxy and some clients resume after it.
+    ///
+    /// `complete_to` is `None` for live watches. As in etcd, they get one response for each
     /// revision, in the order of revisions: many clients read only the first event of a response.
     /// Only [a burst for a crowd of watches](CROWD_WATCHES_MIN) is merged.
     ///
@@ -132,7 +146,7 @@ impl Group {
         &self,
         watchers: &mut HashMap<i64, Watcher>,
         revisions: &[Arc<Revision>],
-        header_revision: Option<i64>,
+        complete_to: Option<i64>,
         compact_revision: i64,
         out: &mut VecDeque<Outgoing>,
     ) -> CollectSummary {
@@ -144,7 +158,7 @@ impl Group {
             bytes: 0,
             responses: 0,
         };
-        let is_merged = header_revision.is_some() || self.is_burst_for_crowd(revisions);
+        let is_merged = complete_to.is_some() || self.is_burst_for_crowd(revisions);
         for revision in revisions {
             if collected.events >= BATCH_EVENTS_MAX || !self.can_collect(revision) {
                 collected.processed_all = false;
@@ -163,7 +177,10 @@ impl Group {
                     respond(watchers, &mut watches_with_events, revision.main, out);
             }
         }
-        if let Some(revision) = header_revision.or(collected.last) {
+        if let Some(revision) = complete_to
+            .filter(|_| collected.processed_all)
+            .or(collected.last)
+        {
             collected.responses += respond(watchers, &mut watches_with_events, revision, out);
         }
         collected

@@ -32,7 +32,7 @@ pub(crate) const WINDOW_REVISIONS: i64 = 1000;
 pub(crate) const WINDOW_BYTES_MAX: usize = 1 << 20;
 
 /// A revision whose events need more memory than this is in no window (`large_revision.rs`).
-const SHARED_REVISION_BYTES_MAX: usize = 2 << 20;
+pub(crate) const SHARED_REVISION_BYTES_MAX: usize = 2 << 20;
 
 /// Estimated memory of a window without events.
 const WINDOW_OVERHEAD: usize = 4 << 10;
@@ -222,7 +222,7 @@ fn load(store: &Store, from: i64, mut to: i64, memory_max: usize) -> Result<Wind
     })?;
     let bytes: usize = revisions.iter().map(|revision| revision.bytes).sum();
     let outline = (to < from)
-        .then(|| Outline::read(store, from))
+        .then(|| Outline::read(&store.keep_records(), from))
         .transpose()?;
     Ok(Window {
         from,

@@ -3,7 +3,8 @@
 use std::{
     collections::{HashMap, hash_map::Entry},
     fmt,
-    sync::Arc,
+    sync::{Arc, Weak},
+    time::Duration,
 };
 
 use mainstay_mvcc::{Change, DEFAULT_STORE, KeyFilter, Store};
@@ -11,7 +12,8 @@ use mainstay_threads::Owner;
 
 use crate::{
     HeaderIds, Options, Stats, Stream, StreamControl, event,
-    history::{History, WINDOW_BYTES_MAX},
+    held::Held,
+    history::{History, SHARED_REVISION_BYTES_MAX, WINDOW_BYTES_MAX},
     mailbox::{Mailbox, Matches, wake_all},
     matcher::{Matcher, Scope},
     prev_keys::PrevKeys,
@@ -28,6 +30,9 @@ const SHARES: usize = 64;
 /// Bytes that a stream may always collect. This is enough for a few events of normal size, so slow
 /// clients do not affect clients that keep up.
 const COLLECT_BYTES_MIN: usize = 16 << 10;
+
+/// [`Hub::release_idle`] releases the records of older revisions, because their streams have stopped.
+const HOLD_TIME: Duration = Duration::from_secs(10);
 
 /// See [`Registry::add_matches`].
 const VISITS_PER_ITEM_MAX: usize = 4;
@@ -60,6 +65,7 @@ pub(crate) struct Inner {
 struct Registry {
     streams: HashMap<u64, Arc<Mailbox>>,
     interests: Matcher<HashMap<u64, Interest>>,
+    held: Vec<Weak<Held>>,
 }
 
 struct Interest {
@@ -126,6 +132,7 @@ impl Hub {
 
     /// Frees the cache of older events, unless a watch is behind.
     pub fn release_idle(&self) {
+        self.0.registry.lock().release(HOLD_TIME);
         if self.stats().slow_watchers == 0 {
             self.0.history.clear();
         }
@@ -143,19 +150,29 @@ impl Hub {
             return 0;
         }
         let revisions: Vec<_> = event::encode(changes).into_iter().map(Arc::new).collect();
+        let bytes_max = self.0.cache_bytes_max(self.0.options.ring_bytes_max);
+        let revision_bytes_max = bytes_max
+            .saturating_add(self.0.options.ring_extra_bytes)
+            .max(SHARED_REVISION_BYTES_MAX);
         {
             let mut ring = self.0.ring.write();
-            ring.bytes_max = self.0.cache_bytes_max(self.0.options.ring_bytes_max);
+            ring.bytes_max = bytes_max;
             for revision in &revisions {
-                ring.push(revision.clone());
+                ring.push(match revision.bytes > revision_bytes_max {
+                    true => Arc::new(event::Revision::left_out(revision.main)),
+                    false => revision.clone(),
+                });
             }
         }
         let (mut to_wake, mut visits) = (Vec::new(), 0);
         {
-            let registry = self.0.registry.lock();
+            let mut registry = self.0.registry.lock();
             let published = self.0.published.load(Ordering::Relaxed);
             for revision in &revisions {
                 visits += registry.add_matches(revision, published, &mut to_wake);
+                if revision.bytes > revision_bytes_max {
+                    registry.hold(&self.0.store(), revision.main);
+                }
             }
             self.0.published.store(revision, Ordering::Release);
         }
@@ -180,21 +197,25 @@ impl Hub {
     }
 
     /// Like [`Hub::publish`], for a commit that only deleted the keys of a range. There may be too
-    /// many events for the ring, so watches read them from the store's history.
+    /// many events for the ring, so watches read them from the store.
     pub fn publish_deleted(&self, revision: i64, key: &[u8], range_end: &[u8]) {
         let Some(deleted_range) = Scope::new(key, range_end) else {
             return;
         };
         let mut to_wake = Vec::new();
         {
-            let registry = self.0.registry.lock();
+            let mut registry = self.0.registry.lock();
             let published = self.0.published.load(Ordering::Relaxed);
-            self.0.ring.write().restart(revision + 1);
+            self.0
+                .ring
+                .write()
+                .push(Arc::new(event::Revision::left_out(revision)));
             registry
                 .interests
                 .visit_overlapping(&deleted_range, |streams| {
                     add_match(streams, revision, published, &mut to_wake);
                 });
+            registry.hold(&self.0.store(), revision);
             self.0.published.store(revision, Ordering::Release);
         }
         wake_all(&to_wake);
@@ -212,9 +233,10 @@ impl Hub {
         let revision = store.revision();
         let mut to_wake = Vec::new();
         {
-            let registry = self.0.registry.lock();
+            let mut registry = self.0.registry.lock();
             let published_before = self.0.published.load(Ordering::Acquire);
             self.0.ring.write().restart(revision + 1);
+            registry.release(Duration::ZERO);
             self.0.history.clear();
             *self.0.store.write() = store;
             for mailbox in registry.streams.values() {
@@ -229,7 +251,9 @@ impl Hub {
     /// Ends all streams, including those that are opened later.
     pub fn close(&self) {
         self.0.closed.store(true, Ordering::Release);
-        for mailbox in self.0.registry.lock().streams.values() {
+        let mut registry = self.0.registry.lock();
+        registry.release(Duration::ZERO);
+        for mailbox in registry.streams.values() {
             mailbox.close();
         }
     }
@@ -370,6 +394,25 @@ fn add_match(
 }
 
 impl Registry {
+    fn hold(&mut self, store: &Store, revision: i64) {
+        self.release(HOLD_TIME);
+        let held = Arc::new(Held::new(store, revision));
+        self.streams
+            .values()
+            .for_each(|mailbox| mailbox.hold_if_matched(&held));
+        self.held.push(Arc::downgrade(&held));
+    }
+
+    fn release(&mut self, age: Duration) {
+        self.held.retain(|held| match held.upgrade() {
+            Some(held) if held.since.elapsed() >= age => {
+                held.release();
+                false
+            }
+            other => other.is_some(),
+        });
+    }
+
     /// Returns how often it has looked at a stream. That must not grow with events times streams, because apply waits. So
     /// if very many match, all streams get the revision, and each finds its own events.
     fn add_matches(

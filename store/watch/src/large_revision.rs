@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::RangeInclusive, sync::Arc};
 
-use mainstay_mvcc::{Change, KeptRecords, Store};
+use mainstay_mvcc::{Change, KeptRecords};
 
 use crate::{
     event::{Collected, Event},
@@ -82,8 +82,7 @@ struct Section {
 }
 
 impl Outline {
-    pub(crate) fn read(store: &Store, main: i64) -> Result<Outline, Error> {
-        let kept = store.keep_records();
+    pub(crate) fn read(kept: &KeptRecords, main: i64) -> Result<Outline, Error> {
         let mut changes = kept.changes(main, 0)?;
         let mut sections = Vec::new();
         while let Some(first) = changes.next().transpose()? {
@@ -121,11 +120,9 @@ impl Outline {
     /// Finds where the events of each watch begin, and counts them.
     pub(crate) fn locate(
         &self,
-        store: &Store,
+        kept: Arc<KeptRecords>,
         watches: &[Wanted],
-        header_revision: i64,
     ) -> Result<Vec<UnreadEvents>, Error> {
-        let kept = Arc::new(store.keep_records());
         let keeper = Keeper::new(kept.clone());
         let mut by_scope = Matcher::<Vec<&Wanted>>::default();
         for wanted in watches {
@@ -137,7 +134,7 @@ impl Outline {
                 for &wanted in watches.iter().filter(|wanted| wanted.has_kind(&change)) {
                     let begin = || UnreadEvents {
                         watch_id: wanted.watch_id,
-                        revision: header_revision,
+                        revision: self.main,
                         fragment: wanted.fragment,
                         source: Source::Stored(Arc::new(wanted.clone())),
                         position: change.sub as usize,

@@ -12,6 +12,7 @@
 mod control;
 mod event;
 mod group;
+mod held;
 mod history;
 mod hub;
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::held::Held;
 use crate::sync::{
     Notify,
     atomic::{AtomicBool, AtomicI64, Ordering},
@@ -12,6 +13,9 @@ use crate::sync::{
 /// revisions match, the first one that does not fit is stored in `all_from`, and later ones are not
 /// stored. The stream must then check every revision from `all_from` on.
 pub(crate) const MATCHES_MAX: usize = 1024;
+
+/// A stream that is further behind reads the history.
+const HELD_MAX: usize = 16;
 
 /// Shared by a stream and the hub.
 #[derive(Debug)]
@@ -33,6 +37,8 @@ pub(crate) struct Matches {
     pub revisions: Vec<i64>,
     /// This revision and all later ones are not listed in `revisions`. Any of them may match.
     pub all_from: Option<i64>,
+    /// Those that the ring leaves out, in ascending order.
+    pub held: Vec<Arc<Held>>,
 }
 
 impl Mailbox {
@@ -65,6 +71,16 @@ impl Mailbox {
             }
         }
         latest <= published
+    }
+
+    /// Call it right after the matches of this revision were added.
+    pub(crate) fn hold_if_matched(&self, held: &Arc<Held>) {
+        if self.latest_added.load(Ordering::Relaxed) == held.main {
+            let mut matches = self.matches.lock();
+            if matches.held.len() < HELD_MAX {
+                matches.held.push(held.clone());
+            }
+        }
     }
 
     /// Tells the stream that it must check `revision` and all later revisions itself, because the hub has

@@ -171,7 +171,7 @@ impl Encoder {
         batch: &UnreadEvents,
         mut body: ResponseBody,
     ) -> Frame {
-        let mut response = empty_response(batch.watch_id, batch.revision);
+        let mut response = empty_response(batch.watch_id, body.revision);
         set_ids(&mut response, ids);
         response.fragment = body.fragment;
         let head = match body.is_first {

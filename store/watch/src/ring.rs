@@ -64,9 +64,12 @@ impl Ring {
         from >= self.start
     }
 
+    /// `None` also for a revision that is left out.
     pub(crate) fn get(&self, main: i64) -> Option<&Arc<Revision>> {
         let at = usize::try_from(main.checked_sub(self.start)?).ok()?;
-        self.revisions.get(at)
+        self.revisions
+            .get(at)
+            .filter(|revision| !revision.is_left_out)
     }
 
     /// The revisions `from..=to`, in order. Stops early when their total size exceeds `bytes_max`.
@@ -97,6 +100,7 @@ mod tests {
             events: Vec::new(),
             bytes: 10,
             counted: Default::default(),
+            is_left_out: false,
         })
     }
 

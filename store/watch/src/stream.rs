@@ -19,6 +19,7 @@ use crate::{
     Frame,
     control::{PauseCondition, Request},
     group::Group,
+    held::Held,
     history::Error,
     hub::Inner,
     mailbox::Mailbox,
@@ -56,6 +57,8 @@ pub struct Stream {
     /// Live watches have all events up to this revision.
     live_revision: i64,
     pending_revisions: PendingRevisions,
+    /// The pending revisions that the ring leaves out.
+    held: VecDeque<Arc<Held>>,
     /// Watches that are behind, grouped by the next revision that they need.
     slow_groups: BTreeMap<i64, Group>,
     next_group_id: u64,
@@ -107,6 +110,7 @@ impl Stream {
             live_group: Group::new(LIVE),
             live_revision: published_revision,
             pending_revisions: PendingRevisions::new(published_revision),
+            held: VecDeque::new(),
             slow_groups: BTreeMap::new(),
             next_group_id: LIVE + 1,
             position: None,
@@ -163,7 +167,13 @@ impl Stream {
             }
             // This comes first, because it can wait for the room.
             self.catch_up().await;
+            if self.out.is_empty()
+                && let Some(held) = self.next_held()
+            {
+                Box::pin(self.send_held(held)).await;
+            }
             let has_more_live_work = self.drain_live();
+            self.held.retain(|held| held.main > self.live_revision);
             if self.answer_progress()
                 || has_more_live_work
                 || !self.out.is_empty()

@@ -50,6 +50,8 @@ pub(crate) struct ResponseBody {
     /// [`HEAD_BYTES_MAX`] unused bytes, then the encoded events.
     pub bytes: Vec<u8>,
     pub events: usize,
+    /// For the header. It is below each event of a later response.
+    pub revision: i64,
     /// Whether the response is a fragment that the next one continues.
     pub fragment: bool,
     /// Whether the response begins with this frame.
@@ -118,6 +120,7 @@ impl UnreadEvents {
         let mut body = ResponseBody {
             bytes: vec![0; HEAD_BYTES_MAX],
             events: 0,
+            revision: self.revision,
             fragment: false,
             is_first: self.rest == 0,
             rest: 0,
@@ -144,6 +147,12 @@ impl UnreadEvents {
             body.events += 1;
             position = at + 1;
             last_revision = Some(event.revision);
+        }
+        if let Source::Listed(events) = &self.source
+            && let Some(last) = last_revision
+            && events.last().is_some_and(|event| event.revision > last)
+        {
+            body.revision = last;
         }
         let bytes = body.bytes.len() - HEAD_BYTES_MAX;
         if !body.is_first {

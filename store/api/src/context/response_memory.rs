@@ -1,7 +1,8 @@
 //! The memory of responses, from their first key until their last byte is sent. All stores share one pool of it.
 
 use std::cell::{Cell, RefCell};
-use std::sync::Weak;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use mainstay_mvcc::{Error as StoreError, ListFormat, Store, work::ReadMemory};
@@ -17,6 +18,7 @@ const FREE_BYTES_OF_HOST: usize = 256 << 10;
 const FREE_BYTES_OF_STORE: usize = 32 << 10;
 /// A piece of a long list has this part of the memory that is left, so many slow readers fit.
 const SPARE_DIVISOR: usize = 32;
+const SMALL_DIVISOR: usize = 8;
 /// Each part costs a read of the whole record.
 const PARTS_OF_RECORD_MAX: usize = 32;
 const PIECE_BYTES_MIN: usize = 8 << 10;
@@ -30,7 +32,7 @@ pub struct ResponseLimits {
     pool: FairPool,
     owner: Owner,
     free_bytes: usize,
-    bytes_max: usize,
+    bytes_max: Arc<AtomicUsize>,
     copies: usize,
 }
 
@@ -46,7 +48,14 @@ impl ResponseLimits {
 
     /// The most memory of one request.
     pub fn bytes_max(&self) -> usize {
-        self.bytes_max
+        self.bytes_max.load(Relaxed)
+    }
+
+    /// Only for the host, whose largest response is above the pool. The index needs room to grow too.
+    pub fn leave_room_for_index(&self, bytes: usize) {
+        let pool = self.pool.size();
+        let left = pool.saturating_mul(2).saturating_sub(bytes + bytes / 2);
+        self.bytes_max.store(left.max(store_max(pool)), Relaxed);
     }
 
     pub fn new(pool: FairPool, owner: Owner) -> ResponseLimits {
@@ -58,7 +67,7 @@ impl ResponseLimits {
             pool,
             owner,
             free_bytes,
-            bytes_max,
+            bytes_max: Arc::new(bytes_max.into()),
             copies: COPIES,
         }
     }
@@ -66,7 +75,7 @@ impl ResponseLimits {
     /// What a response may take if it can choose. Half of the memory is left to those that cannot.
     pub fn spare_bytes(&self) -> usize {
         let of_pool = (self.pool.size() / 2).saturating_sub(self.pool.used());
-        let of_owner = (self.bytes_max / 2).saturating_sub(self.pool.held_by(self.owner));
+        let of_owner = (self.bytes_max() / 2).saturating_sub(self.pool.held_by(self.owner));
         (of_pool.min(of_owner) / SPARE_DIVISOR).max(PIECE_BYTES_MIN)
     }
 
@@ -84,7 +93,7 @@ impl ResponseLimits {
 
     /// The longest response that needs at most half of this owner's part of the pool.
     pub fn whole_bytes_max(&self) -> usize {
-        self.bytes_max.min(self.pool.size()) / 2 / self.copies
+        self.bytes_max().min(self.pool.size()) / 2 / self.copies
     }
 
     pub fn list_format(&self, field: u32) -> ListFormat {
@@ -114,19 +123,29 @@ impl ResponseLimits {
         }
     }
 
+    /// A small response does not wait behind large ones, which can wait for slow clients.
+    async fn take(&self, bytes: usize) -> Permit {
+        if bytes <= self.pool.size() / SMALL_DIVISOR
+            && let Some(permit) = self.pool.try_take(self.owner, bytes)
+        {
+            return permit;
+        }
+        self.pool.take(self.owner, bytes).await
+    }
+
     /// Waits for a little more than an attempt has needed. Takes twice as much if it can, so that few attempts are enough.
     pub async fn wait_for(&self, bytes: usize) -> Permit {
-        let least = bytes.saturating_add(bytes / 8).min(self.bytes_max);
-        let mut permit = self.pool.take(self.owner, least).await;
-        permit.try_resize(bytes.saturating_mul(2).min(self.bytes_max));
+        let least = bytes.saturating_add(bytes / 8).min(self.bytes_max());
+        let mut permit = self.take(least).await;
+        permit.try_resize(bytes.saturating_mul(2).min(self.bytes_max()));
         permit
     }
 
     /// For a response whose size is known to be at most `bytes`.
     pub async fn reserve(&self, bytes: usize) -> Reserved<()> {
-        let bytes = bytes.saturating_mul(self.copies).min(self.bytes_max);
+        let bytes = bytes.saturating_mul(self.copies).min(self.bytes_max());
         let permit = match bytes > self.free_bytes {
-            true => Some(self.pool.take(self.owner, bytes).await),
+            true => Some(self.take(bytes).await),
             false => None,
         };
         Reserved {
@@ -224,11 +243,11 @@ impl ResponseMemory<'_> {
         if needed <= self.covered.get() {
             return Ok(());
         }
-        if needed > limits.bytes_max {
+        if needed > limits.bytes_max() {
             return Err(Shortage::Final(Error::ResponseTooLarge));
         }
         // With some more, the next keys need no lock of the pool.
-        let wanted = (needed + needed / 8).min(limits.bytes_max);
+        let wanted = (needed + needed / 8).min(limits.bytes_max());
         let mut permit = self.permit.borrow_mut();
         if !permit
             .get_or_insert_with(|| limits.pool.empty_permit(limits.owner))
@@ -378,5 +397,27 @@ mod tests {
         }
         drop(unread);
         assert_eq!(pool.used(), 0);
+    }
+
+    #[tokio::test]
+    async fn a_slow_reader_and_a_waiting_response_stop_no_other() {
+        let limits = ResponseLimits::new(ResponseLimits::new_pool(80 * MIB), Owner::Host);
+        let at_once = |mib| futures::FutureExt::now_or_never(limits.take(mib * MIB));
+        let _slow = at_once(3).unwrap();
+        assert!(at_once(90).is_some());
+        let _large = at_once(50).unwrap();
+        let mut waiting = std::pin::pin!(limits.take(50 * MIB));
+        assert!(futures::poll!(&mut waiting).is_pending());
+        assert!(at_once(1).is_some());
+    }
+
+    #[test]
+    fn the_largest_response_shrinks_as_the_index_grows() {
+        let limits = ResponseLimits::new(ResponseLimits::new_pool(80 * MIB), Owner::Host);
+        let of_json = limits.clone().for_json();
+        for (index, expected) in [(40, 100), (120, 30), (0, 160)] {
+            limits.leave_room_for_index(index * MIB);
+            assert_eq!(of_json.bytes_max(), expected * MIB);
+        }
     }
 }

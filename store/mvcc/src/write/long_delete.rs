@@ -53,9 +53,12 @@ pub struct LongDeleteResult {
     pub leased: Vec<(Bytes, i64)>,
 }
 
+/// A normal batch has several copies of each key, so these bytes cost as much as another key.
+const KEY_BYTES: usize = 256;
+
 impl Writer {
     /// Prepares the delete of a range (bounds as in a range request). Returns `None` if the range
-    /// has fewer than `keys_min` keys or no keys, or if the request is for a single key.
+    /// has fewer than `keys_min` keys or no keys, or if the request is for a single key. A long key counts as several.
     pub fn long_delete<'k>(
         &mut self,
         key: &'k [u8],
@@ -65,7 +68,19 @@ impl Writer {
         let Bounds::Span { from, end } = Bounds::new(key, range_end) else {
             return None;
         };
-        let count = self.inner().shared.read().index.tree.count(from, end);
+        let mut count = 0;
+        self.inner()
+            .shared
+            .read()
+            .index
+            .tree
+            .walk(from, end, true, |key: &[u8], _: &_| {
+                count += 1 + (key.len() / KEY_BYTES) as u64;
+                match count < keys_min {
+                    true => ControlFlow::Continue(()),
+                    false => ControlFlow::Break(()),
+                }
+            });
         (count >= keys_min.max(1)).then_some(LongDelete {
             writer: self,
             from,

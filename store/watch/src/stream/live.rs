@@ -1,8 +1,10 @@
 //! Events for live watches. A live watch gets each event as soon as it is published. The hub keeps the latest
 //! revisions in a ring, and puts the numbers of matching revisions ("matches") into the mailbox of the stream.
 
+use std::sync::Arc;
+
 use super::{Stream, memory::list_bytes};
-use crate::{group::Group, stats::add, watcher::LIVE};
+use crate::{group::Group, held::Held, stats::add, watcher::LIVE};
 
 impl Stream {
     /// Collects one batch of events from the ring for the live watches. Returns true if there is
@@ -10,7 +12,8 @@ impl Stream {
     pub(super) fn drain_live(&mut self) -> bool {
         let checks_mailbox = self.pending_revisions.wants_matches();
         if checks_mailbox {
-            let (matches, fetched_to) = self.hub.take_matches(&self.mailbox);
+            let (mut matches, fetched_to) = self.hub.take_matches(&self.mailbox);
+            self.held.extend(matches.held.drain(..));
             self.pending_revisions.add(matches, fetched_to);
         }
         if self.live_group.watches.is_empty() {
@@ -24,7 +27,7 @@ impl Stream {
         };
         // Fetch the matches first, and then check whether the stream is paused. The pause may have begun
         // just before the matching revisions were published.
-        if self.is_paused() {
+        if self.is_paused() || self.next_held().is_some() {
             return true;
         }
         let bytes_max = self.hub.collect_bytes_max();
@@ -54,13 +57,44 @@ impl Stream {
             self.fall_behind(first);
             return true;
         };
+        self.pass(last);
+        true
+    }
+
+    fn pass(&mut self, last: i64) {
         self.pending_revisions.mark_checked(last);
         self.live_revision = if self.pending_revisions.first().is_none() {
             self.pending_revisions.fetched_to
         } else {
             last
         };
-        true
+    }
+
+    pub(super) fn next_held(&self) -> Option<Arc<Held>> {
+        self.held
+            .front()
+            .filter(|held| Some(held.main) == self.pending_revisions.first())
+            .cloned()
+    }
+
+    pub(super) async fn send_held(&mut self, held: Arc<Held>) {
+        let main = held.main;
+        let watches = self.wanted(Some(&self.live_group), main);
+        match self
+            .hub
+            .history
+            .in_turn(move |_| Ok((held.locate(&watches)?, 0)))
+            .await
+        {
+            _ if self.is_paused() => {}
+            Ok(unread) => {
+                self.send_unread(unread);
+                self.pass(main);
+            }
+            // The history has the events, or says why not.
+            Err(_) => self.fall_behind(main),
+        }
+        self.held.retain(|held| held.main > self.live_revision);
     }
 
     /// Turns the live watches into slow ones, because the ring no longer has what they need, or they cannot get it together. They

@@ -22,7 +22,7 @@ pub(super) struct Unsent {
 pub(super) fn list_bytes(group: &Group, revision: &Revision) -> usize {
     let is_counted = revision.counted.lock().strong_count() > 0;
     let bytes = if is_counted { 0 } else { revision.bytes };
-    bytes + group.ranges() * revision.events.len() * size_of::<Collected>()
+    bytes + group.matches(revision) * size_of::<Collected>()
 }
 
 impl Stream {

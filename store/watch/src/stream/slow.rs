@@ -92,9 +92,9 @@ impl Stream {
             .await?;
         position.got_window(window.to);
         if let Some(outline) = window.too_large.clone() {
-            let watches = self.wanted(next);
-            let published = self.hub.published();
-            let locate = move |_| Ok((outline.locate(&store, &watches, published)?, 0));
+            let watches = self.wanted(self.slow_groups.get(&next), next);
+            let locate =
+                move |_| Ok((outline.locate(Arc::new(store.keep_records()), &watches)?, 0));
             return Ok(ReadRevisions {
                 revisions: Vec::new(),
                 to: next,
@@ -133,23 +133,25 @@ impl Stream {
         (needed > room.spare_for_lists()).then_some(needed)
     }
 
-    /// For the group whose next revision is `next`.
-    fn wanted(&self, next: i64) -> Vec<Wanted> {
-        let group = self.slow_groups.get(&next).into_iter();
-        let watch_ids = group.flat_map(|group| &group.watches);
+    pub(super) fn wanted(&self, group: Option<&Group>, next: i64) -> Vec<Wanted> {
+        let watch_ids = group.into_iter().flat_map(|group| &group.watches);
         watch_ids
             .filter_map(|id| Some(Wanted::new(*id, self.watchers.get(id)?, next)))
             .collect()
     }
 
-    fn deliver(&mut self, next: i64, read: ReadRevisions) {
-        for unread in read.unread {
+    pub(super) fn send_unread(&mut self, of_watches: Vec<UnreadEvents>) {
+        for unread in of_watches {
             self.count_events(unread.left as i64);
             self.watchers
                 .entry(unread.watch_id)
                 .and_modify(|watcher| watcher.idle = false);
             self.out.push_back(Outgoing::Unread(unread));
         }
+    }
+
+    fn deliver(&mut self, next: i64, read: ReadRevisions) {
+        self.send_unread(read.unread);
         let Some(mut group) = self.slow_groups.remove(&next) else {
             return;
         };
@@ -161,14 +163,11 @@ impl Stream {
             let part = group.split_off(self.new_group_id(), &mut self.watchers, first);
             self.add_slow_group(next, std::mem::replace(&mut group, part));
         }
-        // As in etcd, these responses have the current revision in their header. Read it only now,
-        // so that it is not below the revision of any event in the response.
-        let header_revision = Some(self.hub.published());
         let compact_revision = self.hub.store().compact_revision();
         let collected = group.collect(
             &mut self.watchers,
             &read.revisions,
-            header_revision,
+            Some(read.to),
             compact_revision,
             &mut self.out,
         );

@@ -3,7 +3,7 @@
 use futures::future::join_all;
 use mainstay_proto::etcdserverpb::WatchCreateRequest;
 
-use crate::support::{Client, Harness, all_from, key, options};
+use crate::support::{Client, Harness, all_from, key, options, range, revision};
 
 const REVISIONS: i64 = 1600;
 const VALUE_BYTES: usize = 64 << 10;
@@ -36,4 +36,92 @@ async fn streams_that_resume_read_the_history_together() {
     let read = harness.hub.stats().history_bytes_total as f64;
     let times = read / (REVISIONS as f64 * VALUE_BYTES as f64);
     assert!((1.0..=2.0).contains(&times), "read {times:.1} times");
+}
+
+#[tokio::test]
+async fn a_client_that_resumes_after_a_header_misses_nothing() {
+    for (count, bytes, prev_kv) in [(30, 10_000, true), (300, 10_000, false), (1200, 1, false)] {
+        let mut harness = Harness::new(options());
+        let last = harness.write(&vec![("k", Some(&*"v".repeat(bytes))); count]);
+        let mut client = Client::new(&harness);
+        client
+            .create(WatchCreateRequest {
+                prev_kv,
+                ..all_from(2)
+            })
+            .await;
+        assert!(client.next().await.created);
+        let mut seen = 1;
+        while seen < last {
+            let response = client.next().await;
+            seen += response.events.len() as i64;
+            assert_eq!(revision(&response), seen);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_live_watch_stays_live_through_a_large_delete_and_a_compaction() {
+    let keys = Vec::from_iter((100..400).map(|number| number.to_string()));
+    let value = "v".repeat(10_000);
+    let writes = |value| [Vec::from_iter(keys.iter().map(|key| (&**key, value)))];
+    for is_long in [true, false] {
+        let mut harness = Harness::new(mainstay_watch::Options {
+            ring_bytes_max: 1 << 20,
+            ..options()
+        });
+        harness.commit(&writes(Some(&*value)));
+        let mut client = Client::new(&harness);
+        client
+            .create(WatchCreateRequest {
+                prev_kv: true,
+                ..all_from(0)
+            })
+            .await;
+        assert!(client.next().await.created);
+        harness.write(&[("before", Some("v"))]);
+        match is_long {
+            true => harness.long_delete("1", "4"),
+            false => harness.commit(&writes(None)),
+        };
+        let last = harness.write(&[("a", Some("v")), ("b", Some("v"))]);
+        harness.compact(last);
+        for expected in [(3, 1, 0), (4, 300, 300), (5, 1, 0), (6, 1, 0)] {
+            let response = client.next().await;
+            let with_prev = response
+                .events
+                .iter()
+                .flat_map(|event| &event.prev_kv)
+                .count();
+            assert_eq!(
+                (revision(&response), response.events.len(), with_prev),
+                expected
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn idle_watches_of_ranges_stay_live_beside_a_large_revision() {
+    let mut harness = Harness::new(options());
+    let mut client = Client::new(&harness);
+    for number in 0..300 {
+        client
+            .create(range(&format!("{number}/"), &format!("{number}0")))
+            .await;
+        assert!(client.next().await.created);
+    }
+    let keys = Vec::from_iter((0..1000).map(|number| format!("7/{number}")));
+    harness.commit(&[keys.iter().map(|key| (&**key, Some("v"))).collect()]);
+    harness.write(&[("7/a", Some("v"))]);
+    assert_eq!(client.next().await.events.len(), 1000);
+    assert_eq!(harness.hub.stats().slow_watchers, 0);
+}
+
+#[test]
+fn few_long_keys_make_a_long_delete() {
+    let mut harness = Harness::new(options());
+    harness.write(&[("a", Some("v")), (&"b".repeat(3000), Some("v"))]);
+    assert!(harness.writer.long_delete(b"a", b"b", 10).is_none());
+    assert!(harness.writer.long_delete(b"b", b"c", 10).is_some());
 }

@@ -70,6 +70,7 @@ pub async fn restore<B: IncomingBody>(
             let (file, source, replaced) = (file.try_clone().map_err(refusal)?, source.clone(), replaced.clone());
             let import = spawn_blocking(move || import(file, &source, keep_revision, replaced, &progress, sender));
             while let Some(rows) = groups.recv().await {
+                check_index(&context)?;
                 if request.standby && !is_default {
                     check_share(&context)?;
                 }
@@ -86,6 +87,7 @@ pub async fn restore<B: IncomingBody>(
                 yield response(loaded.load(Relaxed), None);
             }
             let imported = import.await.map_err(|_| Error::Internal)?.map_err(refusal)?;
+            check_index(&context)?;
             let standby = was_standby.unwrap_or(imported.is_standby);
             let row = match is_default {
                 true => finish_refill(&context, store).await?,
@@ -119,6 +121,20 @@ fn check_share(context: &Context) -> Result<(), Error> {
         return Err(Error::NoSpace);
     }
     Ok(())
+}
+
+fn check_index(context: &Context) -> Result<(), Status> {
+    let tenants = context.applied_state.tenants();
+    let loading: u64 = tenants
+        .loading()
+        .map(|tenant| tenant.store().needed_index_bytes())
+        .sum();
+    match context.index_bytes_max {
+        Some(limit) if tenants.needed_index_bytes() + loading > limit => Err(Error::NoSpace.with_text(
+            "mainstay: the keys of the backup do not fit into the index beside those of the stores; give the members more memory",
+        )),
+        _ => Ok(()),
+    }
 }
 
 /// A member whose disk is full stops.
