@@ -58,7 +58,7 @@ struct Watch {
     from: i64,
     /// All events before this revision were received.
     next_revision: i64,
-    /// The revision in the header of the last response.
+    /// The revision in the header of the last response with events.
     header_revision: i64,
     /// Events of a fragmented response that is not complete yet.
     partial_events: Vec<Event>,
@@ -206,7 +206,7 @@ impl TestRun {
             request,
             from,
             next_revision: from,
-            header_revision,
+            header_revision: 0,
             partial_events: Vec::new(),
         };
         self.watches.insert(id, watch);
@@ -263,7 +263,7 @@ impl TestRun {
             .expect("an event")
             .mod_revision;
         assert!(last <= revision(response));
-        let expected = expected_changes(changes, watch, last);
+        let expected = expected_changes(changes, watch, revision(response));
         assert_eq!(
             events.len(),
             expected.len(),

@@ -54,9 +54,10 @@ fn fill_backups(terminal: &Terminal) -> Result<()> {
         for job in a b c d; do
             kubectl create job $job --from cronjob/full-mainstay-backup
             kubectl wait job/$job --for condition=Complete --timeout 1m
+            kubectl logs job/$job > $job.log
         done
-        kubectl logs job/d | grep -x \"Deleted $(kubectl logs job/a | tail -n 1)\"
-        kubectl logs job/d | grep -x \"$(kubectl logs job/c | tail -n 1)\"
+        grep -x \"Deleted $(tail -n 1 a.log)\" d.log
+        grep -x \"$(tail -n 1 c.log)\" d.log
         helm uninstall full";
     terminal.connected_to("full", script).map(drop)
 }

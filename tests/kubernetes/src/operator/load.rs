@@ -199,12 +199,18 @@ impl Load {
                 .operations
                 .iter()
                 .filter(|op| period.contains(&op.call) && period.contains(&op.ret));
-            if let Some(failed) = operations.find(|op| !matches!(op.outcome, Outcome::Ok(_))) {
+            if let Some(failed) = operations.find(|op| !is_answered(&op.outcome)) {
                 bail!("a request has failed during {name}: {failed:?}");
             }
         }
         Ok(gaps)
     }
+}
+
+/// The clients ask for future revisions on purpose.
+fn is_answered(outcome: &Outcome) -> bool {
+    matches!(outcome, Outcome::Ok(_))
+        || matches!(outcome, Outcome::Failed { code, .. } if code == "OutOfRange")
 }
 
 /// Runs one brief client after the other. Returns the next free id.
