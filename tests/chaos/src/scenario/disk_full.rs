@@ -27,6 +27,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(120);
 /// The size of each value. Large, so that the member soon needs more space.
 const VALUE_BYTES: usize = 20_000;
 
+const FILLER_BYTES: usize = 500_000;
+
 const CLIENT_ID: u32 = 99;
 
 /// # Errors
@@ -66,10 +68,26 @@ pub async fn run(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
 }
 
 async fn wait_for_exit(session: &mut Session) -> anyhow::Result<()> {
+    let connection = vec![session.cluster.probe(0).clone()];
+    let mut client = Client::new(
+        CLIENT_ID - 1,
+        Arc::clone(&session.recorder),
+        connection,
+        HEAL_TIMEOUT,
+    );
+    let mut count = 0;
     let member = &mut session.cluster.members[VICTIM];
     // The member frees the space of its log, so that must be taken too.
     let has_exited = async || {
         session.cluster.disks[VICTIM].fill()?;
+        // Refusals slow the load, which may then fit into the files that the member has already. The history judges the outcome.
+        count += 1;
+        client
+            .call(Request::put(
+                "k0",
+                &format!("filler-{count}+{FILLER_BYTES}"),
+            ))
+            .await;
         Ok(member.exit_status().is_some())
     };
     wait_async("the member stops", STOP_TIMEOUT, sleep, has_exited).await?;
