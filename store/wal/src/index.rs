@@ -1,6 +1,7 @@
 //! The position of each durable entry on disk, in eight bytes per entry.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 
 use crate::segment::Segment;
@@ -84,6 +85,21 @@ impl Index {
             offset: location.offset.into(),
             payload_len: location.payload_len as usize,
         })
+    }
+
+    /// See [`crate::Wal::exceeds`].
+    pub fn exceeds(&self, range: Range<u64>, bytes: u64) -> bool {
+        let at =
+            |index: u64| usize::try_from(index.saturating_sub(self.first)).unwrap_or(usize::MAX);
+        let mut total = 0;
+        self.locations
+            .iter()
+            .take(at(range.end))
+            .skip(at(range.start))
+            .any(|location| {
+                total += u64::from(location.payload_len);
+                total > bytes
+            })
     }
 
     /// Removes the entries after `index`; `None` removes all.

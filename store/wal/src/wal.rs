@@ -275,6 +275,11 @@ impl Wal {
         self.0.shared.state.lock().index.purge_point_for_size(bytes)
     }
 
+    /// Whether the payloads of the written entries in this range have more than `bytes`.
+    pub fn exceeds(&self, range: std::ops::Range<u64>, bytes: u64) -> bool {
+        self.0.shared.state.lock().index.exceeds(range, bytes)
+    }
+
     /// The error that stopped the log, if there is one. If there is, the process must end.
     pub fn poisoned(&self) -> Option<Error> {
         self.0.shared.state.lock().poisoned.clone()

@@ -17,7 +17,7 @@ use crate::case::{Case, case};
 use crate::cluster::{Cluster, Plan, stop};
 use crate::options::{Flags, Options};
 use crate::stores::hosting::{self, Hosting};
-use crate::stores::search::data::put_many;
+use crate::stores::search::data::{prefix, put_many};
 
 const MEMORY_BYTES: u64 = 256 << 20;
 
@@ -32,6 +32,7 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         case("renewals beside leaked watches", leaked_watches),
     ];
     if flags.long {
+        cases.push(case("a follower catches up", catch_up));
         cases.push(case("more Secrets than memory", secrets::run));
     }
     cases.extend(flags.seeds().map(|seed| {
@@ -82,6 +83,26 @@ async fn delete_many(options: &Options) -> Result<()> {
     put_many(&connection, &"k".repeat(93), 0..240_000, 1, 0).await?;
     hosting.root.delete("k").prefix().await?;
     let peak = peak(&hosting.cluster)?;
+    ensure!(
+        peak < MEMORY_BYTES * 3 / 4,
+        "the member has used {peak} bytes"
+    );
+    Ok(())
+}
+
+async fn catch_up(options: &Options) -> Result<()> {
+    let plan = hosting::plan(options, 3).flag(format!("--memory-bytes={MEMORY_BYTES}"));
+    let Hosting { mut cluster, root } = Hosting::start(&plan, &[]).await?;
+    stop(&mut cluster.members[0]).await?;
+    root.get("k").await?;
+    for number in 0..900 {
+        root.put(format!("k{}", number % 100), vec![0; 200_000])
+            .await?;
+    }
+    cluster.members[0].start()?;
+    cluster.wait_ready().await?;
+    cluster.connect(0).await?.kv.range(prefix("none")).await?;
+    let peak = peak(&cluster)?;
     ensure!(
         peak < MEMORY_BYTES * 3 / 4,
         "the member has used {peak} bytes"

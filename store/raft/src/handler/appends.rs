@@ -161,6 +161,7 @@ async fn read_appends(
                 handler.admission.wait_for_earlier_connections().await;
             }
             handler.admission.wait_for_room().await;
+            handler.admission.wait_for_apply().await;
         };
         if timeout(room_timeout, room).await.is_err() || requests.send(request).await.is_err() {
             return;

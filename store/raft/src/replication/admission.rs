@@ -1,6 +1,7 @@
 //! A member takes no more entries while its disks are far behind, whether it leads or follows. Otherwise the entries would
 //! fill its memory or its disks. `leadership/monitor` logs the reason, and counts the wait as a delay of this member.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -12,10 +13,13 @@ use tokio::time::{Instant, sleep};
 
 use crate::health::Health;
 use crate::storage::state_machine::Raft;
+use crate::types::LogId;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// The followers can commit entries that the leader has not written yet. These may take this much of its memory.
 const UNWRITTEN_BYTES_MAX: usize = 64 << 20;
+/// openraft reads all committed entries that it has not passed to apply into memory at once.
+const UNAPPLIED_BYTES_MAX: u64 = 8 << 20;
 
 pub struct Admission {
     pub raft: Raft,
@@ -44,6 +48,20 @@ impl Admission {
         while self.shortage().is_some() {
             sleep(CHECK_INTERVAL).await;
         }
+    }
+
+    /// A follower that catches up can write entries faster than it applies them. That is no fault, so it is no [`Shortage`].
+    pub async fn wait_for_apply(&self) {
+        while self.wal.exceeds(self.unapplied(), UNAPPLIED_BYTES_MAX) {
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    fn unapplied(&self) -> Range<u64> {
+        let receiver = self.raft.data_metrics();
+        let metrics = receiver.borrow_watched();
+        let next = |id: Option<LogId>| id.map_or(0, |id| id.index + 1);
+        next(metrics.last_applied)..next(metrics.local_committed)
     }
 
     /// Each connection limits its own unanswered appends. But a leader may open one connection after the other, so the first

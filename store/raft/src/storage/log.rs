@@ -21,8 +21,8 @@ use crate::peer::frame::BATCH_BYTES_MAX;
 use crate::process::planted::PlantedFault;
 use crate::types::{Entry, LogId, TypeConfig, Vote, term_of};
 
-/// A byte limit that never cuts a read short, for callers that need every entry of their range. Their
-/// ranges have only a few entries.
+/// A byte limit that never cuts a read short, for callers that need every entry of their range. `admission.rs`
+/// keeps these ranges small.
 const READ_ALL_BYTES_MAX: usize = usize::MAX;
 /// Threads that read entries from disk: one for apply, and one for each follower in a cluster of seven.
 const READER_THREADS_MAX: usize = 7;
