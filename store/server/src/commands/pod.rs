@@ -19,7 +19,7 @@ mod volume;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 use clap::{Args, Subcommand};
 
 use self::config::Config;
@@ -79,7 +79,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     });
     // An interrupted import leaves only a temporary directory, so do not wait for it.
     runtime.shutdown_background();
-    result
+    result.map_err(|error| anyhow!(mainstay_bucket::describe(&error)))
 }
 
 async fn act(action: &Action, config: Config) -> Result<()> {

@@ -83,7 +83,10 @@ pub async fn run(config: &Config, Arguments { dir, keep }: &Arguments) -> Result
         }
     }
     if let Err(error) = commit(&client, &shelf, &name, stamp).await {
-        eprintln!("warning: {name} has no stamp, so it may stay until you delete it: {error:#}");
+        eprintln!(
+            "warning: {name} has no stamp, so it may stay until you delete it: {}",
+            mainstay_bucket::describe(&error)
+        );
     }
     for old in continued.iter().rev().skip(keep.get() - 1) {
         shelf.delete(old).await?;

@@ -5,7 +5,7 @@ use std::io::Seek as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use clap::Args;
+use clap::{ArgGroup, Args, Command, Id};
 use mainstay_archive::Restore;
 use tokio::io::AsyncRead;
 
@@ -17,6 +17,7 @@ use crate::data_dir::parent;
 pub type Backup = Box<dyn AsyncRead + Unpin>;
 
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("of_archive").multiple(true).requires("archive").args(flags_of_restore()))]
 pub struct Source {
     /// Starts with the data of this backup of Mainstay or etcd: a file, a URL, `DIR/latest`, or `-` for standard input. Fails if
     /// a member has data.
@@ -30,6 +31,14 @@ pub struct Source {
     encryption_key_file: Option<PathBuf>,
     #[command(flatten)]
     from_archive: Restore,
+}
+
+fn flags_of_restore() -> Vec<Id> {
+    let command = Restore::augment_args(Command::new("restore"));
+    command
+        .get_arguments()
+        .map(|flag| flag.get_id().clone())
+        .collect()
 }
 
 impl Source {
@@ -95,4 +104,22 @@ async fn open_backup(path: &Path) -> Result<File> {
             Err(_) => format!("cannot open {path:?}"),
         })),
     }
+}
+
+#[test]
+fn a_flag_for_an_archive_never_starts_an_empty_cluster() {
+    let parses = |line: &str| {
+        Source::augment_args(Command::new("init"))
+            .try_get_matches_from(line.split(' '))
+            .is_ok()
+    };
+    for flag in [
+        "--time=2026-01-01T00:00:00Z",
+        "--timeline=1",
+        "--accept-older-users",
+    ] {
+        assert!(!parses(&format!("init {flag}")), "{flag}");
+        assert!(parses(&format!("init --archive=a {flag}")), "{flag}");
+    }
+    assert!(parses("init") && parses("init --restore=a"));
 }
