@@ -74,6 +74,9 @@ pub struct ArchiveStatus {
     /// The number of damaged or missing files that it has met then.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub damaged_files: Option<i64>,
+    /// Only the archiver has the last writes, because it can neither store them nor reach the cluster.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub holds_last_writes: bool,
     /// The image of an archiver of release 0.1, which stays until all members are upgraded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub older_image: Option<String>,

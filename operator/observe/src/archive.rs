@@ -29,7 +29,13 @@ pub(crate) async fn find(
                     "MainstayBackupSchedule {name} does not exist: create it, or name the folder of its archive in restoreFrom.from"
                 )
             };
-            let spec = found.ok_or_else(missing)?.spec;
+            let MainstayBackupSchedule { spec, status, .. } = found.ok_or_else(missing)?;
+            let archiver = status.and_then(|status| status.archive).unwrap_or_default();
+            if archiver.holds_last_writes && source.time.is_none() && source.revision.is_none() {
+                return Err(format!(
+                    "the archiver of MainstayBackupSchedule {name} has not stored the last writes yet; its condition Archiving says why. To give them up, suspend the schedule"
+                ));
+            }
             let key = spec
                 .continuous
                 .and_then(|continuous| continuous.encryption_key_secret);

@@ -114,6 +114,8 @@ struct Shared {
     wants_state: bool,
     /// The first segment that this process has stored. A copy from another place would replace it.
     first_stored: Option<(String, Checksum)>,
+    /// The segment that would continue the last timeline of another history, while no overlap is known.
+    after_ended: Option<String>,
     /// The highest timeline after this one.
     later_timeline: Option<u64>,
     /// The last segment at which no store lacked a base.

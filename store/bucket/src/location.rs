@@ -30,7 +30,9 @@ impl Location {
         let Some((cloud, name, prefix)) = url.transpose()? else {
             return Ok(Location::Local(path.to_owned()));
         };
-        let variables = Variables::of_process()?;
+        let variables = Variables::of_process()?
+            .pinned(cloud)
+            .with_context(|| format!("cannot use {text}"))?;
         let name = name.to_owned();
         let bucket = Bucket::new(prefix, variables.files(cloud), move || {
             variables.connect(cloud, &name)

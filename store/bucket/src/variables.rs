@@ -79,6 +79,16 @@ impl Variables {
         Ok(all)
     }
 
+    /// Keys that the usual file has now must not give way to the role of the machine while a tool rewrites it.
+    pub fn pinned(mut self, cloud: Cloud) -> Result<Variables> {
+        if cloud == Cloud::S3 && self.complete(cloud)?.get("AWS_ACCESS_KEY_ID").is_some() {
+            self.0
+                .entry("AWS_PROFILE".to_owned())
+                .or_insert("default".to_owned());
+        }
+        Ok(self)
+    }
+
     fn add_folder(&mut self, folder: &Path) -> Result<()> {
         for entry in std::fs::read_dir(folder)? {
             let entry = entry?;
@@ -298,6 +308,19 @@ impl Variables {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_emptied_file_does_not_lead_to_the_role_of_the_machine() {
+        let home = tempfile::tempdir().unwrap();
+        let file = home.path().join(".aws/credentials");
+        std::fs::create_dir(file.parent().unwrap()).unwrap();
+        std::fs::write(&file, "[default]\naws_access_key_id=a").unwrap();
+        let given = Variables([("HOME".into(), home.path().display().to_string())].into());
+        let pinned = given.pinned(Cloud::S3).unwrap();
+        assert!(pinned.complete(Cloud::S3).is_ok());
+        std::fs::write(&file, "").unwrap();
+        assert!(pinned.complete(Cloud::S3).is_err());
+    }
 
     #[test]
     fn keys_come_from_one_source_and_files_may_be_saved_on_windows() {

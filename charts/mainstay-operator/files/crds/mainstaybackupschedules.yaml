@@ -443,6 +443,9 @@ spec:
                     format: date-time
                     nullable: true
                     type: string
+                  holdsLastWrites:
+                    description: Only the archiver has the last writes, because it can neither store them nor reach the cluster.
+                    type: boolean
                   olderImage:
                     description: The image of an archiver of release 0.1, which stays until all members are upgraded.
                     nullable: true

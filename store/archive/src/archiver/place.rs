@@ -51,6 +51,11 @@ impl<S: Source> Archiver<'_, S> {
         {
             return Ok(None);
         }
+        if (timeline, header.number) == (1, 1)
+            && self.has_only_others(header.origin.cluster).await?
+        {
+            return Ok(Some(Obstacle::PlaceChanged));
+        }
         let found = Timeline::open(self.archive, timeline).await?.header;
         if header.number == 1
             || found
@@ -70,6 +75,12 @@ impl<S: Source> Archiver<'_, S> {
             .ends_with(&segment_name(timeline, header.number - 1), &header.previous)
             .await?;
         Ok((!is_back).then_some(Obstacle::PlaceChanged))
+    }
+
+    async fn has_only_others(&self, cluster: u64) -> Result<bool> {
+        let timelines = self.archive.timelines().await?;
+        let found = timeline::headers(&timelines);
+        Ok(!found.is_empty() && found.iter().all(|header| header.origin.cluster != cluster))
     }
 
     /// The place can have changed since the number was chosen.
@@ -209,9 +220,21 @@ impl<S: Source> Archiver<'_, S> {
             self.shared.lock().wants_state = true;
         }
         if with_bases {
+            self.check_ended().await?;
             self.check_first_stored().await?;
             self.check_oldest(timeline).await?;
             self.check_bases(timeline).await?;
+        }
+        Ok(())
+    }
+
+    /// The metrics must show that an earlier timeline grows beside this one.
+    async fn check_ended(&self) -> Result<()> {
+        let next = self.shared.lock().after_ended.clone();
+        if let Some(name) = next
+            && self.archive.exists(&name).await?
+        {
+            self.damage_seen.notify_one();
         }
         Ok(())
     }

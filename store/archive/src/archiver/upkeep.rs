@@ -17,7 +17,7 @@ use crate::place::Damaged;
 use crate::reader::{Reader, Reading};
 use crate::segment::{Header, overlaps};
 use crate::state::{StoreState, UNKNOWN_USERS};
-use crate::timeline::{BASES, Base, CUTS, Timeline, headers};
+use crate::timeline::{BASES, Base, CUTS, Timeline, headers, segment_name};
 use crate::{Millis, blocking, millis, timestamp};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -66,6 +66,16 @@ fn lost_timeline(headers: &[&Header], format_1: Option<&String>) -> Option<Strin
             .chain(lost),
     );
     (!names.is_empty()).then(|| names.join(", and "))
+}
+
+fn after_ended(own: &Header, timelines: &[Timeline]) -> Option<String> {
+    let is_other = |header: &Header| header.origin.history != own.origin.history;
+    let last = timelines
+        .iter()
+        .rfind(|timeline| timeline.header.as_ref().is_some_and(is_other))?;
+    overlaps(&headers(timelines))
+        .is_empty()
+        .then(|| segment_name(last.number, last.last_segment() + 1))
 }
 
 fn is_full(error: &anyhow::Error) -> bool {
@@ -172,6 +182,7 @@ impl<S: Source> Archiver<'_, S> {
         let renewed = self.renew(current, Some(due), &mut findings).await;
         {
             let mut shared = self.shared.lock();
+            shared.after_ended = after_ended(own, &timelines);
             shared.first_segment = current.segments.first().copied();
             shared.broken = findings
                 .broken

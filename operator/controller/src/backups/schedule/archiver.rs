@@ -95,6 +95,9 @@ impl Archiver<'_> {
             Some(found) => self.progress(found).await?,
             None => Err(State::Starting("the archiver starts".to_owned())),
         };
+        status.holds_last_writes = progress.as_ref().is_ok_and(|progress| {
+            progress.has_unsaved_writes() && progress.errors.contains_key(&Task::Read)
+        });
         if let Ok(progress) = &progress {
             report::update(status, progress);
         }
@@ -112,14 +115,7 @@ impl Archiver<'_> {
         let archived = found.as_ref().and_then(deployment::cluster_uid);
         match report::cluster_to_archive(spec, cluster.as_ref(), archived) {
             // A new pod has neither the memory nor the scratch space of this one.
-            Ok(_)
-                if has_unsaved_writes
-                    && progress
-                        .as_ref()
-                        .is_ok_and(|progress| progress.errors.contains_key(&Task::Read)) =>
-            {
-                Ok(Some(state))
-            }
+            Ok(_) if status.holds_last_writes => Ok(Some(state)),
             Ok(cluster) if must_stay && archived != cluster.uid().as_deref() => Ok(Some(state)),
             Ok(cluster) => {
                 let missing = self.start(
