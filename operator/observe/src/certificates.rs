@@ -232,6 +232,7 @@ mod tests {
         let mut cluster = MainstayCluster::new("db", MainstayClusterSpec::default());
         let has = |cluster: &MainstayCluster, names: &[&str], name: &str| {
             let certificate = ParsedCertificate {
+                lifetime: Default::default(),
                 common_name: None,
                 dns_names: names.iter().map(|name| (*name).to_owned()).collect(),
                 addresses: Vec::new(),

@@ -5,6 +5,7 @@
 
 mod advice;
 mod backups;
+mod members;
 mod planner;
 mod resources;
 mod rights;
@@ -40,6 +41,11 @@ pub async fn run(target: &Target, name: &str) -> Result<()> {
     // If the user is not allowed to read events, show the error in their place, and still show the diagnosis.
     let events = events::warnings(target, name).await;
     diagnosis.events = events.unwrap_or_else(|error| vec![format!("{error:#}")]);
+    if planned.is_ok() {
+        diagnosis.measured = members::measure(target, name)
+            .await
+            .unwrap_or_else(|error| vec![format!("{error:#}")]);
+    }
     diagnosis.problems.extend(found.problems.clone());
     print!("{}{}", text(&cluster, &diagnosis), found.notes_as_text());
     Ok(())
@@ -51,6 +57,8 @@ struct Diagnosis {
     status: MainstayClusterStatus,
     /// Reason and message of each problem, the most serious first.
     problems: Vec<(String, String)>,
+    /// What the metrics of the members show.
+    measured: Vec<String>,
     next_step: String,
     events: Vec<String>,
     /// Where the diagnosis comes from.
@@ -83,6 +91,7 @@ fn diagnose_from_plan(observed: &Observed, plan: &Plan) -> Diagnosis {
         problems,
         next_step,
         events: Vec::new(),
+        measured: Vec::new(),
         source: format!(
             "This diagnosis comes from the planner of kubectl-mainstay {}, which has read the current state of Kubernetes \
              and the members.",
@@ -105,6 +114,7 @@ fn diagnose_from_status(cluster: &MainstayCluster, why: &str) -> Diagnosis {
         status,
         next_step: "Only the planner knows the next step.".to_owned(),
         events: Vec::new(),
+        measured: Vec::new(),
         source: format!(
             "This diagnosis comes from the last status that the operator wrote. The plugin could not run the planner: {why}."
         ),
@@ -164,6 +174,11 @@ fn text(cluster: &MainstayCluster, diagnosis: &Diagnosis) -> String {
     if diagnosis.problems.is_empty() {
         lines.push("\nNothing is wrong.".to_owned());
     }
+    section(
+        &mut lines,
+        "What slows or limits the members",
+        diagnosis.measured.iter().cloned(),
+    );
     let standby = status.standby().filter(|_| status.is_standby());
     let rows = standby
         .iter()

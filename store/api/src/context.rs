@@ -26,6 +26,7 @@ pub use self::response_memory::{Attempt, Reserved, ResponseLimits};
 pub use self::select::STORE_HEADER;
 pub use self::shared::{ContextParts, Feature, Shared};
 pub use self::turns::OpenCall;
+use crate::audit::AuditedWrite;
 use crate::error::Error;
 use crate::fairness::Share;
 use crate::header;
@@ -112,14 +113,18 @@ impl Context {
 
     /// The bytes that count for the quota, and the quota. For the default store, both are those of the whole cluster.
     pub fn size_and_quota(&self) -> (i64, i64) {
-        match self.tenant.is_default() {
+        self.size_and_quota_of(&self.tenant)
+    }
+
+    pub fn size_and_quota_of(&self, tenant: &Tenant) -> (i64, i64) {
+        match tenant.is_default() {
             true => (
                 self.applied_state.tenants().logical_bytes(),
                 self.quota_bytes,
             ),
             false => (
-                self.store().logical_bytes(),
-                self.tenant.settings().quota_bytes,
+                tenant.store().logical_bytes(),
+                tenant.settings().quota_bytes,
             ),
         }
     }
@@ -182,7 +187,22 @@ impl Context {
         body: Body,
         encoded_bytes: usize,
     ) -> Result<Outcome, Status> {
-        let mut caller = self.identify_writer(metadata).await?;
+        let caller = self.identify_writer(metadata).await?;
+        let audited = AuditedWrite::begin(self, &metadata.credentials, &caller, &body);
+        let result = self.propose_as(caller, metadata, body, encoded_bytes).await;
+        if let Some(mut audited) = audited {
+            audited.end(&result);
+        }
+        result
+    }
+
+    async fn propose_as(
+        &self,
+        mut caller: Caller,
+        metadata: &RequestMetadata,
+        body: Body,
+        encoded_bytes: usize,
+    ) -> Result<Outcome, Status> {
         if self.is_visit {
             // The store does not know the users of the default store.
             let _ = Box::pin(self.permit(metadata, |check| check.root())).await?;

@@ -248,6 +248,7 @@ async fn route_infrequent<B: IncomingBody>(request: GrpcRequest<B>) -> Response<
         Method::Observe => request.stream(election::observe).await,
         Method::Resign => request.unary_with_metadata(election::resign).await,
         Method::Usage => request.unary(usage::usage).await,
+        Method::Top => request.unary(crate::load::top).await,
         Method::StoreCreate => request.unary_with_metadata(stores::create).await,
         Method::StoreUpdate => request.unary_with_metadata(stores::update).await,
         Method::StoreDelete => request.unary_with_metadata(stores::delete).await,

@@ -146,6 +146,7 @@ errors! {
     // Not in etcd, which has no such call.
     InvalidUsageRequest => InvalidArgument,
         "mainstay: usage needs a separator of one byte, a depth of at most 16, a share from 0.1 to 100 percent and a sample of at most a minute";
+    InvalidTopRequest => InvalidArgument, "mainstay: top needs a depth of at most 16 and a sample of at most a minute";
     StampMissing => InvalidArgument, "mainstay: the request has no stamp";
     // Not in etcd, which has one store.
     InvalidStoreName => InvalidArgument,

@@ -8,6 +8,7 @@
 //! Read `dispatch.rs` next, then `services/kv.rs` and `error.rs`. The intended differences from
 //! etcd are in `docs/reference/differences-from-etcd.md`.
 
+mod audit;
 mod check;
 mod context;
 mod dispatch;
@@ -22,6 +23,7 @@ mod http;
 mod http_access;
 mod index_limit;
 mod limits;
+mod load;
 mod logins;
 mod metadata;
 mod metrics;
@@ -34,6 +36,7 @@ mod spans;
 mod store_limits;
 mod wire;
 
+pub use audit::AuditLog;
 pub use context::{
     CLUSTER_VERSION, Context, ContextParts, Feature, SERVER_VERSION, STORAGE_VERSION,
 };

@@ -190,6 +190,7 @@ rpcs! {
     }
     "mainstay.admin.Admin" {
         Usage "Usage" Unary Root Serves StoreOrRoot Host;
+        Top "Top" Unary Root Serves StoreOrRoot Host;
     }
     "mainstay.admin.Stores" {
         StoreCreate "Create" Unary Root Refuses Cluster Open;

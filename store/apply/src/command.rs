@@ -86,6 +86,7 @@ impl BatchContext<'_> {
                     self.members,
                     self.tenant,
                     &|bytes| self.space.allows_standby(quota, bytes),
+                    &caller,
                     &body,
                 )
             })
@@ -165,6 +166,7 @@ fn dispatch(
     members: &mut Members,
     tenant: &Tenant,
     fits: &dyn Fn(i64) -> bool,
+    caller: &Caller,
     body: &Body,
 ) -> Result<Outcome, Failure> {
     match body {
@@ -173,7 +175,7 @@ fn dispatch(
         Body::Txn(request) => txn::apply(context, request),
         Body::Compact(request) => compact::apply(context, request),
         Body::LeaseGrant(request) => lease::grant(context, request),
-        Body::LeaseRevoke(request) => lease::revoke(context, request),
+        Body::LeaseRevoke(request) => lease::revoke(context, tenant, caller, request),
         Body::Alarm(request) => alarm::apply(context, request),
         Body::Replay(request) => replay::apply(context, tenant, fits, request),
         Body::Stamp(stamp) => {

@@ -64,6 +64,7 @@ pub use entry::{
 pub use error::{ApplyError, Error};
 pub use estimate::{Shape, may_write_much};
 pub use former::FormerStore;
+pub use lease::EndedLease;
 pub use long_delete::{LONG_DELETE_KEYS, long_delete_keys};
 pub use outcome::{Outcome, Reply};
 pub use position::{AppliedPosition, LogPosition};

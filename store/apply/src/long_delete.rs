@@ -10,7 +10,7 @@ use mainstay_proto::{
 use mainstay_threads::wake_together;
 
 use crate::{
-    Applier, Error, Outcome,
+    Applier, EndedLease, Error, Outcome,
     authorize::PermissionCheck,
     context::header,
     entry::{DecodedCommand, DecodedEntry, Payload},
@@ -102,6 +102,15 @@ impl Applier {
         let (tenant, store) = (&target.tenant, target.tenant.store());
         let bytes_before = store.logical_bytes();
         let mut leases = tenant.leases.begin_update();
+        let ended = match &command.body {
+            Body::LeaseRevoke(request) => Some(EndedLease::before(
+                &leases,
+                tenant,
+                &command.caller,
+                request,
+            )),
+            _ => None,
+        };
         if let Some(lease) = lease {
             leases.forget(lease);
             long_delete = long_delete.of_lease(lease, mainstay_lease::row::key(lease));
@@ -112,6 +121,9 @@ impl Applier {
         }
         drop(leases);
         let revision = deleted.revision;
+        if let Some(ended) = ended {
+            ended.report(revision);
+        }
         wake_together(|| tenant.hub.publish_deleted(revision, &key, &range_end));
         tenant.count_work(work::of_writes(deleted.keys.unsigned_abs(), 0));
         let without_previous = Outcome::DeleteRange(DeleteRangeResponse {

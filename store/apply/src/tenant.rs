@@ -136,6 +136,13 @@ impl Tenant {
         self.state.read().settings.clone()
     }
 
+    pub fn name(&self) -> String {
+        match self.is_default() {
+            true => crate::DEFAULT_STORE_NAME.to_owned(),
+            false => self.settings().name.clone(),
+        }
+    }
+
     pub fn row(&self) -> StoreRow {
         let state = self.state.read();
         StoreRow {

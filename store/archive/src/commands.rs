@@ -1,17 +1,16 @@
 //! The commands that work on an archive. The server and the operator's agent both have them.
 
-use std::ffi::OsString;
-use std::io::{IsTerminal, Seek, Write};
-use std::os::unix::ffi::OsStringExt;
+use std::io::{BufWriter, IsTerminal, Seek, Write, stdout};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
+use mainstay_values::{GetFlags, HistoryFlags, Printer, Versions};
 
 use crate::archiver::duration;
 use crate::check::Check;
-use crate::history::{self, Change};
+use crate::history;
 use crate::{Archive, Restore, Restored, Target, delete, millis, now};
 
 /// `L` has the flags that say where the archive is.
@@ -50,8 +49,8 @@ pub enum Query<L: Args> {
     },
     /// Prints the value that a key had at a revision or a time.
     Get {
-        /// The key.
-        key: OsString,
+        #[command(flatten)]
+        flags: GetFlags,
         #[command(flatten)]
         location: L,
         #[command(flatten)]
@@ -59,13 +58,10 @@ pub enum Query<L: Args> {
     },
     /// Lists the writes and deletes of a key.
     History {
-        /// The key.
-        key: OsString,
+        #[command(flatten)]
+        flags: HistoryFlags,
         #[command(flatten)]
         location: L,
-        /// Lists all keys that begin with this one.
-        #[arg(long)]
-        prefix: bool,
         /// The timeline, if there are several. `status` lists them.
         #[arg(long, value_name = "ID")]
         timeline: Option<String>,
@@ -105,13 +101,7 @@ fn max_age(text: &str) -> Result<Duration> {
 
 impl<L: Args> Query<L> {
     pub async fn run(self, open: impl AsyncFn(L) -> Result<Archive>) -> Result<()> {
-        let mut notes = Vec::new();
-        let outcome = self.answer(open, &mut notes).await;
-        notes.dedup();
-        for note in notes {
-            writeln!(std::io::stderr(), "note: {note}")?;
-        }
-        outcome
+        with_notes(async |notes| self.answer(open, notes).await).await
     }
 
     async fn answer(
@@ -167,33 +157,28 @@ impl<L: Args> Query<L> {
                 *notes = restored.notes;
             }
             Query::Get {
-                key,
+                flags,
                 location,
                 target,
-            } => {
-                let archive = open(location).await?;
-                let found =
-                    history::get(&archive, &target, key.into_vec(), &scratch, notes).await?;
-                out.write_all(&found.value)?;
-            }
+            } => get(&open(location).await?, &target, &flags, notes).await?,
             Query::History {
-                key,
+                flags,
                 location,
-                prefix,
                 timeline,
                 store,
             } => {
-                let (archive, key) = (open(location).await?, key.into_vec());
-                let is_chosen =
-                    move |other: &[u8]| other == key || (prefix && other.starts_with(&key));
                 let target = Target {
                     timeline,
                     store,
                     ..Target::default()
                 };
-                let changes =
-                    history::history(&archive, &target, is_chosen, &scratch, notes).await?;
-                print_changes(&changes, &mut out)?;
+                history(
+                    &open(location).await?,
+                    &target,
+                    Versions::all_listed(&flags),
+                    notes,
+                )
+                .await?;
             }
             Query::Add { folder, location } => {
                 let count = crate::unsaved::add(&open(location).await?, &folder).await?;
@@ -255,29 +240,47 @@ fn print_restored(restored: &Restored, file: &Path, out: &mut impl Write) -> Res
     )?)
 }
 
-fn print_changes(changes: &[Change], out: &mut impl Write) -> Result<()> {
-    ensure!(
-        !changes.is_empty(),
-        "the timeline has no such key; see also --prefix, --store and --timeline"
-    );
-    writeln!(
-        out,
-        "{:<16} {:<24} {:<20} KEY",
-        "REVISION", "BEFORE", "CHANGE"
-    )?;
-    for change in changes {
-        let time = change
-            .time
-            .map_or("-".to_owned(), |time| format!("{time:.3}"));
-        let what = change
-            .bytes
-            .map_or("delete".to_owned(), |bytes| format!("put {bytes} bytes"));
-        writeln!(
-            out,
-            "{:<16} {time:<24} {what:<20} {}",
-            change.revision,
-            change.key.escape_ascii()
+/// Prints the notes of the work, even if it fails.
+pub async fn with_notes(work: impl AsyncFnOnce(&mut Vec<String>) -> Result<()>) -> Result<()> {
+    let mut notes = Vec::new();
+    let outcome = work(&mut notes).await;
+    notes.dedup();
+    for note in notes {
+        writeln!(std::io::stderr(), "note: {note}")?;
+    }
+    outcome
+}
+
+pub async fn get(
+    archive: &Archive,
+    target: &Target,
+    flags: &GetFlags,
+    notes: &mut Vec<String>,
+) -> Result<()> {
+    let scratch = std::env::temp_dir();
+    let mut printer = Printer::new(flags, BufWriter::new(stdout()), stdout().is_terminal());
+    if flags.keys.prefix {
+        let matches = history::get_all(archive, target, flags.clone(), &scratch, notes).await?;
+        matches.values().try_for_each(|kv| printer.add(kv))?;
+    } else {
+        printer.add(
+            &history::get(archive, target, flags.keys.key().to_vec(), &scratch, notes).await?,
         )?;
     }
-    Ok(())
+    printer.finish()
+}
+
+pub async fn history(
+    archive: &Archive,
+    target: &Target,
+    versions: Versions,
+    notes: &mut Vec<String>,
+) -> Result<()> {
+    let versions =
+        history::history(archive, target, versions, &std::env::temp_dir(), notes).await?;
+    versions.print(
+        &mut BufWriter::new(stdout()),
+        true,
+        "the timeline has no such key; see also --prefix, --store and --timeline",
+    )
 }

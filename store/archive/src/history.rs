@@ -3,25 +3,14 @@
 use std::path::Path;
 
 use anyhow::{Result, bail};
-use bytes::Bytes;
-use jiff::Timestamp;
 use mainstay_client::{Event, EventType, KeyValue};
+use mainstay_values::{GetFlags, Matches, Version, Versions};
 
 use crate::backup::Replay;
 use crate::reader::{Filter, Reader};
 use crate::restore::lack;
 use crate::target::Part;
 use crate::{Archive, Target, blocking, timestamp};
-
-/// One write of a key.
-pub struct Change {
-    pub revision: i64,
-    /// The write was made before this time. A base has no times.
-    pub time: Option<Timestamp>,
-    pub key: Bytes,
-    /// The size of the value; `None` for a delete.
-    pub bytes: Option<usize>,
-}
 
 /// The key as it was at the target. `notes` gets what the person should know.
 pub async fn get(
@@ -177,54 +166,71 @@ async fn all_writes(
     Ok(replay)
 }
 
-/// All writes of the chosen keys in one timeline, oldest first.
+/// The keys below a prefix, as they were at the target.
+pub async fn get_all(
+    archive: &Archive,
+    target: &Target,
+    flags: GetFlags,
+    scratch: &Path,
+    notes: &mut Vec<String>,
+) -> Result<Matches> {
+    let mut is_wanted = |event: &Event, _| event.kv.as_ref().is_some_and(|kv| flags.wants(&kv.key));
+    let replay = at_target(
+        archive,
+        &target.within(archive),
+        &mut is_wanted,
+        scratch,
+        notes,
+    )
+    .await?;
+    blocking(move || {
+        let mut matches = Matches::default();
+        replay.writes(|position, kv| match position.main <= replay.revision {
+            true => matches.add(&flags, &kv, position.tombstone),
+            false => Ok(()),
+        })?;
+        Ok(matches)
+    })
+    .await
+}
+
+/// Adds the writes of one timeline.
 pub async fn history(
     archive: &Archive,
     target: &Target,
-    is_chosen: impl Fn(&[u8]) -> bool + Send + Sync + 'static,
+    mut versions: Versions,
     scratch: &Path,
     notes: &mut Vec<String>,
-) -> Result<Vec<Change>> {
-    let mut of_segments = Vec::new();
+) -> Result<Versions> {
     let mut note = |event: &Event, time| {
-        let chosen = event
-            .kv
-            .iter()
-            .filter(|kv| !kv.key.is_empty() && is_chosen(&kv.key));
-        of_segments.extend(chosen.map(|kv| Change {
-            revision: kv.mod_revision,
-            time: Some(timestamp(time)),
-            key: Bytes::copy_from_slice(&kv.key),
-            bytes: (event.r#type() == EventType::Put).then_some(kv.value.len()),
-        }));
+        if let Some(kv) = &event.kv {
+            let mut version =
+                Version::new(kv, kv.mod_revision, event.r#type() == EventType::Delete);
+            version.time = Some(timestamp(time));
+            versions.add(version);
+        }
         false
     };
     let replay = all_writes(archive, &target.within(archive), &mut note, scratch, notes).await?;
     blocking(move || {
-        let mut found = Vec::new();
+        let of_base = replay.base.as_ref().map_or(Ok(0), |base| base.revision())?;
+        versions
+            .retain(|version| of_base < version.revision && version.revision <= replay.revision);
         let extras = replay.writes(|position, kv| {
-            if !kv.key.is_empty() && is_chosen(&kv.key) {
-                found.push(Change {
-                    revision: position.main,
-                    time: None,
-                    key: Bytes::copy_from_slice(&kv.key),
-                    bytes: (!position.tombstone).then_some(kv.value.len()),
-                });
-            }
+            versions.add(Version::new(&kv, position.main, position.tombstone));
             Ok(())
         })?;
-        let of_base = replay.base.map_or(Ok(0), |base| base.revision())?;
-        for change in found.iter_mut().filter(|change| change.revision > of_base) {
-            let later = extras
-                .times
-                .partition_point(|(revision, _)| *revision < change.revision);
-            change.time = extras.times.get(later).map(|(_, time)| timestamp(*time));
-        }
-        of_segments
-            .retain(|change| of_base < change.revision && change.revision <= replay.revision);
-        of_segments.sort_by_key(|change| (change.revision, change.time));
-        found.append(&mut of_segments);
-        Ok(found)
+        // Format 1 has its times apart from its events.
+        versions.retain(|version| {
+            if version.time.is_none() && version.revision > of_base {
+                let later = extras
+                    .times
+                    .partition_point(|(revision, _)| *revision < version.revision);
+                version.time = extras.times.get(later).map(|(_, time)| timestamp(*time));
+            }
+            true
+        });
+        Ok(versions)
     })
     .await
 }

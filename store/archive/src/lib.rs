@@ -22,6 +22,7 @@ mod place;
 mod planted;
 mod reader;
 mod restore;
+mod saved;
 mod segment;
 mod state;
 mod target;
@@ -32,6 +33,7 @@ mod v1;
 pub use encryption::Key;
 pub use files::{Archive, split_store_folder};
 pub use restore::{Restore, Restored};
+pub use saved::Saved;
 pub use target::Target;
 
 use std::time::Duration;

@@ -26,6 +26,7 @@ const RETRY_FIRST: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_millis(500);
 /// The client waits at least this long for the response to a read before it tries the next member.
 const READ_ATTEMPT_MIN: Duration = Duration::from_secs(1);
+const NO_ATTEMPT: &str = "no member has answered the login";
 const LOGIN_CALL: &str = "Authenticate";
 
 /// A connection to one member. It adds [`CallMetadata`] to each request.
@@ -225,7 +226,7 @@ impl Calls {
             deadline: Instant::now() + within,
             retries: self.retries,
             token_discarded: false,
-            last_failure: "no attempt was made yet".to_owned(),
+            last_failure: NO_ATTEMPT.to_owned(),
         };
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
         loop {
@@ -362,7 +363,10 @@ impl CallState<'_> {
     }
 
     fn after_timeout(&mut self, index: usize) -> NextStep {
-        self.note_failure(index, "the member did not respond".to_owned());
+        // An attempt that the deadline cuts short says less than the one before it.
+        if self.last_failure == NO_ATTEMPT || Instant::now() < self.deadline {
+            self.note_failure(index, "the member did not respond".to_owned());
+        }
         match self.kind {
             CallKind::Read if Instant::now() < self.deadline => NextStep::RetryOtherMember(index),
             CallKind::Read | CallKind::LongRead => NextStep::Fail(self.deadline_error()),

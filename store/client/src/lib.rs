@@ -52,6 +52,8 @@ mod lease;
 pub mod maintenance;
 #[doc(hidden)]
 pub mod migration;
+#[doc(hidden)]
+pub mod reach;
 pub mod reflector;
 pub mod resource;
 pub mod stores;

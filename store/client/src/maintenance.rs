@@ -14,6 +14,7 @@ mod usage;
 
 use std::time::Duration;
 
+use mainstay_proto::admin::{TopRequest, admin_client::AdminClient};
 use mainstay_proto::etcdserverpb::alarm_request::AlarmAction;
 use mainstay_proto::etcdserverpb::downgrade_request::DowngradeAction;
 use mainstay_proto::etcdserverpb::maintenance_client::MaintenanceClient as Stub;
@@ -26,8 +27,11 @@ use crate::calls::CallKind;
 use crate::client::Client;
 use crate::error::Error;
 
+pub use mainstay_proto::admin::{Load, LoadRow};
 pub use responses::{Alarm, AlarmKind, Hash, Status};
 pub use snapshot::Snapshot;
+#[doc(hidden)]
+pub use usage::size;
 pub use usage::{PrefixUsage, StoreUsage, Usage, UsageOptions};
 
 /// Use [`Client::maintenance`] to create one.
@@ -68,6 +72,23 @@ impl Maintenance {
             .call("HashKV", CallKind::Read, send)
             .await
             .map(Hash::of)
+    }
+
+    /// Who loads one member during `sample`, which is at most a minute. Prefixes have `depth` levels. etcd has no such call.
+    pub async fn top(&self, sample: Duration, depth: u32) -> Result<Vec<LoadRow>, Error> {
+        let sample_milliseconds = u32::try_from(sample.as_millis()).unwrap_or(u32::MAX);
+        let request = TopRequest {
+            sample_milliseconds,
+            depth,
+        };
+        let send = |channel| async move { AdminClient::new(channel).top(request).await };
+        let within = self.client.deadline() + Duration::from_millis(sample_milliseconds.into());
+        Ok(self
+            .client
+            .calls()
+            .call("Top", CallKind::LongRead, within, send)
+            .await?
+            .rows)
     }
 
     /// The active alarms of all members.

@@ -166,6 +166,11 @@ impl Watch {
         self.next_revision
     }
 
+    /// Asks for a [`WatchUpdate::Progress`]. None comes while the watch is behind or reconnects, or if it has the newest revision.
+    pub fn request_progress(&self) {
+        self.stream.iter().for_each(Stream::request_progress);
+    }
+
     /// Waits for the next message and reconnects if necessary. After a call has returned an error, all
     /// later calls return `None`. This method is cancel safe.
     ///

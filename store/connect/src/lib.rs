@@ -2,6 +2,7 @@
 
 pub mod backup;
 pub mod namespace;
+mod reach;
 mod source;
 
 use std::fs::File;
@@ -40,7 +41,7 @@ pub struct Server {
     /// Does not verify the member's certificate.
     #[arg(long)]
     insecure_skip_tls_verify: bool,
-    /// User name, or `name:password`. The user needs the role root.
+    /// User name, or `name:password`. Commands that manage the cluster need the role root.
     #[arg(long)]
     user: Option<Secret>,
     /// Password of the user. Others can see it in the list of processes, so prefer a file, or the variable `MAINSTAY_PASSWORD`.
@@ -124,7 +125,13 @@ impl Server {
 
     async fn connect_to(&self, endpoint: &str, deadline: Duration) -> Result<Client> {
         let url = self.url(endpoint)?;
-        let builder = self.credentials()?.endpoint(url).deadline(deadline);
+        let builder = self
+            .checked(
+                std::slice::from_ref(&url),
+                mainstay_client::reach::Obstacle::is_lasting,
+            )
+            .await?;
+        let builder = builder.endpoint(url).deadline(deadline);
         let builder = builder
             .connect_timeout(CONNECT_TIMEOUT)
             .resolver(Resolver::system()?);

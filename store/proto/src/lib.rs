@@ -12,6 +12,8 @@
 
 mod archive;
 pub mod error_code;
+pub mod fields;
+mod load;
 mod migration;
 pub mod phases;
 mod secret;

@@ -15,7 +15,7 @@ use std::ffi::OsStr;
 use clap::{CommandFactory, Parser, Subcommand};
 
 use self::offline::{certs, documents, import, inspect, restore, status};
-use self::online::{archive, migrate, store, usage};
+use self::online::{archive, doctor, keys, migrate, store, top, usage};
 use crate::flags::help;
 
 /// If the first argument is one of these, etcd starts a proxy. Mainstay has no proxy.
@@ -32,6 +32,12 @@ struct CommandLine {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    #[command(flatten)]
+    Keys(keys::Action),
+    /// Says what is wrong with a cluster of Mainstay or etcd, and what to do next. Exits with 1 for a finding, and 3 if it cannot tell.
+    Doctor(doctor::Arguments),
+    /// Shows the load of a cluster by user, address, call and prefix.
+    Top(top::Arguments),
     /// Saves, shows or restores a backup in etcd's format.
     Snapshot {
         #[command(subcommand)]
@@ -112,7 +118,15 @@ pub fn run_if_requested() -> Option<i32> {
         Command::Migrate { action } => migrate::run(*action),
         Command::Import(arguments) => import::run(&arguments),
         Command::Inspect(arguments) => inspect::run(&arguments),
-        Command::Usage(arguments) => usage::run(arguments),
+        Command::Keys(action) => online::print(keys::run(action)),
+        Command::Doctor(arguments) => {
+            return Some(
+                online::block_on(doctor::run(arguments))
+                    .unwrap_or_else(|error| fail(&error, doctor::EXIT_UNKNOWN)),
+            );
+        }
+        Command::Top(arguments) => online::print(top::run(arguments)),
+        Command::Usage(arguments) => online::print(usage::run(arguments)),
         Command::Certs(arguments) => certs::run(&arguments),
         Command::Pod(arguments) => pod::run(&arguments),
         Command::Completion { shell } => {
@@ -120,14 +134,16 @@ pub fn run_if_requested() -> Option<i32> {
         }
         Command::ManPages { dir } => documents::write_man_pages(help::command(definitions()), &dir),
     };
-    Some(match result {
-        Ok(()) => 0,
-        Err(error) => {
-            // Replace line breaks, so that every error is one line.
-            eprintln!("Error: {}", format!("{error:#}").replace('\n', " "));
-            EXIT_FAILED
-        }
-    })
+    Some(result.map_or_else(|error| fail(&error, EXIT_FAILED), |()| 0))
+}
+
+/// Prints the error as one line, and returns the exit code.
+fn fail(error: &anyhow::Error, code: i32) -> i32 {
+    eprintln!(
+        "Error: {}",
+        mainstay_values::text::line(format!("{error:#}").replace('\n', " "))
+    );
+    code
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! pipe, lines are dropped and counted; requests never wait. The queue limits both the number of lines and their total
 //! size in bytes. Long texts are shortened, and `rate_limit.rs` limits each kind of line.
 
+pub mod audit;
 mod awaited;
 mod journal;
 mod line;
@@ -56,6 +57,7 @@ impl Drop for Guard {
 /// Waits a short time for the remaining lines, and ends the log. Call this before `process::exit`
 /// or `exec`.
 pub fn close() {
+    audit::flush();
     let mut open_log = OPEN_LOG.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some((layer, writer)) = open_log.take() {
         layer.report_left_out();
@@ -75,6 +77,15 @@ pub fn start(settings: &LogSettings) -> Guard {
             std::process::exit(EXIT_USAGE);
         }
     };
+    if let Some(path) = &settings.audit_file
+        && let Err(error) = audit::start(path, settings)
+    {
+        eprintln!(
+            "mainstay: invalid value for flag -audit-log: {}: {error}",
+            path.display()
+        );
+        std::process::exit(EXIT_USAGE);
+    }
     let level = settings.level.parse().unwrap_or(LevelFilter::INFO);
     let other_crates_level = level.min(LevelFilter::WARN);
     let noisy_crate_level = match level >= LevelFilter::DEBUG {

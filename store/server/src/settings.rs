@@ -213,6 +213,9 @@ pub struct LogSettings {
     pub json: bool,
     /// Set if the log file is rotated. Then `outputs` has exactly one file.
     pub rotation: Option<Rotation>,
+    pub audit_file: Option<PathBuf>,
+    /// The audit log leaves out the puts below these prefixes.
+    pub audit_skipped: Vec<String>,
     /// Unary calls that take longer are logged.
     pub slow_request: Duration,
     /// Applies and reads that take longer are logged.

@@ -16,6 +16,7 @@ pub struct Certificate {
     pub dns_names: Vec<String>,
     pub addresses: Vec<IpAddr>,
     pub not_after: SystemTime,
+    pub lifetime: Duration,
     /// SHA-256 of the certificate's DER, in lower-case hexadecimal.
     pub fingerprint: String,
 }
@@ -49,6 +50,24 @@ pub struct LoadedCertificate {
 }
 
 impl Certificate {
+    pub const NOTICE_MIN: Duration = Duration::from_secs(7 * 24 * 3600);
+    const NOTICE_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
+
+    /// Tools renew a certificate before the last fifth of its lifetime.
+    pub fn ends_soon(&self, now: SystemTime) -> bool {
+        self.not_after < now + (self.lifetime / 5).clamp(Self::NOTICE_MIN, Self::NOTICE_MAX)
+    }
+
+    /// The first certificate. `None` if there is none, or the file is a pipe.
+    pub fn in_file(path: &std::path::Path) -> Option<Certificate> {
+        Certificate::read(
+            path.is_file()
+                .then(|| crate::tls_files::read_bundle(path))?
+                .ok()?
+                .first()?,
+        )
+    }
+
     /// Returns `None` if the bytes are not a certificate.
     pub fn read(der: &CertificateDer<'_>) -> Option<Certificate> {
         let (_, parsed) = X509Certificate::from_der(der).ok()?;
@@ -80,6 +99,9 @@ impl Certificate {
             dns_names,
             addresses,
             not_after,
+            lifetime: Duration::from_secs(
+                seconds.abs_diff(parsed.validity().not_before.timestamp()),
+            ),
             fingerprint: digest.iter().map(|byte| format!("{byte:02x}")).collect(),
         })
     }

@@ -115,6 +115,27 @@ impl Tls {
         self.current().certificates.clone()
     }
 
+    /// Each file with certificates, and the one of them that ends last.
+    pub fn last_to_end(&self) -> Vec<(std::path::PathBuf, crate::Certificate)> {
+        let files = &self.0.files;
+        let roles = [
+            (CertificateRole::Listening, Some(&files.cert)),
+            (CertificateRole::Dialling, files.client_cert.as_ref()),
+            (CertificateRole::Trusted, files.trusted_ca.as_ref()),
+        ];
+        let last = |role: CertificateRole| {
+            self.loaded_certificates()
+                .into_iter()
+                .filter(|it| it.role == role)
+                .map(|it| it.certificate)
+                .max_by_key(|it| it.not_after)
+        };
+        roles
+            .into_iter()
+            .filter_map(|(role, file)| file.cloned().zip(last(role)))
+            .collect()
+    }
+
     /// How often changed files have been loaded since the start.
     pub fn reloads(&self) -> u64 {
         *self.0.reloads.borrow()

@@ -24,7 +24,9 @@ macro_rules! targets {
     };
 }
 
-targets!(bbolt, etcd_log, http2, json, jwt, peer, wal, x509);
+targets!(
+    bbolt, etcd_log, http2, json, jwt, kubernetes, peer, wal, x509
+);
 
 #[cfg(test)]
 mod tests {

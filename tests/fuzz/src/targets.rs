@@ -5,6 +5,7 @@ pub mod etcd_log;
 pub mod http2;
 pub mod json;
 pub mod jwt;
+pub mod kubernetes;
 pub mod peer;
 pub mod wal;
 pub mod x509;

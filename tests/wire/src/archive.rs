@@ -3,7 +3,7 @@
 mod bucket;
 mod damage;
 mod faults;
-mod fixture;
+pub(crate) mod fixture;
 mod forks;
 mod hosts;
 mod kubernetes;

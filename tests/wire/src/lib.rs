@@ -40,6 +40,7 @@ pub mod migrate;
 pub mod network;
 pub mod normalise;
 pub mod observe;
+pub mod on_call;
 pub mod options;
 pub mod outcome;
 pub mod pasts;
@@ -107,6 +108,11 @@ pub const SUITES: &[Suite] = &[
         name: "pasts",
         about: "etcd 3.4 to 3.7 with a random past: restores and imports must give what etcd has shown",
         cases: pasts::cases,
+    },
+    Suite {
+        name: "on-call",
+        about: "get and history, doctor, top and the audit log",
+        cases: on_call::cases,
     },
     Suite {
         name: "slips",

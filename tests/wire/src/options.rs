@@ -98,7 +98,7 @@ impl Options {
         }
         let peers = match env_path("MAINSTAY_PEERS") {
             Some(folder) => folder,
-            None if needs(&["apiserver", "lawful", "migrate", "stores"]) => {
+            None if needs(&["apiserver", "lawful", "migrate", "on-call", "stores"]) => {
                 peers::ensure(peers::STORE)?
             }
             None => peers::ensure(peers::ETCD)?,

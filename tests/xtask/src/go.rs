@@ -33,6 +33,12 @@ pub fn definitions(module: &str) -> Result<PathBuf> {
     download(command()?.current_dir(pins), module)
 }
 
+/// The same for a module of the newest supported Kubernetes.
+pub fn of_newest_kubernetes(module: &str) -> Result<PathBuf> {
+    let pins = paths::checkout()?.join("tests/peers/kubernetes-1.37");
+    download(command()?.current_dir(pins), module)
+}
+
 fn download(go: &mut Command, module: &str) -> Result<PathBuf> {
     let output = command::run(go.args(["mod", "download", "-json", module]), "")?;
     let failure = || {

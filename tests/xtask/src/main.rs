@@ -14,6 +14,7 @@ mod fuzz;
 mod image;
 mod installed;
 mod kube;
+mod kubernetes_fields;
 mod old_programs;
 mod status;
 mod step;
@@ -90,6 +91,8 @@ enum Task {
     Tidy,
     /// Generate the operator's CRDs in crds/
     Crds,
+    /// Generate the table with which `mainstay get` decodes objects of Kubernetes
+    KubernetesFields,
     /// Check the tools of `test --full`, or of another tier; if run as root, install missing ones
     Setup(test::TierFlags),
 }
@@ -163,6 +166,7 @@ fn run(task: Task) -> anyhow::Result<()> {
             Ok(())
         }
         Task::Tidy => tidy::run(),
+        Task::KubernetesFields => kubernetes_fields::run(),
         Task::Crds => crds::run(),
         Task::Setup(flags) => test::install_tools(&flags),
     }

@@ -80,6 +80,10 @@ pub fn run(options: &Options) -> Result<()> {
     let (seconds, members) = (took.as_secs_f64(), &options.members);
     println!("\nserving after {seconds:.1} s with {data}; members: {members}");
     println!("data and logs: {}\n", folder.display());
+    println!(
+        "to use the program in another terminal:\n  export PATH={}:$PATH",
+        link_program(&config.program)?.display()
+    );
     let endpoints = cluster.endpoints();
     match (certificates, options.stores, endpoints.first()) {
         (Some(certificates), Some(count), Some(first)) => {
@@ -90,6 +94,16 @@ pub fn run(options: &Options) -> Result<()> {
     let result = run_until_stopped(&mut cluster, certificates);
     stop(&mut cluster, certificates)?;
     result
+}
+
+/// Returns a folder with the program, which is the same for each kind of build.
+fn link_program(program: &Path) -> Result<PathBuf> {
+    let folder = paths::cache()?.join("bin");
+    fs::create_dir_all(&folder)?;
+    let new = folder.join(format!(".{}", std::process::id()));
+    std::os::unix::fs::symlink(program.canonicalize()?, &new)?;
+    fs::rename(new, folder.join("mainstay"))?;
+    Ok(folder)
 }
 
 /// The data contains the peer URLs of the members, so each set of ports needs its own folder.
@@ -139,15 +153,15 @@ fn find_etcdctl(may_build: bool) -> Result<Option<PathBuf>> {
 fn print_example_commands(etcdctl: Option<&Path>, endpoints: &[String]) {
     println!("to try:");
     if let Some(first) = endpoints.first() {
-        for (path, body) in [
-            ("kv/put", r#"{"key":"Z3JlZXRpbmc=","value":"aGVsbG8="}"#),
-            ("kv/range", r#"{"key":"Z3JlZXRpbmc="}"#),
-            ("lease/grant", r#"{"TTL":60}"#),
-            ("cluster/member/list", "{}"),
+        for line in [
+            "put greeting hello",
+            "get greeting",
+            "watch --prefix ''",
+            "doctor",
         ] {
-            println!("  curl http://{first}/v3/{path} -d '{body}'");
+            println!("  mainstay {line} --endpoints {first}");
         }
-        println!("  (keys and values are in base64; the key is 'greeting', the value is 'hello')");
+        println!("  curl http://{first}/v3/cluster/member/list -d '{{}}'");
     }
     let Some(etcdctl) = etcdctl else {
         println!("`cargo xtask up --etcdctl` also builds etcdctl, with Go\n");

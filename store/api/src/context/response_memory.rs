@@ -91,9 +91,9 @@ impl ResponseLimits {
             .max(longest_record_bytes / divisor)
     }
 
-    /// The longest response that needs at most half of this owner's part of the pool.
+    /// The longest response that needs at most two fifths of this owner's part of the pool. Two of them leave room for short ones.
     pub fn whole_bytes_max(&self) -> usize {
-        self.bytes_max().min(self.pool.size()) / 2 / self.copies
+        self.bytes_max().min(self.pool.size()) / 5 * 2 / self.copies
     }
 
     pub fn list_format(&self, field: u32) -> ListFormat {

@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use super::STORAGE_VERSION;
 use super::response_memory::ResponseLimits;
+use crate::audit::AuditLog;
 use crate::fairness::Share;
 use crate::http::member::feed::MemberFeed;
 use crate::http::page_cache::PageCache;
@@ -25,6 +26,7 @@ use crate::limits::{
     CONCURRENT_BACKUPS, LEASE_CALLS, Limits, SCAN_THREADS_MAX, SCAN_THREADS_MIN, STORE_LEASE_CALLS,
     STORE_WRITE_PERMITS, WRITE_PERMITS,
 };
+use crate::load::{Meter, SAMPLES_MAX};
 use crate::logins::{LoginSettings, Logins};
 use crate::metrics::{RefusalCounters, ServiceMetrics, StorageMetrics};
 use crate::rights;
@@ -65,6 +67,7 @@ pub struct ContextParts {
     pub storage_metrics: Arc<StorageMetrics>,
     /// Lines of the server log that were dropped because the queue was full.
     pub log_dropped: Arc<AtomicU64>,
+    pub audit: Option<Arc<AuditLog>>,
     /// Counts the refusals of each limit, including the limits of the listeners.
     pub refusals: RefusalCounters,
     /// TLS state of the listeners and of outgoing connections, for the metrics. Empty without TLS.
@@ -95,6 +98,8 @@ pub struct Pools {
     /// One permit for each scan thread.
     pub scans: FairPool,
     pub backups: FairPool,
+    /// For the calls of `Top`.
+    pub samples: FairPool,
     pub streams: FairPool,
     /// Apart from the others, because leaked watches must not let leases expire. These streams need far less memory.
     pub renewal_streams: FairPool,
@@ -120,10 +125,12 @@ pub struct Shared {
     pub scratch_dir: PathBuf,
     pub storage_metrics: Arc<StorageMetrics>,
     pub log_dropped: Arc<AtomicU64>,
+    pub audit: Option<Arc<AuditLog>>,
     pub refusals: RefusalCounters,
     /// The data of `/member?watch=true`.
     pub member_feed: MemberFeed,
     pub pools: Pools,
+    pub(crate) meter: Meter,
     pub(crate) archive_readers: Readers,
     pub tls: Vec<Tls>,
     pub features: Vec<Feature>,
@@ -150,6 +157,7 @@ impl Shared {
             renewal_streams: FairPool::new(parts.limits.streams()),
             scans: FairPool::new(scan_threads),
             backups: FairPool::with_store_max(CONCURRENT_BACKUPS, 1),
+            samples: FairPool::with_store_max(SAMPLES_MAX, 1),
             writes: FairPool::with_store_max(WRITE_PERMITS, STORE_WRITE_PERMITS),
             compactions: FairPool::with_store_max(WRITE_PERMITS, 1),
             lease_calls: FairPool::with_store_max(LEASE_CALLS, STORE_LEASE_CALLS),
@@ -176,6 +184,8 @@ impl Shared {
             calls: CallMetrics::new(rights::RPCS.len(), parts.extensive_metrics),
             metrics: ServiceMetrics::default(),
             pools,
+            audit: parts.audit,
+            meter: Meter::default(),
             archive_readers: Readers::default(),
             access: parts.access,
             spans: parts.spans,

@@ -7,7 +7,7 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use futures::TryStreamExt;
+use futures::{StreamExt, TryStreamExt};
 use http::{Extensions, HeaderMap, Request, Response};
 use mainstay_auth::Caller;
 use mainstay_proto::admin::ReplayRequest;
@@ -20,6 +20,7 @@ use crate::check::CountMode;
 use crate::context::{Context, OpenCall, Reserved};
 use crate::error::Error;
 use crate::limits::{HEADER_BYTES, UNAUTHENTICATED_MESSAGE_BYTES, WAITING_CALL_BYTES};
+use crate::load::OpenStream;
 use crate::logins::credentials::Credentials;
 use crate::metadata::RequestMetadata;
 use crate::rights::{Method, Right, Rpc};
@@ -368,6 +369,16 @@ impl<B: IncomingBody> GrpcRequest<B> {
         let credentials = Credentials::from_request(&parts.headers, &parts.extensions);
         // A watch stream has many watches, so `watch_rights.rs` logs their denials.
         let last_message = (rpc.method != Method::Watch).then(|| messages.share_last_message());
+        let mut open = OpenStream::new(context.clone(), rpc, &credentials, last_message.clone());
+        let logged = LoggedRequest {
+            context: &context,
+            rpc,
+            parts: &parts,
+            message: Default::default(),
+        };
+        if let Some((line, log)) = logged.audit_line().zip(context.audit.as_ref()) {
+            log.add(&line);
+        }
         let log_context = context.clone();
         let log_error = move |status: &Status| {
             let message = last_message.as_ref().map(|message| message.lock().clone());
@@ -414,13 +425,19 @@ impl<B: IncomingBody> GrpcRequest<B> {
             }
         };
         match stream {
-            Ok(mut stream) => {
-                if rpc.method != Method::Watch {
-                    stream = Box::pin(stream.inspect_err(log_error));
-                }
-                grpc::stream_response(stream, self.response_encoding, call)
+            Ok(stream) => {
+                let stream = stream.inspect(move |piece| {
+                    open.count(piece.as_ref().ok().map(|piece| piece.bytes.len()));
+                    if let Err(status) = piece
+                        && rpc.method != Method::Watch
+                    {
+                        log_error(status);
+                    }
+                });
+                grpc::stream_response(Box::pin(stream), self.response_encoding, call)
             }
             Err(status) => {
+                open.count(None);
                 log_error(&status);
                 let status = match rpc.method {
                     Method::Watch => watch::final_status(status),

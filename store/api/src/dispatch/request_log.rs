@@ -1,4 +1,4 @@
-//! Logs requests that were slow, denied, or refused by a limit, and administrative requests.
+//! Logs requests that were slow, denied, or refused by a limit, and administrative requests. At the level `debug`, it logs all.
 //!
 //! Any other request only reads the clock twice. Its message is decoded again, and its user is
 //! looked up, only for a line that is really written.
@@ -10,10 +10,14 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use mainstay_apply::describe::Text;
+use mainstay_proto::admin::Load;
 use tonic::Status;
+use tracing::Level;
 
+use crate::audit::Line;
 use crate::context::Context;
 use crate::error::Error;
+use crate::load;
 use crate::logins::credentials::Credentials;
 use crate::rights::{Method, Rpc};
 use crate::wire::budget::{log_limit, names};
@@ -49,12 +53,32 @@ const LIMITS: [(Error, &str); 14] = [
     (Error::PasswordTooLong, "password_bytes"),
 ];
 
+/// The level of a line must be a constant.
+macro_rules! request_stats {
+    ($level:expr, $request:expr, $took:expr, $response_bytes:expr, $error:expr) => {
+        tracing::event!(
+            $level,
+            "time spent" = ?$took,
+            remote = %$request.credentials().remote(),
+            user = %User($request.context, &$request.credentials()),
+            "response type" = format_args!("/{}/{}", $request.rpc.service, $request.rpc.name),
+            "request size" = $request.message.len(),
+            "response size" = $response_bytes,
+            "request content" = %$request.content(),
+            error = $error,
+            "request stats"
+        )
+    };
+}
+
 /// A unary call that is being served. Dropping it before its end logs it if it was slow: the client
 /// has then cancelled the call, or its deadline has passed.
 pub struct UnaryCall<'a> {
     request: LoggedRequest<'a>,
     /// `None` once the call has ended.
     started_at: Option<Instant>,
+    /// Made at the start, because the request can delete its own user.
+    audit: Option<Box<Line>>,
 }
 
 /// What the log says about a request.
@@ -70,25 +94,29 @@ impl<'a> UnaryCall<'a> {
     pub fn start(request: LoggedRequest<'a>) -> UnaryCall<'a> {
         let started_at = Some(Instant::now());
         UnaryCall {
+            audit: request.audit_line(),
             request,
             started_at,
         }
     }
 
     pub fn end(mut self, response: &Result<Reply, Status>) {
+        if let Some(line) = &mut self.audit {
+            line.end(response.as_ref().err());
+        }
         match response {
             Ok(response) => {
-                self.log_if_slow(response.bytes(), None);
+                self.measure(response.bytes(), None);
                 self.request.log_if_administrative();
             }
             Err(status) => {
-                self.log_if_slow(0, Some(status.message()));
+                self.measure(0, Some(status.message()));
                 self.request.log_if_refused(status);
             }
         }
     }
 
-    fn log_if_slow(&mut self, response_bytes: usize, error: Option<&str>) {
+    fn measure(&mut self, response_bytes: usize, error: Option<&str>) {
         let Some(started_at) = self.started_at.take() else {
             return;
         };
@@ -96,12 +124,35 @@ impl<'a> UnaryCall<'a> {
         if took > limits.slow_request.min(limits.slow_apply) {
             self.request.log_slow(took, response_bytes, error);
         }
+        let LoggedRequest {
+            context,
+            rpc,
+            message,
+            ..
+        } = &self.request;
+        if took <= limits.slow_request {
+            request_stats!(Level::DEBUG, self.request, took, response_bytes, error);
+        }
+        if context.meter.is_on() {
+            let load = Load {
+                calls: 1,
+                errors: error.is_some().into(),
+                received_bytes: message.len() as u64,
+                sent_bytes: response_bytes as u64,
+                microseconds: took.as_micros() as u64,
+                streams: 0,
+            };
+            load::count_call(context, rpc, &self.request.credentials(), message, load);
+        }
+        if let Some((line, log)) = self.audit.take().zip(context.audit.as_ref()) {
+            log.add(&line);
+        }
     }
 }
 
 impl Drop for UnaryCall<'_> {
     fn drop(&mut self) {
-        self.log_if_slow(0, Some("the client has stopped waiting"));
+        self.measure(0, Some("the client has stopped waiting"));
     }
 }
 
@@ -111,7 +162,7 @@ impl LoggedRequest<'_> {
         // These calls wait for other clients, or for as long as their client has asked.
         if matches!(
             self.rpc.method,
-            Method::Lock | Method::Campaign | Method::Usage
+            Method::Lock | Method::Campaign | Method::Usage | Method::Top
         ) {
             return;
         }
@@ -131,18 +182,29 @@ impl LoggedRequest<'_> {
             );
         }
         if took > limits.slow_request {
-            tracing::warn!(
-                "time spent" = ?took,
-                remote = %credentials.remote(),
-                %user,
-                "response type" = format_args!("/{}/{}", self.rpc.service, self.rpc.name),
-                "request size" = self.message.len(),
-                "response size" = response_bytes,
-                "request content" = %self.content(),
-                error,
-                "request stats"
-            );
+            request_stats!(Level::WARN, self, took, response_bytes, error);
         }
+    }
+
+    /// `None` unless this is an administrative request, and there is an audit log.
+    pub fn audit_line(&self) -> Option<Box<Line>> {
+        if self.context.audit.is_none() || !content::is_audited(self.rpc.method, &self.message) {
+            return None;
+        }
+        let credentials = self.credentials();
+        let user = self.context.logins.name_of(&credentials);
+        let method = match self.rpc.method {
+            Method::StoreCreate => "StoreCreate",
+            Method::StoreUpdate => "StoreUpdate",
+            Method::StoreDelete => "StoreDelete",
+            Method::StoreRestore => "StoreRestore",
+            _ => self.rpc.name,
+        };
+        let line = Line::new(self.context, &credentials, user.as_deref(), method)?;
+        Some(Box::new(Line {
+            request: Some(self.content().to_string()),
+            ..line
+        }))
     }
 
     /// The state machine logs what has changed. It does not know the address of the client.

@@ -64,6 +64,7 @@ const ROUTES: &[(&str, Method)] = &[
     ("election/resign", Method::Resign),
     // Not in etcd.
     ("admin/usage", Method::Usage),
+    ("admin/top", Method::Top),
     ("admin/store/create", Method::StoreCreate),
     ("admin/store/update", Method::StoreUpdate),
     ("admin/store/delete", Method::StoreDelete),

@@ -104,6 +104,16 @@ fn page(context: &Context) -> String {
         "Log lines that were dropped because the queue was full.",
     )
     .value(context.log_dropped.load(Relaxed));
+    text.counter(
+        "mainstay_audit_lost_lines_total",
+        "Lines of the audit log that a slow or full disk has lost.",
+    )
+    .value(
+        context
+            .audit
+            .as_ref()
+            .map_or(0, |audit| audit.lost_lines.load(Relaxed)),
+    );
     let mut refusals = text.counter(
         "mainstay_refused_total",
         "Connections, requests and streams that were refused or ended, by limit.",

@@ -41,6 +41,12 @@ impl Pages {
         self.revision
     }
 
+    /// Sets the number of keys for the next pages, at least 1.
+    pub fn resize(&mut self, keys: usize) {
+        self.size = i64::try_from(keys).unwrap_or(i64::MAX).max(1);
+        self.next = self.next.take().map(|get| get.limit(self.size));
+    }
+
     /// The next page; `None` after the last one.
     ///
     /// # Errors

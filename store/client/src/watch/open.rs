@@ -28,7 +28,7 @@ pub(super) struct Stream {
     /// The revision of the store when the watch was created.
     pub(super) revision: i64,
     /// Keeps the stream open: dropping the sender ends it.
-    _requests: mpsc::Sender<WatchRequest>,
+    requests: mpsc::Sender<WatchRequest>,
 }
 
 pub(super) enum OpenError {
@@ -38,6 +38,12 @@ pub(super) enum OpenError {
 }
 
 impl Stream {
+    pub(super) fn request_progress(&self) {
+        let request_union = Some(RequestUnion::ProgressRequest(Default::default()));
+        // Otherwise an earlier request still waits, or the stream has ended.
+        let _ = self.requests.try_send(WatchRequest { request_union });
+    }
+
     pub(super) async fn open(
         calls: &Calls,
         request: WatchCreateRequest,
@@ -61,7 +67,7 @@ impl Stream {
                 selected,
                 messages,
                 revision,
-                _requests: requests,
+                requests,
             }),
             Ok(Err(message)) => Err(open_error(calls, &selected, message).await),
             Err(_) => {

@@ -103,12 +103,16 @@ fn command(command: &entry::Command) -> String {
         Body::Txn(txn) => {
             let (success, failure) = (txn.success.len(), txn.failure.len());
             format!(
-                "txn of {} compares, {success} success operations and {failure} failure operations",
-                txn.compare.len()
+                "txn of {} compares, {success} success operations and {failure} failure operations: {}",
+                txn.compare.len(),
+                std::fmt::from_fn(|f| mainstay_apply::describe::txn(f, txn))
             )
         }
         Body::Compact(compact) => format!("compact to revision {}", compact.revision),
         Body::LeaseGrant(grant) => format!("grant lease {:x} of {} s", grant.id, grant.ttl),
+        Body::LeaseRevoke(revoke) if revoke.expired_in_term != 0 => {
+            format!("revoke lease {:x}, which has expired", revoke.id)
+        }
         Body::LeaseRevoke(revoke) => format!("revoke lease {:x}", revoke.id),
         Body::Publish(publish) => {
             let urls = publish.client_urls.join(",");
@@ -117,10 +121,16 @@ fn command(command: &entry::Command) -> String {
         Body::ClusterVersion(version) => format!("cluster version {}", version.version),
         other => name(other),
     };
+    let user = match &command.origin {
+        Some(entry::command::Origin::Caller(caller)) => {
+            format!(" for the user {}", key(caller.user.as_bytes()))
+        }
+        _ => String::new(),
+    };
     match command.store {
-        mainstay_mvcc::DEFAULT_STORE => format!("{what}, proposed by {:x}", command.proposer),
+        mainstay_mvcc::DEFAULT_STORE => format!("{what}, proposed by {:x}{user}", command.proposer),
         store => format!(
-            "{what} in store {store}, proposed by {:x}",
+            "{what} in store {store}, proposed by {:x}{user}",
             command.proposer
         ),
     }

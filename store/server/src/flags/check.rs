@@ -334,6 +334,16 @@ fn log(values: &mut Values) -> Result<LogSettings, FlagError> {
         given => given,
     };
     Ok(LogSettings {
+        audit_file: Some(values.text("audit-log"))
+            .filter(|path| !path.is_empty())
+            .map(Into::into),
+        audit_skipped: values
+            .text("audit-skip-prefix")
+            .split(',')
+            .map(str::trim)
+            .filter(|prefix| !prefix.is_empty())
+            .map(str::to_owned)
+            .collect(),
         slow_request,
         slow_apply: values.duration("warning-apply-duration"),
         rotation: rotation::read(values, &outputs)?,

@@ -75,6 +75,10 @@ impl RateLimit {
         now: Instant,
         message: impl FnOnce() -> String,
     ) -> bool {
+        // People turn this on to see each request.
+        if *place.level() == tracing::Level::DEBUG && place.target().ends_with("::request_log") {
+            return true;
+        }
         let kinds = self.places.entry(place.callsite()).or_default();
         if kinds.len() >= KINDS_MAX && !kinds.contains_key(&kind) {
             kind.clear();

@@ -250,6 +250,7 @@ impl RunningMember<'_> {
             scratch_dir: self.dir.transfer.clone(),
             storage_metrics,
             log_dropped: logging::dropped(),
+            audit: logging::audit::connect(),
             refusals: self.refusals.clone(),
             tls: self.tls.all(),
             extensive_metrics: self.settings.metrics_extensive,
@@ -400,6 +401,7 @@ impl RunningMember<'_> {
         let limiting = async {
             tokio::join!(
                 mainstay_api::enforce_index_limit(context.clone()),
+                super::upkeep::warnings::warn_regularly(context),
                 mainstay_api::log_store_limits(context.clone()),
                 super::upkeep::idle_memory::release_regularly(context.applied_state.clone()),
                 mainstay_api::cancel_abandoned_restores(context.clone()),

@@ -4,3 +4,4 @@ pub mod cluster_version;
 pub mod compactor;
 pub mod corruption;
 pub mod idle_memory;
+pub mod warnings;

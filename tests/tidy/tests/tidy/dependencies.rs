@@ -16,7 +16,9 @@ const STORE_CRATES: &[(&str, &str)] = &[
     ("bbolt", ""),
     ("bucket", "transport"),
     ("connect", "bbolt client"),
-    ("archive", "bbolt bucket client connect intent proto"),
+    ("values", "proto"),
+    ("doctor", "client transport values"),
+    ("archive", "bbolt bucket client connect intent proto values"),
     ("migrate", "bbolt client connect proto"),
     ("wal", ""),
     ("rocksdb", ""),
@@ -36,7 +38,7 @@ const STORE_CRATES: &[(&str, &str)] = &[
     ),
     (
         "server",
-        "api archive bucket client connect intent migrate raft snapshot transport wal apply mvcc lease auth watch proto threads",
+        "api archive bucket client connect doctor values intent migrate raft snapshot transport wal apply mvcc lease auth watch proto threads",
     ),
 ];
 
@@ -62,7 +64,7 @@ const OPERATOR_CRATES: &[(&str, &str)] = &[
 ];
 /// The crates of the store that the operator may use. None of them needs RocksDB.
 const STORE_CRATES_OF_OPERATOR: &str =
-    "proto transport client intent bbolt bucket connect archive migrate";
+    "proto transport client intent bbolt bucket connect archive migrate doctor";
 
 fn find<'a>(manifests: &'a [Manifest], folder: &str) -> Result<&'a Manifest> {
     let found = manifests.iter().find(|manifest| manifest.folder == folder);

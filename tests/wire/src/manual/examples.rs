@@ -22,9 +22,14 @@ const MORE_PROGRAMS: &[&str] = &["etcdctl", "jq", "base64", "cut", "echo", "sh"]
 
 /// One case for the README, and one for each page with examples.
 pub fn cases() -> Vec<Case> {
-    let mut cases = vec![Case::new("the README", |options| {
-        follow(options, README_PROGRAMS, &["README.md"])
-    })];
+    let mut cases = vec![
+        Case::new("the README", |options| {
+            follow(options, README_PROGRAMS, &["README.md"])
+        }),
+        Case::new("docs/read.md", |options| {
+            follow(options, README_PROGRAMS, &["README.md", "docs/read.md"])
+        }),
+    ];
     match pages_with_examples() {
         Ok(names) => cases.extend(names.into_iter().map(page_case)),
         Err(error) => cases.push(Case::new(FOLDER, |_| Err(error))),

@@ -57,6 +57,7 @@ pub const ROWS: &[Row] = &[
     ("Maintenance.HashKV", "maintenance/hashkv", "{}", Same),
     ("Maintenance.Snapshot", "maintenance/snapshot", "{}", Same),
     ("Admin.Usage", "admin/usage", "{}", Same),
+    ("Admin.Top", "admin/top", "{}", Same),
     ("Cluster.MemberList", "cluster/member/list", "{}", Same),
 
     ("Cluster.MemberAdd", "cluster/member/add", r#"{"peerURLs":["https://127.0.0.1:9"],"isLearner":true}"#, Denied),

@@ -24,7 +24,7 @@ pub fn run() -> Result<()> {
     let mut xtask = Command::new("/proc/self/exe");
     xtask.args(["up", "--port", &port.to_string()]);
     let mut up = Background::start(xtask.env("MAINSTAY_CACHE", &folder), &folder.join("log"))?;
-    let outcome = follow(&mut up, port).with_context(|| up.log_tail());
+    let outcome = follow(&mut up, port, &folder).with_context(|| up.log_tail());
     if up.check_running().is_ok() {
         process::terminate(up.child.id());
     }
@@ -35,7 +35,7 @@ pub fn run() -> Result<()> {
     Ok(())
 }
 
-fn follow(up: &mut Background, port: u16) -> Result<()> {
+fn follow(up: &mut Background, port: u16, cache: &std::path::Path) -> Result<()> {
     let mut requests = 0;
     for (line, step) in shown::steps(&paths::read("README.md")?)? {
         match step {
@@ -47,10 +47,15 @@ fn follow(up: &mut Background, port: u16) -> Result<()> {
             }
             Step::Run { script, shown } if script.contains(ADDRESS) => {
                 requests += script.matches(ADDRESS).count();
-                let script = script.replace(ADDRESS, &format!("127.0.0.1:{port}"));
+                let address = format!("127.0.0.1:{port}");
+                let script = script
+                    .replace(ADDRESS, &address)
+                    .replace("$HOME/.cache/mainstay", "$CACHE");
                 let output = command::output(
                     Command::new("sh")
                         .args(["-ec", &script])
+                        .env("CACHE", cache)
+                        .env("ETCDCTL_ENDPOINTS", address)
                         .env("no_proxy", "*"),
                 )?;
                 let shown = shown.unwrap_or_default();

@@ -103,6 +103,8 @@ pub const SUITES: &[Suite] = &[
     // The first run also builds three older versions of etcd. In seed 85, each member has its own hash of a password.
     suite(Full, "pasts", 40, 60, "mainstay-wire pasts --seeds 6 && mainstay-wire pasts --seed 85")
         .long("mainstay-wire pasts --seeds 100").after("etcd").with(&[Micromamba]),
+    demanding(Full, "on-call", 30, 100, "mainstay-wire on-call").long("mainstay-wire on-call --long")
+        .after("etcd api-server").root_part("the doctor").with(&[Ip, Strace]),
     suite(Full, "slips", 10, 40, "mainstay-wire slips").after("etcd old-servers"),
     suite(Ci, "member", 15, 50, "mainstay-wire member").long("mainstay-wire member --long").after("etcd").root_part("SRV records"),
     demanding(Ci, "auth", 15, 50, "mainstay-wire auth")

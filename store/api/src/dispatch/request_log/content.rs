@@ -6,7 +6,7 @@ use std::fmt::{self, Display, Formatter};
 use bytes::Bytes;
 use mainstay_apply::describe::{self, Keys, Text};
 use mainstay_proto::etcdserverpb::{self as pb, alarm_request::AlarmAction};
-use mainstay_proto::{v3electionpb as election, v3lockpb as lock};
+use mainstay_proto::{admin, v3electionpb as election, v3lockpb as lock};
 use prost::Message;
 
 use crate::rights::Method;
@@ -49,24 +49,50 @@ impl Display for Content<'_> {
             }
             Method::Proclaim => self.show(|r: &election::ProclaimRequest| leader(f, &r.leader)),
             Method::Resign => self.show(|r: &election::ResignRequest| leader(f, &r.leader)),
-            // The first field of all these requests is the name of a user or role.
+            Method::MemberAdd => {
+                self.show(|r: &pb::MemberAddRequest| name(f, "urls", &r.peer_ur_ls.join(",")))
+            }
+            Method::Alarm => {
+                self.show(|r: &pb::AlarmRequest| write!(f, "{:?} {:?}", r.action(), r.alarm()))
+            }
+            Method::StoreCreate | Method::StoreUpdate => {
+                self.show(|r: &admin::CreateStoreRequest| {
+                    r.settings
+                        .iter()
+                        .try_for_each(|it| name(f, "name", &it.name))
+                })
+            }
+            Method::UserGrantRole | Method::UserRevokeRole => {
+                self.show(|r: &pb::AuthUserGrantRoleRequest| {
+                    name(f, "name", &r.user).and(name(f, " role", &r.role))
+                })
+            }
+            Method::RoleGrantPermission => self.show(|r: &pb::AuthRoleGrantPermissionRequest| {
+                name(f, "name", &r.name)?;
+                r.perm.iter().try_for_each(|it| {
+                    write!(f, " {:?} {}", it.perm_type(), Keys(&it.key, &it.range_end))
+                })
+            }),
+            // The first field of all these requests is the name of a user, role or store.
             Method::Authenticate
             | Method::UserAdd
             | Method::UserGet
             | Method::UserDelete
             | Method::UserChangePassword
-            | Method::UserGrantRole
-            | Method::UserRevokeRole
+            | Method::StoreDelete
             | Method::RoleAdd
             | Method::RoleGet
             | Method::RoleDelete
-            | Method::RoleGrantPermission
-            | Method::RoleRevokePermission => self.show(|r: &pb::AuthUserGetRequest| {
-                write!(f, "name:\"{}\"", Text(r.name.as_bytes()))
-            }),
+            | Method::RoleRevokePermission => {
+                self.show(|r: &pb::AuthUserGetRequest| name(f, "name", &r.name))
+            }
             _ => Ok(()),
         }
     }
+}
+
+fn name(f: &mut Formatter<'_>, field: &str, name: &str) -> fmt::Result {
+    write!(f, "{field}:\"{}\"", Text(name.as_bytes()))
 }
 
 fn key(f: &mut Formatter<'_>, key: &[u8]) -> fmt::Result {
@@ -83,6 +109,20 @@ fn lease(f: &mut Formatter<'_>, id: i64) -> fmt::Result {
 
 fn member(f: &mut Formatter<'_>, id: u64) -> fmt::Result {
     write!(f, "member:{id:x}")
+}
+
+/// Besides the writes, which `audit/write.rs` logs.
+pub fn is_audited(method: Method, message: &Bytes) -> bool {
+    is_administrative(method, message)
+        || matches!(
+            method,
+            Method::StoreCreate
+                | Method::StoreUpdate
+                | Method::StoreDelete
+                | Method::StoreRestore
+                | Method::MigrationSetStandby
+                | Method::Snapshot
+        )
 }
 
 /// Whether the request changes members, users, roles, alarms, the leader or the cluster version.

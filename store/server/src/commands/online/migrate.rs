@@ -84,9 +84,9 @@ pub enum Action {
 }
 
 impl TargetFlags {
-    fn connect(&self) -> Result<Target> {
+    async fn connect(&self) -> Result<Target> {
         Ok(Target {
-            client: self.server.client()?,
+            client: self.server.patient_client().await?,
             store: self.store.clone(),
         })
     }
@@ -113,7 +113,7 @@ async fn call(action: Action) -> Result<()> {
         }) => {
             migrate::check(
                 &pair.from,
-                &pair.target.connect()?,
+                &pair.target.connect().await?,
                 &|settings| limits.over(settings),
                 &scratch,
             )
@@ -123,22 +123,22 @@ async fn call(action: Action) -> Result<()> {
             let limits = |settings| flags.limits.over(settings);
             migrate::run(
                 &flags.pair.from,
-                &flags.pair.target.connect()?,
+                &flags.pair.target.connect().await?,
                 &limits,
                 &flags.scratch,
                 refill,
             )
             .await
         }
-        Action::Status { from, target } => migrate::status(&from, &target.connect()?).await,
+        Action::Status { from, target } => migrate::status(&from, &target.connect().await?).await,
         Action::Switch { pair, options } => {
-            migrate::switch(&pair.from, &pair.target.connect()?, &options).await
+            migrate::switch(&pair.from, &pair.target.connect().await?, &options).await
         }
-        Action::Cancel(pair) => migrate::cancel(&pair.from, &pair.target.connect()?).await,
-        Action::Open { options, target } => migrate::open(&target.connect()?, options).await,
+        Action::Cancel(pair) => migrate::cancel(&pair.from, &pair.target.connect().await?).await,
+        Action::Open { options, target } => migrate::open(&target.connect().await?, options).await,
         Action::Back { file, target } => {
             let backup = NewBackup::create(&file)?;
-            migrate::back(&target.connect()?, async |snapshot| {
+            migrate::back(&target.connect().await?, async |snapshot| {
                 receive(snapshot, backup.file()).await.map(drop)
             })
             .await?;

@@ -104,8 +104,8 @@ pub async fn visit(client: &Client, name: &str) -> Result<Client> {
 }
 
 impl Target {
-    fn stores(&self) -> Result<Stores> {
-        Ok(self.server.client()?.stores())
+    async fn stores(&self) -> Result<Stores> {
+        Ok(self.server.patient_client().await?.stores())
     }
 }
 
@@ -114,7 +114,7 @@ async fn call(action: Action) -> Result<String> {
     Ok(match action {
         Action::Create { target, limits } => {
             let settings = limits.over(StoreSettings::named(&target.name));
-            let stores = target.stores()?;
+            let stores = target.stores().await?;
             check_clients(&stores, &settings).await?;
             let store = stores.create(&settings).await?;
             advise(&store.settings, &target.server);
@@ -126,7 +126,7 @@ async fn call(action: Action) -> Result<String> {
         },
         Action::Hashes { server } => hashes::compare(&server, &list(&server).await?).await?,
         Action::Update { target, limits } => {
-            let stores = target.stores()?;
+            let stores = target.stores().await?;
             let store = stores.get(&target.name).await?;
             let store = store.with_context(|| format!("there is no store {:?}", target.name))?;
             let settings = limits.over(store.settings);
@@ -142,7 +142,7 @@ async fn call(action: Action) -> Result<String> {
             during_switch,
             ..
         } => {
-            let client = target.server.client()?;
+            let client = target.server.patient_client().await?;
             mainstay_migrate::delete(
                 &mainstay_migrate::Target {
                     client,
@@ -156,7 +156,7 @@ async fn call(action: Action) -> Result<String> {
         Action::Delete {
             target, with_data, ..
         } => {
-            let (stores, name) = (target.stores()?, &target.name);
+            let (stores, name) = (target.stores().await?, &target.name);
             let keys = stores.get(name).await?.map_or(0, |store| store.keys);
             ensure!(
                 with_data || keys == 0,
@@ -167,7 +167,7 @@ async fn call(action: Action) -> Result<String> {
         }
         Action::Restore(arguments) => table(&[restore::run(arguments).await?], false),
         Action::Backup { target, file } => {
-            visit(&target.server.client()?, &target.name).await?;
+            visit(&target.server.patient_client().await?, &target.name).await?;
             let backup = backup_file::NewBackup::create(&file)?;
             let version = download(&target.server, Some(&target.name), backup.file()).await?;
             backup.finish(&version)?;
@@ -177,7 +177,7 @@ async fn call(action: Action) -> Result<String> {
 }
 
 async fn list(server: &Server) -> Result<Vec<Store>> {
-    let listed = server.client()?.stores().list().await;
+    let listed = server.patient_client().await?.stores().list().await;
     match server.has_certificate() {
         true => Ok(listed?),
         false => listed.context("cannot list the stores; a cluster with stores usually needs --cacert, --cert and --key"),

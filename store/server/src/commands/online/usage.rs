@@ -1,7 +1,7 @@
 //! `mainstay usage`: shows which prefixes fill the store of a running member, and which get its writes.
 
 use std::ffi::OsString;
-use std::io::{ErrorKind, Write};
+use std::io::Write;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -49,7 +49,7 @@ fn percent(text: &str) -> Result<f64, &'static str> {
         .ok_or("expected a number from 0.1 to 100")
 }
 
-pub fn run(arguments: Arguments) -> Result<()> {
+pub async fn run(arguments: Arguments) -> Result<()> {
     let mut options = UsageOptions::default();
     options.prefix = arguments
         .prefix
@@ -60,22 +60,11 @@ pub fn run(arguments: Arguments) -> Result<()> {
     options.depth = arguments.depth;
     options.min_percent = arguments.min_percent;
     options.sample = Duration::from_secs(arguments.seconds);
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
-    let usage = runtime.block_on(async {
-        let mut client = arguments.server.client()?;
-        if let Some(name) = &arguments.store {
-            client = super::store::visit(&client, name).await?;
-        }
-        anyhow::Ok(client.maintenance().usage(&options).await?)
-    })?;
+    let client = super::reach(&arguments.server, arguments.store.as_deref()).await?;
+    let usage = client.maintenance().usage(&options).await?;
     let text = match arguments.json {
         true => serde_json::to_string_pretty(&usage)? + "\n",
         false => usage.to_string(),
     };
-    match std::io::stdout().write_all(text.as_bytes()) {
-        Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),
-        _ => Ok(()),
-    }
+    Ok(std::io::stdout().write_all(text.as_bytes())?)
 }

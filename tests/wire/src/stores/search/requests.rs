@@ -38,7 +38,8 @@ fn weight(method: Method) -> u32 {
         Txn => 300,
         Range | RangeStream | Watch | LeaseKeepAlive => 20,
         Put | DeleteRange | LeaseTimeToLive | Snapshot => 6,
-        Compact | LeaseGrant | LeaseRevoke | LeaseLeases | Hash | HashKv | Usage | Defragment => 2,
+        Compact | LeaseGrant | LeaseRevoke | LeaseLeases | Hash | HashKv | Usage | Top
+        | Defragment => 2,
         Lock | Unlock | Campaign | Proclaim | Leader | Observe | Resign => 2,
         AuthEnable | AuthDisable | AuthStatus | Authenticate | UserAdd | UserGet | UserList
         | UserDelete | UserChangePassword | UserGrantRole | UserRevokeRole | RoleAdd | RoleGet

@@ -52,7 +52,7 @@ pub async fn run(arguments: Restore) -> Result<Store> {
             "{path} must be a complete file of `snapshot save` or `store backup`"
         )),
     })?;
-    let (stores, name) = (arguments.target.stores()?, &arguments.target.name);
+    let (stores, name) = (arguments.target.stores().await?, &arguments.target.name);
     let existing = stores.get(name).await?.filter(|store| !store.loading);
     ensure!(
         arguments.replace || existing.is_none(),

@@ -1,0 +1,271 @@
+//! Asks all members at once.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use futures::future::{select_ok, try_join_all};
+use mainstay_client::maintenance::UsageOptions;
+use mainstay_client::migration::Presence;
+use mainstay_client::{Builder, Client, Error, cluster, reach};
+use tokio::time::{sleep, timeout};
+
+use crate::facts::{Facts, Member};
+use crate::metrics::{self, Metrics, Samples};
+
+const MEMBERS_MAX: usize = 32;
+const URLS_OF_MEMBER_MAX: usize = 4;
+const NAME_CHARACTERS_MAX: usize = 256;
+const STEP_MAX: Duration = Duration::from_secs(3600);
+
+pub struct Search {
+    /// Without endpoints.
+    pub builder: Builder,
+    pub urls: Vec<String>,
+    pub follows_advertised: bool,
+    pub timeout: Duration,
+}
+
+/// Adds the URLs of the members. A password that was meant for TLS goes to no URL without it.
+pub fn with_advertised(given: &[String], members: &[cluster::Member]) -> Result<Vec<String>> {
+    ensure!(
+        members.len() <= MEMBERS_MAX,
+        "the cluster has more than {MEMBERS_MAX} members"
+    );
+    let needs_tls = given
+        .iter()
+        .any(|url| url.starts_with("https") || url.starts_with("unixs"));
+    let advertised = members
+        .iter()
+        .flat_map(|member| member.client_urls.iter().take(URLS_OF_MEMBER_MAX));
+    let usable = advertised
+        .filter(|url| url.starts_with("https://") || (!needs_tls && url.starts_with("http://")));
+    let mut seen = BTreeSet::new();
+    Ok(given
+        .iter()
+        .chain(usable)
+        .filter(|url| seen.insert(*url))
+        .cloned()
+        .collect())
+}
+
+impl Search {
+    /// The list of members, the first sample and the last one follow each other.
+    fn step(&self) -> Duration {
+        (self.timeout / 10 * 3).min(STEP_MAX)
+    }
+
+    fn at(&self, url: &str) -> Builder {
+        self.builder
+            .clone()
+            .endpoint(url)
+            .deadline(self.step())
+            .connect_timeout(self.step())
+    }
+
+    pub async fn collect(&self) -> Result<Facts> {
+        ensure!(
+            (1..=MEMBERS_MAX).contains(&self.urls.len()),
+            "give 1 to {MEMBERS_MAX} endpoints"
+        );
+        let lists = self.urls.iter().map(|url| {
+            Box::pin(async {
+                self.at(url)
+                    .connect_to_first()
+                    .await?
+                    .cluster()
+                    .members_serializable()
+                    .await
+            })
+        });
+        // The visits report why this fails.
+        let list = timeout(self.step(), select_ok(lists))
+            .await
+            .ok()
+            .and_then(Result::ok)
+            .map(|(list, _)| list.members)
+            .unwrap_or_default();
+        let urls = with_advertised(
+            &self.urls,
+            if self.follows_advertised { &list } else { &[] },
+        )?;
+        let mut facts = self.combine(
+            &list,
+            try_join_all(urls.iter().map(|url| self.visit(url))).await?,
+        );
+        ensure!(
+            facts.members.len() <= MEMBERS_MAX,
+            "the cluster has more than {MEMBERS_MAX} members"
+        );
+        if let Some(member) = facts.members.values().find(|member| {
+            member.status.is_some() && member.percent(metrics::SIZE, metrics::QUOTA) > Some(50.0)
+        }) {
+            let mut options = UsageOptions::default();
+            options.sample = Duration::ZERO;
+            let usage = async {
+                self.at(&member.url)
+                    .connect_to_first()
+                    .await?
+                    .maintenance()
+                    .usage(&options)
+                    .await
+            };
+            // It only adds a detail, which etcd does not have.
+            facts.usage = timeout(self.step(), usage).await.ok().and_then(Result::ok);
+        }
+        Ok(facts)
+    }
+
+    async fn visit(&self, url: &str) -> Result<Member> {
+        let builder = self.at(url);
+        let mut member = Member {
+            url: url.to_owned(),
+            ..Member::default()
+        };
+        match reach::check(&builder, self.step()).await {
+            Ok(Ok(certificate)) => member.certificate = certificate,
+            Ok(Err(obstacle)) => {
+                return Ok(Member {
+                    obstacle: Some(obstacle),
+                    ..member
+                });
+            }
+            Err(error) if self.urls.contains(&member.url) => return Err(error.into()),
+            Err(error) => {
+                return Ok(Member {
+                    not_checked: vec![error.to_string()],
+                    ..member
+                });
+            }
+        }
+        let (sampled, called) = tokio::join!(self.sample(&builder), async {
+            call(builder.clone().connect_to_first().await?, &mut member).await
+        });
+        match called {
+            Err(error) if error.is_denied() => member.not_checked.push(format!("a read: {error}")),
+            Err(error) => member.read_error = Some(error.to_string()),
+            Ok(()) => {}
+        }
+        member.samples = match sampled {
+            Ok(samples) => Some(samples),
+            Err(error) => {
+                member.not_checked.push(format!(
+                    "disks and links, because /metrics fails: {error:#}"
+                ));
+                member.status.as_ref().map(|status| Samples {
+                    first: Metrics::default(),
+                    last: Metrics::of_status(status),
+                })
+            }
+        };
+        // These refuse reads by design.
+        if member.is(metrics::IS_LEARNER)
+            || member
+                .all("mainstay_standby_revision")
+                .any(|it| it.label("store") == "default")
+        {
+            member.read_error = None;
+        }
+        Ok(member)
+    }
+
+    async fn sample(&self, builder: &Builder) -> Result<Samples> {
+        let presence = Presence::new(builder)?;
+        let read = async || {
+            presence
+                .page("/metrics")
+                .await
+                .map(Metrics::new)
+                .map_err(anyhow::Error::msg)
+        };
+        let first = read().await?;
+        let id = first.member_id().context("they name no member")?;
+        sleep(Samples::INTERVAL.min(self.step())).await;
+        let last = read().await?;
+        ensure!(
+            last.member_id() == Some(id),
+            "this URL leads to several members"
+        );
+        Ok(Samples { first, last })
+    }
+
+    fn combine(&self, list: &[cluster::Member], visits: Vec<Member>) -> Facts {
+        let mut facts = Facts::default();
+        let mut ids = BTreeSet::from_iter(list.iter().map(|entry| entry.id));
+        if let Some(first) = visits
+            .iter()
+            .find(|visit| list.is_empty() && visit.samples.is_some())
+        {
+            ids.extend(
+                first
+                    .all("etcd_network_known_peers")
+                    .filter(|peer| peer.value > 0.0)
+                    .filter_map(|peer| peer.id("Remote")),
+            );
+        }
+        facts
+            .members
+            .extend(ids.iter().map(|id| (*id, Member::default())));
+        for visit in visits {
+            let answered = visit
+                .samples
+                .as_ref()
+                .and_then(|samples| samples.last.member_id());
+            let advertiser = list
+                .iter()
+                .find(|entry| entry.client_urls.contains(&visit.url));
+            match answered.or(advertiser.map(|entry| entry.id)) {
+                Some(id) if ids.is_empty() || ids.contains(&id) => {
+                    let known = facts.members.entry(id).or_default();
+                    let worth = |it: &Member| {
+                        (
+                            it.get(metrics::STARTED).is_some(),
+                            it.samples.is_some(),
+                            !it.url.is_empty(),
+                        )
+                    };
+                    if worth(&visit) > worth(known) {
+                        *known = visit;
+                    }
+                }
+                Some(_) => facts.foreign_urls.push(visit.url),
+                None => {
+                    let reasons = visit
+                        .obstacle
+                        .iter()
+                        .map(ToString::to_string)
+                        .chain(visit.read_error)
+                        .chain(visit.not_checked);
+                    facts.failed_urls.push(format!(
+                        "{}: {}",
+                        visit.url,
+                        Vec::from_iter(reasons).join("; ")
+                    ));
+                }
+            }
+        }
+        for (id, member) in &mut facts.members {
+            let entry = list.iter().find(|entry| entry.id == *id);
+            let name = entry
+                .map(|entry| &entry.name)
+                .into_iter()
+                .chain([&member.url])
+                .find(|name| !name.is_empty());
+            member.name = name.map_or(format!("{id:x}"), |name| {
+                name.chars().take(NAME_CHARACTERS_MAX).collect()
+            });
+            member.is_learner =
+                entry.map_or(member.is(metrics::IS_LEARNER), |entry| entry.is_learner);
+            member.is_unstarted =
+                entry.is_some_and(|entry| entry.name.is_empty()) && member.samples.is_none();
+        }
+        facts
+    }
+}
+
+async fn call(client: Client, member: &mut Member) -> Result<(), Error> {
+    let maintenance = client.maintenance();
+    let (status, read) = tokio::join!(maintenance.status(), client.get("health").count_only());
+    member.status = Some(status?);
+    read.map(drop)
+}

@@ -1,0 +1,184 @@
+//! Turns facts into findings. Each has the measured value, and one next step.
+
+mod limits;
+mod members;
+#[cfg(test)]
+mod tests;
+
+use std::time::SystemTime;
+
+use mainstay_values::text;
+use serde::Serialize;
+
+use crate::facts::Facts;
+
+/// Causes come before their effects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Kind {
+    OtherCluster,
+    CertificateExpired,
+    Unstarted,
+    Down,
+    Hung,
+    CutOff,
+    NoLeader,
+    Corrupt,
+    VolumeFull,
+    IndexFull,
+    NoSpace,
+    SlowDisk,
+    SlowNetwork,
+    LinkDown,
+    Starved,
+    NotServing,
+    Behind,
+    Restarted,
+    Election,
+    Quota,
+    History,
+    DiskSpace,
+    StoreLimit,
+    Refusals,
+    CertificateEnds,
+    Standby,
+    Versions,
+    Quotas,
+}
+
+impl Kind {
+    /// With the page of the manual that explains it.
+    fn next_step(self) -> (&'static str, &'static str) {
+        const FULL: &str = "troubleshooting.md#the-store-is-full";
+        const LINKS: &str = "troubleshooting.md#a-member-runs-but-is-not-ready";
+        const SLOW: &str = "logs.md#slow-disks-and-requests";
+        match self {
+            Kind::OtherCluster => (
+                "Check the endpoints, and the data directory of that member.",
+                LINKS,
+            ),
+            Kind::CertificateExpired | Kind::CertificateEnds => {
+                ("Replace the certificate.", "security.md")
+            }
+            Kind::Unstarted => (
+                "Start it, or remove it with `etcdctl member remove`.",
+                "members.md",
+            ),
+            Kind::Down => (
+                "Read the end of its log, and start it again.",
+                "troubleshooting.md#a-member-exits",
+            ),
+            Kind::Restarted => (
+                "Read the end of its last log.",
+                "troubleshooting.md#a-member-exits",
+            ),
+            Kind::Hung => (
+                "Check whether its process is stopped, swaps, or waits for its cluster.",
+                LINKS,
+            ),
+            Kind::CutOff | Kind::LinkDown => (
+                "Read the reason in the member's log: a firewall, a name or a certificate.",
+                LINKS,
+            ),
+            Kind::NoLeader => (
+                "Bring a majority back. Recover from one member only if the others are lost for good.",
+                "members.md#recover-from-a-lost-quorum",
+            ),
+            Kind::Corrupt => (
+                "Replace the member with the wrong data.",
+                "troubleshooting.md#members-have-different-data",
+            ),
+            Kind::VolumeFull | Kind::DiskSpace => {
+                ("Free or enlarge the volume.", "production.md#a-full-volume")
+            }
+            Kind::IndexFull => ("Give the member more memory, or delete keys.", FULL),
+            Kind::NoSpace => (
+                "Delete keys, compact, and disarm the alarm. etcd also needs `etcdctl defrag`.",
+                FULL,
+            ),
+            Kind::Quota => ("Delete keys and compact, or raise the quota.", FULL),
+            Kind::History => (
+                "Turn on automatic compaction, or keep less history.",
+                "production.md#quota-and-compaction",
+            ),
+            Kind::SlowDisk => (
+                "Find what else uses that disk, or move the member to a faster one.",
+                SLOW,
+            ),
+            Kind::SlowNetwork => ("Check the network between these machines.", SLOW),
+            Kind::Starved => (
+                "Give the member more CPU, or find its load with `mainstay top`.",
+                "top.md",
+            ),
+            Kind::NotServing | Kind::Behind | Kind::Election => (
+                "Look for a slow disk or too little CPU in the member's log.",
+                SLOW,
+            ),
+            Kind::StoreLimit => (
+                "Find its client with `mainstay top --store`, or raise the limit.",
+                "stores.md",
+            ),
+            Kind::Refusals => (
+                "Find the client with `mainstay top --sort errors`, or in the log.",
+                "logs.md#limits",
+            ),
+            Kind::Standby => ("See `mainstay migrate status`.", "migrate/overview.md"),
+            Kind::Versions => ("Finish the upgrade.", "upgrade.md"),
+            Kind::Quotas => (
+                "Give all members the same --quota-backend-bytes.",
+                "production.md#quota-and-compaction",
+            ),
+        }
+    }
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct Finding {
+    #[serde(rename = "name")]
+    pub kind: Kind,
+    /// `None` if it is about the whole cluster.
+    pub member: Option<String>,
+    pub text: String,
+    pub next_step: &'static str,
+    pub page: &'static str,
+}
+
+#[derive(Default)]
+struct Findings(Vec<Finding>);
+
+impl Findings {
+    fn add(&mut self, kind: Kind, member: Option<&str>, message: String) {
+        let (next_step, page) = kind.next_step();
+        let text = text::line(message);
+        // All members report what concerns the cluster.
+        if self.0.iter().all(|known| known.text != text) {
+            self.0.push(Finding {
+                kind,
+                member: member.map(text::line),
+                text,
+                next_step,
+                page,
+            });
+        }
+    }
+}
+
+/// The most serious first.
+pub fn findings(facts: &Facts, now: SystemTime) -> Vec<Finding> {
+    let mut found = Findings::default();
+    members::check(facts, &mut found);
+    limits::check(facts, now, &mut found);
+    found.0.sort_by(|a, b| {
+        (a.kind, a.member.is_none(), &a.member).cmp(&(b.kind, b.member.is_none(), &b.member))
+    });
+    found.0
+}
+
+pub(crate) fn time_left(end: SystemTime, now: SystemTime) -> String {
+    match end.duration_since(now).map(|left| left.as_secs() / 60) {
+        Ok(minutes @ ..120) => format!("{minutes} minutes"),
+        Ok(minutes @ ..2880) => format!("{} hours", minutes / 60),
+        Ok(minutes) => format!("{} days", minutes / 1440),
+        Err(_) => "expired".to_owned(),
+    }
+}

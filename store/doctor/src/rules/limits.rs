@@ -1,0 +1,296 @@
+//! Space, certificates and settings.
+
+use std::collections::BTreeMap;
+use std::time::SystemTime;
+
+use mainstay_client::maintenance::{Usage, size};
+use mainstay_transport::Certificate;
+
+use super::{Findings, Kind, time_left};
+use crate::facts::{Facts, Member};
+use crate::metrics;
+
+const USED_PERCENT_MAX: f64 = 85.0;
+const DISK_FREE_PERCENT_MIN: f64 = 10.0;
+
+pub fn check(facts: &Facts, now: SystemTime, found: &mut Findings) {
+    quota(facts, found);
+    for member in facts.members.values() {
+        alarms(facts, member, found);
+        resources(member, found);
+        let ends = member.certificate_ends();
+        let is_ending = |end: SystemTime| {
+            member
+                .certificate
+                .as_ref()
+                .filter(|it| it.not_after == end)
+                .map_or(end < now + Certificate::NOTICE_MIN, |it| it.ends_soon(now))
+        };
+        if let Some((what, end)) = ends
+            .iter()
+            .filter(|(_, end)| is_ending(**end))
+            .min_by_key(|(_, end)| **end)
+        {
+            certificate(
+                Some(&member.name),
+                &format!("The {what} of {}", member.name),
+                *end,
+                now,
+                found,
+            );
+        }
+    }
+    if let Some(own) = facts
+        .own_certificate
+        .as_ref()
+        .filter(|own| own.ends_soon(now))
+    {
+        certificate(None, "Your own certificate", own.not_after, now, found);
+    }
+    differences(facts, Kind::Quotas, "quotas", found, |member| {
+        Some(size(member.get(metrics::QUOTA)? as u64))
+    });
+    differences(facts, Kind::Versions, "versions", found, |member| {
+        let of_etcd = member
+            .all("etcd_server_version")
+            .map(|it| it.label("server_version"));
+        member
+            .all("mainstay_build_info")
+            .map(|it| it.label("version"))
+            .chain(of_etcd)
+            .next()
+            .map(str::to_owned)
+    });
+}
+
+fn certificate(
+    member: Option<&str>,
+    what: &str,
+    end: SystemTime,
+    now: SystemTime,
+    found: &mut Findings,
+) {
+    match end < now {
+        true => found.add(
+            Kind::CertificateExpired,
+            member,
+            format!("{what} has expired {} ago.", time_left(now, end)),
+        ),
+        false => found.add(
+            Kind::CertificateEnds,
+            member,
+            format!("{what} expires in {}.", time_left(end, now)),
+        ),
+    }
+}
+
+fn alarms(facts: &Facts, member: &Member, found: &mut Findings) {
+    for (alarm, kind) in [("NOSPACE", Kind::NoSpace), ("CORRUPT", Kind::Corrupt)] {
+        // etcd forgets this metric at a restart.
+        let in_metrics = member.all(metrics::ALARMS).filter(|it| {
+            member.status.is_none() && it.value > 0.0 && it.label("alarm_type") == alarm
+        });
+        let in_status = member
+            .status
+            .iter()
+            .flat_map(|status| &status.errors)
+            .filter(|error| error.contains(alarm));
+        let id_in = |error: &String| {
+            error
+                .split_once("memberID:")?
+                .1
+                .split_whitespace()
+                .next()?
+                .parse::<u64>()
+                .ok()
+        };
+        for id in in_metrics
+            .map(|it| it.id("server_id"))
+            .chain(in_status.map(id_in))
+        {
+            let name = id
+                .and_then(|id| facts.members.get(&id))
+                .map(|member| &*member.name);
+            found.add(
+                kind,
+                name,
+                format!(
+                    "The cluster refuses writes: {} has the alarm {alarm}.",
+                    name.unwrap_or("it")
+                ),
+            );
+        }
+    }
+    for limit in member
+        .all("mainstay_store_limit_reached")
+        .filter(|it| !it.label("limit").starts_with("CLUSTER") && it.label("store") != "default")
+    {
+        found.add(
+            Kind::StoreLimit,
+            None,
+            format!(
+                "The store {} is at its limit {}.",
+                limit.label("store"),
+                limit.label("limit")
+            ),
+        );
+    }
+    for standby in member.all("mainstay_standby_revision") {
+        found.add(
+            Kind::Standby,
+            None,
+            format!(
+                "The store {} is a standby, so it refuses its clients.",
+                standby.label("store")
+            ),
+        );
+    }
+}
+
+fn resources(member: &Member, found: &mut Findings) {
+    let mut add = |kind: Kind, rest: String| {
+        found.add(kind, Some(&member.name), format!("{} {rest}.", member.name))
+    };
+    let free = size(member.get("mainstay_disk_free_bytes").unwrap_or_default() as u64);
+    if member.is("mainstay_volume_full") {
+        add(
+            Kind::VolumeFull,
+            format!("refuses writes, because its volume has only {free} free"),
+        );
+    } else if let Some(percent) = member
+        .percent("mainstay_disk_free_bytes", "mainstay_disk_size_bytes")
+        .filter(|percent| *percent < DISK_FREE_PERCENT_MIN)
+    {
+        add(
+            Kind::DiskSpace,
+            format!("has only {free} free, {percent:.0} % of its volume"),
+        );
+    }
+    if let Some(percent) = member
+        .percent("mainstay_index_bytes", "mainstay_index_limit_bytes")
+        .filter(|percent| *percent > USED_PERCENT_MAX)
+    {
+        add(
+            Kind::IndexFull,
+            format!("uses {percent:.0} % of its memory for keys"),
+        );
+    }
+    for (name, label) in [
+        ("mainstay_refused_total", "limit"),
+        ("mainstay_tls_refused_total", "reason"),
+    ] {
+        // A load balancer checks a port by closing a connection.
+        for reason in member
+            .all(name)
+            .map(|it| it.label(label))
+            .filter(|reason| *reason != "closed")
+        {
+            let count = member.samples.as_ref().map_or(0.0, |samples| {
+                samples.rise(name, |it| it.label(label) == reason)
+            });
+            if count > 0.0 {
+                add(
+                    Kind::Refusals,
+                    format!("has just refused {count} requests or connections: {reason}"),
+                );
+            }
+        }
+    }
+}
+
+fn quota(facts: &Facts, found: &mut Findings) {
+    let percents = facts
+        .members
+        .values()
+        .filter_map(|member| Some((member.percent(metrics::SIZE, metrics::QUOTA)?, member)));
+    if let Some((percent, member)) = percents
+        .max_by(|a, b| a.0.total_cmp(&b.0))
+        .filter(|(percent, _)| *percent > USED_PERCENT_MAX)
+    {
+        let holder = facts
+            .usage
+            .as_ref()
+            .and_then(largest)
+            .map(|name| format!(", and {name} holds most of it"));
+        let unused = member
+            .percent("etcd_mvcc_db_total_size_in_use_in_bytes", metrics::SIZE)
+            .filter(|used| *used < 50.0);
+        let detail = holder
+            .or(unused.map(|_| "; `etcdctl defrag` would free more than half".to_owned()))
+            .unwrap_or_default();
+        found.add(
+            Kind::Quota,
+            Some(&member.name),
+            format!(
+                "The store of {} is at {percent:.0} % of its quota{detail}.",
+                member.name
+            ),
+        );
+    }
+    if let Some(usage) = facts
+        .usage
+        .as_ref()
+        .filter(|usage| usage.root.history_bytes > usage.store_bytes / 2)
+    {
+        found.add(
+            Kind::History,
+            None,
+            format!(
+                "About {} of the store's {} are old revisions.",
+                size(usage.root.history_bytes),
+                size(usage.store_bytes)
+            ),
+        );
+    }
+}
+
+/// The store, or the longest prefix, that has more than half of the bytes.
+fn largest(usage: &Usage) -> Option<String> {
+    let half = usage.store_bytes / 2;
+    let store = usage
+        .stores
+        .first()
+        .map(|it| &it.store)
+        .filter(|store| store.bytes.unsigned_abs() > half);
+    let path = std::iter::successors(Some(&usage.root), |node| {
+        node.children
+            .iter()
+            .find(|it| it.bytes.saturating_add(it.history_bytes) > half)
+    });
+    store
+        .map(|store| format!("the store {}", store.settings.name))
+        .or(path.skip(1).last().map(|node| node.prefix.clone()))
+}
+
+fn differences(
+    facts: &Facts,
+    kind: Kind,
+    what: &str,
+    found: &mut Findings,
+    setting: fn(&Member) -> Option<String>,
+) {
+    let mut groups: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for (value, name) in facts
+        .members
+        .values()
+        .filter_map(|member| Some((setting(member)?, &member.name)))
+    {
+        groups.entry(value).or_default().push(name);
+    }
+    if groups.len() > 1 {
+        let odd = groups
+            .values()
+            .find(|names| names.len() == 1)
+            .and_then(|names| names.first().copied());
+        let parts = Vec::from_iter(
+            groups
+                .iter()
+                .map(|(value, names)| format!("{value} on {}", names.join(", "))),
+        );
+        found.add(
+            kind,
+            odd,
+            format!("The members have different {what}: {}.", parts.join("; ")),
+        );
+    }
+}

@@ -1,0 +1,101 @@
+use std::time::SystemTime;
+
+use mainstay_client::reach::Obstacle;
+
+use crate::{Facts, Kind, Member, Metrics, Samples, Verdict, diagnose};
+
+/// Member 1 leads. The last sample of member 2 begins with these lines.
+fn cluster(lines: &str) -> Facts {
+    let member = |id: u64| {
+        let links = (1..=3).filter(|peer| *peer != id).map(|peer| {
+            format!("etcd_network_active_peers{{Local=\"{id}\",Remote=\"{peer}\"}} 1\n")
+        });
+        let page = format!(
+            "etcd_server_has_leader 1\netcd_server_is_leader {}\netcd_server_proposals_applied_total 9\nprocess_start_time_seconds 5\n{}",
+            u8::from(id == 1),
+            String::from_iter(links)
+        );
+        let last = Metrics::new(format!("{}\n{page}", if id == 2 { lines } else { "" }));
+        let samples = Some(Samples {
+            first: Metrics::new(page),
+            last,
+        });
+        (
+            id,
+            Member {
+                name: format!("m{id}"),
+                url: format!("m{id}:2379"),
+                samples,
+                ..Member::default()
+            },
+        )
+    };
+    Facts {
+        members: (1..=3).map(member).collect(),
+        ..Facts::default()
+    }
+}
+
+#[test]
+fn the_first_finding_names_the_cause_and_its_member() {
+    let syncs = |sum, count| {
+        format!(
+            "etcd_disk_wal_fsync_duration_seconds_sum {sum}\netcd_disk_wal_fsync_duration_seconds_count {count}\n"
+        )
+    };
+    for (lines, expected) in [
+        ("", None),
+        (&syncs("0.08", 1), None),
+        (&syncs("NaN", 9), None),
+        (
+            &(syncs("2", 9) + "etcd_server_proposals_applied_total 3"),
+            Some(Kind::SlowDisk),
+        ),
+        ("etcd_server_proposals_applied_total 3", Some(Kind::Behind)),
+        ("etcd_server_has_leader 0", Some(Kind::CutOff)),
+        ("mainstay_index_bytes 9\nmainstay_index_limit_bytes 0", None),
+        (
+            "mainstay_disk_free_bytes 9\nmainstay_disk_size_bytes 1e2",
+            Some(Kind::DiskSpace),
+        ),
+        (
+            "mainstay_raft_thread_delay_max_seconds 2",
+            Some(Kind::Starved),
+        ),
+        (
+            "mainstay_tls_certificate_expiry_timestamp_seconds{side=\"peer\"} 7",
+            Some(Kind::CertificateExpired),
+        ),
+    ] {
+        let findings = diagnose(&cluster(lines), SystemTime::now()).findings;
+        let first = findings
+            .first()
+            .map(|first| (first.kind, first.member.as_deref()));
+        assert_eq!(first, expected.map(|kind| (kind, Some("m2"))), "{lines}");
+    }
+}
+
+#[test]
+fn a_member_that_its_peers_reach_is_not_down() {
+    let mut facts = cluster("");
+    let obstacle = Some(Obstacle::NoConnection("no route".into()));
+    facts.members.insert(
+        3,
+        Member {
+            name: "m\x1b".into(),
+            obstacle,
+            ..Member::default()
+        },
+    );
+    let diagnosis = diagnose(&facts, SystemTime::now());
+    assert_eq!(
+        (diagnosis.verdict, diagnosis.findings.len()),
+        (Verdict::Unknown, 0)
+    );
+    assert!(
+        diagnosis
+            .to_string()
+            .contains(r"m\u{1b}  not reachable from here"),
+        "{diagnosis}"
+    );
+}

@@ -1,0 +1,166 @@
+//! Reads keys and their history with etcd's API.
+
+use std::io::{Write as _, stdout};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use mainstay_client::kv::Get;
+use mainstay_client::watch::{WatchBuilder, WatchUpdate};
+use mainstay_client::{Client, Error, EventType, KeyValue};
+use mainstay_values::{GetFlags, Keys, Style, Version, Versions};
+use tokio::time::{Instant, timeout};
+
+/// Pages grow towards this size, because etcd counts all later keys for each one.
+const PAGE_BYTES: usize = 4 << 20;
+const PAGE_KEYS_FIRST: i64 = 16;
+const PAGE_KEYS_MAX: usize = 10_000;
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+
+pub fn compacted(oldest: i64) -> String {
+    format!(
+        "the revisions before {oldest} are compacted; --archive or an older --backup may have them"
+    )
+}
+
+fn range(client: &Client, keys: &Keys) -> Get {
+    let get = client.get(keys.key());
+    if keys.prefix { get.prefix() } else { get }
+}
+
+fn events(client: &Client, keys: &Keys, from: i64) -> WatchBuilder {
+    let watch = client.watch(keys.key()).from_revision(from);
+    if keys.prefix { watch.prefix() } else { watch }
+}
+
+fn versions_in(update: WatchUpdate) -> impl Iterator<Item = Version> {
+    let events = match update {
+        WatchUpdate::Events { events, .. } => events,
+        WatchUpdate::Progress { .. } => Vec::new(),
+    };
+    events.into_iter().filter_map(|event| {
+        event
+            .kv
+            .as_ref()
+            .map(|kv| Version::new(kv, kv.mod_revision, event.r#type() == EventType::Delete))
+    })
+}
+
+async fn read(get: Get, mut take: impl FnMut(&KeyValue) -> Result<()>) -> Result<()> {
+    let mut pages = get.limit(PAGE_KEYS_FIRST).pages();
+    while let Some(page) = pages.next().await? {
+        page.iter().try_for_each(&mut take)?;
+        let bytes: usize = page.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
+        pages.resize(
+            (page.len() * PAGE_BYTES / bytes.max(1))
+                .min(page.len() * 2)
+                .min(PAGE_KEYS_MAX),
+        );
+    }
+    Ok(())
+}
+
+fn compact_revision(error: &anyhow::Error) -> Option<i64> {
+    match error.downcast_ref() {
+        Some(Error::Compacted { revision }) => Some(*revision),
+        _ => None,
+    }
+}
+
+pub async fn get(
+    client: &Client,
+    flags: &GetFlags,
+    revision: Option<i64>,
+    take: impl FnMut(&KeyValue) -> Result<()>,
+) -> Result<()> {
+    let get = range(client, &flags.keys).at_revision(revision.unwrap_or(0));
+    let outcome = read(
+        if flags.keys_only {
+            get.keys_only()
+        } else {
+            get
+        },
+        take,
+    )
+    .await;
+    if outcome.as_ref().err().and_then(compact_revision).is_some() {
+        ensure!(
+            revision.is_some(),
+            "the output is incomplete, because a compaction has passed its revision; try again"
+        );
+        // Only a watch tells the oldest revision.
+        if let Some(oldest) = follow(client, &flags.keys, 1, 1, drop)
+            .await
+            .err()
+            .as_ref()
+            .and_then(compact_revision)
+        {
+            bail!(compacted(oldest));
+        }
+    }
+    outcome
+}
+
+async fn follow(
+    client: &Client,
+    keys: &Keys,
+    first: i64,
+    last: i64,
+    mut take: impl FnMut(Version),
+) -> Result<()> {
+    let mut watch = events(client, keys, first).await?;
+    let mut heard = Instant::now();
+    while watch.next_revision() <= last {
+        match timeout(PROGRESS_INTERVAL, watch.next()).await {
+            Ok(update) => {
+                versions_in(update.context("the watch has ended")??).for_each(&mut take);
+                heard = Instant::now();
+            }
+            Err(_) if heard.elapsed() > SILENCE_MAX => {
+                bail!("the member has sent nothing for {SILENCE_MAX:?}")
+            }
+            Err(_) => watch.request_progress(),
+        }
+    }
+    Ok(())
+}
+
+/// Returns the oldest revision of the cluster.
+pub async fn history(client: &Client, keys: &Keys, versions: &mut Versions) -> Result<i64> {
+    let newest = range(client, keys).count_only().await?.revision;
+    let mut oldest = 1;
+    loop {
+        let attempt = async {
+            follow(client, keys, oldest, newest.max(oldest), |version| {
+                versions.add(version)
+            })
+            .await?;
+            read(range(client, keys).at_revision(oldest), |kv| {
+                if kv.mod_revision < oldest {
+                    versions.add(Version::new(kv, kv.mod_revision, false));
+                }
+                Ok(())
+            })
+            .await
+        };
+        match attempt.await {
+            Ok(()) => return Ok(oldest),
+            Err(error) => {
+                oldest = compact_revision(&error)
+                    .filter(|later| *later > oldest)
+                    .ok_or(error)?
+            }
+        }
+        versions.retain(|_| false);
+    }
+}
+
+pub async fn watch(client: &Client, keys: &Keys, from: Option<i64>, style: Style) -> Result<()> {
+    let mut watch = events(client, keys, from.unwrap_or(0)).await?;
+    while let Some(update) = watch.next().await {
+        let shown =
+            String::from_iter(versions_in(update?).map(|version| version.show(style, false)));
+        stdout().write_all(shown.as_bytes())?;
+    }
+    Ok(())
+}

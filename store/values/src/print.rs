@@ -1,0 +1,114 @@
+//! The flags that `get`, `watch` and `history` share, and how one value looks. Notes go to the standard error.
+
+pub mod history;
+pub mod keys;
+
+use std::ffi::OsString;
+
+use clap::{Args, ValueEnum};
+use serde_json::{Value, json};
+
+use crate::kubernetes::{self, Object};
+use crate::{text, yaml};
+
+/// What a command may keep in memory.
+const HELD_BYTES_MAX: usize = 256 << 20;
+/// The memory of a key or a version, besides its bytes.
+const ENTRY_BYTES: usize = 128;
+
+#[derive(Clone, Debug, Args)]
+pub struct Keys {
+    /// The key.
+    #[arg(id = "KEY")]
+    key: OsString,
+    /// All keys that begin with this one.
+    #[arg(long)]
+    pub prefix: bool,
+}
+
+impl Keys {
+    pub fn key(&self) -> &[u8] {
+        self.key.as_encoded_bytes()
+    }
+
+    /// A restore raises the revision with a write of the empty key.
+    pub fn contain(&self, key: &[u8]) -> bool {
+        !key.is_empty() && (key == self.key() || (self.prefix && key.starts_with(self.key())))
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Output {
+    Text,
+    Yaml,
+    Json,
+}
+
+#[derive(Clone, Copy, Debug, Default, Args)]
+pub struct Style {
+    /// The form of the values. All forms decode objects of Kubernetes.
+    #[arg(long, short, value_enum)]
+    output: Option<Output>,
+    /// Shows the data and the annotations of Kubernetes' Secrets.
+    #[arg(long)]
+    show_secrets: bool,
+}
+
+fn note(key: &[u8], message: &str) {
+    eprintln!("note: {}: {}", text::line(key), text::line(message));
+}
+
+fn indent(block: &str) -> String {
+    block.lines().flat_map(|line| ["  ", line, "\n"]).collect()
+}
+
+fn set_bytes(record: &mut Value, name: &str, bytes: &[u8]) {
+    match str::from_utf8(bytes) {
+        Ok(text) => record[name] = text.into(),
+        Err(_) => record[format!("{name}Base64")] = kubernetes::base64(bytes),
+    }
+}
+
+impl Style {
+    fn object(self, key: &[u8], value: &[u8], revision: Option<i64>) -> Option<Object> {
+        let mut object = kubernetes::decode(value)?;
+        for problem in &object.problems {
+            note(key, problem);
+        }
+        if object.is_secret() && !self.show_secrets {
+            object.hide_secret();
+        }
+        if let Some(revision) = revision {
+            object.set_version(revision);
+        }
+        Some(object)
+    }
+
+    fn text(self, key: &[u8], value: &[u8], revision: Option<i64>) -> String {
+        self.object(key, value, revision)
+            .map_or_else(|| text::block(value), |object| yaml::write(&object.json))
+    }
+
+    fn has_records(self) -> bool {
+        matches!(self.output, Some(Output::Json | Output::Yaml))
+    }
+
+    fn record(self, key: &[u8], value: Option<&[u8]>, revision: i64) -> Value {
+        let mut record = json!({"revision": revision});
+        set_bytes(&mut record, "key", key);
+        if let Some(value) = value {
+            match self.object(key, value, Some(revision)) {
+                Some(object) => record["object"] = object.json,
+                None => set_bytes(&mut record, "value", value),
+            }
+        }
+        record
+    }
+
+    fn document(self, value: &Value) -> String {
+        match self.output {
+            Some(Output::Json) => text::safe_json(&value.to_string()) + "\n",
+            _ => format!("---\n{}", yaml::write(value)),
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! The output of `get`, from any source.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use anyhow::{Result, ensure};
+use bytes::Bytes;
+use clap::Args;
+use mainstay_proto::mvccpb::KeyValue;
+
+use super::{ENTRY_BYTES, HELD_BYTES_MAX, Keys, Style, indent, note};
+use crate::kubernetes::{self, manifest};
+use crate::text;
+
+const TOO_MUCH: &str = "the keys have more than 256 MiB; give a longer prefix";
+
+#[derive(Clone, Debug, Args)]
+pub struct GetFlags {
+    #[command(flatten)]
+    pub keys: Keys,
+    /// Only this namespace of Kubernetes, and its objects.
+    #[arg(long, short, value_name = "NAME", requires = "prefix")]
+    namespace: Option<String>,
+    /// Prints no values.
+    #[arg(long, conflicts_with = "manifest")]
+    pub keys_only: bool,
+    #[command(flatten)]
+    style: Style,
+    /// Prints objects of Kubernetes for `kubectl create --filename -`.
+    #[arg(long)]
+    manifest: bool,
+    /// Leaves out the objects that cannot be decoded completely.
+    #[arg(long, requires = "manifest")]
+    skip_unreadable: bool,
+}
+
+impl GetFlags {
+    pub fn wants(&self, key: &[u8]) -> bool {
+        let is_in =
+            |namespace: &String| match Vec::from_iter(key.rsplit(|byte| *byte == b'/').take(2))[..]
+            {
+                [name, b"namespaces"] | [_, name] => name == namespace.as_bytes(),
+                _ => false,
+            };
+        self.keys.contain(key) && self.namespace.as_ref().is_none_or(is_in)
+    }
+}
+
+/// The last value of each wanted key, for a source that has its writes in the order of their revisions.
+#[derive(Default)]
+pub struct Matches {
+    by_key: BTreeMap<Bytes, KeyValue>,
+    bytes: usize,
+}
+
+impl Matches {
+    pub fn add(&mut self, flags: &GetFlags, kv: &KeyValue, is_delete: bool) -> Result<()> {
+        let size = |kv: &KeyValue| ENTRY_BYTES + kv.key.len() + kv.value.len();
+        self.bytes -= self.by_key.remove(&kv.key).as_ref().map_or(0, size);
+        if !is_delete && flags.wants(&kv.key) {
+            // The copies free the buffer that they are a part of.
+            let copy = KeyValue {
+                key: Bytes::copy_from_slice(&kv.key),
+                value: Bytes::copy_from_slice(if flags.keys_only { &[] } else { &kv.value }),
+                ..*kv
+            };
+            self.bytes += size(&copy);
+            self.by_key.insert(copy.key.clone(), copy);
+        }
+        ensure!(self.bytes <= HELD_BYTES_MAX, TOO_MUCH);
+        Ok(())
+    }
+
+    pub fn values(&self) -> impl Iterator<Item = &KeyValue> {
+        self.by_key.values()
+    }
+}
+
+/// A manifest is printed whole or not at all.
+#[derive(Default)]
+struct Manifest {
+    by_rank: BTreeMap<usize, String>,
+    left_out: BTreeMap<String, usize>,
+    unreadable: usize,
+}
+
+pub struct Printer<'a, W> {
+    flags: &'a GetFlags,
+    out: W,
+    is_terminal: bool,
+    count: usize,
+    manifest: Manifest,
+}
+
+impl<'a, W: Write> Printer<'a, W> {
+    pub fn new(flags: &'a GetFlags, out: W, is_terminal: bool) -> Printer<'a, W> {
+        Printer {
+            flags,
+            out,
+            is_terminal,
+            count: 0,
+            manifest: Manifest::default(),
+        }
+    }
+
+    pub fn add(&mut self, kv: &KeyValue) -> Result<()> {
+        let GetFlags {
+            keys,
+            style,
+            keys_only,
+            ..
+        } = self.flags;
+        if !self.flags.wants(&kv.key) {
+            return Ok(());
+        }
+        self.count += 1;
+        let value = || style.text(&kv.key, &kv.value, Some(kv.mod_revision));
+        let shown = if self.flags.manifest {
+            return self.add_object(kv);
+        } else if style.has_records() {
+            let record = style.record(&kv.key, (!keys_only).then_some(&kv.value), kv.mod_revision);
+            style.document(
+                record
+                    .get("object")
+                    .filter(|_| !keys.prefix)
+                    .unwrap_or(&record),
+            )
+        } else if *keys_only {
+            text::line(&kv.key) + "\n"
+        } else if keys.prefix {
+            format!("{}\n{}", text::line(&kv.key), indent(&value()))
+        } else if self.is_terminal || style.output.is_some() {
+            value()
+        } else {
+            return self.add_bytes(kv);
+        };
+        Ok(self.out.write_all(shown.as_bytes())?)
+    }
+
+    fn add_bytes(&mut self, kv: &KeyValue) -> Result<()> {
+        if kubernetes::decode(&kv.value)
+            .is_some_and(|object| !object.text("/metadata/deletionTimestamp").is_empty())
+        {
+            note(
+                &kv.key,
+                "Kubernetes was deleting this object, and would delete it again; bring it back with --manifest",
+            );
+        }
+        Ok(self.out.write_all(&kv.value)?)
+    }
+
+    fn add_object(&mut self, kv: &KeyValue) -> Result<()> {
+        let Manifest {
+            by_rank,
+            left_out,
+            unreadable,
+        } = &mut self.manifest;
+        let object = kubernetes::decode(&kv.value).unwrap_or_else(|| kubernetes::Object {
+            problems: ["it is no object of Kubernetes".to_owned()].into(),
+            ..Default::default()
+        });
+        let has_name = !object.text("/metadata/name").is_empty();
+        // The key of an object without a namespace has its resource in that place.
+        let is_outside = self.flags.namespace.is_some()
+            && has_name
+            && object.text("/metadata/namespace").is_empty()
+            && object.kind() != "v1/Namespace";
+        if is_outside
+            || (self.flags.keys.prefix
+                && (has_name || object.problems.is_empty())
+                && manifest::is_generated(&object))
+        {
+            *left_out
+                .entry(text::line(object.text("/kind")))
+                .or_default() += 1;
+        } else if let Some(problem) = object.problems.first() {
+            note(&kv.key, problem);
+            *unreadable += 1;
+        } else {
+            ensure!(
+                !object.is_secret() || self.flags.style.show_secrets,
+                "{} is a Secret, so the manifest needs --show-secrets",
+                text::line(&kv.key)
+            );
+            if let Some(warning) = manifest::warning(&object) {
+                note(&kv.key, warning);
+            }
+            by_rank
+                .entry(manifest::rank(&object))
+                .or_default()
+                .push_str(&self.flags.style.document(&manifest::clean(object)));
+            ensure!(
+                by_rank.values().map(String::len).sum::<usize>() <= HELD_BYTES_MAX,
+                TOO_MUCH
+            );
+        }
+        Ok(())
+    }
+
+    /// Fails if there was no key.
+    pub fn finish(mut self) -> Result<()> {
+        let Manifest {
+            by_rank,
+            left_out,
+            unreadable,
+        } = self.manifest;
+        let key = text::line(self.flags.keys.key());
+        let missing = match self.flags.keys.prefix {
+            true => format!("there is no such key below {key}"),
+            false => format!("{key} does not exist"),
+        };
+        ensure!(
+            self.count > 0,
+            "{missing}; `history` shows whether it existed before"
+        );
+        ensure!(
+            unreadable == 0 || self.flags.skip_unreadable,
+            "{unreadable} objects cannot be decoded; --skip-unreadable leaves them out"
+        );
+        if !left_out.is_empty() {
+            let counts = Vec::from_iter(
+                left_out
+                    .iter()
+                    .map(|(kind, count)| format!("{count} {kind}")),
+            );
+            eprintln!(
+                "note: left out what controllers make: {}",
+                counts.join(", ")
+            );
+        }
+        for documents in by_rank.values() {
+            self.out.write_all(documents.as_bytes())?;
+        }
+        Ok(self.out.flush()?)
+    }
+}
