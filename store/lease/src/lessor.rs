@@ -100,7 +100,11 @@ impl Lessor {
     pub(crate) fn span_of_keys(&self, id: i64, keys_min: u64) -> Option<(Bytes, Bytes)> {
         let keys = &self.leases.get(&id)?.keys;
         let (first, last) = keys.first().zip(keys.last())?;
-        (keys.len() as u64 >= keys_min).then(|| (first.clone(), last.clone()))
+        let count: u64 = keys
+            .iter()
+            .map(|key| mainstay_mvcc::work::in_short_keys(key))
+            .sum();
+        (count >= keys_min).then(|| (first.clone(), last.clone()))
     }
 
     pub(crate) fn forget(&mut self, id: i64) {

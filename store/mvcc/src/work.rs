@@ -57,3 +57,8 @@ impl ReadMemory for Uncounted {
 
     fn keep(&self, _: usize) {}
 }
+
+/// A normal batch has several copies of each key, so a long one needs the memory of this many short ones.
+pub fn in_short_keys(key: &[u8]) -> u64 {
+    1 + key.len() as u64 / 256
+}

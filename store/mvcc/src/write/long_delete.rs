@@ -53,9 +53,6 @@ pub struct LongDeleteResult {
     pub leased: Vec<(Bytes, i64)>,
 }
 
-/// A normal batch has several copies of each key, so these bytes cost as much as another key.
-const KEY_BYTES: usize = 256;
-
 impl Writer {
     /// Prepares the delete of a range (bounds as in a range request). Returns `None` if the range
     /// has fewer than `keys_min` keys or no keys, or if the request is for a single key. A long key counts as several.
@@ -75,7 +72,7 @@ impl Writer {
             .index
             .tree
             .walk(from, end, true, |key: &[u8], _: &_| {
-                count += 1 + (key.len() / KEY_BYTES) as u64;
+                count += crate::work::in_short_keys(key);
                 match count < keys_min {
                     true => ControlFlow::Continue(()),
                     false => ControlFlow::Break(()),
