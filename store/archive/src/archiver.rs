@@ -42,6 +42,7 @@ use start::{Ended, Start};
 const STOP_LIMIT: Duration = Duration::from_secs(20);
 /// Before that, they are saved in the scratch space, because Docker kills a process after 10 s.
 const SAVE_DELAY: Duration = Duration::from_secs(4);
+const ADD_INTERVAL: Duration = Duration::from_secs(15);
 const SETTLE_LIMIT: Duration = Duration::from_secs(5);
 /// The upkeep runs at least this often.
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -183,6 +184,7 @@ pub async fn run(
     let mut saved = None;
     let outcome = tokio::select! {
         outcome = archiver.run(stop) => outcome,
+        never = archiver.add_saved_late() => never,
         never = archiver.save_early(&mut saved, add_command) => never,
     };
     let outcome = archiver.keep_unsaved(outcome, saved, add_command);
@@ -263,6 +265,7 @@ impl<'a, S: Source> Archiver<'a, S> {
                         never = self.keep_bases() => never,
                         never = self.keep_up() => never,
                         never = self.watch_place() => never,
+                        never = self.watch_sizes() => never,
                     }
                 }
                 Phase::Stopped => return Ok(()),
@@ -278,6 +281,15 @@ impl<'a, S: Source> Archiver<'a, S> {
             return Ok(None);
         }
         crate::unsaved::save(&*unsaved, &self.settings.scratch_dir, folder).map(Some)
+    }
+
+    async fn add_saved_late<T>(&self) -> T {
+        loop {
+            sleep(ADD_INTERVAL).await;
+            if !self.stopping.is_cancelled() {
+                crate::unsaved::add_fitting(self.archive, &self.settings.scratch_dir).await;
+            }
+        }
     }
 
     async fn save_early<T>(&self, folder: &mut Option<PathBuf>, add_command: &str) -> T {

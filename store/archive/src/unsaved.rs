@@ -109,3 +109,16 @@ pub async fn add_all(archive: &Archive, scratch: &Path) -> Result<()> {
     }
     Ok(())
 }
+
+/// The volume of the archive may have been away at the start, which has reported why a folder does not fit.
+pub async fn add_fitting(archive: &Archive, scratch: &Path) {
+    for folder in paths(scratch)
+        .iter()
+        .flatten()
+        .filter(|path| has_our_name(path))
+    {
+        if let Ok(segments) = add(archive, folder).await {
+            tracing::info!(?folder, segments, "added the writes of the last stop");
+        }
+    }
+}

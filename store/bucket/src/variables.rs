@@ -67,6 +67,23 @@ fn read_text(path: &Path) -> Result<String> {
     Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
 }
 
+/// Below a line such as `sqs =`, the indented lines are the settings of that service.
+fn without_nested(text: &str) -> String {
+    let mut parent = None;
+    let is_own = |line: &&str| {
+        let indent = line.len() - line.trim_start().len();
+        if line.trim().is_empty() || parent.is_some_and(|parent| indent > parent) {
+            return false;
+        }
+        let is_other = line
+            .split_once('=')
+            .is_some_and(|(name, value)| value.trim().is_empty() && name.trim() != "s3");
+        parent = is_other.then_some(indent);
+        true
+    };
+    text.split_inclusive('\n').filter(is_own).collect()
+}
+
 impl Variables {
     pub fn of_process() -> Result<Variables> {
         let texts = std::env::vars_os().filter_map(|(name, value)| {
@@ -184,7 +201,7 @@ impl Variables {
             let mut parser = Ini::new_cs();
             parser.set_inline_comment_symbols(Some(&[]));
             let mut sections = parser
-                .read(read_text(&path)?)
+                .read(without_nested(&read_text(&path)?))
                 .map_err(|error| anyhow!("{}: {error}", path.display()))?;
             let section = sections
                 .remove(&format!("profile {profile}"))
@@ -325,7 +342,7 @@ mod tests {
     #[test]
     fn keys_come_from_one_source_and_files_may_be_saved_on_windows() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let text = "\u{feff}# keys\r\n[default]\r\naws_access_key_id = a\r\naws_session_token=t#;=\r\n[other]\r\nAWS_ACCESS_KEY_ID=b\r\n";
+        let text = "\u{feff}# keys\r\n[default]\r\naws_access_key_id = a\r\naws_session_token=t#;=\r\nsqs =\r\n  aws_access_key_id = z\r\n[other]\r\nAWS_ACCESS_KEY_ID=b\r\n";
         std::fs::write(&file, text).unwrap();
         let path = file.path().to_str().unwrap();
         for (variable, expected) in [

@@ -28,7 +28,7 @@ pub fn cutoff(own: &Header, other: &Header) -> Option<Millis> {
     }
     let is_past = number < own.origin.timeline
         && Some(number) > own.found_up_to
-        && !other.has_outlived(own.origin.timeline);
+        && !other.has_grown_beside(own);
     let has_ended = own.uptime - other.uptime >= SILENCE_MIN.min(other.retention);
     (is_past && has_ended).then(|| {
         own.uptime

@@ -1,6 +1,6 @@
 //! Proves that the place still has the archiver's files. A late mount gives the same names to others.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::fs::File;
 use std::time::Duration;
 
@@ -18,6 +18,9 @@ const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(10);
 const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// The list of the bases can be long, so only one of so many checks reads it.
 const CHECKS_PER_LIST: usize = 3;
+/// On average, one page of the list of segments is read in this time.
+const PAGE_INTERVAL: Duration = Duration::from_secs(20);
+const PAGE_FILES: usize = 1000;
 
 /// Why a segment must not be stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -177,6 +180,32 @@ impl<S: Source> Archiver<'_, S> {
                     tracing::debug!("cannot check the place: {error:#}");
                 }
             }
+        }
+    }
+
+    /// A copy from another place can replace any segment, also one of an earlier process.
+    pub(super) async fn watch_sizes<T>(&self) -> T {
+        let folder = format!("{}/{CUTS}", self.stored_header().await.origin.timeline);
+        let mut known: HashMap<u64, u64> = HashMap::new();
+        loop {
+            match self.archive.list(&folder).await {
+                Ok(listed) => {
+                    let sizes =
+                        HashMap::from_iter(listed.files.iter().filter_map(|(name, bytes)| {
+                            Some((timeline::segment_number(name)?, *bytes))
+                        }));
+                    if sizes.iter().any(|(number, bytes)| {
+                        known.get(number).is_some_and(|before| before != bytes)
+                    }) {
+                        tracing::warn!("a segment in {folder} was replaced; checking the files");
+                        self.shared.lock().wants_state = true;
+                        self.damage_seen.notify_one();
+                    }
+                    known = sizes;
+                }
+                Err(error) => tracing::debug!("cannot list the segments: {error:#}"),
+            }
+            sleep(PAGE_INTERVAL * (1 + known.len() / PAGE_FILES) as u32).await;
         }
     }
 

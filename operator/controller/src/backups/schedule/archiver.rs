@@ -95,9 +95,15 @@ impl Archiver<'_> {
             Some(found) => self.progress(found).await?,
             None => Err(State::Starting("the archiver starts".to_owned())),
         };
-        status.holds_last_writes = progress.as_ref().is_ok_and(|progress| {
-            progress.has_unsaved_writes() && progress.errors.contains_key(&Task::Read)
-        });
+        status.holds_last_writes = match &progress {
+            Ok(progress) => {
+                progress.has_unsaved_writes() && progress.errors.contains_key(&Task::Read)
+            }
+            Err(State::Unknown(_)) => {
+                status.holds_last_writes && !report::is_long_unknown(self.schedule)
+            }
+            Err(_) => false,
+        };
         if let Ok(progress) = &progress {
             report::update(status, progress);
         }
