@@ -90,7 +90,7 @@ tls:
 init:
   # With Argo CD or `helm template`, set this to false after the first installation.
   enabled: true
-  # Whether to start an empty cluster although there are backups. Set it for one installation or upgrade only.
+  # Whether to start an empty cluster although there are backups, or to restore one although there are later ones. Set it for one installation or upgrade only.
   ignoreBackups: false
   # Whether to run the Job although a cluster may have run before, if no member is ready. Set it for one upgrade only.
   again: false
@@ -105,7 +105,7 @@ restore:
   time: ""
   # More flags of `mainstay archive restore`, such as --timeline=ID.
   extraArgs: []
-  # NAMESPACE/NAME of another cluster in the same bucket. Default: this one.
+  # NAMESPACE/NAME of another cluster in the same bucket, or the URL of its folder. Default: this one.
   from: ""
 
 # The bucket for all backups. See docs/reference/buckets.md.

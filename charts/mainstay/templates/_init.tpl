@@ -8,8 +8,12 @@
 {{- fail "restore.time and restore.from need bucket.url" -}}
 {{- else if and $restore.time $restore.file -}}
 {{- fail "Set only one of restore.file and restore.time" -}}
+{{- else if and $restore.file $restore.extraArgs -}}
+{{- fail "restore.extraArgs is only for restore.time" -}}
 {{- else if and $restore.from (not (or $restore.time $restore.file)) -}}
 {{- fail "restore.from needs restore.file or restore.time" -}}
+{{- else if contains "://" (default "" $restore.from) -}}
+{{- $folder = trimSuffix "/" $restore.from -}}
 {{- else if $restore.from -}}
 {{- $folder = printf "%s/%s" (trimSuffix "/" .Values.bucket.url) $restore.from -}}
 {{- end -}}
@@ -32,18 +36,28 @@
 {{- end -}}
 
 {{- /*
-Takes the root and the StatefulSet. Not empty if the missing Job has never started a cluster: the revision with that Job has
+Takes the root and the StatefulSet. Not empty if the missing Job has never started a cluster: all revisions have
 failed, and the first member still has the volume with which it was created. The new Job then finds out whether that is empty.
 */ -}}
 {{- define "mainstay.hasNeverStarted" -}}
 {{- $release := (first .).Release -}}
 {{- $set := last . -}}
-{{- $record := lookup "v1" "Secret" $release.Namespace (printf "sh.helm.release.v1.%s.v%d" $release.Name (sub $release.Revision 1)) -}}
-{{- if eq (dig "metadata" "labels" "status" "" $record) "failed" -}}
+{{- $record := dict -}}
+{{- $haveFailed := true -}}
+{{- range untilStep (sub $release.Revision 1 | int) 0 -1 -}}
+{{- if $haveFailed -}}
+{{- $record = lookup "v1" "Secret" $release.Namespace (printf "sh.helm.release.v1.%s.v%d" $release.Name .) -}}
+{{- $haveFailed = eq (dig "metadata" "labels" "status" "" $record) "failed" -}}
+{{- end -}}
+{{- end -}}
+{{- if $haveFailed -}}
 {{- with lookup "v1" "PersistentVolumeClaim" $release.Namespace (printf "member-%s-0" $set.metadata.name) -}}
 {{- $format := "2006-01-02T15:04:05Z07:00" -}}
-{{- $delay := sub (toDate $format .metadata.creationTimestamp | unixEpoch) (toDate $format $set.metadata.creationTimestamp | unixEpoch) -}}
-{{- if and (le $delay 10) (not .metadata.deletionTimestamp) }}true{{ end -}}
+{{- $created := toDate $format $set.metadata.creationTimestamp | unixEpoch -}}
+{{- $delay := sub (toDate $format .metadata.creationTimestamp | unixEpoch) $created -}}
+{{- /* Objects that a tool has brought back are younger than the first failure. */ -}}
+{{- $isOriginal := le (sub $created (dig "metadata" "labels" "modifiedAt" "0" $record)) 2 -}}
+{{- if and $isOriginal (le $delay 10) (not .metadata.deletionTimestamp) }}true{{ end -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}
@@ -76,7 +90,9 @@ true
 {{- default $backups .Values.restore.existingClaim -}}
 {{- else if not .Values.init.ignoreBackups -}}
 {{- $isUsed := and .Values.backup.enabled (not (.Values.bucket).url) -}}
-{{- if or $isUsed (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $backups) }}{{ $backups }}{{ end -}}
+{{- $named := .Values.restore.existingClaim -}}
+{{- if and $named (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $named) }}{{ $named }}
+{{- else if or $isUsed (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $backups) }}{{ $backups }}{{ end -}}
 {{- end -}}
 {{- end -}}
 
@@ -94,8 +110,13 @@ true
 {{- $volumes = append $volumes "archive-key" -}}
 {{- else if $restore.file -}}
 {{- $args = append $args (print "--restore=" (default (print "/backups/" $restore.file) $url)) -}}
-{{- else if not .Values.init.ignoreBackups -}}
-{{- if $claim }}{{ $args = append $args "--unless-backups-in=/backups" }}{{ end -}}
+{{- if .Values.init.ignoreBackups }}{{ $args = append $args "--ignore-later-backups" }}{{ end -}}
+{{- else if $claim -}}
+{{- $args = append $args "--unless-backups-in=/backups" -}}
+{{- end -}}
+{{- /* restore.from can be left from a move, after which the cluster has saved backups of its own. */ -}}
+{{- $isFromOther := and $restore.from (not (hasPrefix (print $folder "/") $url)) -}}
+{{- if and (or $isFromOther (not (include "mainstay.restoreSource" .))) (not .Values.init.ignoreBackups) -}}
 {{- with $folder }}{{ $args = concat $args (list (printf "--unless-backups-in=%s/backups" .) (printf "--unless-archive-in=%s/archive" .)) }}{{ end -}}
 {{- end -}}
 {{- if or $url $folder }}{{ $volumes = append $volumes "bucket" }}{{ end -}}
@@ -105,8 +126,8 @@ true
 
 {{- /* The end of the Job's name, or nothing if there is no Job. A Job cannot be changed, so each change gives a new name. */ -}}
 {{- define "mainstay.initSuffix" -}}
-{{- $isWanted := or (and .Values.init.enabled (include "mainstay.hasVolumes" .)) (include "mainstay.restoreSource" .) -}}
+{{- $isWanted := or (and (or .Values.init.enabled .Values.init.again) (include "mainstay.hasVolumes" .)) (include "mainstay.restoreSource" .) -}}
 {{- if and $isWanted (include "mainstay.isNew" .) -}}
--init-{{ print (include "mainstay.initJob" .) .Release.Revision | sha256sum | trunc 8 }}
+-init-{{ print (include "mainstay.initJob" .) .Release.Revision (.Values.init.again | empty | ternary "" "again") | sha256sum | trunc 8 }}
 {{- end -}}
 {{- end -}}

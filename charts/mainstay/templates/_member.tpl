@@ -42,7 +42,7 @@ spec:
     {{- end }}
     - name: prepare
       {{- include "mainstay.containerSettings" . | nindent 6 }}
-      {{- if or $hasVolume (include "mainstay.restoreSource" .) (not .Values.init.enabled) }}
+      {{- if or $hasVolume (include "mainstay.restoreSource" .) }}
       args: [pod, prepare]
       {{- else }}
       args: [pod, prepare, --start-empty]

@@ -54,6 +54,14 @@ new one, so a wrong image can be corrected.
 {{- if gt (int $set.spec.replicas) $count -}}
 {{- fail (printf "replicaCount is %d, but %s has %d members. To remove members, see docs/kubernetes/chart.md" $count $name (int $set.spec.replicas)) -}}
 {{- end -}}
+{{- /* Kubernetes would refuse it, and Helm 3 cannot always roll that back. It may store a size in another unit. */ -}}
+{{- range $claims -}}
+{{- $old := toString .spec.resources.requests.storage -}}
+{{- $new := toString $.Values.persistence.size -}}
+{{- if and (ne $old $new) (regexMatch `^[1-9]\d*Gi [1-9]\d*Gi$` (print $old " " $new)) -}}
+{{- fail (printf "persistence.size is %s, but the StatefulSet %s has %s. To enlarge the volumes, see docs/kubernetes/chart.md" $new $name $old) -}}
+{{- end -}}
+{{- end -}}
 {{- include "mainstay.checkRestart" (list . $set) -}}
 {{- if and $source (ne $source (get $set.metadata.annotations "mainstay.dev/restore")) (dig "status" "readyReplicas" 0 $set) -}}
 {{- fail (printf "%s is only for a new cluster, and %s has ready members. To replace its data, see docs/kubernetes/chart-backups.md" $value $name) -}}
@@ -62,11 +70,16 @@ new one, so a wrong image can be corrected.
 {{- $hasVolume := false -}}
 {{- /* The rollback of a growth leaves claims, but has lowered the count already. */ -}}
 {{- $config := dig "data" "config.json" "{}" (lookup "v1" "ConfigMap" $namespace (print $name "-pod")) | fromJson -}}
-{{- $mayShrink := or (not $config.members) (gt (len (default list $config.members)) $count) -}}
+{{- $before := len (default list $config.members) -}}
+{{- $mayShrink := or (not $before) (gt $before $count) -}}
+{{- $isWhole := and $before (eq $before (int (dig "status" "readyReplicas" 0 $set))) (eq $before (int (dig "spec" "replicas" 0 $set))) -}}
 {{- range $ordinal := until 7 -}}
 {{- with lookup "v1" "PersistentVolumeClaim" $namespace (printf "member-%s-%d" $name $ordinal) -}}
 {{- if and $mayShrink (ge $ordinal $count) -}}
 {{- fail (printf "replicaCount is %d, but the volume %s exists. Raise replicaCount, or delete the volume if its member was removed" $count .metadata.name) -}}
+{{- end -}}
+{{- if and $isWhole (ge $ordinal $before) (lt $ordinal $count) -}}
+{{- fail (printf "The volume %s is left from a growth that was rolled back. Delete it before you add members" .metadata.name) -}}
 {{- end -}}
 {{- $claims = append $claims . -}}
 {{- $hasVolume = true -}}

@@ -59,6 +59,16 @@
 {{- end }}
 {{- end }}
 
+{{- /* Helm would delete a generated Secret that the values now name, and those that belong to it. */}}
+{{- range $suffix, $old := $stored }}
+{{- $side := eq $suffix "peer-tls" | ternary $.Values.tls.peer $.Values.tls.client }}
+{{- $annotations := dig "metadata" "annotations" dict $old }}
+{{- $isOwn := and (hasKey $annotations "mainstay.dev/hosts") (eq (get $annotations "meta.helm.sh/release-name") $.Release.Name) }}
+{{- if and $isOwn (has $side.existingSecret (list (print $name "-peer-tls") (print $name "-server-tls"))) }}
+{{- $_ := set $secrets $suffix (dict "data" $old.data "hosts" (get $annotations "mainstay.dev/hosts")) }}
+{{- end }}
+{{- end }}
+
 {{- range $suffix, $secret := $secrets }}
 {{- $annotations := dict "mainstay.dev/hosts" $secret.hosts }}
 {{- $type := dig "type" "kubernetes.io/tls" (get $stored $suffix) }}
@@ -68,7 +78,7 @@ Without lookup, each run has another CA. The type of a Secret cannot change, so 
 */}}
 {{- if not (include "mainstay.hasLookup" $) }}
 {{- $type = printf "mainstay.dev/set-existingSecret-%s" (get $secret.data "tls.crt" | sha256sum | trunc 8) }}
-{{- $_ := set $annotations "argocd.argoproj.io/sync-options" "Prune=false" }}
+{{- $_ := set $annotations "argocd.argoproj.io/sync-options" "Prune=false,Delete=false" }}
 {{- end }}
 ---
 apiVersion: v1

@@ -92,9 +92,12 @@ pub fn check_quorum_is_safe(
             }
         }
         MembershipChange::Remove { id } => {
+            // Two requests at once can add two members to a cluster of one. If neither starts, both must be able to go.
+            let has_no_vote =
+                |member: &Member| member.learner || (!member.is_voter && member.name.is_empty());
             if members
                 .iter()
-                .any(|member| member.id == *id && member.learner)
+                .any(|member| member.id == *id && has_no_vote(member))
             {
                 return Ok(());
             }
@@ -286,6 +289,11 @@ mod tests {
         assert_eq!(result, Err(MembershipRefusal::NotEnoughStarted));
         assert_eq!(
             check_on_1(&two, &MembershipChange::Remove { id: 2 }, &[]),
+            Ok(())
+        );
+        let unstarted = [member(1, true), member(2, false), member(3, false)];
+        assert_eq!(
+            check_on_1(&unstarted, &MembershipChange::Remove { id: 2 }, &[]),
             Ok(())
         );
         let with_learner = [member(1, true), learner(4)];

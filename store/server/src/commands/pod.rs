@@ -10,6 +10,7 @@ mod continue_alone;
 mod files;
 mod first_data;
 mod init;
+mod lineage;
 mod prepare;
 mod setup_port;
 mod shelf;

@@ -142,6 +142,14 @@ fn check_upgrade(user: &User<'_>, name: &str, first_chart: &str) -> Result<()> {
     user.sync(name, &chart()?, &[values[0], &kept])?;
     ensure!(secrets()? == before, "a Secret has changed");
 
+    let named = format!("tls.peer.existingSecret={name}-helm-mainstay-peer-tls");
+    user.helm(
+        &format!("upgrade {name}-helm --reuse-values"),
+        &chart()?,
+        &[&named],
+    )?;
+    user.kubectl(&format!("get secret {name}-helm-mainstay-peer-tls"))?;
+
     user.sync(
         &format!("{name}-argo"),
         &chart()?,

@@ -33,7 +33,8 @@ fn roll_back_growth(terminal: &Terminal) -> Result<()> {
 
         # The third pod cannot join, because it has the volume of a removed member.
         kubectl delete pvc member-grow-mainstay-1
-        {helm} --set replicaCount=3
+        ({helm} --set replicaCount=3 2>&1 || true) | grep 'left from a growth'
+        helm rollback grow 2
         until kubectl logs grow-mainstay-1 -c prepare | grep 'two new pods'; do sleep 1; done
         helm rollback grow --no-hooks --wait
         test $(etcdctl member list | wc -l) = 1
@@ -57,9 +58,18 @@ fn fill_backups(terminal: &Terminal) -> Result<()> {
             kubectl logs job/$job > $job.log
         done
         grep -x \"Deleted $(tail -n 1 a.log)\" d.log
-        grep -x \"$(tail -n 1 c.log)\" d.log
+        grep -x \"$(tail -n 1 c.log)\" d.log";
+    terminal.connected_to("full", script)?;
+    // The restored cluster has the writes of `b`, but not those of `d`.
+    let script =         "kubectl delete statefulset/full-mainstay pvc/member-full-mainstay-0
+        helm upgrade full charts/mainstay --reuse-values --set restore.file=$(tail -n 1 c.log) --wait --wait-for-jobs
+        kubectl create job e --from cronjob/full-mainstay-backup
+        kubectl wait job/e --for condition=Complete --timeout 1m
+        kubectl logs job/e > e.log
+        grep -x \"Deleted $(tail -n 1 b.log)\" e.log
+        grep -x \"$(tail -n 1 d.log)\" e.log
         helm uninstall full";
-    terminal.connected_to("full", script).map(drop)
+    terminal.run(script).map(drop)
 }
 
 fn correct_image(terminal: &Terminal) -> Result<()> {

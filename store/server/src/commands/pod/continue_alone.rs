@@ -3,14 +3,22 @@
 //! Members that are only down could come back and continue the old cluster. So a member counts as lost only if it says
 //! that its volume is empty. One that says nothing may have newer data, so only the user can give it up.
 
+use std::time::Duration;
+
 use anyhow::{Result, bail, ensure};
 use clap::Args;
+use futures::future::join_all;
 use mainstay_intent::{Intent, Mode};
 use mainstay_proto::peer::{LogId, MembersResponse};
+use mainstay_raft::Dialler;
+use tokio::time::timeout;
 
-use super::config::Config;
+use super::Waiting;
+use super::config::{Config, Member};
 use super::setup_port::is_empty;
 use super::volume::Volume;
+
+const WAIT_MAX: Duration = Duration::from_secs(40);
 
 #[derive(Debug, Args)]
 pub struct Arguments {
@@ -21,6 +29,7 @@ pub struct Arguments {
 
 pub async fn run(config: &Config, Arguments { without }: &Arguments) -> Result<()> {
     let (own, dialler) = (config.own_member()?, config.dialler()?);
+    wait_for_answers(config, &dialler, without).await;
     let known = own.cluster(&dialler).await?;
     let voters = Vec::from_iter(known.members.iter().filter(|row| row.is_voter));
     let (mut lost, mut newer) = (0, None);
@@ -69,6 +78,26 @@ pub async fn run(config: &Config, Arguments { without }: &Arguments) -> Result<(
         println!("{name} joins after you delete its claim and its pod");
     }
     Ok(())
+}
+
+/// A name server can keep the address of a deleted pod for 30 s.
+async fn wait_for_answers(config: &Config, dialler: &Dialler, without: &[String]) {
+    let wait = async |member: &Member| {
+        let mut waiting = Waiting::default();
+        while member.cluster(dialler).await.is_err() && !is_empty(member, dialler).await {
+            waiting
+                .because(format!("{} does not answer", member.name))
+                .await;
+        }
+    };
+    let expected = config
+        .members
+        .iter()
+        .filter(|member| !without.contains(&member.name));
+    // The caller reports those that stay silent.
+    timeout(WAIT_MAX, join_all(expected.map(wait)))
+        .await
+        .unwrap_or_default();
 }
 
 /// Compares as an election does. The newest log has each acknowledged write that any of the logs has, even if no member

@@ -10,10 +10,10 @@ use futures::future::join_all;
 use mainstay_raft::Dialler;
 
 use self::source::{Backup, Source};
-use super::Waiting;
 use super::config::{ANSWER_TIMEOUT, Config, Member};
 use super::setup_port::{Connection, Request};
 use super::shelf::Shelf;
+use super::{Waiting, backup, lineage};
 
 /// The revision of the release that has made this Job.
 const REVISION_VARIABLE: &str = "MAINSTAY_REVISION";
@@ -24,11 +24,11 @@ const LAST_REVISION: &str = "/etc/mainstay/revision/last";
 pub struct Arguments {
     #[command(flatten)]
     source: Source,
-    /// Refuses to start an empty cluster if this directory or URL has backups, or cannot be read. Can be repeated.
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["restore", "archive"])]
+    /// Refuses to start a cluster if this directory or URL has backups, or cannot be read. Can be repeated.
+    #[arg(long, value_name = "DIR")]
     unless_backups_in: Vec<PathBuf>,
     /// The same for the archive of a continuous backup.
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["restore", "archive"])]
+    #[arg(long, value_name = "DIR")]
     unless_archive_in: Option<PathBuf>,
 }
 
@@ -48,15 +48,28 @@ pub async fn run(config: &Config, arguments: &Arguments) -> Result<()> {
         println!("{name} has data, so the cluster exists already");
         return check_authentication(config).await;
     }
-    check_no_backups(arguments).await.context(
-        "no empty cluster was started; set the value restore.file or restore.time, or init.ignoreBackups to start without data",
-    )?;
+    check_no_backups(arguments).await.context(match arguments.source.is_given() {
+        true => "nothing was restored, because the cluster's own backups may be newer; clear the value restore.from, or set init.ignoreBackups",
+        false => "no empty cluster was started; set the value restore.file or restore.time, or init.ignoreBackups to start without data",
+    })?;
+    let stamp = arguments.source.stamp().await;
     start(
         config.first_member()?,
         &dialler,
         arguments.source.open().await?,
     )
-    .await
+    .await?;
+    // The new cluster has the writes of that backup, so the earlier ones may make room on a full volume.
+    let inherit = async {
+        match stamp? {
+            Some(stamp) => lineage::commit(&backup::connect(config).await?.0, stamp).await,
+            None => Ok(()),
+        }
+    };
+    if let Err(error) = inherit.await {
+        eprintln!("warning: the earlier backups stay until you delete them: {error:#}");
+    }
+    Ok(())
 }
 
 fn is_from_rollback() -> Result<bool> {
@@ -80,7 +93,7 @@ async fn check_no_backups(arguments: &Arguments) -> Result<()> {
     }
     if let Some(dir) = &arguments.unless_archive_in {
         ensure!(
-            !Shelf::open(dir)?.has_folders().await?,
+            Shelf::open(dir)?.folders().await?.is_empty(),
             "{} has an archive",
             dir.display()
         );

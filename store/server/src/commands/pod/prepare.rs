@@ -33,7 +33,12 @@ pub async fn run(config: Config, start_empty: bool) -> Result<()> {
         config,
         filling: Mutex::default(),
     });
-    match pod.volume().content()? {
+    let content = pod.volume().content()?;
+    if content != Content::Empty {
+        pod.check_not_copied().await?;
+    }
+    pod.volume().save_url(&pod.member.peer_url);
+    match content {
         Content::Member(identity) => return pod.check_cluster(identity).await,
         Content::Unknown => return Ok(()),
         // Its pod may be about to go away. As a new member it would stay behind as a dead voter.
@@ -56,6 +61,26 @@ pub async fn run(config: Config, start_empty: bool) -> Result<()> {
 impl Pod {
     fn volume(&self) -> Volume<'_> {
         Volume(&self.config.volume)
+    }
+
+    /// The data has the addresses of the original's members, so a copy would connect to them.
+    async fn check_not_copied(&self) -> Result<()> {
+        if let Some(peer_url) = self
+            .volume()
+            .last_url()
+            .filter(|url| *url != self.member.peer_url)
+        {
+            let original = Member {
+                peer_url,
+                ..self.member.clone()
+            };
+            ensure!(
+                self.config.members.len() == 1 && original.cluster(&self.dialler).await.is_err(),
+                "this volume is a copy from {}; restore a backup instead",
+                original.peer_url
+            );
+        }
+        Ok(())
     }
 
     /// A volume can be left from an earlier, larger cluster. Several of them would serve that cluster beside the present one.

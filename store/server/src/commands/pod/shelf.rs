@@ -94,12 +94,13 @@ impl Shelf {
     }
 
     /// An archive has one for each timeline.
-    pub async fn has_folders(&self) -> Result<bool> {
-        Ok(self
-            .sorted_entries()
-            .await?
+    pub async fn folders(&self) -> Result<Vec<String>> {
+        let entries = self.sorted_entries().await?;
+        Ok(entries
             .iter()
-            .any(|(name, _)| name.ends_with('/')))
+            .filter_map(|(name, _)| name.strip_suffix('/'))
+            .map(str::to_owned)
+            .collect())
     }
 
     /// Sorted by name.

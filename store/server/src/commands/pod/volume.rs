@@ -12,6 +12,8 @@ use tempfile::NamedTempFile;
 
 use crate::data_dir::{self, MEMBER, MODE, STORE, WAL};
 
+const URL_FILE: &str = "peer-url";
+
 pub struct Volume<'a>(pub &'a Path);
 
 #[derive(Debug, PartialEq, Eq)]
@@ -42,6 +44,21 @@ impl Volume<'_> {
             Ok(None) if !has(STORE)? && !has(WAL)? => Content::Empty,
             Ok(None) | Err(_) => Content::Unknown,
         })
+    }
+
+    /// The peer URL of the pod that has last used this volume. Older releases did not save it.
+    pub fn last_url(&self) -> Option<String> {
+        let saved = fs::read_to_string(self.0.join(URL_FILE)).ok()?;
+        saved.strip_suffix('\n').map(str::to_owned)
+    }
+
+    /// A member must also start on a full volume.
+    pub fn save_url(&self, url: &str) {
+        if self.last_url().as_deref() != Some(url)
+            && let Err(error) = fs::write(self.0.join(URL_FILE), format!("{url}\n"))
+        {
+            eprintln!("warning: cannot write {URL_FILE}: {error}");
+        }
     }
 
     /// Makes room for new data. Nothing is deleted: an old data directory gets another name.

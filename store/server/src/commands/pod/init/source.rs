@@ -4,14 +4,15 @@ use std::fs::File;
 use std::io::Seek as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::{ArgGroup, Args, Command, Id};
 use mainstay_archive::Restore;
+use mainstay_proto::admin::Stamp;
 use tokio::io::AsyncRead;
 
 use crate::commands::backup_file;
 use crate::commands::online::archive::Location;
-use crate::commands::pod::{backup, shelf::Shelf};
+use crate::commands::pod::{lineage, shelf::Shelf};
 use crate::data_dir::parent;
 
 pub type Backup = Box<dyn AsyncRead + Unpin>;
@@ -23,6 +24,9 @@ pub struct Source {
     /// a member has data.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["archive", "Target"])]
     restore: Option<PathBuf>,
+    /// Restores a scheduled backup although a later cluster has saved backups beside it.
+    #[arg(long, requires = "restore")]
+    ignore_later_backups: bool,
     /// Starts with the data of this archive. The flags below are those of `archive restore`.
     #[arg(long, value_name = "DIR")]
     archive: Option<PathBuf>,
@@ -52,11 +56,27 @@ impl Source {
             (Some(path), _) if path == Path::new("-") => {
                 return Ok(Some(Box::new(tokio::io::stdin())));
             }
-            (Some(path), _) => open_backup(path).await?,
+            (Some(path), _) if self.ignore_later_backups => open_backup(path).await?,
+            (Some(path), _) => {
+                check_not_replaced(path).await?;
+                open_backup(path).await?
+            }
             (None, Some(dir)) => self.build(dir).await?,
             (None, None) => return Ok(None),
         };
         Ok(Some(Box::new(tokio::fs::File::from(file))))
+    }
+
+    /// Of the backup, if that is on a volume.
+    pub async fn stamp(&self) -> Result<Option<Stamp>> {
+        let Some(path) = self.restore.as_deref().filter(|path| path.is_absolute()) else {
+            return Ok(None);
+        };
+        let backups = Shelf::open(parent(path))?.list().await?;
+        let named = backups.iter().find(|saved| path.ends_with(&saved.name));
+        Ok(named
+            .or(lineage::latest(&backups).ok().filter(|_| !path.exists()))
+            .and_then(|saved| saved.stamp))
     }
 
     async fn build(&self, dir: &Path) -> Result<File> {
@@ -64,11 +84,29 @@ impl Source {
             dir: dir.to_owned(),
             encryption_key_file: self.encryption_key_file.clone(),
         };
+        ensure!(
+            !self.from_archive.keep_revision,
+            "a restore in a pod always raises the revision"
+        );
         let archive = location.open_to_read().await?;
         let (mut file, restored) = self
             .from_archive
             .build(&archive, &std::env::temp_dir())
             .await?;
+        let target = &self.from_archive.target;
+        if target.time.is_some() && target.timeline.is_none() {
+            let newest = Shelf::open(dir)?
+                .folders()
+                .await?
+                .iter()
+                .flat_map(|name| name.parse::<u64>())
+                .max();
+            ensure!(
+                newest <= restored.timeline.parse().ok(),
+                "a later timeline exists, so this time may be left from an earlier restore; set restore.time=latest, or add --timeline={} to restore.extraArgs",
+                restored.timeline
+            );
+        }
         let time = restored
             .time
             .map_or("an unknown time".to_owned(), |time| time.to_string());
@@ -84,18 +122,28 @@ impl Source {
     }
 }
 
+/// A value can stay in Git long after its restore.
+async fn check_not_replaced(path: &Path) -> Result<()> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let Some(cluster) = lineage::cluster_of(&name) else {
+        return Ok(());
+    };
+    let names = Shelf::open(parent(path))?.names().await?;
+    let later = names.iter().rfind(|other| {
+        other.as_str() > &*name && lineage::cluster_of(other).is_some_and(|it| it != cluster)
+    });
+    later.map_or(Ok(()), |later| bail!("nothing was restored, because a later cluster has saved {later}; restore that, or set init.ignoreBackups"))
+}
+
 async fn open_backup(path: &Path) -> Result<File> {
     let shelf = Shelf::open(parent(path))?;
     if path.ends_with("latest") && !path.exists() {
-        let newest = shelf
-            .names()
-            .await?
-            .into_iter()
-            .rfind(|name| backup::cluster_of(name).is_some());
-        let newest = newest
-            .with_context(|| format!("{} has no scheduled backup", parent(path).display()))?;
+        let backups = shelf.list().await?;
+        let newest = &lineage::latest(&backups)
+            .with_context(|| parent(path).display().to_string())?
+            .name;
         println!("restoring {newest}");
-        return backup_file::open(&shelf.path(&newest));
+        return backup_file::open(&shelf.path(newest));
     }
     match backup_file::open(path) {
         Ok(file) => Ok(file),
