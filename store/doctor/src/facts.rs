@@ -60,7 +60,13 @@ impl Member {
 
     /// `None` if its metrics do not tell.
     pub(crate) fn sees(&self, peer: u64) -> Option<bool> {
+        const RECEIVED: &str = "etcd_network_peer_received_bytes_total";
         self.get(metrics::STARTED)?;
+        // etcd keeps a link active long after it has gone silent. But each member answers its leader all the time.
+        let is_from_peer = |it: &Sample<'_>| it.id("From") == Some(peer);
+        if self.is(metrics::IS_LEADER) && self.all(RECEIVED).any(|it| is_from_peer(&it)) {
+            return Some(self.samples.as_ref()?.rise(RECEIVED, is_from_peer) > 0.0);
+        }
         Some(
             self.all("etcd_network_active_peers")
                 .any(|link| link.id("Remote") == Some(peer) && link.value > 0.0),
@@ -124,6 +130,12 @@ impl Facts {
                 Some(member.is(metrics::HAS_LEADER) && member.read_error.is_none())
             }
             Some(Obstacle::Silent | Obstacle::Expired) => Some(false),
+            _ if self
+                .leader()
+                .is_some_and(|leader| leader.sees(id) == Some(false)) =>
+            {
+                Some(false)
+            }
             _ => (self.witnesses(id, true).is_empty() && !self.witnesses(id, false).is_empty())
                 .then_some(false),
         }

@@ -29,6 +29,7 @@ const WAIT: Duration = Duration::from_secs(90);
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Fault {
     Killed,
+    Unplugged,
     Frozen,
     NoQuorumForLogins,
     CutOff,
@@ -45,13 +46,13 @@ enum Fault {
     FullIndex,
 }
 
-/// With the name of its finding. etcd has no metrics for the last two.
-const FAULTS: [(Fault, &str); 15] = [
+/// With the name of its finding. etcd's metrics do not show the last three.
+const FAULTS: [(Fault, &str); 16] = [
     (Fault::Killed, "down"),
+    (Fault::Unplugged, "down"),
     (Fault::Frozen, "hung"),
     (Fault::NoQuorumForLogins, "down"),
     (Fault::CutOff, "cut-off"),
-    (Fault::OneLink, "link-down"),
     (Fault::SlowDisk, "slow-disk"),
     (Fault::SlowNetwork, "slow-network"),
     (Fault::NearQuota, "quota"),
@@ -60,6 +61,7 @@ const FAULTS: [(Fault, &str); 15] = [
     (Fault::Corrupt, "corrupt"),
     (Fault::Certificate, "certificate-ends"),
     (Fault::NeverStarted, "unstarted"),
+    (Fault::OneLink, "link-down"),
     (Fault::FullVolume, "volume-full"),
     (Fault::FullIndex, "index-full"),
 ];
@@ -79,7 +81,7 @@ pub fn cases(is_etcd: bool) -> Vec<Case> {
     };
     let faults = FAULTS
         .into_iter()
-        .take(if is_etcd { 13 } else { 15 })
+        .take(if is_etcd { 13 } else { 16 })
         .map(|(fault, name)| {
             case(
                 format!("doctor of {label}: {fault:?}"),
@@ -116,7 +118,10 @@ impl Link for Delay {
 
 impl Scene {
     async fn start(mut plan: Plan, fault: Option<Fault>) -> Result<Scene> {
-        plan.network = matches!(fault, Some(Fault::CutOff | Fault::OneLink));
+        plan.network = matches!(
+            fault,
+            Some(Fault::Unplugged | Fault::CutOff | Fault::OneLink)
+        );
         plan.tls = fault == Some(Fault::Certificate);
         let mut cluster = Cluster::new(&plan.flag("--bcrypt-cost=4"))?;
         let disks = cluster
@@ -170,6 +175,11 @@ impl Scene {
         let mut names = vec![cluster.members[VICTIM].name.clone()];
         match fault {
             Fault::Killed => cluster.members[VICTIM].kill()?,
+            Fault::Unplugged => cluster
+                .network
+                .as_ref()
+                .context("no network")?
+                .disconnect(VICTIM)?,
             Fault::Frozen => cluster.members[VICTIM].pause()?,
             Fault::NoQuorumForLogins => {
                 let members = client.cluster().members().await?.members;
@@ -308,6 +318,10 @@ async fn find(options: &Options, plan: Plan, fault: Fault, name: &str) -> Result
     let mut last = Value::Null;
     // The members need some seconds to notice a fault.
     let waited = wait_async(name, WAIT, sleep, async || {
+        // The member frees the spare segments of its log.
+        if fault == Fault::FullVolume {
+            scene.inject(fault).await?;
+        }
         let code;
         (code, last) = scene
             .diagnose(

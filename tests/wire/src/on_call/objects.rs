@@ -86,7 +86,9 @@ pub async fn run(options: &Options) -> Result<()> {
     let versions = documents(mainstay("history /registry/namespaces/wire -o json")).await?;
     // At this revision the deletion has already begun.
     let revision = versions[1]["revision"].as_i64().context("no revision")?;
-    fixture.wait_archived(revision).await?;
+    fixture
+        .wait_output(&["history", "/registry/namespaces/wire"], "delete")
+        .await?;
     let get = format!(
         "get /registry/ --prefix --namespace wire --revision {revision} --manifest --archive {}",
         fixture.path("").display()
