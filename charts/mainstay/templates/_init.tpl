@@ -114,8 +114,8 @@ true
 {{- else if $claim -}}
 {{- $args = append $args "--unless-backups-in=/backups" -}}
 {{- end -}}
-{{- /* restore.from can be left from a move, after which the cluster has saved backups of its own. */ -}}
-{{- $isFromOther := and $restore.from (not (hasPrefix (print $folder "/") $url)) -}}
+{{- /* Another source can be left from a move, after which the cluster has saved backups of its own. */ -}}
+{{- $isFromOther := and (include "mainstay.restoreSource" .) (not (hasPrefix (print $folder "/") $url)) -}}
 {{- if and (or $isFromOther (not (include "mainstay.restoreSource" .))) (not .Values.init.ignoreBackups) -}}
 {{- with $folder }}{{ $args = concat $args (list (printf "--unless-backups-in=%s/backups" .) (printf "--unless-archive-in=%s/archive" .)) }}{{ end -}}
 {{- end -}}

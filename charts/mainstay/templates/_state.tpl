@@ -78,7 +78,7 @@ new one, so a wrong image can be corrected.
 {{- if and $mayShrink (ge $ordinal $count) -}}
 {{- fail (printf "replicaCount is %d, but the volume %s exists. Raise replicaCount, or delete the volume if its member was removed" $count .metadata.name) -}}
 {{- end -}}
-{{- if and $isWhole (ge $ordinal $before) (lt $ordinal $count) -}}
+{{- if and $isWhole (ge $ordinal $before) (lt $ordinal $count) (dig "metadata" "annotations" "mainstay.dev/fixed" "" .) -}}
 {{- fail (printf "The volume %s is left from a growth that was rolled back. Delete it before you add members" .metadata.name) -}}
 {{- end -}}
 {{- $claims = append $claims . -}}

@@ -49,7 +49,7 @@ pub async fn run(config: &Config, Arguments { dir, keep }: &Arguments) -> Result
     earlier.retain(|saved| saved.name != name);
     let (mut continued, others) = split_continued(earlier, &shelf, &client, &list).await;
     let is_own = |saved: &&Saved| cluster_of(&saved.name) == Some(&cluster);
-    let stamp = next_stamp(continued.iter().filter(is_own), &others);
+    let stamp = next_stamp(&continued, &others);
     while let Err(error) = download(&client, &shelf, &name).await {
         let Some(NoRoom(bytes)) = error.downcast_ref().filter(|_| shelf.is_local()) else {
             return Err(error);

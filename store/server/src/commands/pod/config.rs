@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use mainstay_client::{Client, TlsFiles};
 use mainstay_proto::peer::MembersResponse;
 use mainstay_raft::{Dialler, fetch_members};
-use mainstay_transport::{MemberTlsFiles, Resolver, Side, Tls, TlsPolicy};
+use mainstay_transport::{HostUrl, MemberTlsFiles, Resolver, Side, Tls, TlsPolicy};
 use serde::Deserialize;
 use tokio::time::timeout;
 use zeroize::Zeroizing;
@@ -19,6 +19,9 @@ pub const PATH: &str = "/etc/mainstay/pod/config.json";
 const NAME_VARIABLE: &str = "POD_NAME";
 /// The time limit for connecting to a member and asking it a question.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Without a leader, a member that runs answers only after two election timeouts.
+const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(30);
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Deserialize)]
@@ -29,6 +32,9 @@ pub struct Config {
     pub volume: PathBuf,
     /// The directory or the URL of the scheduled backups.
     pub backups: Option<PathBuf>,
+    /// Whether the restore, if there is one, reads backups that no other release uses.
+    #[serde(default)]
+    pub owns_backups: bool,
     /// The URL of the Service, which leads to the ready members.
     endpoint: String,
     /// Set if authentication is enabled.
@@ -133,7 +139,16 @@ impl Config {
 impl Member {
     /// The cluster as this member knows it. Only a member that runs, and so has data, answers. It needs no quorum.
     pub async fn cluster(&self, dialler: &Dialler) -> Result<MembersResponse> {
-        let answer = timeout(ANSWER_TIMEOUT, fetch_members(dialler, &self.peer_url)).await;
+        let url = HostUrl::parse(&self.peer_url)?;
+        let mut fetch = std::pin::pin!(fetch_members(dialler, &self.peer_url));
+        let mut answer = timeout(ANSWER_TIMEOUT, &mut fetch).await;
+        if answer.is_err()
+            && let Some(port) = url.port
+            && let Ok(Ok(_)) =
+                timeout(CONNECT_TIMEOUT, dialler.resolver.connect(&url.host, port)).await
+        {
+            answer = timeout(LEADERLESS_TIMEOUT, fetch).await;
+        }
         let context = || format!("{} does not answer", self.name);
         answer.with_context(context)?.with_context(context)
     }

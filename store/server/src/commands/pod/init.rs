@@ -49,17 +49,17 @@ pub async fn run(config: &Config, arguments: &Arguments) -> Result<()> {
         return check_authentication(config).await;
     }
     check_no_backups(arguments).await.context(match arguments.source.is_given() {
-        true => "nothing was restored, because the cluster's own backups may be newer; clear the value restore.from, or set init.ignoreBackups",
+        true => "nothing was restored, because the cluster's own backups may be newer; restore one of these, or set init.ignoreBackups",
         false => "no empty cluster was started; set the value restore.file or restore.time, or init.ignoreBackups to start without data",
     })?;
-    let stamp = arguments.source.stamp().await;
+    let stamp = arguments.source.own_stamp(config).await;
     start(
         config.first_member()?,
         &dialler,
         arguments.source.open().await?,
     )
     .await?;
-    // The new cluster has the writes of that backup, so the earlier ones may make room on a full volume.
+    // The new cluster has the writes of that backup, so its own backups continue the earlier ones.
     let inherit = async {
         match stamp? {
             Some(stamp) => lineage::commit(&backup::connect(config).await?.0, stamp).await,

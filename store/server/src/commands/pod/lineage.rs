@@ -28,14 +28,20 @@ pub fn cluster_of(name: &str) -> Option<&str> {
 pub fn latest(backups: &[Saved]) -> Result<&Saved> {
     let mut ends = BTreeMap::new();
     let mut ids = BTreeMap::new();
+    let mut last = None;
     for (cluster, saved) in backups
         .iter()
         .filter_map(|saved| Some((cluster_of(&saved.name)?, saved)))
     {
         // One without a stamp belongs to its neighbours.
         ids.extend(saved.stamp.map(|stamp| (cluster, stamp.id)));
+        let id = ids.get(cluster).copied();
         ends.remove(&(cluster, None));
-        ends.insert((cluster, ids.get(cluster).copied()), saved);
+        // A cluster that continues the id has the writes of the earlier one. If that still ran, it would have saved in between.
+        if last.replace(cluster) == Some(cluster) && id.is_some() {
+            ends.retain(|(_, earlier), _| *earlier != id);
+        }
+        ends.insert((cluster, id), saved);
     }
     match Vec::from_iter(ends.into_values())[..] {
         [] => bail!("there is no scheduled backup"),
@@ -129,7 +135,7 @@ fn has_majority(earlier: &[u64], present: &[u64]) -> bool {
 }
 
 /// A higher number proves all lower ones. So an id goes on only while the cluster has proved each backup with it.
-pub fn next_stamp<'a>(continued: impl IntoIterator<Item = &'a Saved>, others: &[Saved]) -> Stamp {
+pub fn next_stamp(continued: &[Saved], others: &[Saved]) -> Stamp {
     let is_proved = |stamp: &Stamp| {
         others
             .iter()
@@ -137,7 +143,7 @@ pub fn next_stamp<'a>(continued: impl IntoIterator<Item = &'a Saved>, others: &[
             .all(|other| other.id != stamp.id)
     };
     let last = continued
-        .into_iter()
+        .iter()
         .flat_map(|saved| saved.stamp)
         .filter(is_proved)
         .max_by_key(|stamp| stamp.number);
@@ -184,6 +190,9 @@ mod tests {
                 .map(|saved| saved.bytes)
         };
         assert_eq!(choose(&[("a", 0), ("a", 1), ("a", 1), ("a", 0)]), Some(4));
+        assert_eq!(choose(&[("a", 1), ("b", 1), ("b", 1)]), Some(3));
+        assert_eq!(choose(&[("a", 1), ("b", 1)]), None);
+        assert_eq!(choose(&[("a", 1), ("b", 2), ("b", 2)]), None);
         assert_eq!(choose(&[("a", 1), ("a", 2)]), None);
         assert_eq!(choose(&[("a", 0), ("b", 0)]), None);
     }

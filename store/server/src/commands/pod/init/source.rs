@@ -12,7 +12,7 @@ use tokio::io::AsyncRead;
 
 use crate::commands::backup_file;
 use crate::commands::online::archive::Location;
-use crate::commands::pod::{lineage, shelf::Shelf};
+use crate::commands::pod::{config::Config, lineage, shelf::Shelf};
 use crate::data_dir::parent;
 
 pub type Backup = Box<dyn AsyncRead + Unpin>;
@@ -67,15 +67,19 @@ impl Source {
         Ok(Some(Box::new(tokio::fs::File::from(file))))
     }
 
-    /// Of the backup, if that is on a volume.
-    pub async fn stamp(&self) -> Result<Option<Stamp>> {
-        let Some(path) = self.restore.as_deref().filter(|path| path.is_absolute()) else {
+    /// Of the backup, if that is one of this release.
+    pub async fn own_stamp(&self, config: &Config) -> Result<Option<Stamp>> {
+        let is_own =
+            |path: &&Path| config.owns_backups && config.backups.as_deref() == Some(parent(path));
+        let Some(path) = self.restore.as_deref().filter(is_own) else {
             return Ok(None);
         };
         let backups = Shelf::open(parent(path))?.list().await?;
         let named = backups.iter().find(|saved| path.ends_with(&saved.name));
         Ok(named
-            .or(lineage::latest(&backups).ok().filter(|_| !path.exists()))
+            .or(lineage::latest(&backups)
+                .ok()
+                .filter(|_| path.ends_with("latest")))
             .and_then(|saved| saved.stamp))
     }
 
@@ -128,11 +132,14 @@ async fn check_not_replaced(path: &Path) -> Result<()> {
     let Some(cluster) = lineage::cluster_of(&name) else {
         return Ok(());
     };
-    let names = Shelf::open(parent(path))?.names().await?;
+    let names = Shelf::open(parent(path))?
+        .names()
+        .await
+        .context("cannot look for later backups; init.ignoreBackups skips that")?;
     let later = names.iter().rfind(|other| {
         other.as_str() > &*name && lineage::cluster_of(other).is_some_and(|it| it != cluster)
     });
-    later.map_or(Ok(()), |later| bail!("nothing was restored, because a later cluster has saved {later}; restore that, or set init.ignoreBackups"))
+    later.map_or(Ok(()), |later| bail!("nothing was restored, because a later cluster has saved {later}; if that was an empty cluster or a drill, or you want this older backup, set init.ignoreBackups"))
 }
 
 async fn open_backup(path: &Path) -> Result<File> {
