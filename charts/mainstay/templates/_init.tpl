@@ -91,7 +91,7 @@ true
 {{- else if not .Values.init.ignoreBackups -}}
 {{- $isUsed := and .Values.backup.enabled (not (.Values.bucket).url) -}}
 {{- $named := .Values.restore.existingClaim -}}
-{{- if and $named (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $named) }}{{ $named }}
+{{- if and $named (or (not (include "mainstay.hasLookup" .)) (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $named)) }}{{ $named }}
 {{- else if or $isUsed (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $backups) }}{{ $backups }}{{ end -}}
 {{- end -}}
 {{- end -}}

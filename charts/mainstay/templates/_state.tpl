@@ -37,6 +37,11 @@ new one, so a wrong image can be corrected.
 {{- end -}}
 {{- end -}}
 
+{{- /* Not empty for a release that lacks the command of the rollback's hook. */ -}}
+{{- define "mainstay.hasOldImage" -}}
+{{- if has (toString .Values.image.tag) (list "0.1.0" "0.2.0") }}true{{ end -}}
+{{- end -}}
+
 {{- /* Refuses values that do not fit the existing cluster, before Helm changes anything. */ -}}
 {{- define "mainstay.checkChanges" -}}
 {{- $name := include "mainstay.fullname" . -}}
@@ -53,6 +58,10 @@ new one, so a wrong image can be corrected.
 {{- end -}}
 {{- if gt (int $set.spec.replicas) $count -}}
 {{- fail (printf "replicaCount is %d, but %s has %d members. To remove members, see docs/kubernetes/chart.md" $count $name (int $set.spec.replicas)) -}}
+{{- end -}}
+{{- $isServing := dig "status" "readyReplicas" 0 $set -}}
+{{- if and $isServing (include "mainstay.hasOldImage" .) (ge $count (mul 2 $set.spec.replicas)) (not .Values.allowOutage) -}}
+{{- fail "With this image, a rollback of the growth would end the quorum. Upgrade the image first, or set allowOutage for one upgrade" -}}
 {{- end -}}
 {{- /* Kubernetes would refuse it, and Helm 3 cannot always roll that back. It may store a size in another unit. */ -}}
 {{- range $claims -}}

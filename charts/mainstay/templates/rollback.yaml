@@ -7,8 +7,7 @@ metadata:
   {{- include "mainstay.metadata" (list . "-revision" "config" dict (dict "helm.sh/hook" "pre-install,pre-upgrade")) | nindent 2 }}
 data:
   last: {{ quote .Release.Revision }}
-{{- /* An older image lacks the command. */}}
-{{- if not (regexMatch `^v?0\.[12]($|[.-])` (toString .Values.image.tag)) }}
+{{- if not (include "mainstay.hasOldImage" .) }}
 ---
 {{- $args := list "pod" "shrink" (int .Values.replicaCount | toString) }}
 {{- $job := include "mainstay.job" (dict "root" . "component" "rollback" "args" $args "volumes" (list "pod" "root" "server-tls" "peer-tls")) | fromYaml }}

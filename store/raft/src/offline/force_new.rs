@@ -30,6 +30,7 @@ use crate::storage::state_machine::{Raft, read_state};
 const READ_BYTES_MAX: usize = 4 << 20;
 /// More revisions than a log can have.
 const RAISE: i64 = 1_000_000_000;
+/// Longer than a member without a leader takes to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Appends a membership with only the member `own_id` and returns once it is on disk. Does nothing if
@@ -146,10 +147,13 @@ pub async fn ensure_nobody_has_more(
         .filter(|node| node.id != own.member)
         .flat_map(|node| &node.peer_urls);
     let answers = urls.map(|url| async move {
-        let answer = timeout(ANSWER_TIMEOUT, fetch_members(dialler, url))
-            .await
-            .ok()?
-            .ok()?;
+        let answer = timeout(
+            dialler.pace.stretch(ANSWER_TIMEOUT),
+            fetch_members(dialler, url),
+        )
+        .await
+        .ok()?
+        .ok()?;
         let end = answer
             .last_log
             .map_or((last.term, answer.applied_index), |end| {
