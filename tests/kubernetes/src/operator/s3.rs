@@ -83,7 +83,9 @@ pub fn start(kubectl: &Kubectl, authority: &Authority) -> Result<()> {
 }
 
 pub fn stop(kubectl: &Kubectl) -> Result<()> {
-    kubectl.run(&format!("delete pod,service {NAME} --grace-period=1"))?;
+    kubectl.run(&format!(
+        "delete pod,service {NAME} --grace-period=1 --ignore-not-found"
+    ))?;
     kubectl.run(&format!("delete pvc {CLAIM} --timeout=60s"))?;
     kubectl.run(&format!("delete secret store-tls {SECRET}"))
 }
