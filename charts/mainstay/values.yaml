@@ -14,7 +14,7 @@ clusterDomain: cluster.local
 
 # The image of the server.
 image:
-  # Required, unless the chart is that of a release. global.imageRegistry is put before it.
+  # Required, unless the chart is that of a release. global.imageRegistry is put before it, or replaces the release's host.
   repository: ""
   # Default: the version of the chart.
   tag: ""

@@ -82,23 +82,36 @@ true
 {{- end -}}
 {{- end -}}
 
-{{- /* The claim that the Job reads: that of the backup to restore, or else that whose backups forbid an empty start. */ -}}
-{{- define "mainstay.initClaim" -}}
-{{- $backups := include "mainstay.backupClaim" . -}}
-{{- if include "mainstay.restoreUrl" . -}}
-{{- else if .Values.restore.file -}}
-{{- default $backups .Values.restore.existingClaim -}}
-{{- else if not .Values.init.ignoreBackups -}}
-{{- $isUsed := and .Values.backup.enabled (not (.Values.bucket).url) -}}
-{{- $named := .Values.restore.existingClaim -}}
-{{- if and $named (or (not (include "mainstay.hasLookup" .)) (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $named)) }}{{ $named }}
-{{- else if or $isUsed (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $backups) }}{{ $backups }}{{ end -}}
+{{- /* The claim of the backup to restore. */ -}}
+{{- define "mainstay.restoreClaim" -}}
+{{- if and .Values.restore.file (not (include "mainstay.restoreUrl" .)) -}}
+{{- default (include "mainstay.backupClaim" .) .Values.restore.existingClaim -}}
 {{- end -}}
+{{- end -}}
+
+{{- /* The claims that the Job reads, as JSON: that of the backup to restore, and then those whose backups forbid this start. */ -}}
+{{- define "mainstay.initClaims" -}}
+{{- $claims := list (include "mainstay.restoreClaim" .) -}}
+{{- $source := include "mainstay.restoreSource" . -}}
+{{- $folder := include "mainstay.bucketFolder" . -}}
+{{- if not (or .Values.init.ignoreBackups (and $source $folder)) -}}
+{{- $own := include "mainstay.backupClaim" . -}}
+{{- if or (and .Values.backup.enabled (not $folder)) (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $own) -}}
+{{- $claims = append $claims $own -}}
+{{- end -}}
+{{- $named := .Values.restore.existingClaim -}}
+{{- if and $named (not $source) (or (not (include "mainstay.hasLookup" .)) (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $named)) -}}
+{{- $claims = append $claims $named -}}
+{{- end -}}
+{{- end -}}
+{{- $claims = compact $claims | uniq -}}
+{{- if include "mainstay.hasOldImage" . }}{{ $claims = compact (list (first $claims)) }}{{ end -}}
+{{- toJson $claims -}}
 {{- end -}}
 
 {{- define "mainstay.initJob" -}}
 {{- $restore := .Values.restore -}}
-{{- $claim := include "mainstay.initClaim" . -}}
+{{- $claims := include "mainstay.initClaims" . | fromJsonArray -}}
 {{- $url := include "mainstay.restoreUrl" . -}}
 {{- $folder := include "mainstay.bucketFolder" . -}}
 {{- $args := list "pod" "init" -}}
@@ -111,8 +124,9 @@ true
 {{- else if $restore.file -}}
 {{- $args = append $args (print "--restore=" (default (print "/backups/" $restore.file) $url)) -}}
 {{- if .Values.init.ignoreBackups }}{{ $args = append $args "--ignore-later-backups" }}{{ end -}}
-{{- else if $claim -}}
-{{- $args = append $args "--unless-backups-in=/backups" -}}
+{{- end -}}
+{{- range $index, $claim := $claims -}}
+{{- if ne $claim (include "mainstay.restoreClaim" $) }}{{ $args = append $args (print "--unless-backups-in=/backups" (default "" $index)) }}{{ end -}}
 {{- end -}}
 {{- /* Another source can be left from a move, after which the cluster has saved backups of its own. */ -}}
 {{- $isFromOther := and (include "mainstay.restoreSource" .) (not (hasPrefix (print $folder "/") $url)) -}}
@@ -121,7 +135,7 @@ true
 {{- end -}}
 {{- if or $url $folder }}{{ $volumes = append $volumes "bucket" }}{{ end -}}
 {{- if include "mainstay.hasLookup" . }}{{ $volumes = append $volumes "revision" }}{{ end -}}
-{{- include "mainstay.job" (dict "root" . "component" "init" "args" $args "volumes" $volumes "claim" $claim) -}}
+{{- include "mainstay.job" (dict "root" . "component" "init" "args" $args "volumes" $volumes "claims" $claims) -}}
 {{- end -}}
 
 {{- /* The end of the Job's name, or nothing if there is no Job. A Job cannot be changed, so each change gives a new name. */ -}}

@@ -4,6 +4,8 @@
 {{- $image := .Values.image -}}
 {{- $repository := required "Mainstay publishes no images. Build one, and set image.repository; see docs/kubernetes/chart.md" $image.repository -}}
 {{- with .Values.global.imageRegistry -}}
+{{- /* The chart of a release has this file. A mirror takes the place of its host. */ -}}
+{{- if eq $repository ($.Files.Get "files/repository") }}{{ $repository = splitList "/" $repository | rest | join "/" }}{{ end -}}
 {{- $repository = printf "%s/%s" . $repository -}}
 {{- end -}}
 {{- if $image.digest -}}
@@ -118,8 +120,8 @@ resources:
 {{- end -}}
 
 {{- /*
-A pod that runs one command. Takes a dict with root, component, args, volumes, and optionally the claim that is mounted at
-/backups. The volume "bucket" brings the bucket's variables, and /tmp.
+A pod that runs one command. Takes a dict with root, component, args, volumes, and optionally claims, which are mounted at
+/backups and /backups1. The volume "bucket" brings the bucket's variables, and /tmp.
 */ -}}
 {{- define "mainstay.commandPod" -}}
 {{- $usesBucket := has "bucket" .volumes -}}
@@ -151,10 +153,10 @@ spec:
       resources: {{ toJson .root.Values.jobResources }}
       volumeMounts:
         {{- include "mainstay.mounts" (list .root .volumes) | trim | nindent 8 }}
-        {{- if .claim }}
-        - name: backups
-          mountPath: /backups
-          readOnly: {{ eq .component "init" }}
+        {{- range $index, $_ := .claims }}
+        - name: backups{{ default "" $index }}
+          mountPath: /backups{{ default "" $index }}
+          readOnly: {{ eq $.component "init" }}
         {{- end }}
         {{- if $usesBucket }}
         - name: scratch
@@ -162,8 +164,8 @@ spec:
         {{- end }}
   volumes:
     {{- include "mainstay.volumes" (list .root .volumes) | trim | nindent 4 }}
-    {{- with .claim }}
-    - name: backups
+    {{- range $index, $_ := .claims }}
+    - name: backups{{ default "" $index }}
       persistentVolumeClaim:
         claimName: {{ quote . }}
     {{- end }}

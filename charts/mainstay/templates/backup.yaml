@@ -3,7 +3,7 @@
 {{- $claim := $usesVolume | ternary (include "mainstay.backupClaim" .) "" }}
 {{- $volumes := $usesVolume | ternary (list "pod") (list "pod" "bucket") }}
 {{- $args := list "pod" "backup" (include "mainstay.backupFolder" .) (printf "--keep=%d" (int .Values.backup.keep)) }}
-{{- $job := include "mainstay.job" (dict "root" . "component" "backup" "args" $args "volumes" (concat $volumes (list "root" "server-tls")) "claim" $claim) }}
+{{- $job := include "mainstay.job" (dict "root" . "component" "backup" "args" $args "volumes" (concat $volumes (list "root" "server-tls")) "claims" (compact (list $claim))) }}
 {{- $job = printf "activeDeadlineSeconds: %d\n%s" (int .Values.backup.timeoutSeconds) $job }}
 apiVersion: batch/v1
 kind: CronJob
@@ -35,7 +35,7 @@ spec:
         {{- include "mainstay.labels" (list . "backup" dict) | nindent 8 }}
     spec:
       ttlSecondsAfterFinished: 0
-      {{- include "mainstay.job" (dict "root" . "component" "files" "args" (list "pod" "files" "wait") "volumes" $volumes "claim" $claim) | nindent 6 }}
+      {{- include "mainstay.job" (dict "root" . "component" "files" "args" (list "pod" "files" "wait") "volumes" $volumes "claims" (compact (list $claim))) | nindent 6 }}
 {{- if and $usesVolume (not .Values.backup.existingClaim) }}
 ---
 apiVersion: v1
@@ -45,7 +45,7 @@ metadata:
 spec:
   {{- include "mainstay.claim" (list . .Values.backup) | nindent 2 }}
 {{- /* On another node, a backup that waits for the cluster would keep the volume from the Job that starts the cluster. */}}
-{{- $isUsed := and (include "mainstay.initSuffix" .) (eq $claim (include "mainstay.initClaim" .)) }}
+{{- $isUsed := and (include "mainstay.initSuffix" .) (has $claim (include "mainstay.initClaims" . | fromJsonArray)) }}
 {{- if not (or $isUsed (eq (dig "status" "phase" "" (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $claim)) "Bound")) }}
 ---
 {{- /* Most volumes are created only for a pod. Without this first backup, `helm --wait` would wait for the schedule. */}}

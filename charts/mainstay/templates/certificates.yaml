@@ -5,7 +5,7 @@
 {{- $members := printf "*.%s" (include "mainstay.memberDomain" .) }}
 {{- $secrets := dict }}
 {{- $stored := dict }}
-{{- range list "peer-tls" "ca" "server-tls" "client-tls" "json-tls" }}
+{{- range list "peer-tls" "ca" "server-tls" "client-tls" }}
 {{- $_ := set $stored . (lookup "v1" "Secret" $namespace (printf "%s-%s" $name .)) }}
 {{- end }}
 
@@ -45,15 +45,19 @@
 {{- $hosts = concat $hosts (list (trimPrefix "*." $members) (print (trimPrefix "*." $members) "." .Values.clusterDomain)) }}
 {{- $server := dict "name" $name "addresses" $addresses "hosts" $hosts }}
 {{- $client := dict "name" "client" "addresses" list "hosts" list }}
-{{- /* With authentication, the JSON API refuses a certificate that has a common name. */}}
-{{- $json := dict "name" "" "addresses" list "hosts" (list "json.invalid") }}
-{{- range $suffix, $wanted := dict "server-tls" $server "client-tls" $client "json-tls" $json }}
+{{- $signer := buildCustomCert $caCert (get $authority "tls.key") }}
+{{- range $suffix, $wanted := dict "server-tls" $server "client-tls" $client }}
 {{- $old := get $stored $suffix }}
 {{- $data := $old.data }}
 {{- $listed := concat $wanted.hosts (without $wanted.addresses "127.0.0.1" "::1") | join "," }}
 {{- if or (ne (dig "data" "ca.crt" "" $old) $caCert) (ne (dig "metadata" "annotations" "mainstay.dev/hosts" "" $old) $listed) }}
-{{- $pair := genSignedCert $wanted.name $wanted.addresses $wanted.hosts $days (buildCustomCert $caCert (get $authority "tls.key")) }}
+{{- $pair := genSignedCert $wanted.name $wanted.addresses $wanted.hosts $days $signer }}
 {{- $data = dict "ca.crt" $caCert "tls.crt" (b64enc $pair.Cert) "tls.key" (b64enc $pair.Key) }}
+{{- end }}
+{{- /* With authentication, the JSON API refuses a certificate that has a common name. */}}
+{{- if and (eq $suffix "client-tls") (not (hasKey $data "json.crt")) }}
+{{- $pair := genSignedCert "" nil (list "json.invalid") $days $signer }}
+{{- $data = merge (dict "json.crt" (b64enc $pair.Cert) "json.key" (b64enc $pair.Key)) $data }}
 {{- end }}
 {{- $_ := set $secrets $suffix (dict "data" $data "hosts" $listed) }}
 {{- end }}

@@ -123,6 +123,14 @@ fn without_server(flags: &Flags) -> Vec<Case> {
         Case::new("metrics-exist", |_| alerts::check_metrics_exist()),
         Case::new("plain-chart-values", plain_chart::check_values),
         Case::new("plain-chart-as-subchart", plain_chart::check_subchart),
+        Case::new(
+            "plain-chart-guarded-claims",
+            plain_chart::gitops::check_guarded_claims,
+        ),
+        Case::new(
+            "plain-chart-named-secrets",
+            plain_chart::gitops::check_named_secrets_stay,
+        ),
         Case::new("plain-chart-alerts", plain_chart::check_alerts),
         Case::new("workflows", |_| workflows::check()),
     ]

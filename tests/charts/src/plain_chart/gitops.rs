@@ -1,17 +1,19 @@
 //! With both versions of Helm: a Job that is refused or deleted, `helm template`, and installations of the previous release.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use serde_json::json;
+use serde_json::{Value, json};
 use xtask::{conda, paths, release};
 
 use super::changes::claim;
 use super::{chart, flags};
+use crate::helm::Helm;
 use crate::install::create_restricted_namespace;
 use crate::kubernetes::Kubernetes;
-use crate::programs;
+use crate::{manifest, programs};
 
 struct User<'a> {
     server: &'a Kubernetes,
@@ -160,5 +162,64 @@ fn check_upgrade(user: &User<'_>, name: &str, first_chart: &str) -> Result<()> {
         .get(user.namespace, &format!("statefulset/{name}-argo-mainstay"))?;
     let annotations = &set["spec"]["volumeClaimTemplates"][0]["metadata"]["annotations"];
     ensure!(annotations["a"] == json!("b"), "{annotations}");
+    Ok(())
+}
+
+/// Values that are left from a move never hide the cluster's own backups.
+pub fn check_guarded_claims(helm: &Helm) -> Result<()> {
+    let own = "db-mainstay-backups";
+    let cases: [(&str, &[&str]); 5] = [
+        ("restore.existingClaim=old", &[own, "old"]),
+        ("restore.existingClaim=old,restore.file=a.db", &[own]),
+        ("restore.file=s3://b/a.db", &[own]),
+        ("restore.file=a.db", &[]),
+        ("restore.existingClaim=old,init.ignoreBackups=true", &[]),
+    ];
+    for (values, expected) in cases {
+        let objects = super::template(helm, "db", &["backup.enabled=true", values])?;
+        let job = objects
+            .iter()
+            .find(|object| manifest::name(object).contains("-init-"));
+        let pod = &job.context("no first Job")?["spec"]["template"]["spec"];
+        let arguments = pod["containers"][0]["args"].to_string();
+        let mut guarded = Vec::new();
+        for volume in pod["volumes"].as_array().into_iter().flatten() {
+            if arguments.contains(&format!(
+                "--unless-backups-in=/{}\"",
+                manifest::text(volume, "name")?
+            )) {
+                guarded.push(volume["persistentVolumeClaim"]["claimName"].clone());
+            }
+        }
+        ensure!(guarded == expected, "{values} guards {guarded:?}");
+    }
+    Ok(())
+}
+
+pub fn check_named_secrets_stay(helm: &Helm) -> Result<()> {
+    let generated = "auth.enabled=false,tls.client.enabled=true";
+    let named = "init.enabled=false,tls.peer.existingSecret=db-mainstay-peer-tls,tls.client.existingSecret=db-mainstay-server-tls";
+    let secrets = |api: &str, values: &[&str]| -> Result<BTreeMap<String, bool>> {
+        let arguments = ["template", "db", &super::chart()?, "--api-versions", api];
+        let objects = manifest::objects(&super::run(helm, &arguments, values)?)?;
+        let secrets = objects
+            .iter()
+            .filter(|object| manifest::kind(object) == "Secret");
+        let is_skipped =
+            |secret: &Value| secret["metadata"]["annotations"]["argocd.argoproj.io/hook"] == "Skip";
+        Ok(secrets
+            .map(|secret| (manifest::id(secret), is_skipped(secret)))
+            .collect())
+    };
+    let before = secrets("apps/v1/StatefulSet", &[generated])?;
+    let after = secrets("apps/v1/StatefulSet", &[generated, named])?;
+    ensure!(
+        before.keys().eq(after.keys()) && after.values().all(|is_skipped| *is_skipped),
+        "Argo CD gets {after:?}"
+    );
+    ensure!(
+        secrets("v1", &[generated, named])?.is_empty(),
+        "kubectl gets stand-ins"
+    );
     Ok(())
 }

@@ -24,7 +24,7 @@ pub fn install(terminal: &Terminal) -> Result<()> {
         "env -u ETCDCTL_USER etcdctl get key 2>&1 || true
         etcdctl user add client --no-password
         etcdctl user grant-role client root
-        for file in tls.crt tls.key; do secret shop-etcd-json-tls $file > json.$file; done
+        for file in crt key; do secret shop-etcd-client-tls json.$file > json.tls.$file; done
         printf '{\"name\": \"root\", \"password\": \"%s\"}' ${ETCDCTL_USER#root:} |
             curl -fsS --cacert ca.crt --cert json.tls.crt --key json.tls.key $ETCDCTL_ENDPOINTS/v3/auth/authenticate -d @-",
     )?;

@@ -30,6 +30,8 @@ pub fn pack_charts(release: &Path, registry: Option<&str>) -> Result<()> {
         let source = paths::checkout()?.join("charts").join(chart);
         tasks::run_command(Command::new("cp").arg("-rLT").arg(source).arg(&copy))?;
         if let Some(registry) = registry {
+            fs::create_dir_all(copy.join("files"))?;
+            fs::write(copy.join("files/repository"), format!("{registry}/{chart}"))?;
             let values = copy.join("values.yaml");
             fs::write(
                 &values,

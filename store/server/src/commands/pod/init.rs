@@ -67,7 +67,10 @@ pub async fn run(config: &Config, arguments: &Arguments) -> Result<()> {
         }
     };
     if let Err(error) = inherit.await {
-        eprintln!("warning: the earlier backups stay until you delete them: {error:#}");
+        eprintln!(
+            "warning: the earlier backups stay until you delete them: {}",
+            mainstay_bucket::describe(&error)
+        );
     }
     Ok(())
 }
