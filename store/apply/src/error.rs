@@ -37,6 +37,8 @@ pub enum ApplyError {
     ResponseTooLarge,
     #[error("the read has got no memory")]
     NoMemory,
+    #[error("a snapshot is replacing the store")]
+    Replaced,
     /// The caller has no permission, or the change of users or roles is invalid.
     #[error(transparent)]
     Auth(#[from] mainstay_auth::Error),
@@ -110,6 +112,7 @@ impl From<mainstay_mvcc::Error> for Failure {
             mainstay_mvcc::Error::FutureRevision => Failure::Refused(ApplyError::FutureRevision),
             mainstay_mvcc::Error::KeyNotFound => Failure::Refused(ApplyError::KeyNotFound),
             mainstay_mvcc::Error::NoMemory => Failure::Refused(ApplyError::NoMemory),
+            mainstay_mvcc::Error::Replaced => Failure::Refused(ApplyError::Replaced),
             fatal => Failure::Fatal(Error::Store(fatal)),
         }
     }

@@ -1,6 +1,6 @@
 //! Errors of the store.
 
-/// Failures of a read or a write. The first four are caused by the request. After any other
+/// Failures of a read or a write. The first five concern only the request. After any other
 /// error the data cannot be trusted, and the member must stop.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -16,6 +16,9 @@ pub enum Error {
     /// See [`crate::work::ReadMemory`].
     #[error("the read has got no memory")]
     NoMemory,
+    /// See [`crate::Store::release_indexes`].
+    #[error("a snapshot is replacing the store")]
+    Replaced,
     /// A record is missing or cannot be decoded, or files are damaged.
     #[error("store is corrupt: {what}")]
     Corrupt { what: String },
@@ -42,11 +45,15 @@ impl Error {
         Error::Corrupt { what: what.into() }
     }
 
-    /// Whether the request caused the error; any other error must stop the member.
+    /// Whether the error concerns only the request; any other error must stop the member.
     pub fn is_client_error(&self) -> bool {
         matches!(
             self,
-            Error::Compacted | Error::FutureRevision | Error::KeyNotFound | Error::NoMemory
+            Error::Compacted
+                | Error::FutureRevision
+                | Error::KeyNotFound
+                | Error::NoMemory
+                | Error::Replaced
         )
     }
 }

@@ -20,6 +20,8 @@ pub struct Options {
     pub cache: BlockCache,
     /// Memory for the records that are in use.
     pub record_cache_bytes: usize,
+    /// While the indexes of all stores are larger, those of a snapshot may not fit beside them.
+    pub doubled_index_bytes_max: u64,
     /// Size of a memtable in bytes. RocksDB flushes a full one.
     pub write_buffer_bytes: usize,
     /// Threads that RocksDB uses for flushes and compactions; at least two.
@@ -44,6 +46,7 @@ impl Options {
             checkpoint: true,
             cache: BlockCache::new(CACHE_BYTES),
             record_cache_bytes: CACHE_BYTES,
+            doubled_index_bytes_max: u64::MAX,
             write_buffer_bytes: WRITE_BUFFER_BYTES,
             background_threads: 2,
             open_files_max: OPEN_FILES_MAX,

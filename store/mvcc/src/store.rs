@@ -210,6 +210,14 @@ impl Store {
         self.inner().db.cancel_background();
     }
 
+    /// Retires the database, and frees the indexes of all its stores. Reads of keys then fail with [`Error::Replaced`].
+    pub fn release_indexes(&self) {
+        self.retire();
+        for store in self.inner().database().stores() {
+            store.release_index();
+        }
+    }
+
     /// Blocks until the compaction to `revision` has finished removing records. The compaction
     /// must already be committed.
     pub fn wait_compacted(&self, revision: i64) -> Result<(), Error> {

@@ -164,6 +164,7 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
     );
     let handler = Arc::new(handler);
     let stop = CancellationToken::new();
+    let applied_state = consensus.applied_state.clone();
     let server = Arc::new(PeerServer {
         cluster: identity.cluster,
         own_id: identity.member,
@@ -173,6 +174,7 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
         snapshots: Receiver::new(
             settings.scratch_dir.clone(),
             settings.store.clone(),
+            move || Some(applied_state.store()),
             observer,
         ),
         last_caller: Default::default(),

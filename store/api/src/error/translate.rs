@@ -13,6 +13,7 @@ impl From<mainstay_mvcc::Error> for Error {
             mainstay_mvcc::Error::Compacted => Error::Compacted,
             mainstay_mvcc::Error::FutureRevision => Error::FutureRevision,
             mainstay_mvcc::Error::KeyNotFound => Error::KeyNotFound,
+            mainstay_mvcc::Error::Replaced => Error::TryAnotherMember,
             mainstay_mvcc::Error::NoMemory => Error::ResponseTooLarge,
             other => {
                 tracing::error!(error = %other, "a read from the store failed");
@@ -37,6 +38,7 @@ impl From<ApplyError> for Error {
             ApplyError::TooManyAlarms => Error::TooManyAlarms,
             ApplyError::TooDeep => Error::TooManyOps,
             ApplyError::ResponseTooLarge | ApplyError::NoMemory => Error::ResponseTooLarge,
+            ApplyError::Replaced => Error::TryAnotherMember,
             ApplyError::Auth(error) => error.into(),
             ApplyError::Stores(refusal) => refusal.into(),
             ApplyError::Store(what) => {

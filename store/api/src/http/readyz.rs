@@ -81,11 +81,15 @@ pub async fn try_read(context: &Context, serializable: bool) -> Result<(), Error
         limit: 1,
         ..Default::default()
     };
-    context.store().range(&RangeRequest {
+    let read = context.store().range(&RangeRequest {
         key: vec![0].into(),
         ..request
-    })?;
-    Ok(())
+    });
+    match read {
+        // A probe must not kill a member that loads a snapshot.
+        Err(mainstay_mvcc::Error::Replaced) if serializable => Ok(()),
+        read => Ok(read.map(drop)?),
+    }
 }
 
 async fn run(context: &Context, check: Check) -> Result<(), String> {

@@ -56,11 +56,7 @@ fn snapshot_to(inner: &Inner, dir: &Path) -> Result<SnapshotInfo, Error> {
     inner.db.copy_to(dir)?;
     let copy = Db::open_read_only(dir).map_err(damaged)?;
     copy.remove_unused_tables()?;
-    let applied = copy.get(APPLIED)?.unwrap_or_default();
-    let state = match copy.get(STATE)? {
-        Some(row) => State::decode(&row)?,
-        None => State::default(),
-    };
+    let (applied, revision) = position(&copy)?;
     drop(copy);
     let mut files = Vec::new();
     for entry in fs::read_dir(dir)? {
@@ -80,17 +76,38 @@ fn snapshot_to(inner: &Inner, dir: &Path) -> Result<SnapshotInfo, Error> {
     files.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(SnapshotInfo {
         applied,
-        revision: state.revision,
+        revision,
         files,
     })
 }
 
-/// A received store, verified and opened beside the current one. If this value is dropped before
+/// The applied position and the revision.
+fn position(copy: &Db) -> Result<(Bytes, i64), Error> {
+    let state = copy
+        .get(STATE)?
+        .map(|row| State::decode(&row))
+        .transpose()?;
+    Ok((
+        copy.get(APPLIED)?.unwrap_or_default(),
+        state.unwrap_or_default().revision,
+    ))
+}
+
+/// A received store, verified beside the current one. If this value is dropped before
 /// [`ReceivedSnapshot::install`], the received store is removed.
 pub struct ReceivedSnapshot {
     dir: PathBuf,
     number: u64,
-    opened: Option<(Store, Writer)>,
+    database: Option<Received>,
+}
+
+enum Received {
+    Open(Store, Box<Writer>),
+    /// Its index is loaded only after that of the store that it replaces is freed.
+    Closed {
+        options: Options,
+        replaces: Store,
+    },
 }
 
 impl ReceivedSnapshot {
@@ -105,62 +122,85 @@ impl ReceivedSnapshot {
         received: &Path,
         info: &SnapshotInfo,
     ) -> Result<ReceivedSnapshot, Error> {
+        ReceivedSnapshot::open_beside(None, options, received, info)
+    }
+
+    /// Like [`ReceivedSnapshot::open`]. If the memory may not hold a second index, only the installation opens the store.
+    pub fn open_beside(
+        current: Option<Store>,
+        options: Options,
+        received: &Path,
+        info: &SnapshotInfo,
+    ) -> Result<ReceivedSnapshot, Error> {
+        let in_the_way = current.filter(|current| {
+            let stores = current.inner().database().stores().into_iter();
+            stores
+                .map(|store| store.shared.read().index.bytes())
+                .sum::<u64>()
+                > options.doubled_index_bytes_max
+        });
         verify_files(received, info)?;
-        // The sender's files may be damaged. Loading the index reads all records, so only the other rows
+        // The sender's files may be damaged. Loading the index reads all records, so then only the other rows
         // are read here.
         let copy = Db::open_read_only(received).map_err(damaged)?;
         let before_records = copy.verify_checksums(&[], Some(&[RECORDS]));
-        let after_records = copy.verify_checksums(&[RECORDS + 1], None);
-        before_records.and(after_records).map_err(damaged)?;
+        let rest = copy.verify_checksums(&[RECORDS + u8::from(in_the_way.is_none())], None);
+        before_records.and(rest).map_err(damaged)?;
         check_format(&copy)?;
-        drop(copy);
-        directory::sync_dir(received)?;
-        let dir = options.dir.clone();
-        let number = directory::adopt(&dir, received)?;
-        let database = directory::database_path(&dir, number);
-        let opened = open_database(options, database.clone()).map_err(|error| match &error {
-            Error::Rocks(cause) if is_damage(cause) => damaged(error),
-            _ => error,
-        });
-        let opened = opened.inspect_err(|_| directory::remove(&database))?;
-        let received = ReceivedSnapshot {
-            dir,
-            number,
-            opened: Some(opened),
-        };
-        received.check(info)?;
-        Ok(received)
-    }
-
-    fn check(&self, info: &SnapshotInfo) -> Result<(), Error> {
-        let Some((store, _)) = &self.opened else {
-            return Ok(());
-        };
-        let applied = store.applied()?.unwrap_or_default();
-        if store.revision() != info.revision || applied != info.applied {
+        if position(&copy)? != (info.applied.clone(), info.revision) {
             return Err(Error::corrupt(
                 "the snapshot has another revision or applied position than its description",
             ));
         }
-        Ok(())
+        drop(copy);
+        directory::sync_dir(received)?;
+        let dir = options.dir.clone();
+        let number = directory::adopt(&dir, received)?;
+        let database = match in_the_way {
+            Some(replaces) => Received::Closed { options, replaces },
+            None => {
+                let path = directory::database_path(&dir, number);
+                let opened = open_database(options, path.clone()).map_err(|error| match &error {
+                    Error::Rocks(cause) if is_damage(cause) => damaged(error),
+                    _ => error,
+                });
+                let (store, writer) = opened.inspect_err(|_| directory::remove(&path))?;
+                Received::Open(store, Box::new(writer))
+            }
+        };
+        Ok(ReceivedSnapshot {
+            dir,
+            number,
+            database: Some(database),
+        })
     }
 
-    /// Makes the received store the current one. The old store can still be read through its handles, and
-    /// the caller must call [`Store::retire`] on it. After a crash at any point, either the old or the new
+    /// Makes the received store the current one. The caller must call [`Store::retire`] on the old store, which can still
+    /// be read unless its index was in the way. After a crash at any point, either the old or the new
     /// store is the current one.
     pub fn install(mut self) -> Result<(Store, Writer), Error> {
         // Take the store out of `self` first, so that `drop` does not remove its files. The received store
         // may already be the current one even if `set_current` returns an error.
-        let opened = self.opened.take().ok_or(Error::Failed)?;
+        let database = self.database.take().ok_or(Error::Failed)?;
         directory::set_current(&self.dir, self.number)?;
-        Ok(opened)
+        match database {
+            Received::Open(store, writer) => Ok((store, *writer)),
+            Received::Closed { options, replaces } => {
+                replaces.release_indexes();
+                open_database(options, directory::database_path(&self.dir, self.number))
+            }
+        }
     }
 }
 
 impl Drop for ReceivedSnapshot {
     fn drop(&mut self) {
-        if let Some((store, _)) = &self.opened {
-            store.retire();
+        match &self.database {
+            Some(Received::Open(store, _)) => store.retire(),
+            Some(Received::Closed { .. }) => {
+                directory::remove(&directory::database_path(&self.dir, self.number))
+            }
+            None => {}
         }
     }
 }

@@ -267,6 +267,7 @@ impl<'a> Reader<'a> {
             };
             let keys_max = CHUNK_KEYS.min(limit - taken);
             let found = self.find(&bounds, upto, keys_max);
+            self.inner.ensure_index()?;
             let key_bytes = found.iter().map(|entry| entry.key.len() as u64);
             let work = work::of_visits(found.len() as u64, key_bytes.sum());
             self.count_work(work);

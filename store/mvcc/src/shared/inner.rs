@@ -6,6 +6,7 @@ use parking_lot::{RwLock, RwLockWriteGuard};
 
 use crate::{
     db::Db,
+    error::Error,
     format::{revision::Revision, state::State},
     index::Index,
     shared::{compactor::Compactor, database::Database, pending::PendingWrite, stats::Counters},
@@ -46,6 +47,7 @@ pub(crate) struct Inner {
     pub logical_bytes: AtomicI64,
     /// See [`crate::Store::delete`].
     pub deleted: AtomicBool,
+    is_index_released: AtomicBool,
 }
 
 impl Inner {
@@ -57,6 +59,7 @@ impl Inner {
             counters: Counters::default(),
             hash_progress: AtomicU64::new(0),
             deleted: AtomicBool::new(false),
+            is_index_released: AtomicBool::new(false),
             compactor,
             db,
             shared: RwLock::new(shared),
@@ -77,6 +80,21 @@ impl Inner {
 
     pub fn database(&self) -> &Database {
         &self.compactor.doorbell.database
+    }
+
+    pub fn release_index(&self) {
+        self.is_index_released.store(true, Ordering::Release);
+        // Readers need not wait until it is freed.
+        let index = std::mem::take(&mut self.shared.write().index);
+        drop(index);
+    }
+
+    /// Call this after a read of the index, because a released one looks empty.
+    pub fn ensure_index(&self) -> Result<(), Error> {
+        match self.is_index_released.load(Ordering::Acquire) {
+            true => Err(Error::Replaced),
+            false => Ok(()),
+        }
     }
 
     /// Makes a whole commit visible: first the records go into the index, then the revision is raised.

@@ -240,3 +240,45 @@ fn an_install_interrupted_before_the_pointer_switch_keeps_the_old_store() {
     let (store, _writer) = open(&receiver_dir);
     assert!(store.key_meta(b"old").is_some() && store.key_meta(b"new").is_none());
 }
+
+#[test]
+fn a_large_index_makes_room_for_a_snapshot_and_never_looks_empty() {
+    use mainstay_proto::etcdserverpb::RangeRequest;
+
+    let dir = tempfile::tempdir().unwrap();
+    let (sender, mut writer) = open(&dir.path().join("a"));
+    put(&mut writer, "new", "entry");
+    let own = dir.path().join("b");
+    let (old, mut old_writer) = open(&own);
+    put(&mut old_writer, "old", "entry");
+    let (other, mut other_writer) = old.open_other(1, false).unwrap();
+    put(&mut other_writer, "old", "entry");
+    let receive = |name: &str| {
+        let sent = dir.path().join(name);
+        let info = sender.snapshot_to(&sent).unwrap();
+        let options = Options {
+            doubled_index_bytes_max: old.index_bytes(),
+            ..Options::new(&own)
+        };
+        ReceivedSnapshot::open_beside(Some(old.clone()), options, &sent, &info)
+    };
+    drop(receive("unused").unwrap());
+    assert_eq!(count_databases(&own), 1);
+    let received = receive("sound").unwrap();
+    assert!(old.key_meta(b"old").is_some());
+    let (new, _writer) = received.install().unwrap();
+    assert!(new.key_meta(b"new").is_some());
+    for store in [&old, &other] {
+        assert_eq!(store.index_bytes(), 0);
+        for (end, count_only) in [("", false), ("", true), ("p", false), ("p", true)] {
+            let request = RangeRequest {
+                key: "old".into(),
+                range_end: end.into(),
+                count_only,
+                ..Default::default()
+            };
+            assert!(matches!(store.range(&request), Err(Error::Replaced)));
+        }
+        assert!(matches!(store.hash_kv(0), Err(Error::Replaced)));
+    }
+}

@@ -133,6 +133,7 @@ fn store_options(settings: &Settings, dir: &DataDir) -> mainstay_mvcc::Options {
     mainstay_mvcc::Options {
         cache: mainstay_mvcc::BlockCache::new(block_bytes),
         record_cache_bytes: memory.cache_bytes - block_bytes,
+        doubled_index_bytes_max: memory.usable_bytes as u64 / 8,
         write_buffer_bytes: memory.write_buffer_bytes,
         background_threads: (mainstay_threads::cores() / 2).clamp(STORE_THREADS.0, STORE_THREADS.1),
         open_files_max: crate::process::open_files::OpenFiles::of_this_process().store,

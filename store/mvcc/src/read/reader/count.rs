@@ -30,6 +30,7 @@ impl Reader<'_> {
                 shared.is_newest(upto),
             )
         };
+        self.inner.ensure_index()?;
         if is_newest {
             return Ok(count);
         }

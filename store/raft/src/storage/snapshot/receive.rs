@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use mainstay_mvcc::{Options, ReceivedSnapshot};
+use mainstay_mvcc::{Options, ReceivedSnapshot, Store};
 use mainstay_proto::peer;
 use mainstay_threads::Work;
 use prost::Message;
@@ -32,6 +32,7 @@ pub struct Receiver {
     scratch: PathBuf,
     /// Options of the store that replaces the current one.
     store: Options,
+    current: Box<dyn Fn() -> Option<Store> + Send + Sync>,
     observer: Arc<dyn Observer>,
     /// The connection that is being served has this lock.
     last: Mutex<LastTransfer>,
@@ -78,10 +79,16 @@ pub enum ReceiveError {
 }
 
 impl Receiver {
-    pub fn new(scratch: PathBuf, store: Options, observer: Arc<dyn Observer>) -> Arc<Receiver> {
+    pub fn new(
+        scratch: PathBuf,
+        store: Options,
+        current: impl Fn() -> Option<Store> + Send + Sync + 'static,
+        observer: Arc<dyn Observer>,
+    ) -> Arc<Receiver> {
         Arc::new(Receiver {
             scratch,
             store,
+            current: Box::new(current),
             observer,
             last: Mutex::default(),
             latest_term: watch::Sender::new(0),
@@ -190,10 +197,11 @@ impl Receiver {
         began: Instant,
     ) -> Result<ReceivedSnapshot, ReceiveError> {
         let (options, open_began) = (self.store.clone(), Instant::now());
+        let current = (self.current)();
         // This thread owns `files`, so they are not deleted while they are in use.
         let open = move || {
             let files = files;
-            ReceivedSnapshot::open(options, &files.dir.dir, &files.info)
+            ReceivedSnapshot::open_beside(current, options, &files.dir.dir, &files.info)
         };
         let opened = Work::Write.spawn(open).await;
         let received = opened.map_err(|_| ReceiveError::Interrupted)??;

@@ -79,7 +79,7 @@ async fn sent_bytes(linked: &LinkedSnapshot, resumes: bool) -> Vec<u8> {
 /// Receives with a receiver that knows no earlier transfer.
 async fn receive(options: &Options, mut bytes: &[u8]) -> Result<Snapshot, ReceiveError> {
     let scratch = options.dir.with_file_name("transfer");
-    let receiver = Receiver::new(scratch, options.clone(), Arc::new(NoopObserver));
+    let receiver = Receiver::new(scratch, options.clone(), || None, Arc::new(NoopObserver));
     let mut received = None;
     let keep = |vote, snapshot| {
         received = Some(snapshot);

@@ -50,7 +50,12 @@ impl Pair {
         let store = Options::new(dir.path().join("follower"));
         Pair {
             linked: link(dir.path(), &leader).await,
-            receiver: Receiver::new(dir.path().join("in"), store, Arc::new(NoopObserver)),
+            receiver: Receiver::new(
+                dir.path().join("in"),
+                store,
+                || None,
+                Arc::new(NoopObserver),
+            ),
             leader,
             vote: vote(),
             installations: AtomicUsize::new(0),
