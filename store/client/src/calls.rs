@@ -178,8 +178,8 @@ impl Calls {
 
     /// Prepares a retry after a stream has ended: with a new token if the old one was stale, otherwise
     /// on another member.
-    pub(crate) async fn prepare_next_stream(&self, selected: &SelectedMember, token_stale: bool) {
-        if !(token_stale && self.discard_token(&selected.token).await) {
+    pub(crate) fn prepare_next_stream(&self, selected: &SelectedMember, token_stale: bool) {
+        if !(token_stale && self.discard_token(&selected.token)) {
             self.skip(selected);
         }
     }
@@ -192,6 +192,21 @@ impl Calls {
         self.channels.len()
     }
 
+    /// Limits an attempt to open a stream, with its login. If it takes too long, the next one goes to another member.
+    pub(crate) async fn or_skip_at<T>(
+        &self,
+        deadline: Instant,
+        attempt: impl Future<Output = T>,
+    ) -> Result<T, String> {
+        let index = self.index.load(Ordering::Relaxed);
+        tokio::time::timeout_at(deadline, attempt)
+            .await
+            .map_err(|_| {
+                self.skip_index(index);
+                "the member did not respond".to_owned()
+            })
+    }
+
     pub(crate) fn skip_current(&self) {
         self.skip_index(self.index.load(Ordering::Relaxed));
     }
@@ -202,8 +217,8 @@ impl Calls {
 
     /// Discards a token that a member rejected, so that the next attempt logs in again. Returns false if
     /// the client has no user.
-    pub(crate) async fn discard_token(&self, token: &Token) -> bool {
-        self.tokens.mark_stale(token).await
+    pub(crate) fn discard_token(&self, token: &Token) -> bool {
+        self.tokens.mark_stale(token)
     }
 
     /// Sends a call, and retries until a member responds. `within` is the time limit for all attempts together.
@@ -271,7 +286,7 @@ impl Calls {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => match ErrorClass::of(&status) {
                 ErrorClass::TokenStale
-                    if !state.token_discarded && self.discard_token(&selected.token).await =>
+                    if !state.token_discarded && self.discard_token(&selected.token) =>
                 {
                     state.token_discarded = true;
                     Err(NextStep::RetrySameMember)

@@ -6,14 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use mainstay_proto::etcdserverpb::LeaseTimeToLiveRequest;
 use mainstay_proto::etcdserverpb::kv_client::KvClient;
-use mainstay_proto::etcdserverpb::lease_client::LeaseClient;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
 use crate::calls::{CallKind, Calls, MemberChannel};
 use crate::error::Error;
+use crate::fence::Fence;
 use crate::keys::Namespace;
 use crate::kv::{Delete, Get, Put, Txn};
 use crate::lease::{self, Lease};
@@ -39,6 +38,7 @@ pub struct Client {
     namespace: Namespace,
     deadline: Duration,
     max_response_bytes: usize,
+    pub(crate) fence: Option<Arc<Fence>>,
 }
 
 impl std::fmt::Debug for Client {
@@ -63,6 +63,7 @@ impl Client {
             namespace: Namespace::new(&[]),
             deadline: DEADLINE,
             max_response_bytes: usize::MAX,
+            fence: None,
         }
     }
 
@@ -131,10 +132,7 @@ impl Client {
 
     /// The TTL with which a lease was granted; `None` if it has expired or was revoked.
     pub async fn granted_ttl(&self, id: i64) -> Result<Option<Duration>, Error> {
-        let request = LeaseTimeToLiveRequest { id, keys: false };
-        let send =
-            |channel| async move { LeaseClient::new(channel).lease_time_to_live(request).await };
-        let found = self.call("LeaseTimeToLive", CallKind::Read, send).await?;
+        let found = self.time_to_live(id, false).await?;
         let seconds = u64::try_from(found.granted_ttl).ok().filter(|ttl| *ttl > 0);
         Ok(seconds.map(Duration::from_secs))
     }

@@ -14,6 +14,7 @@ mod election;
 mod lock;
 
 use std::future::IntoFuture;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -23,8 +24,10 @@ use mainstay_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::error::Error;
-use crate::kv::{Compare, Op};
+use crate::fence::{Fence, key_deleted};
+use crate::kv::{Compare, Get, Op};
 use crate::lease::Lease;
+use crate::outage::Outage;
 use crate::watch::WatchUpdate;
 
 pub use election::{Election, Leader, Leadership, Observer};
@@ -58,6 +61,7 @@ impl Contender {
         let prefix = Bytes::from([name, b"/"].concat());
         let key = Bytes::from([&prefix[..], format!("{:x}", lease.id()).as_bytes()].concat());
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
+        let mut outage = Outage::new("create", &key);
         let revision = loop {
             let put = Op::put_leased(&key, value.clone(), lease.id());
             let txn = client.txn().when(Compare::missing(&key));
@@ -76,6 +80,7 @@ impl Contender {
                 },
                 // A retry is safe: only this lease uses the key.
                 Err(error) if error.may_have_happened() => {
+                    outage.fail(error);
                     tokio::time::sleep(backoff.next()).await;
                 }
                 Err(error) => return Err(error),
@@ -91,14 +96,44 @@ impl Contender {
         })
     }
 
+    /// Reads the key that was created just before this one.
+    fn previous(&self) -> Get {
+        let get = self.client.get(&self.prefix).prefix().limit(1);
+        get.created_until(self.revision - 1)
+            .sorted(SortTarget::Create, SortOrder::Descend)
+    }
+
+    fn fenced_client(&self) -> Client {
+        let compare =
+            Compare::created_at(&self.key, self.revision).message(self.client.namespace());
+        let mut client = self.client.clone();
+        client.fence = Some(Arc::new(Fence {
+            compare,
+            lease: self.lease,
+        }));
+        client
+    }
+
+    /// Waits until the key or its lease is lost.
+    async fn lost(&self, lease: &Lease) -> Error {
+        let mut key = self.client.reflect_key(&self.key);
+        let mut outage = Outage::new("watch", &self.key);
+        loop {
+            match while_held(lease, key.next()).await {
+                Err(lost) => return lost,
+                Ok(Err(error)) => outage.fail(error),
+                Ok(Ok(_)) => match key.cache().get(&self.key) {
+                    Some(kv) if kv.create_revision == self.revision => outage.end(),
+                    _ => return key_deleted(self.lease),
+                },
+            }
+        }
+    }
+
     /// Waits until no other contender has an older key.
     pub(crate) async fn wait_until_first(&self, lease: &Lease) -> Result<(), Error> {
         loop {
-            let get = self.client.get(&self.prefix).prefix().limit(1);
-            let get = get
-                .created_until(self.revision - 1)
-                .sorted(SortTarget::Create, SortOrder::Descend);
-            let found = while_held(lease, get).await??;
+            let found = while_held(lease, self.previous()).await??;
             let Some(previous_key) = found.first() else {
                 return self.check_exists(lease).await;
             };
@@ -122,20 +157,19 @@ impl Contender {
         let found = while_held(lease, self.client.get(&self.key)).await??;
         match found.first() {
             Some(kv) if kv.create_revision == self.revision => Ok(()),
-            _ => Err(Error::LeaseLost {
-                id: self.lease,
-                reason: "the key was deleted".to_owned(),
-            }),
+            _ => Err(key_deleted(self.lease)),
         }
     }
 
     /// Deletes the key, so that the next contender can continue.
     pub(crate) async fn leave(self) -> Result<(), Error> {
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
+        let mut outage = Outage::new("delete", &self.key);
         let result = loop {
             match self.deletion().await {
                 // A retry is safe: the transaction deletes only this contender's key.
                 Err(error) if error.may_have_happened() => {
+                    outage.fail(error);
                     tokio::time::sleep(backoff.next()).await;
                 }
                 result => break result.map(|_| ()),

@@ -23,19 +23,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use futures::{Stream, StreamExt};
 use mainstay_proto::mvccpb::KeyValue;
 use tracing::Instrument;
 
 pub use crate::compat::controller::*;
 use crate::error::Error;
 use crate::reflector::Reflector;
-use crate::resource::{KeyRole, Object, Resource, Resources};
+use crate::resource::{KeyRole, Object, Resource, Resources, own_writes};
 pub use leader_election::LeaderElection;
-pub use metrics::Metrics;
+pub use metrics::{Metrics, NotReady};
 pub use objects::Objects;
 pub use queue::{Limits, Next, Queue};
 use runner::Runner;
-use source::Sources;
+use source::{SourceMessage, Sources};
 
 /// The default of [`Controller::concurrency`].
 const CONCURRENCY: usize = 8;
@@ -61,6 +62,7 @@ pub struct Controller<R: Resource> {
     sources: Sources,
     limits: Limits,
     concurrency: usize,
+    debounce: Duration,
     metrics: Metrics,
     stop: BoxFuture<'static, ()>,
     leader_election: Option<LeaderElection>,
@@ -77,6 +79,7 @@ impl<R: Resource> Controller<R> {
             objects,
             limits: Limits::default(),
             concurrency: CONCURRENCY,
+            debounce: Duration::ZERO,
             metrics: Metrics::default(),
             stop: Box::pin(std::future::pending()),
             leader_election: None,
@@ -127,6 +130,35 @@ impl<R: Resource> Controller<R> {
         self
     }
 
+    /// Also reconciles each object whose name comes from this stream, such as the receiver of `futures::channel::mpsc`. Use it for
+    /// changes outside of the store. The controller outlives the stream, and reads it only while this replica leads.
+    pub fn reconcile_on(
+        mut self,
+        names: impl Stream<Item = String> + Send + 'static,
+    ) -> Controller<R> {
+        self.sources
+            .outside
+            .push(names.map(|name| SourceMessage::Names(vec![name])).boxed());
+        self
+    }
+
+    /// Like [`Controller::reconcile_on`], but each item triggers all objects.
+    pub fn reconcile_all_on(mut self, triggers: impl Stream + Send + 'static) -> Controller<R> {
+        let objects = self.objects();
+        self.sources.outside.push(
+            triggers
+                .map(move |_| SourceMessage::Names(Vec::from_iter(objects.names())))
+                .boxed(),
+        );
+        self
+    }
+
+    /// Waits this long after a trigger, so that the triggers within that time cause one reconcile.
+    pub fn debounce(mut self, wait: Duration) -> Controller<R> {
+        self.debounce = wait;
+        self
+    }
+
     /// Also reconciles an object when its status changes. By default status changes are ignored, because
     /// the controller itself writes them.
     pub fn reconcile_on_status(mut self) -> Controller<R> {
@@ -147,6 +179,7 @@ impl<R: Resource> Controller<R> {
         self
     }
 
+    /// Where the controller reports its metrics and its readiness.
     pub fn metrics(mut self, metrics: Metrics) -> Controller<R> {
         self.metrics = metrics;
         self
@@ -174,7 +207,8 @@ impl<R: Resource> Controller<R> {
     ///
     /// # Errors
     /// [`Error::Refused`] if the user has no permission to read the watched keys. With leader election,
-    /// [`Error::LeaseLost`] if this replica loses the leadership.
+    /// [`Error::LeaseLost`] if this replica loses the leadership: exit, or run a new controller. During other outages it retries,
+    /// and is [not ready](Metrics::readiness).
     pub async fn run<X, F, E>(
         self,
         reconcile: impl Fn(Arc<Object<R>>, Arc<X>) -> F + Send + Sync,
@@ -193,6 +227,7 @@ impl<R: Resource> Controller<R> {
             let (context, metrics, resources) =
                 (context.clone(), metrics.clone(), resources.clone());
             let (reconcile, error_policy) = (&reconcile, &error_policy);
+            let cache = &objects.cache;
             async move {
                 match object {
                     objects::Lookup::Found(object) => {
@@ -204,7 +239,8 @@ impl<R: Resource> Controller<R> {
                             generation = object.generation
                         );
                         let future = reconcile(object.clone(), context.clone());
-                        let result = future.instrument(span).await;
+                        let result =
+                            own_writes::settle(&resources, cache, future.instrument(span)).await;
                         metrics.record_reconcile(started.elapsed(), result.is_ok());
                         match result {
                             Ok(action) => action,
@@ -217,7 +253,10 @@ impl<R: Resource> Controller<R> {
                     objects::Lookup::OrphanedStatus(revision) => {
                         match resources.delete_orphaned_status(&name, revision).await {
                             Ok(()) => Action::AwaitChange,
-                            Err(_) => Action::BackOff,
+                            Err(error) => {
+                                tracing::warn!(kind = R::KIND, name, %error, "cannot delete the status of a deleted object");
+                                Action::BackOff
+                            }
                         }
                     }
                     objects::Lookup::Missing => Action::AwaitChange,
@@ -233,6 +272,7 @@ impl<R: Resource> Controller<R> {
             triggers: self.sources,
             queue: Queue::new(self.limits),
             concurrency: self.concurrency,
+            debounce: self.debounce,
             grace: GRACE,
             metrics: &metrics,
             reconcile: reconcile_by_name,

@@ -9,7 +9,9 @@ mod delete;
 mod get;
 mod pages;
 mod put;
+mod step;
 mod txn;
+mod update;
 
 pub use crate::compat::kv::*;
 pub use compare::Compare;
@@ -17,4 +19,6 @@ pub use delete::{Delete, DeleteResponse};
 pub use get::{Get, GetResponse};
 pub use pages::Pages;
 pub use put::{Put, PutResponse};
+pub(crate) use step::mismatch;
+pub use step::{NestedResponse, Step, StepResponse};
 pub use txn::{Op, OpResponse, Txn, TxnResponse};

@@ -9,12 +9,13 @@
 #![doc = include_str!("../examples/lease.rs")]
 //! ```
 
+mod calls;
+
 use std::time::Duration;
 
 use mainstay_proto::etcdserverpb::lease_client::LeaseClient;
 use mainstay_proto::etcdserverpb::{
-    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseRevokeRequest,
-    LeaseTimeToLiveRequest,
+    LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseRevokeRequest,
 };
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -28,11 +29,15 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::error_class::ErrorClass;
 
+pub use calls::LeaseInfo;
+
 /// Back-off between attempts to renew when no member responds.
 const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(1);
 /// The number of renewals per time to live. If a renewal gets no response, there is still time to ask another member.
 const RENEWALS_PER_TTL: u32 = 3;
+/// A member gets at least this long for the first renewal of a stream.
+const ATTEMPT_MIN: Duration = Duration::from_millis(300);
 
 /// A lease that a background task renews. If the handle is dropped, the renewal stops and the lease
 /// expires. [`Lease::revoke`] ends it immediately.
@@ -53,32 +58,21 @@ impl Drop for Lease {
 
 impl Lease {
     pub(crate) async fn grant(client: &Client, ttl: Duration) -> Result<Lease, Error> {
-        let seconds = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX).max(1);
-        let id = rand::random_range(1..i64::MAX);
-        let request = LeaseGrantRequest { ttl: seconds, id };
         let sent_at = Instant::now();
-        let send = |channel| async move { LeaseClient::new(channel).lease_grant(request).await };
-        let calls = client.calls();
-        let within = client.deadline();
-        // Like every write, the grant is sent once. If the response is lost, the call fails, but the
-        // lease may exist until its TTL ends.
-        let granted = calls
-            .call("LeaseGrant", CallKind::Write, within, send)
-            .await?;
+        let granted = client.send_grant(ttl.as_secs()).await?;
         let ttl = ttl_from_seconds(granted.ttl);
-        Ok(Lease::start_renewing(client, id, ttl, sent_at + ttl))
+        Ok(Lease::start_renewing(
+            client,
+            granted.id,
+            ttl,
+            sent_at + ttl,
+        ))
     }
 
     /// Takes over the renewal of a lease that another process has granted.
     pub(crate) async fn adopt(client: &Client, id: i64) -> Result<Lease, Error> {
-        let request = LeaseTimeToLiveRequest { id, keys: false };
-        let send =
-            |channel| async move { LeaseClient::new(channel).lease_time_to_live(request).await };
-        let (calls, within) = (client.calls(), client.deadline());
         let sent_at = Instant::now();
-        let found = calls
-            .call("LeaseTimeToLive", CallKind::Read, within, send)
-            .await?;
+        let found = client.time_to_live(id, false).await?;
         if found.ttl <= 0 {
             return Err(Error::LeaseLost {
                 id,
@@ -219,7 +213,12 @@ impl Renewer {
     async fn run(&mut self) -> String {
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
         loop {
-            self.last_failure = match self.open().await {
+            let opened = self
+                .client
+                .calls()
+                .or_skip_at(self.attempt_deadline(), self.open())
+                .await;
+            self.last_failure = match opened.flatten() {
                 Ok(stream) => match self.renew_on(stream, &mut backoff).await {
                     StreamEnd::Lost(reason) => return reason,
                     StreamEnd::Broken(reason) => reason,
@@ -227,6 +226,16 @@ impl Renewer {
                 Err(reason) => reason,
             };
             tokio::time::sleep(backoff.next()).await;
+        }
+    }
+
+    /// An attempt leaves half of the remaining time to the other members.
+    fn attempt_deadline(&self) -> Instant {
+        let safe_until = *self.safe_until.borrow();
+        let now = Instant::now();
+        match self.client.calls().members() {
+            1 => safe_until,
+            _ => now + (safe_until.saturating_duration_since(now) / 2).max(ATTEMPT_MIN),
         }
     }
 
@@ -252,23 +261,23 @@ impl Renewer {
                 selected,
             }),
             Err(status) => {
-                self.prepare_next_stream(&selected, &status).await;
+                self.prepare_next_stream(&selected, &status);
                 Err(status_text(&status))
             }
         }
     }
 
-    async fn prepare_next_stream(&self, selected: &SelectedMember, status: &tonic::Status) {
+    fn prepare_next_stream(&self, selected: &SelectedMember, status: &tonic::Status) {
         let token_stale = ErrorClass::of(status) == ErrorClass::TokenStale;
         self.client
             .calls()
-            .prepare_next_stream(selected, token_stale)
-            .await;
+            .prepare_next_stream(selected, token_stale);
     }
 
     async fn renew_on(&mut self, mut stream: RenewalStream, backoff: &mut Backoff) -> StreamEnd {
         let period = self.ttl / RENEWALS_PER_TTL;
-        let mut ticks = tokio::time::interval_at(Instant::now() + period, period);
+        let mut ticks =
+            tokio::time::interval_at(self.attempt_deadline().min(Instant::now() + period), period);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut last_sent = stream.first_sent;
         let mut response_pending = true;
@@ -296,7 +305,7 @@ impl Renewer {
                     Ok(Some(_)) => return StreamEnd::Lost("it has expired or was revoked".to_owned()),
                     Ok(None) => return StreamEnd::Broken("the member ended the stream".to_owned()),
                     Err(status) => {
-                        self.prepare_next_stream(&stream.selected, &status).await;
+                        self.prepare_next_stream(&stream.selected, &status);
                         return StreamEnd::Broken(status_text(&status));
                     }
                 }

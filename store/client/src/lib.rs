@@ -14,7 +14,8 @@
 //! ```
 //!
 //! To use these programs in your own crate, add `tokio` with the features `macros` and `rt-multi-thread`.
-//! For typed objects, also add `serde` with the feature `derive`.
+//! For typed objects, also add `serde` with the feature `derive`. The library logs through `tracing`, so install a
+//! subscriber to see its warnings.
 //!
 //! The parts, each of which you can use alone:
 //!
@@ -46,12 +47,14 @@ mod endpoint;
 mod environment;
 mod error;
 mod error_class;
+mod fence;
 mod keys;
 pub mod kv;
 mod lease;
 pub mod maintenance;
 #[doc(hidden)]
 pub mod migration;
+mod outage;
 #[doc(hidden)]
 pub mod reach;
 pub mod reflector;
@@ -65,14 +68,20 @@ pub use client::{Builder, Client};
 #[allow(deprecated)]
 pub use compat::contend;
 pub use error::Error;
-pub use lease::Lease;
+pub use lease::{Lease, LeaseInfo};
 pub use mainstay_proto::etcdserverpb::compare::CompareResult;
 pub use mainstay_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 pub use mainstay_proto::mvccpb::event::EventType;
 pub use mainstay_proto::mvccpb::{Event, KeyValue};
 pub use mainstay_transport::ClientFiles as TlsFiles;
 pub use mainstay_transport::Resolver;
+/// The version of this crate that [`controller::Metrics`] uses.
+pub use prometheus_client;
 pub use tls::TlsPem;
 /// The gRPC status code that [`Error::code`] returns.
 pub use tonic::Code;
 pub use watch::feed::{Feed, FeedError, Revision};
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

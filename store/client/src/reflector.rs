@@ -10,6 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::BoxStream;
 use mainstay_proto::mvccpb::event::EventType;
 use mainstay_proto::mvccpb::{Event, KeyValue};
 use parking_lot::RwLock;
@@ -18,6 +20,7 @@ use tokio::sync::watch;
 use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::error::Error;
+use crate::outage::Outage;
 use crate::watch::{Watch, WatchUpdate};
 
 /// Back-off between attempts to list the keys.
@@ -50,6 +53,7 @@ pub struct Reflector {
     watch: Option<Watch>,
     queued: VecDeque<Change>,
     backoff: Backoff,
+    outage: Outage,
     list_count: u64,
 }
 
@@ -65,13 +69,14 @@ struct Range {
 #[derive(Clone, Debug)]
 pub struct Cache {
     contents: Arc<RwLock<Contents>>,
-    synced: Arc<watch::Sender<bool>>,
+    /// The revision of the contents; 0 before the first list.
+    revision: watch::Sender<i64>,
+    pub(crate) failure: watch::Receiver<Option<String>>,
 }
 
 #[derive(Debug, Default)]
 struct Contents {
     keys: BTreeMap<Bytes, Arc<KeyValue>>,
-    revision: i64,
 }
 
 impl Client {
@@ -79,6 +84,11 @@ impl Client {
     pub fn reflect(&self, prefix: impl AsRef<[u8]>) -> Reflector {
         let key = Bytes::copy_from_slice(prefix.as_ref());
         Reflector::new(self.clone(), Range { key, end: None })
+    }
+
+    pub(crate) fn reflect_key(&self, key: &[u8]) -> Reflector {
+        // As a single key, so that the permission for this key is enough.
+        self.reflect_range(key, [])
     }
 
     /// Creates a local copy of the keys from `key` to `end` (exclusive).
@@ -93,14 +103,16 @@ impl Client {
 
 impl Reflector {
     fn new(client: Client, range: Range) -> Reflector {
-        let synced = Arc::new(watch::channel(false).0);
+        let outage = Outage::new("list", &range.key);
         Reflector {
             client,
             range,
             cache: Cache {
                 contents: Arc::default(),
-                synced,
+                revision: watch::Sender::new(0),
+                failure: outage.report.subscribe(),
             },
+            outage,
             watch: None,
             queued: VecDeque::new(),
             backoff: Backoff::new(RETRY_FIRST, RETRY_MAX),
@@ -115,6 +127,14 @@ impl Reflector {
     /// How often the range was listed. More than once means that a watch could not continue.
     pub fn list_count(&self) -> u64 {
         self.list_count
+    }
+
+    /// The results of [`Reflector::next`] as a stream without an end. Call [`Reflector::cache`] first.
+    pub fn into_stream(self) -> BoxStream<'static, Result<Change, Error>> {
+        futures::stream::unfold(self, |mut reflector| async {
+            Some((reflector.next().await, reflector))
+        })
+        .boxed()
     }
 
     /// Returns the next change. The local copy already includes it, and possibly later changes.
@@ -136,7 +156,7 @@ impl Reflector {
             match watch.next().await {
                 Some(Ok(WatchUpdate::Events { revision, events })) => self.apply(revision, events),
                 Some(Ok(WatchUpdate::Progress { revision })) => {
-                    self.cache.contents.write().revision = revision;
+                    self.cache.revision.send_replace(revision);
                 }
                 Some(Err(Error::Compacted { revision })) => {
                     tracing::info!(revision, "the next events are compacted, listing again");
@@ -153,7 +173,7 @@ impl Reflector {
 
     fn apply(&mut self, revision: i64, events: Vec<Event>) {
         let mut contents = self.cache.contents.write();
-        contents.revision = revision;
+        self.cache.revision.send_replace(revision);
         for event in events {
             let Some(kv) = event.kv else { continue };
             if event.r#type == EventType::Put as i32 {
@@ -173,16 +193,17 @@ impl Reflector {
             Ok(()) => {
                 self.backoff.reset();
                 self.list_count += 1;
-                self.cache.synced.send_replace(true);
+                self.outage.end();
                 Ok(())
             }
             Err(error @ (Error::Refused { .. } | Error::Malformed { .. } | Error::Tls(_))) => {
+                self.outage.report.send_replace(Some(error.to_string()));
                 // Limit the request rate of callers that retry immediately.
                 tokio::time::sleep(self.backoff.next()).await;
                 Err(error)
             }
             Err(error) => {
-                tracing::debug!(%error, "listing failed, retrying");
+                self.outage.fail_after_retries(error);
                 tokio::time::sleep(self.backoff.next()).await;
                 Ok(())
             }
@@ -207,7 +228,8 @@ impl Reflector {
             Some(end) => builder.until(end),
             None => builder.prefix(),
         };
-        let watch = builder.from_revision(revision + 1).await?;
+        let mut watch = builder.from_revision(revision + 1).await?;
+        watch.outage.report = self.outage.report.clone();
         self.replace(listed_keys, revision);
         self.watch = Some(watch);
         Ok(())
@@ -229,10 +251,8 @@ impl Reflector {
                 self.queued.push_back(Change::Put { now, before });
             }
         }
-        *contents = Contents {
-            keys: listed_keys,
-            revision,
-        };
+        contents.keys = listed_keys;
+        self.cache.revision.send_replace(revision);
         self.queued.push_back(Change::Synced { revision });
     }
 }
@@ -257,14 +277,26 @@ impl Cache {
 
     /// The revision of the copy.
     pub fn revision(&self) -> i64 {
-        self.contents.read().revision
+        *self.revision.borrow()
+    }
+
+    /// Why the copy has not been updated for some seconds, if so. The reflector goes on retrying, and logs warnings.
+    pub fn failure(&self) -> Option<String> {
+        self.failure.borrow().clone()
     }
 
     /// Waits until the first list is complete.
     pub async fn synced(&self) {
-        let mut synced = self.synced.subscribe();
+        self.reached(1).await;
+    }
+
+    pub(crate) async fn reached(&self, wanted: i64) {
         // This cannot fail, because `self` owns the sender.
-        let _ = synced.wait_for(|synced| *synced).await;
+        let _ = self
+            .revision
+            .subscribe()
+            .wait_for(|revision| *revision >= wanted)
+            .await;
     }
 }
 

@@ -20,7 +20,9 @@
 
 mod api;
 mod format;
+mod helpers;
 mod object;
+pub(crate) mod own_writes;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -1,9 +1,13 @@
 //! The auth token of the client's user. The client logs in at the first call, and again when a member
 //! rejects the token.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use mainstay_proto::etcdserverpb::AuthenticateRequest;
 use mainstay_proto::etcdserverpb::auth_client::AuthClient;
 use tokio::sync::Mutex;
+use tokio::task::JoinSet;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
@@ -27,55 +31,62 @@ pub(crate) struct User {
 pub(crate) struct Token {
     pub(crate) value: Option<MetadataValue<Ascii>>,
     login_number: u64,
-    stale: bool,
 }
 
 pub(crate) struct Tokens {
     user: Option<User>,
-    current: Mutex<Option<Token>>,
+    current: Mutex<Token>,
+    /// The number of the last login whose token was rejected.
+    rejected: AtomicU64,
 }
 
 impl Tokens {
     pub(crate) fn new(user: Option<User>) -> Tokens {
         Tokens {
             user,
-            current: Mutex::new(None),
+            current: Mutex::default(),
+            rejected: AtomicU64::new(0),
         }
     }
 
     /// Returns the current token. If there is no token or it is stale, logs in over `channel` first.
-    pub(crate) async fn get(&self, channel: &Channel) -> Result<Token, Status> {
+    pub(crate) async fn get(self: &Arc<Self>, channel: &Channel) -> Result<Token, Status> {
         let Some(user) = &self.user else {
             return Ok(Token::default());
         };
+        if let Ok(current) = self.current.try_lock()
+            && self.is_valid(&current)
+        {
+            return Ok(current.clone());
+        }
+        // A task has the lock, because the caller may be a stream that nobody polls for a while.
+        let mut login = JoinSet::new();
+        login.spawn(self.clone().renew(channel.clone(), user.clone()));
+        match login.join_next().await {
+            Some(Ok(token)) => token,
+            _ => Err(Status::cancelled("the login was interrupted")),
+        }
+    }
+
+    fn is_valid(&self, token: &Token) -> bool {
+        token.login_number > self.rejected.load(Ordering::Relaxed)
+    }
+
+    async fn renew(self: Arc<Self>, channel: Channel, user: User) -> Result<Token, Status> {
         let mut current = self.current.lock().await;
-        let login_number = match &*current {
-            Some(token) if !token.stale => return Ok(token.clone()),
-            Some(token) => token.login_number + 1,
-            None => 1,
-        };
-        let token = Token {
-            value: log_in(channel, user).await?,
-            login_number,
-            stale: false,
-        };
-        *current = Some(token.clone());
-        Ok(token)
+        if !self.is_valid(&current) {
+            current.value = log_in(&channel, &user).await?;
+            current.login_number += 1;
+        }
+        Ok(current.clone())
     }
 
     /// Marks a token as stale, because a member rejected it. Returns false if the client has no user.
     /// Such a client cannot log in, so a retry is useless.
-    pub(crate) async fn mark_stale(&self, token: &Token) -> bool {
-        if self.user.is_none() {
-            return false;
-        }
-        let mut current = self.current.lock().await;
-        if let Some(current) = &mut *current
-            && current.login_number == token.login_number
-        {
-            current.stale = true;
-        }
-        true
+    pub(crate) fn mark_stale(&self, token: &Token) -> bool {
+        self.rejected
+            .fetch_max(token.login_number, Ordering::Relaxed);
+        self.user.is_some()
     }
 }
 

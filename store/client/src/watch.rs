@@ -14,8 +14,9 @@ mod open;
 
 use std::future::IntoFuture;
 
-use futures::FutureExt;
 use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use futures::{FutureExt, StreamExt};
 use mainstay_proto::etcdserverpb::WatchCreateRequest;
 use mainstay_proto::etcdserverpb::watch_create_request::FilterType;
 use mainstay_proto::mvccpb::Event;
@@ -26,6 +27,7 @@ use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::error::Error;
 use crate::keys::KeyRange;
+use crate::outage::Outage;
 use messages::Message;
 use open::{OpenError, RETRY_FIRST, RETRY_MAX, Stream};
 
@@ -62,6 +64,7 @@ pub struct Watch {
     next_revision: i64,
     stream: Option<Stream>,
     backoff: Backoff,
+    pub(crate) outage: Outage,
     ended: bool,
 }
 
@@ -129,6 +132,7 @@ impl WatchBuilder {
             client: self.client,
             stream: None,
             backoff: Backoff::new(RETRY_FIRST, RETRY_MAX),
+            outage: Outage::new("watch", &self.keys.key),
             ended: false,
         };
         let deadline = Instant::now() + watch.client.deadline();
@@ -169,6 +173,20 @@ impl Watch {
     /// Asks for a [`WatchUpdate::Progress`]. None comes while the watch is behind or reconnects, or if it has the newest revision.
     pub fn request_progress(&self) {
         self.stream.iter().for_each(Stream::request_progress);
+    }
+
+    /// Why the watch has had no member for some seconds, if so. It retries while you wait for [`Watch::next`], and logs warnings.
+    pub fn failure(&self) -> Option<String> {
+        self.outage.report.borrow().clone()
+    }
+
+    /// The results of [`Watch::next`] as a stream.
+    pub fn into_stream(self) -> BoxStream<'static, Result<WatchUpdate, Error>> {
+        futures::stream::unfold(self, |mut watch| async {
+            Some((watch.next().await?, watch))
+        })
+        .fuse()
+        .boxed()
     }
 
     /// Waits for the next message and reconnects if necessary. After a call has returned an error, all
@@ -248,6 +266,7 @@ impl Watch {
         let Some(stream) = self.stream.take() else {
             return;
         };
+        self.outage.fail(reason);
         tracing::debug!(
             reason,
             next = self.next_revision,
@@ -255,8 +274,7 @@ impl Watch {
         );
         self.client
             .calls()
-            .prepare_next_stream(&stream.selected, token_stale)
-            .await;
+            .prepare_next_stream(&stream.selected, token_stale);
         tokio::time::sleep(self.backoff.next()).await;
     }
 
@@ -272,11 +290,13 @@ impl Watch {
                 if self.next_revision == 0 {
                     self.next_revision = stream.revision + 1;
                 }
+                self.outage.end();
                 self.stream = Some(stream);
                 Ok(())
             }
             Err(OpenError::Fatal(error)) => Err(error),
             Err(OpenError::Temporary(reason)) => {
+                self.outage.fail(&reason);
                 *last_failure = reason;
                 tokio::time::sleep(self.backoff.next()).await;
                 Ok(())

@@ -13,11 +13,13 @@ mod archive;
 mod certificates;
 mod chart;
 mod client;
+mod controller;
 mod failover;
 mod kubernetes;
 mod large;
 mod library;
 mod migrate;
+mod on_call;
 mod product;
 mod readings;
 mod report;
@@ -87,6 +89,14 @@ enum Command {
     MigrateLocks,
     /// Measure our client library instead of the server
     Client,
+    /// Measure a controller with 10,000 and with 100,000 objects
+    Controller {
+        /// Run only the controller, for this member
+        #[arg(long, hide = true)]
+        endpoint: Option<String>,
+    },
+    /// Measure what `top` and the audit log cost
+    OnCall,
     /// Measure the CPU time that each server thread needs per request
     Threads,
 }
@@ -115,6 +125,8 @@ fn run(options: Options) -> Result<()> {
             | Command::Migrate
             | Command::MigrateLocks
             | Command::Client
+            | Command::Controller { .. }
+            | Command::OnCall
             | Command::Large(_)
             | Command::Stores(_),
         ) => Vec::new(),
@@ -150,6 +162,13 @@ fn run(options: Options) -> Result<()> {
         Some(Command::MigrateLocks) => return migrate::locks::run(options.rounds),
         Some(Command::Large(large)) => return large::run(large),
         Some(Command::Stores(stores)) => return stores::run(stores, options.rounds),
+        Some(Command::Controller {
+            endpoint: Some(endpoint),
+        }) => return controller::measure(endpoint),
+        Some(Command::Controller { endpoint: None }) => {
+            return controller::run(options.rounds, options.scale);
+        }
+        Some(Command::OnCall) => return on_call::run(options.rounds, options.scale),
         Some(Command::Client) => return library::run(options.rounds),
         Some(Command::Kubernetes { memory_mib, alone }) => match memory_mib {
             Some(mebibytes) => return kubernetes::memory::run(*mebibytes, plan.scale),

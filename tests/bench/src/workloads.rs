@@ -30,6 +30,8 @@ pub enum ClusterSetup {
     Tls,
     /// A million keys, no TLS.
     MillionKeys,
+    /// Each member adds its audit log to the file of its log.
+    Audited,
 }
 
 impl ClusterSetup {

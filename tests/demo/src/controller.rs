@@ -1,17 +1,18 @@
 //! The controller: starts and stops workers until they match the spec of each worker kind.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::process::CommandExt;
 use std::process::Stdio;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
+use futures::channel::mpsc::{self, UnboundedSender};
 use mainstay_client::controller::{Action, Controller, LeaderElection};
 use mainstay_client::kv::{Compare, Op};
 use mainstay_client::resource::{Object, Resources};
 use mainstay_client::{Client, Error};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::Notify;
+use tokio::sync::{Mutex, Notify};
 
 use crate::fleet::{
     self, CONTROLLER_TTL, ELECTION, Kind, KindStatus, MAX_WORKERS, WORKER_TTL, Worker,
@@ -21,7 +22,10 @@ struct Context {
     client: Client,
     endpoints: String,
     kinds: Resources<Kind>,
-    stop: Arc<Notify>,
+    /// The leases of the processes that have exited.
+    exited: Arc<Mutex<BTreeSet<i64>>>,
+    /// Takes the names of kinds to reconcile.
+    trigger: UnboundedSender<String>,
 }
 
 pub async fn run(client: Client, endpoints: String, name: String) -> Result<()> {
@@ -33,14 +37,8 @@ pub async fn run(client: Client, endpoints: String, name: String) -> Result<()> 
         // `Notify` stores the notification, so a later `notified()` also returns.
         notifier.notify_one();
     });
-    let context = Arc::new(Context {
-        kinds: client.resources(),
-        client,
-        endpoints,
-        stop,
-    });
     // If this replica loses the leadership, it starts again with new local copies of the kinds and workers.
-    while let Err(error) = lead(&context, &name).await {
+    while let Err(error) = lead(&client, &endpoints, &name, stop.clone()).await {
         match error {
             Error::LeaseLost { .. } => eprintln!("{name}: {error}"),
             error => bail!(error),
@@ -49,31 +47,45 @@ pub async fn run(client: Client, endpoints: String, name: String) -> Result<()> 
     Ok(())
 }
 
-async fn lead(context: &Arc<Context>, name: &str) -> Result<(), Error> {
-    let client = &context.client;
+async fn lead(
+    client: &Client,
+    endpoints: &str,
+    name: &str,
+    stop: Arc<Notify>,
+) -> Result<(), Error> {
+    let (trigger, exits) = mpsc::unbounded();
+    let context = Arc::new(Context {
+        client: client.clone(),
+        endpoints: endpoints.to_owned(),
+        kinds: client.resources(),
+        exited: Arc::default(),
+        trigger,
+    });
     let workers: Resources<Worker> = client.resources();
-    let stop = context.stop.clone();
     let controller = Controller::new(context.kinds.clone())
         .owns(&workers, |worker: &Object<Worker>| {
             fleet::kind_of(&worker.name).map(str::to_owned)
         })
+        .reconcile_on(exits)
         .leader_election(LeaderElection::new(client, ELECTION, name, CONTROLLER_TTL))
         .until(async move { stop.notified().await });
     let on_error = |_, _: &anyhow::Error, _| Action::BackOff;
     controller.run(reconcile, on_error, context.clone()).await
 }
 
-/// Starts missing workers of a kind and stops those that the spec does not declare.
+/// The finalizer keeps a deleted kind until its workers have stopped.
 async fn reconcile(kind: Arc<Object<Kind>>, context: Arc<Context>) -> Result<Action> {
-    if kind.is_being_deleted() {
-        stop_extra(&context, &kind, 0).await?;
-        context.kinds.remove_finalizer(&kind, "fleet").await?;
-        return Ok(Action::AwaitChange);
-    }
-    // The finalizer keeps the deleted kind until its workers have stopped.
-    context.kinds.add_finalizer(&kind, "fleet").await?;
+    let cleanup = async { stop_extra(&context, &kind, 0).await.map(drop) };
+    context
+        .kinds
+        .with_finalizer(&kind, "fleet", apply(&kind, &context), cleanup)
+        .await
+}
+
+/// Starts missing workers of a kind and stops those that the spec does not declare.
+async fn apply(kind: &Object<Kind>, context: &Context) -> Result<Action> {
     let count = kind.spec.workers.min(MAX_WORKERS);
-    let workers = stop_extra(&context, &kind, count).await?;
+    let workers = stop_extra(context, kind, count).await?;
     let mut status = KindStatus {
         working: 0,
         starting: 0,
@@ -83,12 +95,12 @@ async fn reconcile(kind: Arc<Object<Kind>>, context: Arc<Context>) -> Result<Act
             Some(worker) if worker.pid.is_some() => status.working += 1,
             Some(_) => status.starting += 1,
             None => {
-                start(&context, &kind, number).await?;
+                start(context, kind, number).await?;
                 status.starting += 1;
             }
         }
     }
-    context.kinds.update_status(&kind, status).await?;
+    context.kinds.update_status(kind, status).await?;
     Ok(Action::AwaitChange)
 }
 
@@ -111,8 +123,10 @@ async fn stop_extra(
         let number = name
             .rsplit_once('.')
             .and_then(|(_, text)| text.parse().ok());
+        // A process that has failed at its start keeps its lease, so that it is not restarted without a pause.
+        let has_exited = context.exited.lock().await.remove(&kv.lease) && worker.pid.is_some();
         match number {
-            Some(number) if number < count && worker.job == kind.spec.job => {
+            Some(number) if !has_exited && number < count && worker.job == kind.spec.job => {
                 remaining.insert(number, worker);
             }
             // Revoking the lease deletes the worker's key and makes the worker exit.
@@ -164,6 +178,16 @@ fn spawn(context: &Context, name: &str, worker: &Worker, lease: i64) -> Result<(
     let mut child = tokio::process::Command::from(command)
         .spawn()
         .with_context(|| format!("cannot start {name}"))?;
-    tokio::spawn(async move { child.wait().await });
+    let exited = context.exited.clone();
+    let trigger = context.trigger.clone();
+    let kind = fleet::kind_of(name).unwrap_or_default().to_owned();
+    tokio::spawn(async move {
+        // After a clean exit, the lease has ended already.
+        if child.wait().await.is_ok_and(|status| !status.success()) {
+            exited.lock().await.insert(lease);
+            // If another replica leads by now, it sees the lease expire.
+            let _ = trigger.unbounded_send(kind);
+        }
+    });
     Ok(())
 }

@@ -3,12 +3,16 @@
 
 pub mod cluster;
 pub mod controllers;
+pub mod deposed;
 pub mod examples;
 pub mod fleet;
+pub mod helpers;
 pub mod keys;
 pub mod leases;
+pub mod links;
 pub mod locks;
 pub mod lost_responses;
+pub mod outages;
 pub mod partitions;
 pub mod recording;
 pub mod reflectors;
@@ -128,10 +132,10 @@ pub(crate) async fn put_with_retries(client: &Client, key: &str, value: &str) ->
 }
 
 /// Every case runs twice: on a new cluster of etcd, and on a new cluster of the subject.
-pub fn cases(_flags: &Flags) -> Vec<Case> {
+pub fn cases(flags: &Flags) -> Vec<Case> {
     let mut cases = Vec::new();
     macro_rules! case {
-        ($name:literal, $steps:path, $configure:expr) => {
+        ($name:expr, $steps:path, $configure:expr $(, $argument:expr)?) => {
             for label in ["etcd", "subject"] {
                 let steps = async move |options: &Options| {
                     let binary = match label {
@@ -141,7 +145,7 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
                     let plan = $configure(Plan::new(&binary, label, 3));
                     let cluster = Cluster::start(&plan).await?;
                     let mut fixture = Fixture { options, cluster };
-                    let result = $steps(&mut fixture).await;
+                    let result = $steps(&mut fixture $(, $argument)?).await;
                     match fixture.cluster.exit_report() {
                         Some(exited) => bail!("{exited}\n{result:?}"),
                         None => result,
@@ -183,6 +187,33 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
         plain
     );
     case!("controller with two replicas", controllers::replicas, plain);
+    case!("controller without its cluster", outages::readiness, plain);
+    case!(
+        "controller with keys that it cannot decode",
+        outages::old_records,
+        plain
+    );
+    case!(
+        "controller with triggers from outside",
+        outages::triggers,
+        plain
+    );
+    case!("lease beside frozen members", outages::lease, plain);
+    case!("helpers", helpers::all, plain);
+    case!("fences", helpers::fences, plain);
+    for seed in flags.seeds() {
+        case!(
+            format!("deposed leaders, seed {seed},"),
+            deposed::search,
+            plain,
+            seed
+        );
+    }
+    case!(
+        "deposed leaders with a planted fault",
+        deposed::planted,
+        plain
+    );
     case!("fleet", fleet::recovers, plain);
     case!("examples", examples::all, plain);
     case!("examples over TLS, as users", examples::users, with_tls);

@@ -175,6 +175,11 @@ pub const SUITES: &[Suite] = &[
         cases: manual::cases,
     },
     Suite {
+        name: "guide",
+        about: "the page on controllers, in a new crate that depends on the last commit",
+        cases: manual::controller::cases,
+    },
+    Suite {
         name: "tls",
         about: "TLS on every listener: refused clients, rotation under load, idle connections",
         cases: tls::cases,

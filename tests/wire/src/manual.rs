@@ -2,6 +2,7 @@
 //! machines, and `examples` follows those for users.
 
 mod computer;
+pub mod controller;
 mod examples;
 mod machines;
 mod terminal;

@@ -23,7 +23,7 @@ pub struct Flags {
     /// Also fail if a login is slow while other clients guess passwords; needs an idle machine (auth)
     #[arg(long)]
     pub timed: bool,
-    /// Number of seeds (diff, json, lawful, pasts, stores)
+    /// Number of seeds (client, diff, json, lawful, pasts, stores)
     #[arg(long, default_value_t = 20)]
     pub seeds: u64,
     /// First seed (diff, json, pasts)

@@ -206,6 +206,7 @@ impl Builder {
             namespace: Namespace::new(&self.namespace),
             deadline: self.deadline.unwrap_or(DEADLINE),
             max_response_bytes: self.max_response_bytes.unwrap_or(usize::MAX),
+            fence: None,
         }
     }
 }

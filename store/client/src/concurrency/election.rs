@@ -1,13 +1,15 @@
 //! Elections: one leader at a time, with a value that all clients can read.
 
 use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::BoxStream;
 use mainstay_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use mainstay_proto::mvccpb::KeyValue;
 
 use super::Contender;
 use crate::client::Client;
 use crate::error::Error;
-use crate::kv::{Compare, Op};
+use crate::kv::Compare;
 use crate::lease::Lease;
 use crate::watch::Watch;
 
@@ -19,7 +21,7 @@ pub struct Election {
 }
 
 /// The leadership that [`Election::campaign`] has won. It ends when you call [`Leadership::resign`] or drop
-/// this value, or when the lease ends.
+/// this value, when the lease ends, or when somebody deletes its key.
 #[must_use]
 #[derive(Debug)]
 pub struct Leadership(Contender);
@@ -103,6 +105,14 @@ impl Leader {
 }
 
 impl Observer {
+    /// The results of [`Observer::next`] as a stream without an end.
+    pub fn into_stream(self) -> BoxStream<'static, Result<Option<Leader>, Error>> {
+        futures::stream::unfold(self, |mut observer| async {
+            Some((observer.next().await, observer))
+        })
+        .boxed()
+    }
+
     /// The first call returns the current leader. Each later call waits until the leader or its value has
     /// changed. `None` means that there is no leader.
     pub async fn next(&mut self) -> Result<Option<Leader>, Error> {
@@ -142,20 +152,27 @@ impl Leadership {
         Compare::created_at(&self.0.key, self.0.revision)
     }
 
+    /// A client whose puts, deletes and transactions all have this [fence](Self::fence). After the end of the leadership, the store refuses
+    /// them with [`Error::LeaseLost`]. A transaction with conditions may have one operation less than usual.
+    pub fn client(&self) -> Client {
+        self.0.fenced_client()
+    }
+
+    /// Waits until somebody has deleted the key, or until its lease is lost, and returns the reason.
+    pub async fn lost(&self, lease: &Lease) -> Error {
+        self.0.lost(lease).await
+    }
+
     /// Changes the value of this leader.
     ///
     /// # Errors
     /// [`Error::LeaseLost`] if this client does not lead any more.
     pub async fn proclaim(&self, value: impl Into<Vec<u8>>) -> Result<(), Error> {
-        let put = Op::put_leased(&self.0.key, value, self.0.lease);
-        let response = self.0.client.txn().when(self.fence()).then(put).await?;
-        match response.succeeded {
-            true => Ok(()),
-            false => Err(Error::LeaseLost {
-                id: self.0.lease,
-                reason: "the key was deleted".to_owned(),
-            }),
-        }
+        self.client()
+            .put(&self.0.key, value)
+            .lease(self.0.lease)
+            .await
+            .map(drop)
     }
 
     /// Ends the leadership, so that the next candidate can lead.

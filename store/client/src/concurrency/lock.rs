@@ -1,6 +1,6 @@
 //! Locks: one owner at a time. The owner loses the lock when its lease ends.
 
-use super::Contender;
+use super::{Contender, while_held};
 use crate::client::Client;
 use crate::error::Error;
 use crate::kv::Compare;
@@ -25,6 +25,24 @@ impl Client {
         contender.wait_until_first(lease).await?;
         Ok(Lock(contender))
     }
+
+    /// Takes the lock if it is free; `None` if another lease owns it. One lease counts as one owner, so give each task its own.
+    pub async fn try_lock(
+        &self,
+        name: impl AsRef<[u8]>,
+        lease: &Lease,
+    ) -> Result<Option<Lock>, Error> {
+        let contender = Contender::enter(self, name.as_ref(), Vec::new(), lease).await?;
+        if while_held(lease, contender.previous())
+            .await??
+            .first()
+            .is_some()
+        {
+            return while_held(lease, contender.leave()).await?.map(|()| None);
+        }
+        contender.check_exists(lease).await?;
+        Ok(Some(Lock(contender)))
+    }
 }
 
 impl Lock {
@@ -35,6 +53,17 @@ impl Lock {
     /// A transaction condition that is true while this client owns the lock.
     pub fn fence(&self) -> Compare {
         Compare::created_at(&self.0.key, self.0.revision)
+    }
+
+    /// A client whose puts, deletes and transactions all have this [fence](Self::fence). After the loss of the lock, the store refuses
+    /// them with [`Error::LeaseLost`]. A transaction with conditions may have one operation less than usual.
+    pub fn client(&self) -> Client {
+        self.0.fenced_client()
+    }
+
+    /// Waits until somebody has deleted the key, or until its lease is lost, and returns the reason.
+    pub async fn lost(&self, lease: &Lease) -> Error {
+        self.0.lost(lease).await
     }
 
     pub async fn unlock(self) -> Result<(), Error> {

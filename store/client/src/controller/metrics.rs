@@ -1,13 +1,45 @@
 //! Metrics of a controller, in OpenMetrics format.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
-/// The metrics of one controller. Clones share the same values.
+/// Why a controller is not ready.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum NotReady {
+    #[error("the controller does not run")]
+    NotRunning,
+    #[error("the controller is starting")]
+    Starting,
+    /// It cannot list, watch or enter the election. The text has the last failure.
+    #[error("{0}")]
+    Retrying(String),
+}
+
+/// The metrics and the readiness of one controller. Clones share the same values, so give one to
+/// [`Controller::metrics`](super::Controller::metrics), and one to your HTTP server:
+///
+/// ```
+/// use mainstay_client::controller::Metrics;
+/// use mainstay_client::prometheus_client::{encoding::text::encode, registry::Registry};
+///
+/// let metrics = Metrics::default();
+/// let mut registry = Registry::with_prefix("sites");
+/// metrics.register(&mut registry);
+/// // For /metrics:
+/// let mut page = String::new();
+/// encode(&mut page, &registry)?;
+/// assert!(page.contains("sites_ready 0"));
+/// // For /readyz:
+/// assert!(metrics.readiness().is_err());
+/// # Ok::<(), std::fmt::Error>(())
+/// ```
 #[derive(Clone, Debug)]
 pub struct Metrics {
     succeeded: Counter,
@@ -17,6 +49,9 @@ pub struct Metrics {
     waiting: Gauge,
     running: Gauge,
     leading: Gauge,
+    store_errors: Counter,
+    ready: Gauge,
+    readiness: Arc<Mutex<Result<(), NotReady>>>,
 }
 
 impl Default for Metrics {
@@ -30,6 +65,9 @@ impl Default for Metrics {
             waiting: Gauge::default(),
             running: Gauge::default(),
             leading: Gauge::default(),
+            store_errors: Counter::default(),
+            ready: Gauge::default(),
+            readiness: Arc::new(Mutex::new(Err(NotReady::NotRunning))),
         }
     }
 }
@@ -50,6 +88,27 @@ impl Metrics {
         registry.register("running", "Running reconciles", self.running.clone());
         let help = "1 while this replica is the leader and reconciles";
         registry.register("leading", help, self.leading.clone());
+        let help = "Failed attempts to list, to watch or to enter the election, during an outage";
+        registry.register("store_errors", help, self.store_errors.clone());
+        registry.register(
+            "ready",
+            "1 while this replica reaches the store",
+            self.ready.clone(),
+        );
+    }
+
+    /// A controller is ready while its local copies follow the store, or while it waits for the leadership with a valid lease.
+    pub fn readiness(&self) -> Result<(), NotReady> {
+        self.readiness.lock().clone()
+    }
+
+    pub(super) fn set_readiness(&self, readiness: Result<(), NotReady>) {
+        self.ready.set(i64::from(readiness.is_ok()));
+        *self.readiness.lock() = readiness;
+    }
+
+    pub(super) fn record_store_error(&self) {
+        self.store_errors.inc();
     }
 
     /// The number of finished reconciles, successful or not.

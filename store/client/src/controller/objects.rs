@@ -13,7 +13,7 @@ use crate::resource::{KeyLayout, KeyRole, Object, ObjectKeys, Resource};
 /// The objects of one kind, read from a local copy without a request.
 #[derive(Debug)]
 pub struct Objects<R: Resource> {
-    cache: Cache,
+    pub(super) cache: Cache,
     layout: KeyLayout,
     kind: PhantomData<fn() -> R>,
 }
@@ -51,13 +51,20 @@ impl<R: Resource> Objects<R> {
 
     /// All objects that can be decoded, ordered by name.
     pub fn all(&self) -> Vec<Arc<Object<R>>> {
+        self.names()
+            .iter()
+            .filter_map(|name| self.get(name))
+            .collect()
+    }
+
+    pub(super) fn names(&self) -> BTreeSet<String> {
         let mut names = BTreeSet::new();
         for kv in self.cache.all() {
             if let Some((KeyRole::Spec | KeyRole::Finalizers, name)) = self.layout.parse(&kv.key) {
                 names.insert(name.to_owned());
             }
         }
-        names.iter().filter_map(|name| self.get(name)).collect()
+        names
     }
 
     /// Waits until the local copy is complete.

@@ -1,6 +1,7 @@
 //! The loop of a controller: reads triggers, starts the reconciles that are due, and reports finished
 //! ones to the queue.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::time::{Duration, Instant};
 
@@ -10,13 +11,14 @@ use futures::stream::FuturesUnordered;
 
 use super::queue::{Next, Queue};
 use super::source::{SourceMessage, Triggers};
-use super::{Action, Metrics};
+use super::{Action, Metrics, NotReady};
 use crate::error::Error;
 
 pub(super) struct Runner<'m, T, B> {
     pub(super) triggers: T,
     pub(super) queue: Queue,
     pub(super) concurrency: usize,
+    pub(super) debounce: Duration,
     pub(super) grace: Duration,
     pub(super) metrics: &'m Metrics,
     /// Reconciles the object with the given name.
@@ -24,12 +26,13 @@ pub(super) struct Runner<'m, T, B> {
 }
 
 /// Resets the gauges when a run ends, also if the run is cancelled because the lease is lost.
-struct ResetOnDrop<'m>(&'m Metrics);
+pub(super) struct ResetOnDrop<'m>(pub(super) &'m Metrics);
 
 impl Drop for ResetOnDrop<'_> {
     fn drop(&mut self) {
         self.0.set_leading(false);
         self.0.set_depth(0, 0);
+        self.0.set_readiness(Err(NotReady::NotRunning));
     }
 }
 
@@ -50,6 +53,7 @@ where
             triggers,
             mut queue,
             concurrency,
+            debounce,
             grace,
             metrics,
             reconcile,
@@ -61,7 +65,15 @@ where
             async move { (name, outcome.await) }
         };
         let mut running = FuturesUnordered::new();
+        let mut outages: BTreeMap<usize, String> = BTreeMap::new();
         let result = loop {
+            // With many objects, this loop need not wait for a long time. The renewal of the lease may share its thread.
+            tokio::task::consume_budget().await;
+            metrics.set_readiness(match outages.values().next() {
+                Some(failure) => Err(NotReady::Retrying(failure.clone())),
+                None if unsynced.is_empty() => Ok(()),
+                None => Err(NotReady::Starting),
+            });
             let mut due = None;
             // Start no reconcile until each source has a complete local copy of its keys. Otherwise the
             // first reconciles would see only part of the state.
@@ -84,10 +96,15 @@ where
                 }
                 message = triggers.next() => match message {
                     Some(SourceMessage::Names(names)) => {
-                        let now = Instant::now();
-                        names.iter().for_each(|name| queue.add(name, now));
+                        let at = Instant::now() + debounce;
+                        names.iter().for_each(|name| queue.add(name, at));
                     }
                     Some(SourceMessage::Synced(index)) => unsynced.retain(|source| *source != index),
+                    Some(SourceMessage::Outage(index, Some(failure))) => {
+                        metrics.record_store_error();
+                        outages.insert(index, failure);
+                    }
+                    Some(SourceMessage::Outage(index, None)) => drop(outages.remove(&index)),
                     Some(SourceMessage::Failed(error)) => break Err(error),
                     None => break Ok(()),
                 },

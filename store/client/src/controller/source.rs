@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::StreamExt;
 use futures::stream::{BoxStream, SelectAll, select_all};
 use mainstay_proto::mvccpb::KeyValue;
+use tokio_stream::wrappers::WatchStream;
 
 use crate::error::Error;
 use crate::reflector::{Change, Reflector};
@@ -20,6 +21,8 @@ pub(crate) enum SourceMessage {
     Names(Vec<String>),
     /// The local copy of a source is complete. The number is the index of the source.
     Synced(usize),
+    /// Why the source with this index retries, or `None` when it works again.
+    Outage(usize, Option<String>),
     Failed(Error),
 }
 
@@ -29,6 +32,7 @@ pub(super) struct Sources {
     layout: KeyLayout,
     trigger_roles: Vec<KeyRole>,
     other_sources: Vec<(Mapper, Reflector)>,
+    pub(super) outside: Vec<BoxStream<'static, SourceMessage>>,
 }
 
 impl Sources {
@@ -38,6 +42,7 @@ impl Sources {
             layout,
             trigger_roles: vec![KeyRole::Spec, KeyRole::Finalizers],
             other_sources: Vec::new(),
+            outside: Vec::new(),
         }
     }
 
@@ -80,27 +85,26 @@ impl Triggers for Sources {
         for (index, (mapper, keys)) in self.other_sources.into_iter().enumerate() {
             streams.push(stream(index + 1, mapper, keys));
         }
-        select_all(streams)
+        select_all(streams.into_iter().chain(self.outside))
     }
 }
 
 fn stream(index: usize, mapper: Mapper, keys: Reflector) -> BoxStream<'static, SourceMessage> {
-    let next_message = move |(mut keys, mapper): (Reflector, Mapper)| async move {
-        let message = match keys.next().await {
-            Ok(Change::Synced { .. }) => SourceMessage::Synced(index),
-            Ok(Change::Put { now, before }) => {
-                let mut names = mapper(&now);
-                if let Some(before) = before {
-                    names.extend(mapper(&before));
-                }
-                names.sort_unstable();
-                names.dedup();
-                SourceMessage::Names(names)
+    let outages = WatchStream::from_changes(keys.cache().failure)
+        .map(move |failure| SourceMessage::Outage(index, failure));
+    let changes = keys.into_stream().map(move |change| match change {
+        Ok(Change::Synced { .. }) => SourceMessage::Synced(index),
+        Ok(Change::Put { now, before }) => {
+            let mut names = mapper(&now);
+            if let Some(before) = before {
+                names.extend(mapper(&before));
             }
-            Ok(Change::Deleted { before }) => SourceMessage::Names(mapper(&before)),
-            Err(error) => SourceMessage::Failed(error),
-        };
-        Some((message, (keys, mapper)))
-    };
-    futures::stream::unfold((keys, mapper), next_message).boxed()
+            names.sort_unstable();
+            names.dedup();
+            SourceMessage::Names(names)
+        }
+        Ok(Change::Deleted { before }) => SourceMessage::Names(mapper(&before)),
+        Err(error) => SourceMessage::Failed(error),
+    });
+    futures::stream::select(changes, outages).boxed()
 }

@@ -4,13 +4,13 @@ use bytes::Bytes;
 use mainstay_proto::etcdserverpb::Compare as Message;
 use mainstay_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 
-use crate::keys::Namespace;
+use crate::keys::{KeyRange, Namespace};
 
-/// A condition on one key. If the key does not exist, its revisions, its version and its lease all count
+/// A condition on one key, or on each key of a range. If the key does not exist, its revisions, its version and its lease all count
 /// as 0, and every comparison with its value is false.
 #[derive(Clone, Debug)]
 pub struct Compare {
-    key: Bytes,
+    keys: KeyRange,
     result: CompareResult,
     target: CompareTarget,
     operand: TargetUnion,
@@ -24,7 +24,7 @@ impl Compare {
         operand: TargetUnion,
     ) -> Compare {
         Compare {
-            key: Bytes::copy_from_slice(key),
+            keys: KeyRange::one(key),
             result,
             target,
             operand,
@@ -80,13 +80,47 @@ impl Compare {
         )
     }
 
-    pub(super) fn into_message(self, namespace: &Namespace) -> Message {
+    /// Compares the revision of the last change.
+    pub fn mod_revision(key: impl AsRef<[u8]>, result: CompareResult, revision: i64) -> Compare {
+        Compare::new(
+            key.as_ref(),
+            result,
+            CompareTarget::Mod,
+            TargetUnion::ModRevision(revision),
+        )
+    }
+
+    pub fn create_revision(key: impl AsRef<[u8]>, result: CompareResult, revision: i64) -> Compare {
+        Compare::new(
+            key.as_ref(),
+            result,
+            CompareTarget::Create,
+            TargetUnion::CreateRevision(revision),
+        )
+    }
+
+    /// The condition must hold for all keys that begin with the given key. If there is none, they count as one missing key.
+    #[must_use]
+    pub fn prefix(mut self) -> Compare {
+        self.keys = self.keys.with_prefix();
+        self
+    }
+
+    /// Like [`Compare::prefix`], for all keys from the given key to `end` (exclusive).
+    #[must_use]
+    pub fn until(mut self, end: impl AsRef<[u8]>) -> Compare {
+        self.keys = self.keys.until(end.as_ref());
+        self
+    }
+
+    pub(crate) fn message(&self, namespace: &Namespace) -> Message {
+        let keys = namespace.keys(&self.keys);
         Message {
             result: self.result.into(),
             target: self.target.into(),
-            key: namespace.key(&self.key),
-            range_end: Bytes::new(),
-            target_union: Some(self.operand),
+            key: keys.key,
+            range_end: keys.end,
+            target_union: Some(self.operand.clone()),
         }
     }
 }

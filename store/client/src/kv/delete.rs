@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use mainstay_proto::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse};
 use mainstay_proto::mvccpb::KeyValue;
 
+use super::{OpResponse, mismatch};
 use crate::calls::CallKind;
 use crate::client::Client;
 use crate::error::Error;
@@ -17,7 +18,7 @@ use crate::keys::{KeyRange, Namespace};
 #[must_use = "a delete is sent by .await"]
 #[derive(Clone, Debug)]
 pub struct Delete {
-    client: Client,
+    pub(super) client: Client,
     keys: KeyRange,
     returns_previous: bool,
     within: Duration,
@@ -68,6 +69,12 @@ impl Delete {
         self
     }
 
+    /// Deletes the given key and all keys after it.
+    pub fn onwards(mut self) -> Delete {
+        self.keys = self.keys.onwards();
+        self
+    }
+
     /// Makes the response include the deleted keys and values.
     pub fn returning_previous(mut self) -> Delete {
         self.returns_previous = true;
@@ -80,13 +87,31 @@ impl Delete {
         self
     }
 
-    async fn send(self) -> Result<DeleteResponse, Error> {
+    pub(super) fn request(&self) -> DeleteRangeRequest {
         let keys = self.client.namespace().keys(&self.keys);
-        let request = DeleteRangeRequest {
+        DeleteRangeRequest {
             key: keys.key,
             range_end: keys.end,
             prev_kv: self.returns_previous,
-        };
+        }
+    }
+
+    async fn send(self) -> Result<DeleteResponse, Error> {
+        if self.client.current_fence().is_some() {
+            return match self
+                .client
+                .txn()
+                .within(self.within)
+                .then_do(self)
+                .await?
+                .responses
+                .pop()
+            {
+                Some(OpResponse::Delete(response)) => Ok(response),
+                _ => Err(mismatch()),
+            };
+        }
+        let request = self.request();
         let send = |channel| {
             let (mut kv, request) = (self.client.kv(channel), request.clone());
             async move { kv.delete_range(request).await }

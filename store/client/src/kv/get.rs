@@ -130,6 +130,18 @@ impl Get {
         self
     }
 
+    /// Reads only keys that were created at this revision or later.
+    pub fn created_since(mut self, revision: i64) -> Get {
+        self.request.min_create_revision = revision;
+        self
+    }
+
+    /// Reads only keys whose last change was at this revision or earlier.
+    pub fn changed_until(mut self, revision: i64) -> Get {
+        self.request.max_mod_revision = revision;
+        self
+    }
+
     /// Sets the deadline of this call. The default is the client's deadline.
     pub fn within(mut self, deadline: Duration) -> Get {
         self.within = deadline;

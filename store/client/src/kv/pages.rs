@@ -2,6 +2,8 @@
 //! are read at the revision of the first page.
 
 use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::BoxStream;
 use mainstay_proto::mvccpb::KeyValue;
 use tonic::Code;
 
@@ -45,6 +47,14 @@ impl Pages {
     pub fn resize(&mut self, keys: usize) {
         self.size = i64::try_from(keys).unwrap_or(i64::MAX).max(1);
         self.next = self.next.take().map(|get| get.limit(self.size));
+    }
+
+    /// The pages as a stream, which ends after an error.
+    pub fn into_stream(self) -> BoxStream<'static, Result<Vec<KeyValue>, Error>> {
+        futures::stream::try_unfold(self, |mut pages| async {
+            Ok(pages.next().await?.map(|page| (page, pages)))
+        })
+        .boxed()
     }
 
     /// The next page; `None` after the last one.

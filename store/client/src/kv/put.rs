@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use mainstay_proto::etcdserverpb::{PutRequest, PutResponse as PutMessage};
 use mainstay_proto::mvccpb::KeyValue;
 
+use super::{OpResponse, mismatch};
 use crate::calls::CallKind;
 use crate::client::Client;
 use crate::error::Error;
@@ -18,8 +19,8 @@ use crate::keys::Namespace;
 #[must_use = "a write is sent by .await"]
 #[derive(Clone, Debug)]
 pub struct Put {
-    client: Client,
-    request: PutRequest,
+    pub(super) client: Client,
+    pub(super) request: PutRequest,
     within: Duration,
 }
 
@@ -63,6 +64,30 @@ impl Put {
         self
     }
 
+    /// Keeps the lease of the key, which must exist. Without this, a put detaches the key from its lease.
+    pub fn keep_lease(mut self) -> Put {
+        self.request.ignore_lease = true;
+        self
+    }
+
+    /// Keeps the value of the key, which must exist, to change only its lease. Give the put an empty value.
+    pub fn keep_value(mut self) -> Put {
+        self.request.ignore_value = true;
+        self
+    }
+
+    /// Sends the put with a new lease that nobody renews, so the key disappears after `ttl`. For many keys, or within a
+    /// transaction, share one lease from [`Client::grant_lease`].
+    pub async fn expires_in(self, ttl: Duration) -> Result<PutResponse, Error> {
+        let lease = self
+            .client
+            .clone()
+            .with_deadline(self.within)
+            .grant_lease(ttl)
+            .await?;
+        self.lease(lease).await
+    }
+
     /// Asks for the key and value from before the write. They are in [`PutResponse::before`].
     pub fn returning_previous(mut self) -> Put {
         self.request.prev_kv = true;
@@ -76,6 +101,20 @@ impl Put {
     }
 
     async fn send(self) -> Result<PutResponse, Error> {
+        if self.client.current_fence().is_some() {
+            return match self
+                .client
+                .txn()
+                .within(self.within)
+                .then_do(self)
+                .await?
+                .responses
+                .pop()
+            {
+                Some(OpResponse::Put(response)) => Ok(response),
+                _ => Err(mismatch()),
+            };
+        }
         let send = |channel| {
             let (mut kv, request) = (self.client.kv(channel), self.request.clone());
             async move { kv.put(request).await }

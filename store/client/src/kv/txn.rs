@@ -7,19 +7,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use mainstay_proto::etcdserverpb::request_op::Request;
-use mainstay_proto::etcdserverpb::response_op::Response;
-use mainstay_proto::etcdserverpb::{
-    DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, ResponseOp, TxnRequest,
-};
+use mainstay_proto::etcdserverpb::{TxnRequest, TxnResponse as TxnMessage};
 
-use super::{Compare, DeleteResponse, GetResponse, PutResponse};
+use super::{Compare, DeleteResponse, GetResponse, NestedResponse, Put, PutResponse, Step};
 use crate::calls::CallKind;
 use crate::client::Client;
 use crate::error::Error;
-use crate::keys::{KeyRange, Namespace};
 
-/// One operation of a transaction.
+/// One operation of a transaction. [`Txn::then_do`] takes those with more options.
 #[derive(Clone, Debug)]
 pub enum Op {
     Get {
@@ -65,41 +60,17 @@ impl Op {
         Op::Delete { key }
     }
 
-    fn into_message(self, namespace: &Namespace) -> RequestOp {
-        let request = match self {
-            Op::Get { key } => range(namespace, &KeyRange::one(&key)),
-            Op::GetPrefix { key } => range(namespace, &KeyRange::one(&key).with_prefix()),
-            Op::Put { key, value, lease } => Request::RequestPut(PutRequest {
-                key: namespace.key(&key),
-                value,
-                lease,
-                ..PutRequest::default()
-            }),
-            Op::Delete { key } => delete(namespace, &KeyRange::one(&key)),
-            Op::DeletePrefix { key } => delete(namespace, &KeyRange::one(&key).with_prefix()),
-        };
-        RequestOp {
-            request: Some(request),
+    fn into_step(self, client: &Client) -> Step {
+        match self {
+            Op::Get { key } => client.get(key).into(),
+            Op::GetPrefix { key } => client.get(key).prefix().into(),
+            Op::Put { key, value, lease } => {
+                Put::new(client.clone(), &key, value).lease(lease).into()
+            }
+            Op::Delete { key } => client.delete(key).into(),
+            Op::DeletePrefix { key } => client.delete(key).prefix().into(),
         }
     }
-}
-
-fn range(namespace: &Namespace, keys: &KeyRange) -> Request {
-    let keys = namespace.keys(keys);
-    Request::RequestRange(RangeRequest {
-        key: keys.key,
-        range_end: keys.end,
-        ..RangeRequest::default()
-    })
-}
-
-fn delete(namespace: &Namespace, keys: &KeyRange) -> Request {
-    let keys = namespace.keys(keys);
-    Request::RequestDeleteRange(DeleteRangeRequest {
-        key: keys.key,
-        range_end: keys.end,
-        prev_kv: false,
-    })
 }
 
 /// A transaction. If it writes, the client never sends it twice: see [`Error::OutcomeUnknown`].
@@ -108,8 +79,8 @@ fn delete(namespace: &Namespace, keys: &KeyRange) -> Request {
 pub struct Txn {
     client: Client,
     compares: Vec<Compare>,
-    then: Vec<Op>,
-    otherwise: Vec<Op>,
+    then: Vec<Step>,
+    otherwise: Vec<Step>,
     within: Duration,
 }
 
@@ -127,7 +98,7 @@ pub struct TxnResponse {
     pub succeeded: bool,
     /// The revision of the store after the transaction. It increases only if the transaction wrote.
     pub revision: i64,
-    /// One response for each operation that was applied.
+    /// One response for each operation that was applied, also in nested transactions.
     pub responses: Vec<OpResponse>,
     #[deprecated = "use `responses`"]
     #[allow(deprecated)]
@@ -164,13 +135,35 @@ impl Txn {
 
     /// Adds an operation that is applied if all conditions are true.
     pub fn then(mut self, op: Op) -> Txn {
-        self.then.push(op);
+        self.then.push(op.into_step(&self.client));
         self
     }
 
     /// Adds an operation that is applied if a condition is false.
     pub fn otherwise(mut self, op: Op) -> Txn {
-        self.otherwise.push(op);
+        self.otherwise.push(op.into_step(&self.client));
+        self
+    }
+
+    /// Like [`Txn::then`], for a get, put, delete or transaction that you have built but not awaited.
+    ///
+    /// ```no_run
+    /// # async fn example(client: mainstay_client::Client) -> Result<(), mainstay_client::Error> {
+    /// use mainstay_client::kv::Compare;
+    ///
+    /// let is_idle = Compare::missing("running/").prefix();
+    /// let take_all = client.delete("jobs/").prefix().returning_previous();
+    /// client.txn().when(is_idle).then_do(take_all).await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn then_do(mut self, step: impl Into<Step>) -> Txn {
+        self.then.push(step.into());
+        self
+    }
+
+    /// Like [`Txn::then_do`], if a condition is false.
+    pub fn otherwise_do(mut self, step: impl Into<Step>) -> Txn {
+        self.otherwise.push(step.into());
         self
     }
 
@@ -180,64 +173,105 @@ impl Txn {
         self
     }
 
-    fn kind(&self) -> CallKind {
-        let is_read = |op: &Op| matches!(op, Op::Get { .. } | Op::GetPrefix { .. });
-        match self.then.iter().chain(&self.otherwise).all(is_read) {
-            true => CallKind::Read,
-            false => CallKind::Write,
+    /// Sends the transaction. Unlike `.await`, it tells which branch each nested transaction has taken.
+    pub async fn nested(self) -> Result<NestedResponse, Error> {
+        let message = self.call_within_fence().await?;
+        let revision = message.header.map_or(0, |header| header.revision);
+        self.response(message, revision)
+    }
+
+    pub(super) fn is_read(&self) -> bool {
+        self.then.iter().chain(&self.otherwise).all(Step::is_read)
+    }
+
+    pub(super) fn request(&self) -> TxnRequest {
+        let compares = self.compares.iter();
+        TxnRequest {
+            compare: compares
+                .map(|compare| compare.message(self.client.namespace()))
+                .collect(),
+            success: self.then.iter().map(Step::request).collect(),
+            failure: self.otherwise.iter().map(Step::request).collect(),
         }
     }
 
-    async fn send(self) -> Result<TxnResponse, Error> {
-        let (kind, within) = (self.kind(), self.within);
-        let namespace = self.client.namespace();
-        let ops = |ops: Vec<Op>| {
-            ops.into_iter()
-                .map(|op| op.into_message(namespace))
-                .collect()
+    pub(super) fn response(
+        &self,
+        message: TxnMessage,
+        revision: i64,
+    ) -> Result<NestedResponse, Error> {
+        let steps = if message.succeeded {
+            &self.then
+        } else {
+            &self.otherwise
         };
-        let compares = self.compares.into_iter();
-        let request = TxnRequest {
-            compare: compares
-                .map(|compare| compare.into_message(namespace))
-                .collect(),
-            success: ops(self.then),
-            failure: ops(self.otherwise),
+        let responses = steps
+            .iter()
+            .zip(message.responses)
+            .map(|(step, response)| step.response(response, revision));
+        Ok(NestedResponse {
+            succeeded: message.succeeded,
+            revision,
+            responses: responses.collect::<Result<_, _>>()?,
+        })
+    }
+
+    async fn call_within_fence(&self) -> Result<TxnMessage, Error> {
+        let Some(fence) = self.client.current_fence().filter(|_| !self.is_read()) else {
+            return self.call(self.request()).await;
+        };
+        match fence
+            .send(self.request(), |request| self.call(request))
+            .await
+        {
+            // A controller of an earlier release has not asked for the fence, and may use all operations that the server allows.
+            Err(Error::Refused { message, .. })
+                if self.client.fence.is_none() && message.contains("too many operations") =>
+            {
+                tracing::warn!(
+                    "a transaction has too many operations for a fence; the leadership is only checked before it"
+                );
+                fence
+                    .send(TxnRequest::default(), |request| self.call(request))
+                    .await?;
+                self.call(self.request()).await
+            }
+            result => result,
+        }
+    }
+
+    async fn call(&self, request: TxnRequest) -> Result<TxnMessage, Error> {
+        let kind = if self.is_read() {
+            CallKind::Read
+        } else {
+            CallKind::Write
         };
         let send = |channel| {
             let (mut kv, request) = (self.client.kv(channel), request.clone());
             async move { kv.txn(request).await }
         };
-        let response = self.client.calls().call("Txn", kind, within, send).await?;
-        let responses = response.responses.into_iter();
-        let responses: Vec<OpResponse> = responses
-            .map(|response| op_response(response, namespace))
-            .collect::<Result<_, _>>()?;
+        self.client
+            .calls()
+            .call("Txn", kind, self.within, send)
+            .await
+    }
+
+    async fn send(self) -> Result<TxnResponse, Error> {
+        let nested = self.nested().await?;
+        let NestedResponse {
+            succeeded,
+            revision,
+            ..
+        } = nested;
+        let mut responses = Vec::new();
+        nested.flatten_into(&mut responses);
         #[allow(deprecated)]
         Ok(TxnResponse {
-            succeeded: response.succeeded,
-            revision: response.header.map_or(0, |header| header.revision),
+            succeeded,
+            revision,
             outcomes: crate::compat::outcomes(&responses),
             responses,
         })
-    }
-}
-
-fn op_response(response: ResponseOp, namespace: &Namespace) -> Result<OpResponse, Error> {
-    match response.response {
-        Some(Response::ResponseRange(found)) => {
-            Ok(OpResponse::Get(GetResponse::of(found, namespace)))
-        }
-        Some(Response::ResponsePut(stored)) => {
-            Ok(OpResponse::Put(PutResponse::of(stored, namespace)))
-        }
-        Some(Response::ResponseDeleteRange(deleted)) => {
-            Ok(OpResponse::Delete(DeleteResponse::of(deleted, namespace)))
-        }
-        Some(Response::ResponseTxn(_)) | None => Err(Error::Malformed {
-            call: "Txn",
-            reason: "the response matches no operation of the request".to_owned(),
-        }),
     }
 }
 

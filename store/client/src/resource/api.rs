@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use super::object::{FinalizerRecord, StatusRecord, value_error};
-use super::{Format, KeyLayout, KeyRole, Object, ObjectKeys, Resource};
+use super::{Format, KeyLayout, KeyRole, Object, ObjectKeys, Resource, own_writes};
 use crate::client::Client;
 use crate::controller::Objects;
 use crate::error::Error;
@@ -15,7 +15,7 @@ use crate::reflector::Reflector;
 /// Reads and writes the objects of one kind.
 #[derive(Debug)]
 pub struct Resources<R: Resource> {
-    client: Client,
+    pub(super) client: Client,
     key_layout: KeyLayout,
     kind: PhantomData<fn() -> R>,
 }
@@ -150,8 +150,10 @@ impl<R: Resource> Resources<R> {
         let key = self.key_layout.key(KeyRole::Status, &object.name);
         let txn = self.client.txn().when(self.still_exists(object));
         let txn = txn.when(Compare::unchanged_since(&key, object.status_revision));
-        self.commit(&object.name, txn.then(Op::put(key, value)))
+        let revision = self
+            .commit(&object.name, txn.then(Op::put(key, value)))
             .await?;
+        own_writes::note(self, revision);
         Ok(())
     }
 
@@ -171,14 +173,10 @@ impl<R: Resource> Resources<R> {
     /// [`Error::Conflict`] if the object has changed since it was read.
     pub async fn add_finalizer(&self, object: &Object<R>, finalizer: &str) -> Result<bool, Error> {
         let keys = self.read(&object.name).await?;
+        let old_record = keys.finalizer_record()?;
         let conflict = || self.conflict(&object.name);
         let spec = keys.spec.filter(|kv| kv.mod_revision == object.generation);
         let spec = spec.ok_or_else(conflict)?;
-        let old_record = keys
-            .finalizers
-            .as_deref()
-            .map(FinalizerRecord::decode)
-            .transpose()?;
         let mut record = FinalizerRecord::new(object.created, object.generation, &spec.value);
         if let Some(old_record) = old_record {
             let same_spec =
@@ -207,10 +205,10 @@ impl<R: Resource> Resources<R> {
     pub async fn remove_finalizer(&self, object: &Object<R>, finalizer: &str) -> Result<(), Error> {
         let name = &object.name;
         let keys = self.read(name).await?;
-        let Some(kv) = keys.finalizers.as_deref() else {
+        let Some((kv, mut record)) = keys.finalizers.as_deref().zip(keys.finalizer_record()?)
+        else {
             return Ok(());
         };
-        let mut record = FinalizerRecord::decode(kv)?;
         if record.created != object.created {
             return Ok(());
         }
@@ -231,7 +229,7 @@ impl<R: Resource> Resources<R> {
                 .then(Op::delete(key(KeyRole::Finalizers)))
                 .then(Op::delete(key(KeyRole::Status))),
         };
-        self.commit(name, txn).await?;
+        own_writes::note(self, self.commit(name, txn).await?);
         Ok(())
     }
 

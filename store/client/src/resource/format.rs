@@ -22,7 +22,9 @@ pub struct Raw;
 
 impl<T: Serialize + DeserializeOwned> Format<T> for Json {
     fn decode(bytes: &[u8]) -> Result<T, String> {
-        serde_json::from_slice(bytes).map_err(|error| error.to_string())
+        // Some editors begin a file with a byte order mark.
+        serde_json::from_slice(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes))
+            .map_err(|error| error.to_string())
     }
 
     fn encode(value: &T) -> Result<Vec<u8>, String> {

@@ -1,10 +1,12 @@
 //! Builds an object from its keys.
 
+use std::fmt::Display;
 use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use mainstay_proto::mvccpb::KeyValue;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{Format, Resource};
@@ -16,7 +18,7 @@ pub struct Object<R: Resource> {
     pub name: String,
     /// The spec. For an object that is being deleted, this is the last spec.
     pub spec: R,
-    /// The status that the controller has written.
+    /// The status that the controller has written. `None` also if it cannot be decoded, so that the controller can replace it.
     pub status: Option<R::Status>,
     /// The generation that the status belongs to; 0 if there is no status.
     pub observed_generation: i64,
@@ -76,10 +78,6 @@ impl FinalizerRecord {
     fn spec(&self) -> Result<Vec<u8>, String> {
         let decoded = STANDARD.decode(&self.spec);
         decoded.map_err(|error| format!("last spec: {error}"))
-    }
-
-    pub(super) fn decode(kv: &KeyValue) -> Result<FinalizerRecord, Error> {
-        serde_json::from_slice(&kv.value).map_err(|error| decode_error(kv, error.to_string()))
     }
 }
 
@@ -157,11 +155,10 @@ impl ObjectKeys {
     /// Decodes the object; `None` if it does not exist.
     ///
     /// # Errors
-    /// [`Error::Value`] if one of the keys cannot be decoded.
+    /// [`Error::Value`] if the spec cannot be decoded.
     pub(crate) fn object<R: Resource>(&self, name: &str) -> Result<Option<Object<R>>, Error> {
-        let record = self.finalizers.as_deref();
-        let finalizers_revision = record.map_or(0, |kv| kv.mod_revision);
-        let record = record.map(FinalizerRecord::decode).transpose()?;
+        let finalizers_revision = self.finalizers.as_deref().map_or(0, |kv| kv.mod_revision);
+        let record = self.finalizer_record()?;
         let spec_key = self.spec.as_deref();
         // A new object with the same name is ignored until the old one is deleted completely.
         let is_deleted = |record: &FinalizerRecord| {
@@ -176,10 +173,18 @@ impl ObjectKeys {
             (None, Some(kv)) => (kv.value.to_vec(), kv.create_revision, kv.mod_revision),
             (None, None) => return Ok(None),
         };
-        let spec = R::Format::decode(&bytes).map_err(|reason| value_error(name, reason))?;
+        let spec = R::Format::decode(&bytes).map_err(|reason| {
+            match deleted_record.and(self.finalizers.as_deref()) {
+                Some(kv) => cleanup_error(kv, reason),
+                None => value_error(name, reason),
+            }
+        })?;
         // If a client deletes only the spec key and creates it again, the status of the old object still exists.
         // Ignore such a status.
-        let status_record = self.status_record::<R>()?;
+        let status_record = self
+            .status
+            .as_deref()
+            .and_then(decode_or_warn::<StatusRecord<R::Status>>);
         let status_record = status_record.filter(|record| record.observed_generation >= created);
         let (status, observed_generation) = match status_record {
             Some(record) => (Some(record.status), record.observed_generation),
@@ -199,19 +204,40 @@ impl ObjectKeys {
         }))
     }
 
-    fn status_record<R: Resource>(&self) -> Result<Option<StatusRecord<R::Status>>, Error> {
-        let Some(kv) = &self.status else {
-            return Ok(None);
+    /// While the spec exists, a controller can replace a damaged record. Afterwards, the record is all that is left of the object.
+    pub(super) fn finalizer_record(&self) -> Result<Option<FinalizerRecord>, Error> {
+        match (self.finalizers.as_deref(), &self.spec) {
+            (Some(kv), None) => serde_json::from_slice(&kv.value)
+                .map(Some)
+                .map_err(|error| cleanup_error(kv, error)),
+            (kv, _) => Ok(kv.and_then(decode_or_warn)),
+        }
+    }
+
+    pub(super) fn set(&mut self, role: KeyRole, kv: KeyValue) {
+        let key = match role {
+            KeyRole::Spec => &mut self.spec,
+            KeyRole::Status => &mut self.status,
+            KeyRole::Finalizers => &mut self.finalizers,
         };
-        let record = serde_json::from_slice(&kv.value);
-        record
-            .map(Some)
-            .map_err(|error| decode_error(kv, error.to_string()))
+        *key = Some(Arc::new(kv));
     }
 }
 
-fn decode_error(kv: &KeyValue, reason: String) -> Error {
-    value_error(&String::from_utf8_lossy(&kv.key), reason)
+/// For a key that the controller owns.
+fn decode_or_warn<T: DeserializeOwned>(kv: &KeyValue) -> Option<T> {
+    let warn = |error: &serde_json::Error| {
+        tracing::warn!(key = %kv.key.escape_ascii(), error = error.to_string(), "cannot decode a key, so it counts as missing");
+    };
+    serde_json::from_slice(&kv.value).inspect_err(warn).ok()
+}
+
+fn cleanup_error(kv: &KeyValue, reason: impl Display) -> Error {
+    let advice = "the object was deleted, and its finalizers cannot run. Clean up by hand, and delete this key";
+    value_error(
+        &String::from_utf8_lossy(&kv.key),
+        format!("{reason}; {advice}"),
+    )
 }
 
 pub(super) fn value_error(key: &str, reason: String) -> Error {

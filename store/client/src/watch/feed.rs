@@ -16,6 +16,7 @@ use super::refused;
 use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::error::Error;
+use crate::outage::Outage;
 
 /// All events of one revision.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -47,6 +48,7 @@ pub struct Feed {
     last: Revision,
     stream: Option<Stream>,
     backoff: Backoff,
+    outage: Outage,
     reconnects: bool,
     /// How many parts fit into the memory, if they are like the last response.
     parts_max: usize,
@@ -61,6 +63,7 @@ impl Client {
             last,
             stream: None,
             backoff: Backoff::new(RETRY_FIRST, RETRY_MAX),
+            outage: Outage::new("follow the keys from", &[]),
             reconnects: true,
             parts_max: 0,
         }
@@ -104,9 +107,7 @@ impl Feed {
                 Message::TokenStale { .. } => true,
             };
             let calls = self.client.calls();
-            calls
-                .prepare_next_stream(&stream.selected, token_stale)
-                .await;
+            calls.prepare_next_stream(&stream.selected, token_stale);
             self.stream = None;
             self.wait_to_reconnect().await?;
         }
@@ -121,7 +122,7 @@ impl Feed {
     }
 
     /// `None` after a temporary failure.
-    async fn open(&self) -> Result<Option<Stream>, FeedError> {
+    async fn open(&mut self) -> Result<Option<Stream>, FeedError> {
         let (last, all_keys) = (self.last.number, Bytes::from_static(b"\0"));
         let request = WatchCreateRequest {
             key: all_keys.clone(),
@@ -132,15 +133,20 @@ impl Feed {
         };
         let stream = match Stream::open(self.client.calls(), request).await {
             Ok(stream) => stream,
-            Err(OpenError::Temporary(_)) => return Ok(None),
+            Err(OpenError::Temporary(reason)) => {
+                self.outage.fail(reason);
+                return Ok(None);
+            }
             Err(OpenError::Fatal(Error::Compacted { .. })) => {
                 return Err(FeedError::Compacted(last));
             }
             Err(OpenError::Fatal(error)) => return Err(FeedError::Refused(error)),
         };
         if stream.revision >= last {
+            self.outage.end();
             return Ok(Some(stream));
         }
+        self.outage.fail("the member is behind");
         // Either this member is behind, or the whole cluster is.
         self.client.calls().skip(&stream.selected);
         match self.client.get([0]).count_only().await {

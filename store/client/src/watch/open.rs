@@ -6,6 +6,7 @@ use mainstay_proto::etcdserverpb::watch_client::WatchClient;
 use mainstay_proto::etcdserverpb::watch_request::RequestUnion;
 use mainstay_proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::messages::{Message, MessageStream};
@@ -19,6 +20,7 @@ pub(super) const RETRY_FIRST: Duration = Duration::from_millis(20);
 pub(super) const RETRY_MAX: Duration = Duration::from_secs(2);
 /// The timeout for the member's confirmation that the watch is created.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// A stream with a created watch.
 #[derive(Debug)]
@@ -48,7 +50,8 @@ impl Stream {
         calls: &Calls,
         request: WatchCreateRequest,
     ) -> Result<Stream, OpenError> {
-        let selected = match calls.select(true).await {
+        let login = calls.or_skip_at(Instant::now() + LOGIN_TIMEOUT, calls.select(true));
+        let selected = match login.await.map_err(OpenError::Temporary)? {
             Ok(selected) => selected,
             Err((index, status))
                 if ErrorClass::of(&status) == ErrorClass::Refused
@@ -69,7 +72,7 @@ impl Stream {
                 revision,
                 requests,
             }),
-            Ok(Err(message)) => Err(open_error(calls, &selected, message).await),
+            Ok(Err(message)) => Err(open_error(calls, &selected, message)),
             Err(_) => {
                 calls.skip(&selected);
                 Err(OpenError::Temporary(
@@ -100,7 +103,7 @@ async fn create_watch(
 }
 
 /// Converts the member's first message to an error. Called if that message does not confirm the watch.
-async fn open_error(calls: &Calls, selected: &SelectedMember, message: Message) -> OpenError {
+fn open_error(calls: &Calls, selected: &SelectedMember, message: Message) -> OpenError {
     match message {
         Message::Compacted { revision } => OpenError::Fatal(Error::Compacted { revision }),
         Message::Refused { message, .. } if is_one_learner(calls.members(), &message) => {
@@ -109,7 +112,7 @@ async fn open_error(calls: &Calls, selected: &SelectedMember, message: Message) 
         }
         Message::Refused { code, message } => OpenError::Fatal(refused(code, message)),
         Message::TokenStale { reason } => {
-            if !calls.discard_token(&selected.token).await {
+            if !calls.discard_token(&selected.token) {
                 let code = tonic::Code::Unauthenticated;
                 return OpenError::Fatal(refused(code, reason));
             }

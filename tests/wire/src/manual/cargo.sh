@@ -11,6 +11,9 @@ case "$1 $2" in
     shift
     exec "$built/xtask" "$@" --help
     ;;
+"run --quiet")
+    exec "$built/crate"
+    ;;
 *)
     echo "the test of the manual cannot run: cargo $*" >&2
     exit 1

@@ -56,6 +56,11 @@ impl Computer {
         Ok(computer)
     }
 
+    /// Sets the program of `cargo run`.
+    pub fn set_crate(&self, program: &Path) -> Result<()> {
+        Ok(symlink(program, self.dir.path().join("built/crate"))?)
+    }
+
     /// A shell whose environment has only `PATH` and `HOME`.
     pub fn bash(&self) -> Command {
         let home = self.dir.path().join("home");

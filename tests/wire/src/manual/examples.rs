@@ -16,7 +16,7 @@ const FOLDER: &str = "docs/use";
 /// This page starts the cluster for the other ones.
 const OVERVIEW: &str = "overview.md";
 /// The programs that the README names, besides cargo. No other one is on the `PATH`.
-const README_PROGRAMS: &[&str] = &["c++", "make", "curl"];
+pub const README_PROGRAMS: &[&str] = &["c++", "make", "curl"];
 /// What the overview names too, and the standard tools that the examples use.
 const MORE_PROGRAMS: &[&str] = &["etcdctl", "jq", "base64", "cut", "echo", "sh"];
 
@@ -65,14 +65,22 @@ fn page_case(name: String) -> Case {
 }
 
 fn follow(options: &Options, programs: &[&str], pages: &[&str]) -> Result<()> {
-    let computer = Computer::new(options, programs)?;
+    let read = pages.iter().map(|page| Ok((*page, paths::read(page)?)));
+    follow_texts(
+        &Computer::new(options, programs)?,
+        &read.collect::<Result<Vec<_>>>()?,
+    )
+}
+
+/// Takes the name and the text of each page.
+pub fn follow_texts(computer: &Computer, pages: &[(&str, String)]) -> Result<()> {
     let mut reader = Reader {
-        computer: &computer,
-        first: Terminal::shell(&computer)?,
+        computer,
+        first: Terminal::shell(computer)?,
         others: BTreeMap::new(),
     };
-    for page in pages {
-        let steps = steps(&paths::read(page)?).with_context(|| page.to_string())?;
+    for (page, text) in pages {
+        let steps = steps(text).with_context(|| page.to_string())?;
         ensure!(!steps.is_empty(), "{page} has no example");
         for (line, step) in steps {
             let outcome = reader.perform(step);

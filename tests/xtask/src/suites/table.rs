@@ -33,6 +33,7 @@ pub const SUITES: &[Suite] = &[
     // Releases build each program alone, and users the client. Their dependencies then lack the features that only other crates enable.
     compiler(Full, "alone", 0, "cargo check --locked --package mainstay-server && cargo check --locked --package mainstay-client && \
         cargo check --locked --package mainstay-operator && cargo check --locked --package kubectl-mainstay").uses(Cargo),
+    compiler(All, "packages", 100, "cargo package --allow-dirty --package mainstay-proto --package mainstay-transport --package mainstay-client").uses(Cargo),
     compiler(Ci, "deny", 0, "xtask step deny licenses bans sources"),
     // Downloads a database with git, which not every machine can.
     compiler(ByName, "advisories", 0, "xtask step deny advisories").with(&[Git]),
@@ -69,8 +70,8 @@ pub const SUITES: &[Suite] = &[
     demanding(Ci, "planted", 25, 100, "mainstay-chaos planted").root_part("power cuts").with(&[Mkfs]),
     suite(Full, "simulation", 20, 100, "mainstay-simulation stories && mainstay-simulation search --seeds 25 --jobs 1")
         .long("mainstay-simulation stories && mainstay-simulation search --new --seeds 5000 && mainstay-simulation-planted planted"),
-    suite(Full, "client", 15, 45, "mainstay-wire client --skip etcd --skip reflector --skip fleet")
-        .long("mainstay-wire client --long")
+    suite(Full, "client", 15, 45, "mainstay-wire client --seeds 1 --skip etcd --skip reflector --skip fleet")
+        .long("mainstay-wire client --long --seeds 3")
         .after("etcd")
         .long_after("api-server")
         .root_part("disconnected members")
@@ -89,6 +90,7 @@ pub const SUITES: &[Suite] = &[
         .after("etcd older-servers")
         .requires(History),
     suite(Full, "manual", 15, 40, "mainstay-wire manual").after("etcd old-servers").with(&[Ip, Jq]),
+    suite(Full, "guide", 30, 100, "mainstay-wire guide").after("etcd").requires(History).with(&[Ip]),
     suite(Ci, "backup", 20, 80, "mainstay-wire snapshot")
         .long("mainstay-wire snapshot --long")
         .after("etcd")

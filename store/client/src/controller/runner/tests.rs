@@ -47,6 +47,7 @@ fn start(sources: usize, concurrency: usize, grace: Duration) -> TestRun {
             queue: Queue::new(Limits::default()),
             concurrency,
             grace,
+            debounce: Duration::ZERO,
             metrics: &metrics,
             reconcile: |name: String| {
                 let (end, action) = oneshot::channel();
@@ -192,6 +193,7 @@ async fn a_cancelled_run_resets_its_metrics() {
         queue: Queue::new(Limits::default()),
         concurrency: 1,
         grace: Duration::ZERO,
+        debounce: Duration::ZERO,
         metrics: &metrics,
         reconcile: |_: String| std::future::ready(Action::AwaitChange),
     };

@@ -1,0 +1,52 @@
+//! Follows `docs/controller.md` in a crate outside of the checkout, which depends on the last commit by its git URL.
+
+use std::fs;
+use std::process::Command;
+
+use anyhow::{Context, Result};
+use mainstay_harness::manual::blocks;
+use xtask::{paths, tasks};
+
+use super::computer::{self, Computer};
+use super::examples::{README_PROGRAMS, follow_texts};
+use crate::case::Case;
+use crate::options::{Flags, Options};
+
+const PAGE: &str = "docs/controller.md";
+
+pub fn cases(_flags: &Flags) -> Vec<Case> {
+    vec![Case::new(PAGE, follow).needs("network namespaces", computer::is_possible())]
+}
+
+fn follow(options: &Options) -> Result<()> {
+    let page = paths::read(PAGE)?;
+    let (making, running) = page
+        .split_once("## Run two replicas")
+        .context("a heading has changed")?;
+    let folder = tempfile::tempdir()?;
+    let target = paths::cache()?.join("guide");
+    fs::write(
+        folder.path().join("main.rs"),
+        blocks(making, "rust").concat(),
+    )?;
+    let mut shell = Command::new("sh");
+    paths::prepare_for_cargo(&mut shell)?;
+    shell
+        .arg("-ec")
+        .arg(blocks(making, "sh").concat() + "\nmv ../main.rs src\ncargo rustc -- --deny warnings");
+    shell
+        .env("MAINSTAY", paths::checkout()?)
+        .env("CARGO_TARGET_DIR", &target);
+    tasks::run_command(shell.current_dir(folder.path()))?;
+
+    let computer = Computer::new(options, &[README_PROGRAMS, &["tail"]].concat())?;
+    computer.set_crate(&target.join("debug/sites"))?;
+    let with_line_numbers = "\n".repeat(making.lines().count()) + running;
+    follow_texts(
+        &computer,
+        &[
+            ("README.md", paths::read("README.md")?),
+            (PAGE, with_line_numbers),
+        ],
+    )
+}
