@@ -13,7 +13,7 @@ optimised=(-Copt-level=1 -Cdebug-assertions=on -Coverflow-checks=on)
 case "$CARGO_CRATE_NAME" in
     # These crates are too large to optimise in a short time.
     mainstay_api | mainstay_raft) exec "$@" "${coverage[@]}" ;;
-    mainstay_bbolt | mainstay_snapshot | mainstay_transport | mainstay_wal) exec "$@" "${coverage[@]}" "${optimised[@]}" ;;
+    mainstay_bbolt | mainstay_snapshot | mainstay_transport | mainstay_values | mainstay_wal) exec "$@" "${coverage[@]}" "${optimised[@]}" ;;
     # libFuzzer wraps `memcmp` and finds the original with `dlsym`, which a static program lacks.
     mainstay_fuzz) exec "${@/+crt-static/-crt-static}" "${optimised[@]}" ;;
     *) exec "$@" ;;

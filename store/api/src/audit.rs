@@ -5,7 +5,9 @@ mod write;
 
 use std::collections::HashMap;
 use std::io::{self, Write};
+use std::mem::take;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
 
 use mainstay_apply::EndedLease;
 use parking_lot::Mutex;
@@ -14,6 +16,16 @@ pub(crate) use self::line::Line;
 pub(crate) use self::write::AuditedWrite;
 
 const WAITING_BYTES_MAX: usize = 8 << 20;
+/// The further lines of a store go to files of their own, so that it cannot push out those of the others.
+const DAILY_BYTES_OF_STORE: usize = 10 << 20;
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AuditPart {
+    Main,
+    /// Of stores that have had their share of the day.
+    Busy,
+}
 
 /// Requests only add to a buffer. The server calls [`AuditLog::write_to`] on a thread of its own.
 #[derive(Debug, Default)]
@@ -26,10 +38,15 @@ pub struct AuditLog {
 #[derive(Debug, Default)]
 struct Queue {
     text: Vec<u8>,
+    busy_text: Vec<u8>,
+    daily_bytes: HashMap<u64, usize>,
+    day_began: Option<Instant>,
     bytes_by_store: HashMap<u64, usize>,
     sequence: u64,
     /// The lost lines that a later line has counted.
     reported: u64,
+    /// The part of them that the waiting lines count.
+    waiting_reports: u64,
 }
 
 impl AuditLog {
@@ -47,19 +64,32 @@ impl AuditLog {
         queue.sequence += 1;
         let of_store = queue.bytes_by_store.entry(line.store_id).or_default();
         // A store gets no more than stays free, so at most half.
-        if encoded.is_err() || *of_store + queue.text.len() + json.len() > WAITING_BYTES_MAX {
+        if encoded.is_err()
+            || *of_store + queue.text.len() + queue.busy_text.len() + json.len() > WAITING_BYTES_MAX
+        {
             self.lost_lines.fetch_add(1, Relaxed);
             return;
         }
         *of_store += json.len();
+        let today = queue.daily_bytes.entry(line.store_id).or_default();
+        *today += json.len();
+        let is_busy = *today > DAILY_BYTES_OF_STORE
+            && line.store_id != mainstay_mvcc::DEFAULT_STORE
+            && !line.by_host;
+        let text = if is_busy {
+            &mut queue.busy_text
+        } else {
+            &mut queue.text
+        };
         json.pop();
-        queue.text.extend(json);
+        text.extend(json);
         let lost = self.lost_lines.load(Relaxed) - queue.reported;
         if lost > 0 {
             queue.reported += lost;
-            queue.text.extend(format!(",\"lost\":{lost}").bytes());
+            queue.waiting_reports += lost;
+            text.extend(format!(",\"lost\":{lost}").bytes());
         }
-        let _infallible = writeln!(queue.text, ",\"sequence\":{}}}", queue.sequence);
+        let _infallible = writeln!(text, ",\"sequence\":{}}}", queue.sequence);
     }
 
     pub fn add_lease(&self, lease: &EndedLease<'_>) {
@@ -69,21 +99,33 @@ impl AuditLog {
     /// Writes the waiting lines.
     ///
     /// # Errors
-    /// Those of `file`. The lines then count as lost.
-    pub fn write_to(&self, file: &mut impl Write) -> io::Result<()> {
-        let text = {
-            let mut queue = self.queue.lock();
-            queue.bytes_by_store.clear();
-            std::mem::take(&mut queue.text)
-        };
-        file.write_all(&text).inspect_err(|_| {
-            let lines = text
-                .split(|byte| *byte == b'\n')
-                .filter(|line| !line.is_empty());
-            self.lost_lines.fetch_add(lines.count() as u64, Relaxed);
-            // The file may end within a line.
-            self.queue.lock().text.insert(0, b'\n');
-        })
+    /// Those of `write`. The lines then count as lost.
+    pub fn write_to(
+        &self,
+        mut write: impl FnMut(AuditPart, &[u8]) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let mut queue = self.queue.lock();
+        queue.bytes_by_store.clear();
+        if queue.day_began.is_none_or(|began| began.elapsed() > DAY) {
+            queue.day_began = Some(Instant::now());
+            queue.daily_bytes.clear();
+        }
+        let parts = [
+            (AuditPart::Main, take(&mut queue.text)),
+            (AuditPart::Busy, take(&mut queue.busy_text)),
+        ];
+        let reports = take(&mut queue.waiting_reports);
+        drop(queue);
+        let mut outcome = Ok(());
+        for (part, text) in parts.into_iter().filter(|(_, text)| !text.is_empty()) {
+            outcome = outcome.and(write(part, &text).inspect_err(|_| {
+                self.lost_lines.fetch_add(
+                    text.split_inclusive(|byte| *byte == b'\n').count() as u64,
+                    Relaxed,
+                );
+            }));
+        }
+        outcome.inspect_err(|_| self.queue.lock().reported -= reports)
     }
 }
 
@@ -97,10 +139,27 @@ fn a_flood_leaves_room_for_other_stores_and_the_next_line_counts_the_loss() {
     };
     (0..10).for_each(|_| log.add(&line(1, 1 << 20)));
     log.add(&line(2, 1));
+    assert_eq!(log.lost_lines.load(Relaxed), 6);
+    assert!(
+        log.write_to(|_, _| Err(io::ErrorKind::StorageFull.into()))
+            .is_err()
+    );
+    log.add(&line(2, 1));
     let mut file = Vec::new();
-    log.write_to(&mut file).unwrap();
-    assert!(file.ends_with(b",\"lost\":6,\"sequence\":11}\n"));
-    log.add(&line(1, 1));
-    assert!(log.write_to(&mut &mut [0_u8; 9][..]).is_err());
-    assert_eq!(log.lost_lines.load(Relaxed), 7);
+    log.write_to(|_, text| file.write_all(text)).unwrap();
+    assert!(file.ends_with(b",\"lost\":11,\"sequence\":12}\n"));
+
+    let mut parts = Vec::new();
+    for store in [1, 1, 1, 1, 2] {
+        log.add(&line(store, 3 << 20));
+        log.write_to(|part, _| {
+            parts.push(part);
+            Ok(())
+        })
+        .unwrap();
+    }
+    assert_eq!(
+        parts[2..],
+        [AuditPart::Main, AuditPart::Busy, AuditPart::Main]
+    );
 }

@@ -36,7 +36,7 @@ mod spans;
 mod store_limits;
 mod wire;
 
-pub use audit::AuditLog;
+pub use audit::{AuditLog, AuditPart};
 pub use context::{
     CLUSTER_VERSION, Context, ContextParts, Feature, SERVER_VERSION, STORAGE_VERSION,
 };

@@ -3,14 +3,39 @@
 use std::path::Path;
 
 use anyhow::{Result, bail};
+use jiff::{SignedDuration, Timestamp};
 use mainstay_client::{Event, EventType, KeyValue};
 use mainstay_values::{GetFlags, Matches, Version, Versions};
 
 use crate::backup::Replay;
+use crate::locate::Located;
 use crate::reader::{Filter, Reader};
 use crate::restore::lack;
 use crate::target::Part;
+use crate::timeline::Timeline;
 use crate::{Archive, Target, blocking, timestamp};
+
+/// The archive of an idle cluster grows once a minute.
+const FRESH_MAX: SignedDuration = SignedDuration::from_mins(2);
+
+/// A restore gives the name of a store to another one, which lacks the writes that it has undone.
+async fn earlier_store(timeline: &Timeline, target: &Target, located: &Located) -> Option<String> {
+    Some(
+        match timeline
+            .last_of_deleted(located, target.store_name())
+            .await
+            .transpose()?
+        {
+            Ok(last) => format!(
+                "this store has replaced another; `mainstay history` and `get` read that one with --time {}",
+                timestamp(last.time)
+            ),
+            Err(error) => {
+                format!("this store has replaced another, which cannot be read: {error:#}")
+            }
+        },
+    )
+}
 
 /// The key as it was at the target. `notes` gets what the person should know.
 pub async fn get(
@@ -115,6 +140,12 @@ async fn at_target(
         return archive.format_1().at_target(target, scratch).await;
     };
     let found = target.find(&timeline, None).await?;
+    let end = timestamp(found.located.time);
+    if target.revision.is_some() {
+        notes.extend(earlier_store(&timeline, target, &found.located).await);
+    } else if target.time.is_none() && Timestamp::now().duration_since(end) > FRESH_MAX {
+        notes.push(format!("the archive has this store only until {end}"));
+    }
     let mut reader = Reader::new(
         &timeline,
         &found.located,
@@ -150,6 +181,7 @@ async fn all_writes(
         return archive.format_1().all_writes(target, scratch).await;
     };
     let found = target.find(&timeline, Some(notes)).await?;
+    notes.extend(earlier_store(&timeline, target, &found.located).await);
     let mut reader = Reader::new(
         &timeline,
         &found.located,

@@ -259,6 +259,11 @@ impl Timeline {
         if newest.state.named(name).is_some() {
             return Ok(Some(newest));
         }
+        self.last_of_deleted(&newest, name).await
+    }
+
+    /// Like [`Timeline::last_of_store`], for a store that was deleted or replaced before `newest`.
+    pub async fn last_of_deleted(&self, newest: &Located, name: &str) -> Result<Option<Located>> {
         let Some(deleted) = newest
             .state
             .deleted

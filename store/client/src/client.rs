@@ -37,7 +37,7 @@ pub struct Client {
     calls: Arc<Calls>,
     namespace: Namespace,
     deadline: Duration,
-    max_response_bytes: usize,
+    pub(crate) max_response_bytes: usize,
     pub(crate) fence: Option<Arc<Fence>>,
 }
 

@@ -1,7 +1,7 @@
 //! Connects to one member step by step, and tells a person which step fails.
 
 use std::io::ErrorKind;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use mainstay_transport::{Certificate, ClientFiles, HandshakeError, root_cause};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -38,6 +38,11 @@ pub enum Obstacle {
 }
 
 impl Obstacle {
+    /// Whether its machine has answered, so that the network is not the cause.
+    pub fn is_near(&self) -> bool {
+        !matches!(self, Obstacle::NoConnection(reason) if !reason.contains("refused"))
+    }
+
     /// Whether a restart of the member cannot be the cause.
     pub fn is_lasting(&self) -> bool {
         !matches!(
@@ -47,7 +52,7 @@ impl Obstacle {
     }
 }
 
-/// Tries the first endpoint, and returns the member's certificate. The outer error is about the settings.
+/// Tries the first endpoint, and returns the member's certificate, or an issuer that ends earlier. The outer error is about the settings.
 pub async fn check(
     builder: &Builder,
     limit: Duration,
@@ -107,11 +112,16 @@ async fn attempt(
                 HandshakeError::NoProtocol => Obstacle::OtherProtocol,
                 other => Obstacle::Handshake(other.to_string()),
             })?;
-        let certificate = stream
-            .get_ref()
-            .1
-            .peer_certificates()
-            .and_then(|chain| Certificate::read(chain.first()?));
+        let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| {
+            let own = Certificate::read(chain.first()?)?;
+            // The handshake has succeeded, so it does not need an issuer that has expired.
+            let ends_first = |issuer: &Certificate| {
+                (SystemTime::now()..own.not_after).contains(&issuer.not_after)
+            };
+            Certificate::first_issuer_to_end(chain, &[])
+                .filter(ends_first)
+                .or(Some(own))
+        });
         greet(stream).await.map(|()| certificate)
     };
     Ok(timeout_at(deadline, talk)

@@ -1,7 +1,5 @@
 //! A command for people names a wrong certificate or port at once, instead of retrying until its deadline.
 
-use std::path::PathBuf;
-
 use anyhow::{Result, bail};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use mainstay_client::reach::{self, Obstacle};
@@ -18,8 +16,8 @@ impl Server {
             .collect()
     }
 
-    pub fn certificate_file(&self) -> Option<PathBuf> {
-        self.files().pair.map(|(certificate, _)| certificate)
+    pub fn tls_files(&self) -> mainstay_client::TlsFiles {
+        self.files()
     }
 
     /// Like [`Server::credentials`]. Its clones work even if a key comes from a pipe.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use futures::future::{select_ok, try_join_all};
+use futures::future::{join_all, try_join_all};
 use mainstay_client::maintenance::UsageOptions;
 use mainstay_client::migration::Presence;
 use mainstay_client::{Builder, Client, Error, cluster, reach};
@@ -69,7 +69,7 @@ impl Search {
             "give 1 to {MEMBERS_MAX} endpoints"
         );
         let lists = self.urls.iter().map(|url| {
-            Box::pin(async {
+            timeout(self.step(), async {
                 self.at(url)
                     .connect_to_first()
                     .await?
@@ -79,17 +79,21 @@ impl Search {
             })
         });
         // The visits report why this fails.
-        let list = timeout(self.step(), select_ok(lists))
-            .await
-            .ok()
-            .and_then(Result::ok)
-            .map(|(list, _)| list.members)
-            .unwrap_or_default();
+        let lists = Vec::from_iter(join_all(lists).await.into_iter().flatten().flatten());
+        // A member that has begun anew, or alone, must not stand for the cluster.
+        let agreeing = |id: u64| lists.iter().filter(|list| list.cluster_id == id).count();
+        let chosen = lists
+            .iter()
+            .max_by_key(|list| (agreeing(list.cluster_id), list.members.len()));
+        let list = chosen.iter().flat_map(|list| &list.members);
+        // etcd's gRPC proxy lists itself, without an id.
+        let list = Vec::from_iter(list.filter(|member| member.id != 0).cloned());
         let urls = with_advertised(
             &self.urls,
             if self.follows_advertised { &list } else { &[] },
         )?;
         let mut facts = self.combine(
+            chosen.map(|list| list.cluster_id).filter(|id| *id != 0),
             &list,
             try_join_all(urls.iter().map(|url| self.visit(url))).await?,
         );
@@ -142,7 +146,22 @@ impl Search {
             call(builder.clone().connect_to_first().await?, &mut member).await
         });
         match called {
-            Err(error) if error.is_denied() => member.not_checked.push(format!("a read: {error}")),
+            Err(error) if error.is_denied() || error.is_unimplemented() => {
+                let is_typo = error.is_unimplemented()
+                    || matches!(
+                        error,
+                        Error::Refused {
+                            call: "Authenticate",
+                            ..
+                        }
+                    );
+                // After a restart, only its status has etcd's alarms.
+                let is_etcd = !sampled
+                    .as_ref()
+                    .is_ok_and(|samples| samples.last.get("mainstay_build_info").is_some());
+                member.is_unsure = is_typo || (is_etcd && member.status.is_none());
+                member.not_checked.push(format!("a read: {error}"));
+            }
             Err(error) => member.read_error = Some(error.to_string()),
             Ok(()) => {}
         }
@@ -189,7 +208,12 @@ impl Search {
         Ok(Samples { first, last })
     }
 
-    fn combine(&self, list: &[cluster::Member], visits: Vec<Member>) -> Facts {
+    fn combine(
+        &self,
+        cluster_id: Option<u64>,
+        list: &[cluster::Member],
+        visits: Vec<Member>,
+    ) -> Facts {
         let mut facts = Facts::default();
         let mut ids = BTreeSet::from_iter(list.iter().map(|entry| entry.id));
         if let Some(first) = visits
@@ -215,6 +239,14 @@ impl Search {
                 .iter()
                 .find(|entry| entry.client_urls.contains(&visit.url));
             match answered.or(advertiser.map(|entry| entry.id)) {
+                _ if visit
+                    .status
+                    .as_ref()
+                    .zip(cluster_id)
+                    .is_some_and(|(status, id)| status.cluster_id != id) =>
+                {
+                    facts.foreign_urls.push(visit.url)
+                }
                 Some(id) if ids.is_empty() || ids.contains(&id) => {
                     let known = facts.members.entry(id).or_default();
                     let worth = |it: &Member| {
@@ -229,19 +261,7 @@ impl Search {
                     }
                 }
                 Some(_) => facts.foreign_urls.push(visit.url),
-                None => {
-                    let reasons = visit
-                        .obstacle
-                        .iter()
-                        .map(ToString::to_string)
-                        .chain(visit.read_error)
-                        .chain(visit.not_checked);
-                    facts.failed_urls.push(format!(
-                        "{}: {}",
-                        visit.url,
-                        Vec::from_iter(reasons).join("; ")
-                    ));
-                }
+                None => facts.failed_urls.push(visit),
             }
         }
         for (id, member) in &mut facts.members {

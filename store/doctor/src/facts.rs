@@ -13,13 +13,13 @@ use crate::metrics::{self, Mean, Sample, Samples};
 pub struct Facts {
     /// By id, so that no member counts twice.
     pub members: BTreeMap<u64, Member>,
-    /// The given URLs that lead to no member of this cluster, each with the reason.
-    pub failed_urls: Vec<String>,
+    /// The given URLs that lead to no known member.
+    pub failed_urls: Vec<Member>,
     /// The given URLs that lead to another cluster.
     pub foreign_urls: Vec<String>,
     /// Only of a store that fills half its quota.
     pub usage: Option<Usage>,
-    pub own_certificate: Option<Certificate>,
+    pub own_certificates: Vec<Certificate>,
 }
 
 #[derive(Debug, Default)]
@@ -36,6 +36,8 @@ pub struct Member {
     /// From the handshake.
     pub certificate: Option<Certificate>,
     pub not_checked: Vec<String>,
+    /// What is not checked could hide an outage.
+    pub is_unsure: bool,
 }
 
 impl Member {
@@ -82,8 +84,13 @@ impl Member {
     /// What each certificate is for, and its end. Of several CAs, only the last one to end counts.
     pub(crate) fn certificate_ends(&self) -> BTreeMap<String, SystemTime> {
         let mut ends = BTreeMap::new();
-        for sample in self.all("mainstay_tls_certificate_expiry_timestamp_seconds") {
+        let issuers = self.all("mainstay_tls_issuer_expiry_timestamp_seconds");
+        for sample in self
+            .all("mainstay_tls_certificate_expiry_timestamp_seconds")
+            .chain(issuers)
+        {
             let what = match sample.label("role") {
+                "" => "issuer of the certificate",
                 "trusted" => "CA",
                 "dialling" => "outgoing certificate",
                 _ => "certificate",
@@ -136,8 +143,9 @@ impl Facts {
             {
                 Some(false)
             }
-            _ => (self.witnesses(id, true).is_empty() && !self.witnesses(id, false).is_empty())
-                .then_some(false),
+            _ if !self.witnesses(id, true).is_empty() => None,
+            Some(ref obstacle @ Obstacle::NoConnection(_)) if obstacle.is_near() => Some(false),
+            _ => (!self.witnesses(id, false).is_empty()).then_some(false),
         }
     }
 

@@ -116,6 +116,10 @@ impl std::fmt::Display for Mean {
 impl Samples {
     pub const INTERVAL: Duration = Duration::from_secs(3);
 
+    pub(crate) fn stays_positive(&self, name: &str) -> bool {
+        self.first.get(name) > Some(0.0) && self.last.get(name) > Some(0.0)
+    }
+
     /// By how much the chosen counters have risen.
     pub(crate) fn rise(&self, name: &str, is_chosen: impl Fn(&Sample<'_>) -> bool) -> f64 {
         let sum = |metrics: &Metrics| {

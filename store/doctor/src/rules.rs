@@ -1,5 +1,6 @@
 //! Turns facts into findings. Each has the measured value, and one next step.
 
+mod cluster;
 mod limits;
 mod members;
 #[cfg(test)]
@@ -16,22 +17,29 @@ use crate::facts::Facts;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
+    TwoLeaders,
     OtherCluster,
     CertificateExpired,
-    Unstarted,
     Down,
     Hung,
+    HungDisk,
+    Unstarted,
     CutOff,
     NoLeader,
+    Minority,
     Corrupt,
+    Diverged,
     VolumeFull,
     IndexFull,
     NoSpace,
+    OldAlarm,
     SlowDisk,
     SlowNetwork,
     LinkDown,
     Starved,
+    Stuck,
     NotServing,
+    CertificateRefused,
     Behind,
     Restarted,
     Election,
@@ -53,6 +61,19 @@ impl Kind {
         const LINKS: &str = "troubleshooting.md#a-member-runs-but-is-not-ready";
         const SLOW: &str = "logs.md#slow-disks-and-requests";
         match self {
+            Kind::TwoLeaders => (
+                "Stop the clients, and save a backup from each leader before you mend any link: one side will lose its writes.",
+                "members.md#recover-from-a-lost-quorum",
+            ),
+            Kind::Minority => (
+                "Run this on another machine, with the URLs of all members, before you recover anything.",
+                LINKS,
+            ),
+            Kind::OldAlarm => ("Run `etcdctl alarm disarm`.", FULL),
+            Kind::CertificateRefused => (
+                "Check the names and the issuer of its certificate.",
+                "security.md",
+            ),
             Kind::OtherCluster => (
                 "Check the endpoints, and the data directory of that member.",
                 LINKS,
@@ -61,7 +82,7 @@ impl Kind {
                 ("Replace the certificate.", "security.md")
             }
             Kind::Unstarted => (
-                "Start it, or remove it with `etcdctl member remove`.",
+                "Start it. If there is a quorum, `etcdctl member remove` helps too.",
                 "members.md",
             ),
             Kind::Down => (
@@ -73,7 +94,7 @@ impl Kind {
                 "troubleshooting.md#a-member-exits",
             ),
             Kind::Hung => (
-                "Check whether its process is stopped, swaps, or waits for its cluster.",
+                "Check whether its process is stopped or swaps. After a start, it also waits for a quorum; its log says why.",
                 LINKS,
             ),
             Kind::CutOff | Kind::LinkDown => (
@@ -84,7 +105,7 @@ impl Kind {
                 "Bring a majority back. Recover from one member only if the others are lost for good.",
                 "members.md#recover-from-a-lost-quorum",
             ),
-            Kind::Corrupt => (
+            Kind::Corrupt | Kind::Diverged => (
                 "Replace the member with the wrong data.",
                 "troubleshooting.md#members-have-different-data",
             ),
@@ -101,7 +122,7 @@ impl Kind {
                 "Turn on automatic compaction, or keep less history.",
                 "production.md#quota-and-compaction",
             ),
-            Kind::SlowDisk => (
+            Kind::SlowDisk | Kind::HungDisk => (
                 "Find what else uses that disk, or move the member to a faster one.",
                 SLOW,
             ),
@@ -109,6 +130,10 @@ impl Kind {
             Kind::Starved => (
                 "Give the member more CPU, or find its load with `mainstay top`.",
                 "top.md",
+            ),
+            Kind::Stuck => (
+                "Check the disks of all members, and whether large packets pass between them.",
+                SLOW,
             ),
             Kind::NotServing | Kind::Behind | Kind::Election => (
                 "Look for a slow disk or too little CPU in the member's log.",
@@ -118,10 +143,7 @@ impl Kind {
                 "Find its client with `mainstay top --store`, or raise the limit.",
                 "stores.md",
             ),
-            Kind::Refusals => (
-                "Find the client with `mainstay top --sort errors`, or in the log.",
-                "logs.md#limits",
-            ),
+            Kind::Refusals => ("Find the client in the member's log.", "logs.md#limits"),
             Kind::Standby => ("See `mainstay migrate status`.", "migrate/overview.md"),
             Kind::Versions => ("Finish the upgrade.", "upgrade.md"),
             Kind::Quotas => (
@@ -166,7 +188,8 @@ impl Findings {
 /// The most serious first.
 pub fn findings(facts: &Facts, now: SystemTime) -> Vec<Finding> {
     let mut found = Findings::default();
-    members::check(facts, &mut found);
+    cluster::check(facts, &mut found);
+    members::check(facts, now, &mut found);
     limits::check(facts, now, &mut found);
     found.0.sort_by(|a, b| {
         (a.kind, a.member.is_none(), &a.member).cmp(&(b.kind, b.member.is_none(), &b.member))

@@ -63,7 +63,15 @@ pub fn diagnose(facts: &Facts, now: SystemTime) -> Diagnosis {
 
 fn judge(facts: &Facts, findings: &[Finding]) -> (Verdict, String) {
     if facts.members.is_empty() {
-        return (Verdict::Unknown, "no member answers.".to_owned());
+        let has_cause = findings.iter().any(|finding| finding.member.is_some());
+        return (
+            if has_cause {
+                Verdict::Down
+            } else {
+                Verdict::Unknown
+            },
+            "no member answers.".to_owned(),
+        );
     }
     let voters = Vec::from_iter(
         facts
@@ -77,7 +85,17 @@ fn judge(facts: &Facts, findings: &[Finding]) -> (Verdict, String) {
     let has = |kinds: &[Kind]| findings.iter().any(|finding| kinds.contains(&finding.kind));
     let (verdict, more) = match (count(Some(false)), count(None)) {
         _ if has(&[Kind::NoLeader]) => (Verdict::Down, " There is no quorum."),
-        _ if has(&[Kind::NoSpace, Kind::Corrupt]) => (Verdict::Degraded, " They refuse writes."),
+        _ if has(&[Kind::Minority]) => (Verdict::Down, " The others may serve elsewhere."),
+        _ if has(&[Kind::TwoLeaders]) => (Verdict::Degraded, " The cluster has split."),
+        (0, _) if has(&[Kind::HungDisk, Kind::Stuck, Kind::VolumeFull]) => {
+            (Verdict::Degraded, " Writes can fail.")
+        }
+        _ if has(&[Kind::NoSpace, Kind::Corrupt, Kind::OldAlarm]) => {
+            (Verdict::Degraded, " They refuse writes.")
+        }
+        (0, 0) if findings.is_empty() && facts.members.values().any(|member| member.is_unsure) => {
+            (Verdict::Unknown, " Only their metrics were read.")
+        }
         (0, 0) if findings.is_empty() => (Verdict::Healthy, ""),
         (0, 0) => (Verdict::Warning, ""),
         (0, _) if findings.is_empty() => {
@@ -155,7 +173,15 @@ fn not_checked(facts: &Facts) -> Vec<String> {
     facts
         .failed_urls
         .iter()
-        .cloned()
+        .map(|visit| {
+            let reasons = visit
+                .obstacle
+                .iter()
+                .map(ToString::to_string)
+                .chain(visit.read_error.clone())
+                .chain(visit.not_checked.clone());
+            format!("{}: {}", visit.url, Vec::from_iter(reasons).join("; "))
+        })
         .chain(of_members)
         .map(text::line)
         .collect()

@@ -99,6 +99,11 @@ impl Node {
         self.0.leadership.has_leader_soon()
     }
 
+    /// How long the oldest change of the log has waited for the disk.
+    pub fn disk_wait(&self) -> std::time::Duration {
+        self.0.health.log.current_delay(tokio::time::Instant::now())
+    }
+
     /// True while this member refuses writes to keep the reserve of its volume.
     pub fn is_volume_full(&self) -> bool {
         self.0.health.report().is_volume_full

@@ -122,7 +122,7 @@ pub fn run_if_requested() -> Option<i32> {
         Command::Doctor(arguments) => {
             return Some(
                 online::block_on(doctor::run(arguments))
-                    .unwrap_or_else(|error| fail(&error, doctor::EXIT_UNKNOWN)),
+                    .unwrap_or_else(|error| fail(&error, doctor::exit_code(&error))),
             );
         }
         Command::Top(arguments) => online::print(top::run(arguments)),

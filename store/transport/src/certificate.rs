@@ -1,12 +1,15 @@
 //! Reads certificates without verifying them.
 
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustls::pki_types::CertificateDer;
 use sha2::{Digest, Sha256};
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
+
+use crate::tls_files::read_bundle;
 
 /// The fields of a certificate that the server uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,14 +61,50 @@ impl Certificate {
         self.not_after < now + (self.lifetime / 5).clamp(Self::NOTICE_MIN, Self::NOTICE_MAX)
     }
 
-    /// The first certificate. `None` if there is none, or the file is a pipe.
-    pub fn in_file(path: &std::path::Path) -> Option<Certificate> {
-        Certificate::read(
-            path.is_file()
-                .then(|| crate::tls_files::read_bundle(path))?
-                .ok()?
-                .first()?,
-        )
+    /// Of a client's files: its certificate, the first of its issuers to end, and the last to end of its CAs. It skips
+    /// pipes, and files that the connection will report as invalid.
+    pub fn of_client(files: &crate::ClientFiles) -> Vec<Certificate> {
+        let read = |path: Option<&PathBuf>| {
+            path.filter(|path| path.is_file())
+                .and_then(|path| read_bundle(path).ok())
+                .unwrap_or_default()
+        };
+        let chain = read(files.pair.as_ref().map(|(certificate, _)| certificate));
+        let trusted = read(files.trusted_ca.as_ref());
+        let last_ca = trusted
+            .iter()
+            .filter_map(Certificate::read)
+            .max_by_key(|it| it.not_after);
+        chain
+            .iter()
+            .take(1)
+            .filter_map(Certificate::read)
+            .chain(Certificate::first_issuer_to_end(&chain, &trusted))
+            .chain(last_ca)
+            .collect()
+    }
+
+    /// Follows the issuers of the first certificate by their names. Of several CAs with one name, the last to end counts.
+    pub fn first_issuer_to_end(
+        chain: &[CertificateDer<'_>],
+        trusted: &[CertificateDer<'_>],
+    ) -> Option<Certificate> {
+        let parsed = Vec::from_iter(
+            chain
+                .iter()
+                .chain(trusted)
+                .filter_map(|der| Some((der, X509Certificate::from_der(der).ok()?.1))),
+        );
+        let path = std::iter::successors(parsed.first(), |(_, child)| {
+            let named = parsed.iter().filter(|(_, it)| {
+                it.subject() == child.issuer() && it.subject() != child.subject()
+            });
+            named.max_by_key(|(_, it)| it.validity().not_after)
+        });
+        path.take(parsed.len())
+            .skip(1)
+            .filter_map(|(der, _)| Certificate::read(der))
+            .min_by_key(|it| it.not_after)
     }
 
     /// Returns `None` if the bytes are not a certificate.

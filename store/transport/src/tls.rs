@@ -72,6 +72,7 @@ pub(crate) struct LoadedConfig {
     pub client_verifier: Option<Arc<dyn ClientCertVerifier>>,
     pub server_verifier: Option<Arc<ServerVerifier>>,
     pub certificates: Vec<LoadedCertificate>,
+    pub first_issuer_to_end: Option<Certificate>,
 }
 
 impl Tls {
@@ -83,6 +84,14 @@ impl Tls {
         resolver: Resolver,
     ) -> Result<Tls, Error> {
         let config = LoadedConfig::build(&FileContents::read(&files)?, &policy)?;
+        if config.certificates.iter().any(|it| {
+            it.role != CertificateRole::Trusted && it.certificate.not_after < SystemTime::now()
+        }) {
+            tracing::warn!(
+                side = side.label(),
+                "a certificate of this member has expired; replace the file"
+            );
+        }
         Ok(Tls(Arc::new(Inner {
             side,
             files,
@@ -115,7 +124,11 @@ impl Tls {
         self.current().certificates.clone()
     }
 
-    /// Each file with certificates, and the one of them that ends last.
+    pub fn first_issuer_to_end(&self) -> Option<Certificate> {
+        self.current().first_issuer_to_end.clone()
+    }
+
+    /// Each file with certificates, and the one of them that ends last. The own certificate also ends with an issuer.
     pub fn last_to_end(&self) -> Vec<(std::path::PathBuf, crate::Certificate)> {
         let files = &self.0.files;
         let roles = [
@@ -133,6 +146,10 @@ impl Tls {
         roles
             .into_iter()
             .filter_map(|(role, file)| file.cloned().zip(last(role)))
+            .chain(
+                self.first_issuer_to_end()
+                    .map(|issuer| (files.cert.clone(), issuer)),
+            )
             .collect()
     }
 
@@ -215,6 +232,10 @@ impl LoadedConfig {
             client_verifier,
             server_verifier,
             certificates: list_certificates(contents),
+            first_issuer_to_end: Certificate::first_issuer_to_end(
+                &contents.listening.chain,
+                contents.trusted.as_deref().unwrap_or_default(),
+            ),
         })
     }
 }

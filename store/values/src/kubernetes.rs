@@ -12,7 +12,7 @@ use ciborium::Value as Cbor;
 use serde_json::{Map, Value};
 
 const PROTOBUF: &[u8] = b"k8s\0";
-const ENCRYPTED: &[u8] = b"k8s:enc:";
+pub(crate) const ENCRYPTED: &[u8] = b"k8s:enc:";
 const CBOR: &[u8] = b"\xd9\xd9\xf7";
 const BYTES_MAX: usize = 16 << 20;
 const LEVELS_MAX: usize = 100;

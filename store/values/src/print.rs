@@ -54,6 +54,15 @@ pub struct Style {
     show_secrets: bool,
 }
 
+fn is_in(namespace: Option<&str>, key: &[u8]) -> bool {
+    namespace.is_none_or(|namespace| {
+        match Vec::from_iter(key.rsplit(|byte| *byte == b'/').take(2))[..] {
+            [name, b"namespaces"] | [_, name] => name == namespace.as_bytes(),
+            _ => false,
+        }
+    })
+}
+
 fn note(key: &[u8], message: &str) {
     eprintln!("note: {}: {}", text::line(key), text::line(message));
 }

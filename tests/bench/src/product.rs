@@ -70,8 +70,10 @@ impl RunningCluster {
         // A million keys need more than the default quota of 2 GiB.
         let mut flags = vec!["--quota-backend-bytes=8589934592".to_owned()];
         flags.extend(certificates.iter().flat_map(Certificates::member_flags));
-        flags
-            .extend((setup == ClusterSetup::Audited).then(|| "--audit-log=/dev/stdout".to_owned()));
+        flags.extend(
+            (setup == ClusterSetup::Audited)
+                .then(|| format!("--audit-log={}/audit.log", folder.display())),
+        );
         let members = match setup {
             ClusterSetup::OneMember => 1,
             ClusterSetup::FiveMembers => 5,

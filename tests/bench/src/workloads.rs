@@ -30,7 +30,7 @@ pub enum ClusterSetup {
     Tls,
     /// A million keys, no TLS.
     MillionKeys,
-    /// Each member adds its audit log to the file of its log.
+    /// The members append to one audit log.
     Audited,
 }
 

@@ -3,6 +3,7 @@
 
 mod machine;
 mod server;
+mod undelete;
 mod workload;
 
 use std::path::PathBuf;
@@ -58,6 +59,7 @@ fn add_on_node(node: &Stage<Node>, options: Options, busybox: PathBuf, has_mains
     });
     if has_mainstay_image {
         node.case("mainstay-image", |node| server::check_server(&node.kubectl));
+        node.case("deleted-namespace-comes-back", |node| undelete::check(node));
     }
     node.case("lists-use-range-stream", |node| check_range_stream(node));
     node.case("node-is-locked", move |_| check_node_is_locked(&options));

@@ -16,6 +16,9 @@ pub struct Line {
     pub store_id: u64,
     pub store: String,
     pub user: String,
+    /// The user is of the default store.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub by_host: bool,
     pub address: String,
     pub method: &'static str,
     pub outcome: Outcome,
@@ -75,8 +78,9 @@ impl Line {
         user: Option<&str>,
         method: &'static str,
     ) -> Option<Line> {
-        let user = user.or(credentials.certificate_name()).unwrap_or_default();
+        let user = user.or(credentials.connection_name()).unwrap_or_default();
         (!user.is_empty() || !context.logins.registry().is_enabled()).then(|| Line {
+            by_host: context.is_visit,
             address: credentials.remote().to_string(),
             ..Line::of_store(&context.tenant, method, user)
         })

@@ -90,11 +90,12 @@ impl<'a> AuditedWrite<'a> {
 
     fn put(&mut self, request: &PutRequest) {
         self.has_put = true;
-        if !self
-            .log
-            .skipped_prefixes
-            .iter()
-            .any(|prefix| request.key.starts_with(prefix.as_bytes()))
+        if self.line.error.is_some()
+            || !self
+                .log
+                .skipped_prefixes
+                .iter()
+                .any(|prefix| request.key.starts_with(prefix.as_bytes()))
         {
             self.line.add_key(|| Key::Put {
                 put: escaped(&request.key),

@@ -376,9 +376,9 @@ impl<B: IncomingBody> GrpcRequest<B> {
             parts: &parts,
             message: Default::default(),
         };
-        if let Some((line, log)) = logged.audit_line().zip(context.audit.as_ref()) {
-            log.add(&line);
-        }
+        let audit = logged
+            .audit_line()
+            .and_then(|line| Some((line, context.audit.clone()?)));
         let log_context = context.clone();
         let log_error = move |status: &Status| {
             let message = last_message.as_ref().map(|message| message.lock().clone());
@@ -424,6 +424,12 @@ impl<B: IncomingBody> GrpcRequest<B> {
                 }
             }
         };
+        if let Some((mut line, log)) = audit {
+            if let Err(status) = &stream {
+                line.end(Some(status));
+            }
+            log.add(&line);
+        }
         match stream {
             Ok(stream) => {
                 let stream = stream.inspect(move |piece| {

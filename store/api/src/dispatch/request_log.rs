@@ -188,7 +188,9 @@ impl LoggedRequest<'_> {
 
     /// `None` unless this is an administrative request, and there is an audit log.
     pub fn audit_line(&self) -> Option<Box<Line>> {
-        if self.context.audit.is_none() || !content::is_audited(self.rpc.method, &self.message) {
+        if self.context.audit.is_none()
+            || !content::is_audited(self.rpc.method, &self.message, self.context.is_visit)
+        {
             return None;
         }
         let credentials = self.credentials();

@@ -34,6 +34,7 @@ struct RawCredentials {
     /// The inner `None` means that the header is not valid text.
     token: Option<Option<Zeroizing<String>>>,
     certificate_name: Option<Arc<str>>,
+    is_from_gateway: bool,
     address: Option<SocketAddr>,
 }
 
@@ -51,12 +52,11 @@ impl Credentials {
             let token = text.strip_prefix(BEARER).unwrap_or(text);
             Some(Zeroizing::new(token.to_owned()))
         });
-        let certificate_name = certificate
-            .filter(|_| !headers.contains_key(GATEWAY_HEADER))
-            .map(|name| name.0.clone());
+        let certificate_name = certificate.map(|name| name.0.clone());
         Credentials(Some(Arc::new(RawCredentials {
             token,
             certificate_name,
+            is_from_gateway: headers.contains_key(GATEWAY_HEADER),
             address: address.map(|address| address.0),
         })))
     }
@@ -68,6 +68,15 @@ impl Credentials {
     }
 
     pub fn certificate_name(&self) -> Option<&str> {
+        self.0
+            .as_ref()
+            .filter(|raw| !raw.is_from_gateway)?
+            .certificate_name
+            .as_deref()
+    }
+
+    /// For logs only: the certificate may be that of a proxy.
+    pub fn connection_name(&self) -> Option<&str> {
         self.0.as_ref()?.certificate_name.as_deref()
     }
 

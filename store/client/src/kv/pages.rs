@@ -19,6 +19,7 @@ pub struct Pages {
     next: Option<Get>,
     revision: i64,
     size: i64,
+    bytes_max: usize,
 }
 
 impl Get {
@@ -33,6 +34,7 @@ impl Get {
             next: Some(self),
             revision,
             size,
+            bytes_max: usize::MAX,
         }
     }
 }
@@ -49,6 +51,12 @@ impl Pages {
         self.next = self.next.take().map(|get| get.limit(self.size));
     }
 
+    /// Asks again for fewer keys if a page of several keys would be larger than this.
+    #[must_use]
+    pub fn max_bytes(self, bytes_max: usize) -> Pages {
+        Pages { bytes_max, ..self }
+    }
+
     /// The pages as a stream, which ends after an error.
     pub fn into_stream(self) -> BoxStream<'static, Result<Vec<KeyValue>, Error>> {
         futures::stream::try_unfold(self, |mut pages| async {
@@ -62,10 +70,32 @@ impl Pages {
     /// # Errors
     /// [`Error::Compacted`] if the revision was compacted between two pages. Other errors are those of a normal read.
     pub async fn next(&mut self) -> Result<Option<Vec<KeyValue>>, Error> {
+        loop {
+            match self.read().await {
+                Err(Error::Refused {
+                    code: Code::OutOfRange,
+                    message,
+                    ..
+                }) if self.size > 1
+                    && self.bytes_max < usize::MAX
+                    && message.contains("too large") =>
+                {
+                    self.resize(self.size as usize / 8)
+                }
+                page => return page,
+            }
+        }
+    }
+
+    async fn read(&mut self) -> Result<Option<Vec<KeyValue>>, Error> {
         let Some(get) = self.next.clone() else {
             return Ok(None);
         };
-        let found = match get.clone().at_revision(self.revision).await {
+        let mut page = get.clone().at_revision(self.revision);
+        if self.size > 1 {
+            page.client.max_response_bytes = page.client.max_response_bytes.min(self.bytes_max);
+        }
+        let found = match page.await {
             Err(Error::Refused {
                 code: Code::OutOfRange,
                 message,

@@ -8,9 +8,10 @@ use mainstay_transport::Certificate;
 
 use super::{Findings, Kind, time_left};
 use crate::facts::{Facts, Member};
-use crate::metrics;
+use crate::metrics::{self, Samples};
 
 const USED_PERCENT_MAX: f64 = 85.0;
+const ROOMY_PERCENT: f64 = 70.0;
 const DISK_FREE_PERCENT_MIN: f64 = 10.0;
 
 pub fn check(facts: &Facts, now: SystemTime, found: &mut Findings) {
@@ -40,13 +41,35 @@ pub fn check(facts: &Facts, now: SystemTime, found: &mut Findings) {
             );
         }
     }
-    if let Some(own) = facts
-        .own_certificate
-        .as_ref()
+    for own in facts
+        .own_certificates
+        .iter()
         .filter(|own| own.ends_soon(now))
     {
-        certificate(None, "Your own certificate", own.not_after, now, found);
+        let what = format!(
+            "The certificate {:?} in your own files",
+            own.common_name.as_deref().unwrap_or_default()
+        );
+        certificate(None, &what, own.not_after, now, found);
     }
+    let applied = facts
+        .leader()
+        .and_then(|leader| leader.get(metrics::APPLIED));
+    differences(
+        facts,
+        Kind::Diverged,
+        "revisions after the same entries",
+        found,
+        |member| {
+            const REVISION: &str = "etcd_debugging_mvcc_current_revision";
+            let Samples { first, last } = member.samples.as_ref()?;
+            let is_at_rest = [first, last]
+                .iter()
+                .all(|it| it.get(metrics::APPLIED) == applied)
+                && first.get(REVISION) == last.get(REVISION);
+            Some(last.get(REVISION).filter(|_| is_at_rest)?.to_string())
+        },
+    );
     differences(facts, Kind::Quotas, "quotas", found, |member| {
         Some(size(member.get(metrics::QUOTA)? as u64))
     });
@@ -84,6 +107,15 @@ fn certificate(
     }
 }
 
+fn has_room(member: &Member) -> bool {
+    member
+        .percent(metrics::SIZE, metrics::QUOTA)
+        .is_some_and(|percent| percent < ROOMY_PERCENT)
+        && member.percent("mainstay_index_bytes", "mainstay_index_limit_bytes")
+            < Some(ROOMY_PERCENT)
+        && !member.is("mainstay_volume_full")
+}
+
 fn alarms(facts: &Facts, member: &Member, found: &mut Findings) {
     for (alarm, kind) in [("NOSPACE", Kind::NoSpace), ("CORRUPT", Kind::Corrupt)] {
         // etcd forgets this metric at a restart.
@@ -111,11 +143,20 @@ fn alarms(facts: &Facts, member: &Member, found: &mut Findings) {
             let name = id
                 .and_then(|id| facts.members.get(&id))
                 .map(|member| &*member.name);
+            let (kind, detail) = match kind {
+                Kind::Corrupt if name.is_none() && id > Some(0) => {
+                    (Kind::OldAlarm, " of a removed member")
+                }
+                Kind::NoSpace if facts.members.values().all(has_room) => {
+                    (Kind::OldAlarm, ", although there is space now")
+                }
+                _ => (kind, ""),
+            };
             found.add(
                 kind,
                 name,
                 format!(
-                    "The cluster refuses writes: {} has the alarm {alarm}.",
+                    "The cluster refuses writes: {} has the alarm {alarm}{detail}.",
                     name.unwrap_or("it")
                 ),
             );
@@ -134,6 +175,27 @@ fn alarms(facts: &Facts, member: &Member, found: &mut Findings) {
                 limit.label("limit")
             ),
         );
+    }
+    let quotas = BTreeMap::from_iter(
+        member
+            .all("mainstay_store_quota_bytes")
+            .map(|it| (it.label("store"), it.value)),
+    );
+    for used in member
+        .all("mainstay_store_size_bytes")
+        .filter(|it| it.label("store") != "default")
+    {
+        let store = used.label("store");
+        if quotas
+            .get(store)
+            .is_some_and(|quota| 100.0 * used.value / quota > USED_PERCENT_MAX)
+        {
+            found.add(
+                Kind::StoreLimit,
+                None,
+                format!("The store {store} is above {USED_PERCENT_MAX} % of its quota."),
+            );
+        }
     }
     for standby in member.all("mainstay_standby_revision") {
         found.add(
@@ -173,6 +235,16 @@ fn resources(member: &Member, found: &mut Findings) {
         add(
             Kind::IndexFull,
             format!("uses {percent:.0} % of its memory for keys"),
+        );
+    }
+    if member
+        .samples
+        .as_ref()
+        .is_some_and(|samples| samples.rise("mainstay_audit_lost_lines_total", |_| true) > 0.0)
+    {
+        add(
+            Kind::DiskSpace,
+            "is losing lines of its audit log".to_owned(),
         );
     }
     for (name, label) in [
@@ -227,11 +299,9 @@ fn quota(facts: &Facts, found: &mut Findings) {
             ),
         );
     }
-    if let Some(usage) = facts
-        .usage
-        .as_ref()
-        .filter(|usage| usage.root.history_bytes > usage.store_bytes / 2)
-    {
+    if let Some(usage) = facts.usage.as_ref().filter(|usage| {
+        usage.root.history_bytes > usage.store_bytes / 2 && usage.root.bytes < usage.store_bytes / 2
+    }) {
         found.add(
             Kind::History,
             None,
@@ -267,7 +337,7 @@ fn differences(
     kind: Kind,
     what: &str,
     found: &mut Findings,
-    setting: fn(&Member) -> Option<String>,
+    setting: impl Fn(&Member) -> Option<String>,
 ) {
     let mut groups: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (value, name) in facts

@@ -1,7 +1,10 @@
 //! Members that are away, cut off or slow.
 
+use std::time::{SystemTime, UNIX_EPOCH};
+
 use mainstay_client::reach::Obstacle;
 
+use super::cluster::has_leader;
 use super::{Findings, Kind};
 use crate::facts::{Facts, Member};
 use crate::metrics::{self, Mean, Samples};
@@ -11,56 +14,64 @@ const SYNC_SECONDS_MAX: f64 = 0.05;
 const SYNCS_SECONDS_MIN: f64 = 0.3;
 const ROUND_TRIP_SECONDS_MAX: f64 = 0.15;
 const THREAD_DELAY_SECONDS_MAX: f64 = 0.5;
+const DISK_WAIT_SECONDS_MAX: f64 = 2.0;
+/// A member that has just started may be in a loop, if another one has lost it this often.
+const LOSSES_OF_LOOP: f64 = 3.0;
+const JUST_STARTED_SECONDS: f64 = 60.0;
 
-pub fn check(facts: &Facts, found: &mut Findings) {
-    for url in &facts.foreign_urls {
-        found.add(
-            Kind::OtherCluster,
-            Some(url),
-            format!("{url} is no member of this cluster."),
-        );
-    }
+pub fn check(facts: &Facts, now: SystemTime, found: &mut Findings) {
     for (id, member) in &facts.members {
         let mut add = |kind: Kind, rest: String| {
             found.add(kind, Some(&member.name), format!("{} {rest}.", member.name))
         };
         match &member.samples {
             None if facts.serves(*id) == Some(false) => absent(facts, *id, member, &mut add),
-            None => {}
+            None => {
+                if let Some(Obstacle::Handshake(reason)) = &member.obstacle {
+                    add(
+                        Kind::CertificateRefused,
+                        format!(
+                            "has a certificate that this client refuses at {}: {reason}",
+                            member.url
+                        ),
+                    );
+                }
+            }
             Some(samples) => {
                 links(facts, *id, member, &mut add);
+                restarts(facts, *id, member, now, &mut add);
                 speed(facts, member, samples, &mut add);
             }
         }
     }
-    let applied = facts
+}
+
+fn restarts(
+    facts: &Facts,
+    id: u64,
+    member: &Member,
+    now: SystemTime,
+    add: &mut impl FnMut(Kind, String),
+) {
+    let losses = facts
         .members
         .values()
-        .filter_map(|member| Some((member.get(metrics::APPLIED)? as u64, &member.name)));
-    if let Some((index, name)) = applied
-        .max()
-        .filter(|_| !has_leader(facts) && !may_serve_elsewhere(facts))
-    {
-        found.add(Kind::NoLeader, None, format!("No member has a leader. Of those that answer, {name} has applied most: {index} entries."));
+        .flat_map(|peer| peer.all("etcd_network_disconnected_peers_total"));
+    let losses = losses
+        .filter(|it| it.id("Remote") == Some(id))
+        .map(|it| it.value)
+        .fold(0.0, f64::max);
+    let age = now
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_secs_f64()
+        - member.get(metrics::STARTED).unwrap_or_default();
+    if losses >= LOSSES_OF_LOOP && age < JUST_STARTED_SECONDS {
+        add(
+            Kind::Restarted,
+            format!("has started {age:.0} s ago, and was lost {losses} times"),
+        );
     }
-}
-
-fn has_leader(facts: &Facts) -> bool {
-    facts
-        .members
-        .values()
-        .any(|member| member.is(metrics::HAS_LEADER))
-}
-
-/// Whether a majority was not even asked.
-fn may_serve_elsewhere(facts: &Facts) -> bool {
-    facts
-        .members
-        .values()
-        .filter(|member| member.url.is_empty() && !member.is_unstarted)
-        .count()
-        * 2
-        > facts.members.len()
 }
 
 fn absent(facts: &Facts, id: u64, member: &Member, add: &mut impl FnMut(Kind, String)) {
@@ -79,6 +90,9 @@ fn absent(facts: &Facts, id: u64, member: &Member, add: &mut impl FnMut(Kind, St
             Kind::Hung,
             format!("takes connections at {url}, but does not answer"),
         ),
+        Some(obstacle) if others.is_empty() => {
+            add(Kind::Down, format!("is down: {url}: {obstacle}"))
+        }
         Some(obstacle) => add(
             Kind::Down,
             format!("is down: {url}: {obstacle}. {others} cannot reach it either"),
@@ -87,6 +101,10 @@ fn absent(facts: &Facts, id: u64, member: &Member, add: &mut impl FnMut(Kind, St
             Some(error) => add(
                 Kind::CutOff,
                 format!("runs, but {others} cannot reach it: {error}"),
+            ),
+            None if !facts.failed_urls.is_empty() || !facts.foreign_urls.is_empty() => add(
+                Kind::Down,
+                format!("is down or cut off: {others} cannot reach it"),
             ),
             None => add(
                 Kind::Down,
@@ -118,9 +136,6 @@ fn links(facts: &Facts, id: u64, member: &Member, add: &mut impl FnMut(Kind, Str
             Kind::CutOff,
             "runs, but does not hear from the leader".to_owned(),
         ),
-        (false, true, _) if may_serve_elsewhere(facts) => {
-            add(Kind::NotServing, "has no leader".to_owned())
-        }
         (true, false, _) => add(Kind::LinkDown, format!("cannot reach {missed}")),
         (true, true, Some(error)) => add(
             Kind::NotServing,
@@ -150,6 +165,24 @@ fn links(facts: &Facts, id: u64, member: &Member, add: &mut impl FnMut(Kind, Str
 }
 
 fn speed(facts: &Facts, member: &Member, samples: &Samples, add: &mut impl FnMut(Kind, String)) {
+    if let Some(wait) = member
+        .get("mainstay_disk_wait_seconds")
+        .filter(|wait| *wait > DISK_WAIT_SECONDS_MAX)
+    {
+        add(
+            Kind::HungDisk,
+            format!("has been waiting for its disk for {wait:.0} s"),
+        );
+    } else if member.is(metrics::HAS_LEADER)
+        && (samples.stays_positive("etcd_server_proposals_pending")
+            || samples.rise("etcd_server_proposals_failed_total", |_| true) > 0.0)
+        && samples.rise(metrics::APPLIED, |_| true) == 0.0
+    {
+        add(
+            Kind::Stuck,
+            "has writes that wait or fail, and has applied nothing during the check".to_owned(),
+        );
+    }
     if let Some(mean) = member.sync().filter(|mean| {
         mean.seconds > SYNC_SECONDS_MAX && mean.seconds * mean.count > SYNCS_SECONDS_MIN
     }) {

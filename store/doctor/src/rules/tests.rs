@@ -53,6 +53,14 @@ fn the_first_finding_names_the_cause_and_its_member() {
         ),
         ("etcd_server_proposals_applied_total 3", Some(Kind::Behind)),
         ("etcd_server_has_leader 0", Some(Kind::CutOff)),
+        (
+            "etcd_server_has_leader 0\nmainstay_disk_wait_seconds 5",
+            Some(Kind::HungDisk),
+        ),
+        (
+            "mainstay_tls_issuer_expiry_timestamp_seconds{side=\"peer\"} 7",
+            Some(Kind::CertificateExpired),
+        ),
         ("mainstay_index_bytes 9\nmainstay_index_limit_bytes 0", None),
         (
             "mainstay_disk_free_bytes 9\nmainstay_disk_size_bytes 1e2",
@@ -98,4 +106,48 @@ fn a_member_that_its_peers_reach_is_not_down() {
             .contains(r"m\u{1b}  not reachable from here"),
         "{diagnosis}"
     );
+}
+
+fn kinds(facts: &Facts) -> Vec<Kind> {
+    diagnose(facts, SystemTime::now())
+        .findings
+        .iter()
+        .map(|finding| finding.kind)
+        .collect()
+}
+
+#[test]
+fn only_a_state_of_both_samples_is_a_split_or_a_stall() {
+    for (line, kind) in [
+        ("etcd_server_is_leader 1", Kind::TwoLeaders),
+        ("etcd_server_proposals_pending 4", Kind::Stuck),
+    ] {
+        let mut facts = cluster(line);
+        assert_eq!(kinds(&facts), []);
+        let samples = facts.members.get_mut(&2).unwrap().samples.as_mut().unwrap();
+        samples.first = samples.last.clone();
+        assert_eq!(kinds(&facts), [kind]);
+    }
+}
+
+#[test]
+fn no_advice_destroys_what_may_be_sound() {
+    let alarm = r#"etcd_debugging_server_alarms{alarm_type="CORRUPT",server_id="9"} 1"#;
+    assert_eq!(kinds(&cluster(alarm)), [Kind::OldAlarm]);
+    for (reason, kind) in [
+        ("no route", Kind::Minority),
+        ("Connection refused", Kind::NoLeader),
+    ] {
+        let mut facts = cluster("etcd_server_has_leader 0");
+        for id in [1, 3] {
+            facts.members.insert(
+                id,
+                Member {
+                    obstacle: Some(Obstacle::NoConnection(reason.into())),
+                    ..Member::default()
+                },
+            );
+        }
+        assert_eq!(kinds(&facts), [kind]);
+    }
 }

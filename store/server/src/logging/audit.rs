@@ -3,12 +3,12 @@
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use mainstay_api::AuditLog;
+use mainstay_api::{AuditLog, AuditPart};
 
 use super::rotation::RotatingFile;
 use crate::settings::{LogOutput, LogSettings, Rotation};
@@ -21,8 +21,42 @@ const OLD_FILES: usize = 9;
 /// The thread drops each sender that it gets, after it has written the waiting lines.
 static OPEN: OnceLock<(Arc<AuditLog>, SyncSender<SyncSender<()>>)> = OnceLock::new();
 
+fn identity(path: &Path) -> Option<(u64, u64)> {
+    fs::metadata(path).ok().map(|file| (file.dev(), file.ino()))
+}
+
+/// It opens its path again after another program, such as logrotate, has moved or deleted the file.
+struct Output {
+    path: PathBuf,
+    opened: Option<(u64, u64)>,
+    file: Box<dyn Write + Send>,
+    may_end_within_line: bool,
+}
+
+impl Output {
+    fn open(path: PathBuf, outputs: &[LogOutput]) -> io::Result<Output> {
+        Ok(Output {
+            file: open_file(&path, outputs)?,
+            opened: identity(&path),
+            path,
+            may_end_within_line: false,
+        })
+    }
+
+    fn write(&mut self, lines: &[u8]) -> io::Result<()> {
+        if identity(&self.path) != self.opened {
+            *self = Output::open(self.path.clone(), &[])?;
+        }
+        if std::mem::replace(&mut self.may_end_within_line, true) {
+            self.file.write_all(b"\n")?;
+        }
+        self.file.write_all(lines)?;
+        self.may_end_within_line = false;
+        Ok(())
+    }
+}
+
 fn open_file(path: &Path, outputs: &[LogOutput]) -> io::Result<Box<dyn Write + Send>> {
-    let identity = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
     let mut of_log = outputs.iter().filter_map(|output| match output {
         LogOutput::Stderr => identity("/dev/stderr".as_ref()),
         LogOutput::Stdout => identity("/dev/stdout".as_ref()),
@@ -50,7 +84,22 @@ fn open_file(path: &Path, outputs: &[LogOutput]) -> io::Result<Box<dyn Write + S
 }
 
 pub fn start(path: &Path, settings: &LogSettings) -> io::Result<()> {
-    let mut file = open_file(path, &settings.outputs)?;
+    let is_stdout = matches!(path.to_str(), Some("-" | "stdout" | "/dev/stdout"));
+    let mut main = Output::open(
+        if is_stdout {
+            "/dev/stdout".into()
+        } else {
+            path.to_owned()
+        },
+        &settings.outputs,
+    )?;
+    let busy_path = (!is_stdout && path.is_file()).then(|| path.with_extension("busy.log"));
+    let mut busy: Option<Output> = None;
+    let mut write_part = move |part: AuditPart, lines: &[u8]| match (part, &busy_path, &mut busy) {
+        (AuditPart::Main, ..) | (_, None, _) => main.write(lines),
+        (_, _, Some(busy)) => busy.write(lines),
+        (_, Some(path), closed) => closed.insert(Output::open(path.clone(), &[])?).write(lines),
+    };
     let (sender, flushes) = sync_channel(1);
     let (log, _) = OPEN.get_or_init(|| {
         (
@@ -61,7 +110,7 @@ pub fn start(path: &Path, settings: &LogSettings) -> io::Result<()> {
     let write = move || {
         loop {
             let _waiter = flushes.recv_timeout(WRITE_INTERVAL);
-            if let Err(error) = log.write_to(&mut file) {
+            if let Err(error) = log.write_to(&mut write_part) {
                 tracing::warn!(%error, "cannot write the audit log");
             }
         }
@@ -88,4 +137,15 @@ pub fn flush() {
     {
         let _done_or_late = written.recv_timeout(FLUSH_TIMEOUT);
     }
+}
+
+#[test]
+fn a_file_that_was_moved_away_gets_no_more_lines() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("audit.log");
+    let mut output = Output::open(path.clone(), &[]).unwrap();
+    output.write(b"1\n").unwrap();
+    fs::rename(&path, dir.path().join("old")).unwrap();
+    output.write(b"2\n").unwrap();
+    assert_eq!(fs::read(path).unwrap(), b"2\n");
 }

@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use mainstay_proto::mvccpb::KeyValue;
 use similar::TextDiff;
 
-use super::{ENTRY_BYTES, HELD_BYTES_MAX, Keys, Style, indent};
+use super::{ENTRY_BYTES, HELD_BYTES_MAX, Keys, Style, indent, is_in};
 use crate::text;
 
 const VERSIONS: usize = 100;
@@ -23,6 +23,9 @@ const DIFF_TIME: Duration = Duration::from_secs(1);
 pub struct HistoryFlags {
     #[command(flatten)]
     pub keys: Keys,
+    /// Only this namespace of Kubernetes, and its objects.
+    #[arg(long, short, value_name = "NAME", requires = "prefix")]
+    namespace: Option<String>,
     /// Shows how each version differs from the one before.
     #[arg(long, conflicts_with = "output")]
     diff: bool,
@@ -148,7 +151,9 @@ impl Versions {
     }
 
     pub fn add(&mut self, mut version: Version) {
-        if !self.flags.keys.contain(&version.key) {
+        if !self.flags.keys.contain(&version.key)
+            || !is_in(self.flags.namespace.as_deref(), &version.key)
+        {
             return;
         }
         // The copies free the buffer that they are a part of.

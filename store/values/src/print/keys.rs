@@ -8,7 +8,7 @@ use bytes::Bytes;
 use clap::Args;
 use mainstay_proto::mvccpb::KeyValue;
 
-use super::{ENTRY_BYTES, HELD_BYTES_MAX, Keys, Style, indent, note};
+use super::{ENTRY_BYTES, HELD_BYTES_MAX, Keys, Style, indent, is_in, note};
 use crate::kubernetes::{self, manifest};
 use crate::text;
 
@@ -26,7 +26,7 @@ pub struct GetFlags {
     pub keys_only: bool,
     #[command(flatten)]
     style: Style,
-    /// Prints objects of Kubernetes for `kubectl create --filename -`.
+    /// Prints objects of Kubernetes for `kubectl apply` or `kubectl create`.
     #[arg(long)]
     manifest: bool,
     /// Leaves out the objects that cannot be decoded completely.
@@ -36,13 +36,7 @@ pub struct GetFlags {
 
 impl GetFlags {
     pub fn wants(&self, key: &[u8]) -> bool {
-        let is_in =
-            |namespace: &String| match Vec::from_iter(key.rsplit(|byte| *byte == b'/').take(2))[..]
-            {
-                [name, b"namespaces"] | [_, name] => name == namespace.as_bytes(),
-                _ => false,
-            };
-        self.keys.contain(key) && self.namespace.as_ref().is_none_or(is_in)
+        self.keys.contain(key) && is_in(self.namespace.as_deref(), key)
     }
 }
 
@@ -165,7 +159,11 @@ impl<'a, W: Write> Printer<'a, W> {
             && has_name
             && object.text("/metadata/namespace").is_empty()
             && object.kind() != "v1/Namespace";
-        if is_outside
+        if let Some(reason) =
+            manifest::omission(&object).filter(|_| self.flags.keys.prefix && has_name)
+        {
+            note(&kv.key, reason);
+        } else if is_outside
             || (self.flags.keys.prefix
                 && (has_name || object.problems.is_empty())
                 && manifest::is_generated(&object))
@@ -175,6 +173,12 @@ impl<'a, W: Write> Printer<'a, W> {
                 .or_default() += 1;
         } else if let Some(problem) = object.problems.first() {
             note(&kv.key, problem);
+            if kv.value.starts_with(kubernetes::ENCRYPTED) {
+                note(
+                    &kv.key,
+                    "when its namespace is back, pipe `get` of this key, from the same source, into `put`",
+                );
+            }
             *unreadable += 1;
         } else {
             ensure!(

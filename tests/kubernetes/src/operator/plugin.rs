@@ -1,10 +1,13 @@
 //! Runs `kubectl mainstay` on clusters whose members really run. `tests/charts` tests the commands that
 //! need no member.
 
+use std::io::Write;
+use std::net::TcpStream;
 use std::process::Command;
+use std::thread;
 
-use anyhow::{Result, ensure};
-use mainstay_harness::command;
+use anyhow::{Result, anyhow, ensure};
+use mainstay_harness::{command, process};
 use xtask::paths;
 
 use super::cluster::Cluster;
@@ -16,7 +19,25 @@ const PLANNER_NOTE: &str = "This diagnosis comes from the planner of kubectl-mai
 /// `doctor` finds nothing wrong with a healthy cluster, and `usage` reaches a member.
 pub fn check_healthy(cluster: &Cluster) -> Result<()> {
     expect(cluster, "usage", &["of a quota of", "(all keys)"])?;
-    expect(cluster, "doctor", &["Nothing is wrong.", PLANNER_NOTE])
+    expect(cluster, "doctor", &["Nothing is wrong.", PLANNER_NOTE])?;
+    check_refusals(cluster)
+}
+
+/// Only the rules of `mainstay doctor` notice that a member refuses connections without TLS.
+fn check_refusals(cluster: &Cluster) -> Result<()> {
+    let address = cluster
+        .kubectl
+        .field(&format!("pod {}", cluster.pod(0)), "{.status.podIP}")?;
+    thread::scope(|scope| {
+        let doctor = scope.spawn(|| expect(cluster, "doctor", &["has just refused"]));
+        process::wait_until("the doctor ends", cluster.kubectl.limit, || {
+            TcpStream::connect((&*address, 2380))?.write_all(b"GET / HTTP/1.1\r\n\r\n")?;
+            Ok(doctor.is_finished())
+        })?;
+        doctor
+            .join()
+            .map_err(|_| anyhow!("the check has panicked"))?
+    })
 }
 
 /// The only member refuses writes, because its volume is full. `doctor` reports the full volume, and the

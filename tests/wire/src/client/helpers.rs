@@ -49,8 +49,8 @@ pub async fn all(fixture: &mut Fixture<'_>) -> Result<()> {
     let pages = client
         .get("numbers/")
         .prefix()
-        .limit(1)
         .pages()
+        .max_bytes(10)
         .into_stream();
     ensure!(
         pages

@@ -53,6 +53,7 @@ pub async fn revisions(options: &Options) -> Result<()> {
     client.put("noise/2", "planted").lease(lease.id()).await?;
     client.revoke_lease(lease.id()).await?;
     client.access().add_user("eve", "planted").await?;
+    hosting.root.in_store("a").get("k").await?;
     stop(&mut hosting.cluster.members[0]).await?;
 
     let text = std::fs::read_to_string(&file)?;
@@ -61,7 +62,7 @@ pub async fn revisions(options: &Options) -> Result<()> {
         "{text}"
     );
     ensure!(
-        text.contains("StoreCreate") && text.contains("eve"),
+        text.contains("StoreCreate") && text.contains("eve") && text.contains("by_host"),
         "{text}"
     );
     let lines: Vec<Value> = text

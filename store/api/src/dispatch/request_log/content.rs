@@ -11,6 +11,8 @@ use prost::Message;
 
 use crate::rights::Method;
 
+const CLIENTS_MAX: usize = 64;
+
 /// The keys, names or ids in the encoded request of a method.
 pub struct Content<'a>(pub Method, pub &'a Bytes);
 
@@ -57,9 +59,13 @@ impl Display for Content<'_> {
             }
             Method::StoreCreate | Method::StoreUpdate => {
                 self.show(|r: &admin::CreateStoreRequest| {
-                    r.settings
-                        .iter()
-                        .try_for_each(|it| name(f, "name", &it.name))
+                    r.settings.iter().try_for_each(|it| {
+                        name(f, "name", &it.name)?;
+                        it.clients
+                            .iter()
+                            .take(CLIENTS_MAX)
+                            .try_for_each(|client| name(f, " client", client))
+                    })
                 })
             }
             Method::UserGrantRole | Method::UserRevokeRole => {
@@ -73,6 +79,10 @@ impl Display for Content<'_> {
                     write!(f, " {:?} {}", it.perm_type(), Keys(&it.key, &it.range_end))
                 })
             }),
+            Method::RoleRevokePermission => self.show(|r: &pb::AuthRoleRevokePermissionRequest| {
+                name(f, "name", &r.role)?;
+                write!(f, " {}", Keys(&r.key, &r.range_end))
+            }),
             // The first field of all these requests is the name of a user, role or store.
             Method::Authenticate
             | Method::UserAdd
@@ -82,8 +92,7 @@ impl Display for Content<'_> {
             | Method::StoreDelete
             | Method::RoleAdd
             | Method::RoleGet
-            | Method::RoleDelete
-            | Method::RoleRevokePermission => {
+            | Method::RoleDelete => {
                 self.show(|r: &pb::AuthUserGetRequest| name(f, "name", &r.name))
             }
             _ => Ok(()),
@@ -112,8 +121,13 @@ fn member(f: &mut Formatter<'_>, id: u64) -> fmt::Result {
 }
 
 /// Besides the writes, which `audit/write.rs` logs.
-pub fn is_audited(method: Method, message: &Bytes) -> bool {
+pub fn is_audited(method: Method, message: &Bytes, is_visit: bool) -> bool {
     is_administrative(method, message)
+        || (is_visit
+            && matches!(
+                method,
+                Method::Range | Method::RangeStream | Method::Txn | Method::Watch
+            ))
         || matches!(
             method,
             Method::StoreCreate
@@ -122,6 +136,7 @@ pub fn is_audited(method: Method, message: &Bytes) -> bool {
                 | Method::StoreRestore
                 | Method::MigrationSetStandby
                 | Method::Snapshot
+                | Method::ArchiveExport
         )
 }
 

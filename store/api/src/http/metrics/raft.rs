@@ -95,6 +95,11 @@ fn pauses(context: &Context, text: &mut MetricsText) {
         "Time between two appends or heartbeats that this follower received from its leader.",
     )
     .snapshot(&[], &gaps.cumulative, gaps.count, gaps.seconds);
+    text.gauge(
+        "mainstay_disk_wait_seconds",
+        "Time for which the oldest change of the log has been waiting for the disk.",
+    )
+    .value(context.node.disk_wait().as_secs_f64());
     let longest = context.node.take_longest_pauses();
     text.gauge(
         "mainstay_raft_heartbeat_gap_max_seconds",

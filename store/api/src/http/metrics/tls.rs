@@ -19,6 +19,13 @@ pub fn write(context: &Context, text: &mut MetricsText) {
             )
             .labelled(&labels, expiry.unwrap_or_default().as_secs());
         }
+        if let Some(issuer) = tls.first_issuer_to_end() {
+            let expiry = issuer
+                .not_after
+                .duration_since(UNIX_EPOCH)
+                .unwrap_or_default();
+            text.gauge("mainstay_tls_issuer_expiry_timestamp_seconds", "First expiry among the CAs that have issued the member's certificate, since unix epoch in seconds.").labelled(&[side], expiry.as_secs());
+        }
         text.counter(
             "mainstay_tls_reloads_total",
             "Reloads of changed TLS files.",

@@ -24,6 +24,7 @@ use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use super::{body, commit, complete, describe_row, propose, require_format};
+use crate::audit::Line;
 use crate::context::Context;
 use crate::error::Error;
 use crate::limits::{RESTORE_CANCEL_TIME, RESTORE_FREE_BYTES};
@@ -36,6 +37,24 @@ const ATTEMPTS_MAX: u32 = 4;
 /// Each member copies all rows of a refilled default store.
 const REFILL_TIMEOUT: Duration = Duration::from_secs(3600);
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The line at the start of the call cannot name the store.
+fn audit(context: &Context, metadata: &RequestMetadata, name: &str) {
+    let user = context.logins.name_of(&metadata.credentials);
+    if let Some(log) = &context.audit
+        && let Some(line) = Line::new(
+            context,
+            &metadata.credentials,
+            user.as_deref(),
+            "StoreRestore",
+        )
+    {
+        log.add(&Line {
+            request: Some(format!("name:{name:?}")),
+            ..line
+        });
+    }
+}
 
 pub async fn restore<B: IncomingBody>(
     context: Arc<Context>,
@@ -89,6 +108,7 @@ pub async fn restore<B: IncomingBody>(
             let imported = import.await.map_err(|_| Error::Internal)?.map_err(refusal)?;
             check_index(&context)?;
             let standby = was_standby.unwrap_or(imported.is_standby);
+            audit(&context, &metadata, &settings.name);
             let row = match is_default {
                 true => finish_refill(&context, store).await?,
                 false => propose(&context, &metadata, Change::FinishRestore(FinishRestore { store, replaces, standby })).await?,

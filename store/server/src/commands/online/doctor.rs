@@ -12,7 +12,14 @@ use flate2::{Compression, write::GzEncoder};
 use mainstay_connect::Server;
 use mainstay_doctor::{Facts, Search, Verdict, diagnose};
 
-pub const EXIT_UNKNOWN: i32 = 3;
+const EXIT_UNKNOWN: i32 = 3;
+
+pub fn exit_code(error: &anyhow::Error) -> i32 {
+    match error.downcast_ref() {
+        Some(mainstay_client::Error::Setting { .. } | mainstay_client::Error::Tls(_)) => 2,
+        _ => EXIT_UNKNOWN,
+    }
+}
 
 #[derive(Debug, Args)]
 pub struct Arguments {
@@ -41,11 +48,8 @@ pub async fn run(arguments: Arguments) -> Result<i32> {
         timeout: arguments.timeout,
     };
     let mut facts = search.collect().await?;
-    facts.own_certificate = arguments
-        .server
-        .certificate_file()
-        .as_deref()
-        .and_then(mainstay_transport::Certificate::in_file);
+    facts.own_certificates =
+        mainstay_transport::Certificate::of_client(&arguments.server.tls_files());
     let mut diagnosis = diagnose(&facts, SystemTime::now());
     if diagnosis.verdict == Verdict::Unknown {
         diagnosis

@@ -75,6 +75,9 @@ pub enum Action {
         /// The timeline of the archive, if there are several.
         #[arg(long, value_name = "ID", requires = "archive")]
         timeline: Option<String>,
+        /// Only the writes up to this time, of the store that had the name then.
+        #[arg(long, requires = "archive")]
+        time: Option<jiff::Timestamp>,
         #[command(flatten)]
         source: Source,
     },
@@ -179,11 +182,13 @@ pub async fn run(action: Action) -> Result<()> {
             flags,
             store,
             timeline,
+            time,
             source,
         } => {
             let target = Target {
                 store,
                 timeline,
+                time,
                 ..Target::default()
             };
             history(&flags, &target, source.open(&target).await?).await

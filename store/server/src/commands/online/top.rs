@@ -66,15 +66,15 @@ impl Order {
     }
 }
 
-/// The id of the member, with its rows. `None` if another URL leads to the same member.
+/// The id of the member, with its rows. `None` if another URL leads to the same member, or this one to another cluster.
 async fn ask(
     arguments: &Arguments,
     builder: Builder,
-    asked: &std::cell::RefCell<BTreeSet<u64>>,
+    unasked: &std::cell::RefCell<BTreeSet<u64>>,
 ) -> Result<Option<(u64, Vec<LoadRow>)>> {
     let client = builder.connect_to_first().await?;
     let id = client.maintenance().status().await?.member_id;
-    if !asked.borrow_mut().insert(id) {
+    if !unasked.borrow_mut().remove(&id) {
         return Ok(None);
     }
     let client = arguments
@@ -104,10 +104,10 @@ pub async fn run(arguments: Arguments) -> Result<()> {
     if !arguments.only_endpoints {
         urls = mainstay_doctor::with_advertised(&urls, &members)?;
     }
-    let asked = Default::default();
+    let unasked = BTreeSet::from_iter(members.iter().map(|member| member.id)).into();
     let answers = join_all(
         urls.iter()
-            .map(|url| ask(&arguments, builder.clone().endpoint(url), &asked)),
+            .map(|url| ask(&arguments, builder.clone().endpoint(url), &unasked)),
     )
     .await;
     let answered = BTreeMap::from_iter(answers.iter().flatten().flatten().cloned());
@@ -146,7 +146,10 @@ pub async fn run(arguments: Arguments) -> Result<()> {
     let missing = Vec::from_iter(
         members
             .iter()
-            .filter(|member| !answered.contains_key(&member.id))
+            // Learners and members that have never started serve no clients.
+            .filter(|member| {
+                !member.is_learner && !member.name.is_empty() && !answered.contains_key(&member.id)
+            })
             .map(|member| &*member.name),
     );
     ensure!(

@@ -15,6 +15,7 @@ const PAGE_BYTES: usize = 4 << 20;
 const PAGE_KEYS_FIRST: i64 = 16;
 const PAGE_KEYS_MAX: usize = 10_000;
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 pub fn compacted(oldest: i64) -> String {
@@ -47,7 +48,7 @@ fn versions_in(update: WatchUpdate) -> impl Iterator<Item = Version> {
 }
 
 async fn read(get: Get, mut take: impl FnMut(&KeyValue) -> Result<()>) -> Result<()> {
-    let mut pages = get.limit(PAGE_KEYS_FIRST).pages();
+    let mut pages = get.limit(PAGE_KEYS_FIRST).pages().max_bytes(4 * PAGE_BYTES);
     while let Some(page) = pages.next().await? {
         page.iter().try_for_each(&mut take)?;
         let bytes: usize = page.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
@@ -101,6 +102,18 @@ pub async fn get(
     outcome
 }
 
+/// These versions of etcd report progress before they have sent the events (etcd's issue 15220).
+fn reports_progress_early(version: &str) -> bool {
+    matches!(
+        Vec::from_iter(
+            version
+                .split('.')
+                .map_while(|part| part.parse::<u32>().ok())
+        )[..],
+        [3, ..4, _] | [3, 4, ..25] | [3, 5, ..13]
+    )
+}
+
 async fn follow(
     client: &Client,
     keys: &Keys,
@@ -108,7 +121,21 @@ async fn follow(
     last: i64,
     mut take: impl FnMut(Version),
 ) -> Result<()> {
-    let mut watch = events(client, keys, first).await?;
+    // Only root may ask a newer server for its status.
+    let is_old = client
+        .maintenance()
+        .status()
+        .await
+        .is_ok_and(|status| reports_progress_early(&status.version));
+    // Each revision but the first has an event of some key.
+    let all = client.watch("").prefix().from_revision(first);
+    let is_unfiltered = is_old && last > first;
+    let mut watch = if is_unfiltered {
+        all
+    } else {
+        events(client, keys, first)
+    }
+    .await?;
     let mut heard = Instant::now();
     while watch.next_revision() <= last {
         match timeout(PROGRESS_INTERVAL, watch.next()).await {
@@ -119,6 +146,7 @@ async fn follow(
             Err(_) if heard.elapsed() > SILENCE_MAX => {
                 bail!("the member has sent nothing for {SILENCE_MAX:?}")
             }
+            Err(_) if is_unfiltered => {}
             Err(_) => watch.request_progress(),
         }
     }
@@ -157,10 +185,46 @@ pub async fn history(client: &Client, keys: &Keys, versions: &mut Versions) -> R
 
 pub async fn watch(client: &Client, keys: &Keys, from: Option<i64>, style: Style) -> Result<()> {
     let mut watch = events(client, keys, from.unwrap_or(0)).await?;
-    while let Some(update) = watch.next().await {
-        let shown =
-            String::from_iter(versions_in(update?).map(|version| version.show(style, false)));
-        stdout().write_all(shown.as_bytes())?;
+    let print = async {
+        while let Some(update) = watch.next().await {
+            let shown =
+                String::from_iter(versions_in(update?).map(|version| version.show(style, false)));
+            stdout().write_all(shown.as_bytes())?;
+        }
+        Ok(())
+    };
+    tokio::select! {
+        ended = print => ended,
+        ended = report_outages(client, keys) => ended,
     }
-    Ok(())
+}
+
+/// A watch is as silent without its cluster as without writes.
+async fn report_outages(client: &Client, keys: &Keys) -> Result<()> {
+    let key = Some(keys.key())
+        .filter(|key| !key.is_empty())
+        .unwrap_or(&[0]);
+    let mut newest = 0;
+    let mut is_down = false;
+    loop {
+        let read = client.get(key).count_only().await;
+        match (&read, is_down) {
+            (Err(error), false) => eprintln!(
+                "warning: the watch waits for the cluster: {}",
+                mainstay_values::text::line(error.to_string())
+            ),
+            (Ok(_), true) => eprintln!("note: the cluster answers again"),
+            _ => {}
+        }
+        is_down = read.is_err();
+        if let Ok(read) = read {
+            ensure!(
+                read.revision >= newest,
+                "the cluster went back from revision {newest} to {}; start the watch again",
+                read.revision
+            );
+            newest = read.revision;
+        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
 }
