@@ -4,7 +4,7 @@
 //! `<name>/<lease ID in hex>` that is attached to its lease. The contender with the oldest key owns the lock
 //! or is the leader; the others wait until the key created just before theirs is deleted. etcd's package
 //! `concurrency` and its lock and election services use the same keys, so their clients can compete
-//! with clients of this crate.
+//! with clients of this crate. No name may continue another after a slash: `jobs` would also wait for `jobs/report`.
 //!
 //! ```no_run
 #![doc = include_str!("../examples/concurrency.rs")]
@@ -58,8 +58,18 @@ impl Contender {
         value: Vec<u8>,
         lease: &Lease,
     ) -> Result<Contender, Error> {
+        Contender::enter_as(client, name, &format!("{:x}", lease.id()), value, lease).await
+    }
+
+    async fn enter_as(
+        client: &Client,
+        name: &[u8],
+        id: &str,
+        value: Vec<u8>,
+        lease: &Lease,
+    ) -> Result<Contender, Error> {
         let prefix = Bytes::from([name, b"/"].concat());
-        let key = Bytes::from([&prefix[..], format!("{:x}", lease.id()).as_bytes()].concat());
+        let key = Bytes::from([&prefix[..], id.as_bytes()].concat());
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
         let mut outage = Outage::new("create", &key);
         let revision = loop {

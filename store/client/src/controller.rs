@@ -86,14 +86,15 @@ impl<R: Resource> Controller<R> {
         }
     }
 
-    /// The local copy of the objects. Any task can read it.
+    /// The local copy of the objects. Any task can read it. It stays empty while this replica waits for the leadership; for a copy
+    /// on each replica, use [`Resources::reflect`].
     pub fn objects(&self) -> Objects<R> {
         self.objects.clone()
     }
 
     /// Also watches `children`, objects of another kind. When a child changes, the controller calls the function
     /// `owner` with the child. The function returns the name of the object to reconcile. If a child gets another owner, both
-    /// owners are reconciled.
+    /// owners are reconciled. Children are not deleted with their owner: do that in a finalizer.
     pub fn owns<C: Resource>(
         self,
         children: &Resources<C>,
@@ -203,7 +204,7 @@ impl<R: Resource> Controller<R> {
         self
     }
 
-    /// Runs until shutdown. If `reconcile` fails, `error_policy` decides when to retry.
+    /// Runs until shutdown. If `reconcile` fails, `error_policy` decides when to retry. A panic in either ends the controller.
     ///
     /// # Errors
     /// [`Error::Refused`] if the user has no permission to read the watched keys. With leader election,

@@ -58,8 +58,7 @@ impl Drop for Lease {
 
 impl Lease {
     pub(crate) async fn grant(client: &Client, ttl: Duration) -> Result<Lease, Error> {
-        let sent_at = Instant::now();
-        let granted = client.send_grant(ttl.as_secs()).await?;
+        let (granted, sent_at) = client.send_grant(ttl.as_secs()).await?;
         let ttl = ttl_from_seconds(granted.ttl);
         Ok(Lease::start_renewing(
             client,

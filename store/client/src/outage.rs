@@ -44,7 +44,7 @@ impl Outage {
             .warned_at
             .is_none_or(|at| at.elapsed() >= WARNING_INTERVAL)
         {
-            tracing::warn!(reason, "cannot {}, retrying", self.work);
+            tracing::warn!(reason, "cannot {}", self.work);
             self.warned_at = Some(Instant::now());
         }
         self.report

@@ -197,7 +197,7 @@ impl Reflector {
                 Ok(())
             }
             Err(error @ (Error::Refused { .. } | Error::Malformed { .. } | Error::Tls(_))) => {
-                self.outage.report.send_replace(Some(error.to_string()));
+                self.outage.fail_after_retries(&error);
                 // Limit the request rate of callers that retry immediately.
                 tokio::time::sleep(self.backoff.next()).await;
                 Err(error)
@@ -245,8 +245,7 @@ impl Reflector {
         }
         for (key, now) in &listed_keys {
             let before = contents.keys.get(key).cloned();
-            let same = |before: &Arc<KeyValue>| before.mod_revision == now.mod_revision;
-            if !before.as_ref().is_some_and(same) {
+            if before.as_ref() != Some(now) {
                 let now = now.clone();
                 self.queued.push_back(Change::Put { now, before });
             }

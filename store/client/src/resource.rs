@@ -12,7 +12,9 @@
 //! an object from an earlier, deleted one with the same name. The database sets both revisions, and the
 //! value of the spec key contains only the spec. So users can write objects with `etcdctl put` and delete
 //! them with `etcdctl del`. If the spec key is deleted while the object has finalizers, the object is
-//! *being deleted*. It disappears when the last finalizer is removed.
+//! *being deleted*. It disappears when the last finalizer is removed. The controller of the kind deletes a status that is left.
+//!
+//! A user needs permissions for two prefixes: `fleet/workers/` and `fleet/workers.`.
 //!
 //! ```no_run
 #![doc = include_str!("../examples/resource.rs")]

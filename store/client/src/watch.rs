@@ -62,6 +62,8 @@ pub struct Watch {
     request: WatchCreateRequest,
     /// The first revision that has not been received.
     next_revision: i64,
+    /// The highest revision that the cluster is known to have had.
+    seen_revision: i64,
     stream: Option<Stream>,
     backoff: Backoff,
     pub(crate) outage: Outage,
@@ -130,6 +132,7 @@ impl WatchBuilder {
             },
             next_revision: self.request.start_revision.max(0),
             client: self.client,
+            seen_revision: 0,
             stream: None,
             backoff: Backoff::new(RETRY_FIRST, RETRY_MAX),
             outage: Outage::new("watch", &self.keys.key),
@@ -194,7 +197,7 @@ impl Watch {
     ///
     /// # Errors
     /// An error ends the watch.
-    /// - [`Error::Compacted`]: the next events have been compacted. Read the keys, and start a new watch
+    /// - [`Error::Compacted`]: the next events have been compacted, or the cluster is back at a lower revision. Read the keys, and start a new watch
     ///   from the revision of that response plus 1.
     /// - [`Error::Refused`]: the user is not allowed to watch these keys.
     pub async fn next(&mut self) -> Option<Result<WatchUpdate, Error>> {
@@ -202,7 +205,10 @@ impl Watch {
             return None;
         }
         match self.next_update().await {
-            Ok(update) => Some(Ok(update)),
+            Ok(update) => {
+                self.seen_revision = self.seen_revision.max(self.next_revision - 1);
+                Some(Ok(update))
+            }
             Err(error) => {
                 self.ended = true;
                 self.stream = None;
@@ -278,6 +284,29 @@ impl Watch {
         tokio::time::sleep(self.backoff.next()).await;
     }
 
+    async fn open(&mut self, request: WatchCreateRequest) -> Result<Stream, OpenError> {
+        let key = self.client.namespace().strip(request.key.clone());
+        let stream = Stream::open(self.client.calls(), request).await?;
+        if stream.revision >= self.seen_revision {
+            return Ok(stream);
+        }
+        // Either this member is behind, or the cluster was restored, and the watch would miss its next writes.
+        match self.client.get(key).count_only().await {
+            Ok(read) if read.revision < self.seen_revision => {
+                tracing::warn!(
+                    from = self.seen_revision,
+                    to = read.revision,
+                    "the revision of the cluster went back"
+                );
+                Err(OpenError::Fatal(Error::Compacted {
+                    revision: read.revision,
+                }))
+            }
+            Ok(_) => Ok(stream),
+            Err(error) => Err(OpenError::Temporary(error.to_string())),
+        }
+    }
+
     /// Tries once to open a stream. After a temporary failure it waits, saves the reason in `last_failure`,
     /// and returns `Ok`.
     async fn reopen(&mut self, last_failure: &mut String) -> Result<(), Error> {
@@ -285,8 +314,9 @@ impl Watch {
             start_revision: self.next_revision,
             ..self.request.clone()
         };
-        match Stream::open(self.client.calls(), request).await {
+        match self.open(request).await {
             Ok(stream) => {
+                self.seen_revision = self.seen_revision.max(stream.revision);
                 if self.next_revision == 0 {
                     self.next_revision = stream.revision + 1;
                 }

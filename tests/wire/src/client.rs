@@ -199,6 +199,11 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         plain
     );
     case!("lease beside frozen members", outages::lease, plain);
+    case!(
+        "controller after a lower revision",
+        outages::lower_revision,
+        plain
+    );
     case!("helpers", helpers::all, plain);
     case!("fences", helpers::fences, plain);
     for seed in flags.seeds() {

@@ -16,7 +16,8 @@ use crate::lease::Lease;
 pub struct Lock(Contender);
 
 impl Client {
-    /// Waits for the lock with this name.
+    /// Waits for the lock with this name. One lease counts as one owner: a second call with it returns at once, and either
+    /// result releases the lock.
     ///
     /// # Errors
     /// [`Error::LeaseLost`] if the lease ends before this client gets the lock.
@@ -26,13 +27,14 @@ impl Client {
         Ok(Lock(contender))
     }
 
-    /// Takes the lock if it is free; `None` if another lease owns it. One lease counts as one owner, so give each task its own.
+    /// Takes the lock if it is free; `None` if somebody owns it, even with the same lease.
     pub async fn try_lock(
         &self,
         name: impl AsRef<[u8]>,
         lease: &Lease,
     ) -> Result<Option<Lock>, Error> {
-        let contender = Contender::enter(self, name.as_ref(), Vec::new(), lease).await?;
+        let id = format!("{:x}-{:x}", lease.id(), rand::random::<u64>());
+        let contender = Contender::enter_as(self, name.as_ref(), &id, Vec::new(), lease).await?;
         if while_held(lease, contender.previous())
             .await??
             .first()

@@ -20,7 +20,7 @@ use crate::outage::Outage;
 /// Back-off between attempts to become the leader.
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(5);
-/// How long a replica that waits tries to leave the election at shutdown.
+/// How long a replica tries to leave the election at shutdown.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The settings of the leader election of a controller.
@@ -117,10 +117,8 @@ where
     let (lease, leadership) = tokio::select! {
         won = campaign(&election, runner.metrics, &mut last_lease) => won?,
         () = &mut stop => {
-            // Otherwise the replicas behind this one would wait for its TTL.
-            let client = election.client.with_deadline(LEAVE_TIMEOUT);
-            if let Some(id) = last_lease && let Err(error) = client.revoke_lease(id).await {
-                tracing::warn!(%error, "cannot leave the election; the key expires with its lease");
+            if let Some(id) = last_lease {
+                leave(election, id).await;
             }
             return Ok(());
         }
@@ -132,7 +130,20 @@ where
         lost = leadership.lost(&lease) => return Err(lost),
         result = LEADER.scope(leadership.client(), runner.run(stop)) => result,
     };
-    // This deletes the key too.
-    lease.revoke().await?;
+    let id = lease.id();
+    drop(lease);
+    leave(election, id).await;
     result
+}
+
+/// Otherwise the replicas behind this one would wait for its TTL.
+async fn leave(election: LeaderElection, lease: i64) {
+    if let Err(error) = election
+        .client
+        .with_deadline(LEAVE_TIMEOUT)
+        .revoke_lease(lease)
+        .await
+    {
+        tracing::warn!(%error, "cannot leave the election; the key expires with its lease");
+    }
 }

@@ -8,6 +8,7 @@ use mainstay_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseLeasesRequest, LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse,
 };
+use tokio::time::Instant;
 
 use super::ttl_from_seconds;
 use crate::calls::{CallKind, MemberChannel};
@@ -32,7 +33,7 @@ impl Client {
         let seconds = ttl
             .as_secs()
             .saturating_add(u64::from(ttl.subsec_nanos() > 0));
-        Ok(self.send_grant(seconds).await?.id)
+        Ok(self.send_grant(seconds).await?.0.id)
     }
 
     /// The IDs of all leases.
@@ -64,12 +65,22 @@ impl Client {
     }
 
     /// Like every write, the grant is sent once. If the response is lost, the call fails, but the lease may exist until its TTL ends.
-    pub(super) async fn send_grant(&self, seconds: u64) -> Result<LeaseGrantResponse, Error> {
+    pub(super) async fn send_grant(
+        &self,
+        seconds: u64,
+    ) -> Result<(LeaseGrantResponse, Instant), Error> {
         let request = LeaseGrantRequest {
             ttl: i64::try_from(seconds).unwrap_or(i64::MAX).max(1),
             id: rand::random_range(1..i64::MAX),
         };
-        let send = |channel| async move { self.lease_stub(channel).lease_grant(request).await };
+        let send = |channel| async move {
+            let sent_at = Instant::now();
+            Ok(self
+                .lease_stub(channel)
+                .lease_grant(request)
+                .await?
+                .map(|granted| (granted, sent_at)))
+        };
         self.call("LeaseGrant", CallKind::Write, send).await
     }
 

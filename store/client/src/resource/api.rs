@@ -3,6 +3,7 @@
 
 use std::marker::PhantomData;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use super::object::{FinalizerRecord, StatusRecord, value_error};
 use super::{Format, KeyLayout, KeyRole, Object, ObjectKeys, Resource, own_writes};
@@ -133,12 +134,14 @@ impl<R: Resource> Resources<R> {
         Ok(())
     }
 
-    /// Writes the status together with the generation of `object`. Writes nothing if both are unchanged.
+    /// Writes the status together with the generation of `object`. Writes nothing if both are unchanged. You can call it again
+    /// with the same object.
     ///
     /// # Errors
     /// [`Error::Conflict`] if another client has changed the status, or if the object does not exist any more.
     pub async fn update_status(&self, object: &Object<R>, status: R::Status) -> Result<(), Error> {
-        if object.is_observed() && object.status.as_ref() == Some(&status) {
+        let written = object.written_revision.load(Relaxed);
+        if written == 0 && object.is_observed() && object.status.as_ref() == Some(&status) {
             return Ok(());
         }
         let record = StatusRecord {
@@ -149,10 +152,14 @@ impl<R: Resource> Resources<R> {
         let value = value.map_err(|error| value_error(&object.name, error.to_string()))?;
         let key = self.key_layout.key(KeyRole::Status, &object.name);
         let txn = self.client.txn().when(self.still_exists(object));
-        let txn = txn.when(Compare::unchanged_since(&key, object.status_revision));
+        let txn = txn.when(Compare::unchanged_since(
+            &key,
+            object.status_revision.max(written),
+        ));
         let revision = self
             .commit(&object.name, txn.then(Op::put(key, value)))
             .await?;
+        object.written_revision.fetch_max(revision, Relaxed);
         own_writes::note(self, revision);
         Ok(())
     }

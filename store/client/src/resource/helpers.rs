@@ -51,7 +51,7 @@ impl<R: Resource> Resources<R> {
     }
 
     /// Waits until the condition holds, and returns the object at that time. `None` stands for a missing object. It can miss a
-    /// state that does not last, and it also waits through outages, so put it into `tokio::time::timeout`.
+    /// state that does not last, and it also waits through outages, so put it into `tokio::time::timeout`. It fails if the spec cannot be decoded.
     ///
     /// ```no_run
     /// # use mainstay_client::resource::{Object, Resource, Resources};

@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 use std::sync::Arc;
+use std::sync::atomic::AtomicI64;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -31,6 +32,8 @@ pub struct Object<R: Resource> {
     /// The mod revisions of the status key and the finalizer key; 0 if the key does not exist.
     pub(super) status_revision: i64,
     pub(super) finalizers_revision: i64,
+    /// The mod revision of the last status that was written through this object; 0 if there is none.
+    pub(super) written_revision: Arc<AtomicI64>,
 }
 
 impl<R: Resource> Object<R> {
@@ -201,6 +204,7 @@ impl ObjectKeys {
             finalizers: record.map_or_else(Vec::new, |record| record.finalizers),
             status_revision: self.status.as_deref().map_or(0, |kv| kv.mod_revision),
             finalizers_revision,
+            written_revision: Arc::default(),
         }))
     }
 

@@ -39,6 +39,13 @@ pub async fn all(fixture: &mut Fixture<'_>) -> Result<()> {
     );
     ensure!(client.leases().await? == [lease] && client.lease_info(1).await?.is_none());
 
+    for statuses in [&[1][..], &[2, 1]] {
+        let number = numbers.get("a").await?.context("no object")?;
+        for status in statuses {
+            numbers.update_status(&number, *status).await?;
+        }
+    }
+    ensure!(numbers.get("a").await?.and_then(|number| number.status) == Some(1));
     client.put("numbers/bad", "x").await?;
     client.put("numbers.status/orphan", "x").await?;
     let listed = numbers.list().await?;
@@ -112,11 +119,13 @@ pub async fn fences(fixture: &mut Fixture<'_>) -> Result<()> {
         .try_lock("lock", &leases[0])
         .await?
         .context("the lock is free")?;
-    ensure!(client.try_lock("lock", &leases[1]).await?.is_none());
+    for lease in &leases {
+        ensure!(client.try_lock("lock", lease).await?.is_none());
+    }
     transactions(&lock.client().namespaced("inner/")).await?;
     ensure!(client.delete("lock/").prefix().await?.count == 1);
     // A key with the same name is another lock.
-    let _again = client.lock("lock", &leases[0]).await?;
+    client.put(lock.key(), "").await?;
     wait_for("the loss of the lock", lock.lost(&leases[0])).await?;
     check_refused(&lock.client()).await?;
 

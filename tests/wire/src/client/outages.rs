@@ -185,3 +185,21 @@ pub async fn lease(fixture: &mut Fixture<'_>) -> Result<()> {
     ensure!(lease.is_held(), lease.lost().await);
     Ok(())
 }
+
+/// The cluster begins anew. Its first object has the same revision as before, but another value.
+pub async fn lower_revision(fixture: &mut Fixture<'_>) -> Result<()> {
+    let client = fixture.client()?;
+    let numbers = client.resources::<Number>();
+    let _task = start(Controller::new(numbers.clone()), &client);
+    for name in ["a", "b", "c", "d"] {
+        numbers.put(name, &Number(0)).await?;
+        wait_for_status(&numbers, name, 1).await?;
+    }
+    fixture.cluster.kill_all()?;
+    for member in &fixture.cluster.members {
+        std::fs::remove_dir_all(member.data())?;
+    }
+    fixture.cluster.start_all().await?;
+    fixture.client()?.put("numbers/a", "7").await?;
+    wait_for_status(&numbers, "a", 1).await
+}

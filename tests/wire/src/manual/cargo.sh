@@ -11,7 +11,7 @@ case "$1 $2" in
     shift
     exec "$built/xtask" "$@" --help
     ;;
-"run --quiet")
+"run ")
     exec "$built/crate"
     ;;
 *)

@@ -39,7 +39,7 @@ fn follow(options: &Options) -> Result<()> {
         .env("CARGO_TARGET_DIR", &target);
     tasks::run_command(shell.current_dir(folder.path()))?;
 
-    let computer = Computer::new(options, &[README_PROGRAMS, &["tail"]].concat())?;
+    let computer = Computer::new(options, &[README_PROGRAMS, &["tail", "tr"]].concat())?;
     computer.set_crate(&target.join("debug/sites"))?;
     let with_line_numbers = "\n".repeat(making.lines().count()) + running;
     follow_texts(
