@@ -27,6 +27,7 @@ pub enum Kind {
     CutOff,
     NoLeader,
     Minority,
+    Fenced,
     Corrupt,
     Diverged,
     VolumeFull,
@@ -34,9 +35,9 @@ pub enum Kind {
     NoSpace,
     OldAlarm,
     SlowDisk,
+    Starved,
     SlowNetwork,
     LinkDown,
-    Starved,
     Stuck,
     NotServing,
     CertificateRefused,
@@ -68,6 +69,10 @@ impl Kind {
             Kind::Minority => (
                 "Run this on another machine, with the URLs of all members, before you recover anything.",
                 LINKS,
+            ),
+            Kind::Fenced => (
+                "See `mainstay migrate status`. Disarm the alarm only if this cluster is the source of no migration.",
+                "migrate/troubleshooting.md",
             ),
             Kind::OldAlarm => ("Run `etcdctl alarm disarm`.", FULL),
             Kind::CertificateRefused => (
@@ -114,10 +119,13 @@ impl Kind {
             }
             Kind::IndexFull => ("Give the member more memory, or delete keys.", FULL),
             Kind::NoSpace => (
-                "Delete keys, compact, and disarm the alarm. etcd also needs `etcdctl defrag`.",
+                "Compact, and disarm the alarm; etcd also needs `etcdctl defrag`. Delete keys only if that frees too little.",
                 FULL,
             ),
-            Kind::Quota => ("Delete keys and compact, or raise the quota.", FULL),
+            Kind::Quota => (
+                "Compact. If that frees too little, raise the quota, or delete keys.",
+                FULL,
+            ),
             Kind::History => (
                 "Turn on automatic compaction, or keep less history.",
                 "production.md#quota-and-compaction",

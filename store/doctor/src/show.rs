@@ -73,11 +73,16 @@ fn judge(facts: &Facts, findings: &[Finding]) -> (Verdict, String) {
             "no member answers.".to_owned(),
         );
     }
+    // Unlike etcd, Mainstay gives a new member its vote only when it has caught up.
+    let is_mainstay = facts
+        .members
+        .values()
+        .any(|member| member.get("mainstay_build_info").is_some());
     let voters = Vec::from_iter(
         facts
             .members
             .iter()
-            .filter(|(_, member)| !member.is_learner)
+            .filter(|(_, member)| !(member.is_learner || (is_mainstay && member.is_unstarted)))
             .map(|(id, _)| facts.serves(*id)),
     );
     let count = |state: Option<bool>| voters.iter().filter(|it| **it == state).count();
@@ -90,7 +95,7 @@ fn judge(facts: &Facts, findings: &[Finding]) -> (Verdict, String) {
         (0, _) if has(&[Kind::HungDisk, Kind::Stuck, Kind::VolumeFull]) => {
             (Verdict::Degraded, " Writes can fail.")
         }
-        _ if has(&[Kind::NoSpace, Kind::Corrupt, Kind::OldAlarm]) => {
+        _ if has(&[Kind::NoSpace, Kind::Corrupt, Kind::OldAlarm, Kind::Fenced]) => {
             (Verdict::Degraded, " They refuse writes.")
         }
         (0, 0) if findings.is_empty() && facts.members.values().any(|member| member.is_unsure) => {

@@ -144,9 +144,10 @@ fn alarms(facts: &Facts, member: &Member, found: &mut Findings) {
                 .and_then(|id| facts.members.get(&id))
                 .map(|member| &*member.name);
             let (kind, detail) = match kind {
-                Kind::Corrupt if name.is_none() && id > Some(0) => {
-                    (Kind::OldAlarm, " of a removed member")
-                }
+                Kind::Corrupt if name.is_none() && id > Some(0) => (
+                    Kind::Fenced,
+                    " of no member, which is the fence of a live migration, or left by a removed member",
+                ),
                 Kind::NoSpace if facts.members.values().all(has_room) => {
                     (Kind::OldAlarm, ", although there is space now")
                 }

@@ -133,7 +133,7 @@ fn only_a_state_of_both_samples_is_a_split_or_a_stall() {
 #[test]
 fn no_advice_destroys_what_may_be_sound() {
     let alarm = r#"etcd_debugging_server_alarms{alarm_type="CORRUPT",server_id="9"} 1"#;
-    assert_eq!(kinds(&cluster(alarm)), [Kind::OldAlarm]);
+    assert_eq!(kinds(&cluster(alarm)), [Kind::Fenced]);
     for (reason, kind) in [
         ("no route", Kind::Minority),
         ("Connection refused", Kind::NoLeader),

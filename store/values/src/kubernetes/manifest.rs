@@ -115,6 +115,14 @@ pub fn warning(object: &Object) -> Option<&'static str> {
         "v1/Namespace" if !object.text("/metadata/deletionTimestamp").is_empty() => Some(
             "objects that were deleted before this revision are missing; `history --prefix --namespace` lists them",
         ),
+        "apps/v1/Deployment" if object.json["spec"]["paused"] == true => {
+            Some("it is paused, so it gets no pods until you resume it")
+        }
+        "apps/v1/StatefulSet"
+            if object.text("/status/currentRevision") != object.text("/status/updateRevision") =>
+        {
+            Some("its rollout had not ended; all pods get the new template")
+        }
         "batch/v1/Job" => Some("this Job will run again"),
         _ => None,
     }
@@ -153,7 +161,9 @@ pub fn clean(object: Object) -> Value {
             });
             retain("/data", |name| name != "token");
         }
-        "v1/Pod" => retain("/spec", |name| name != "ephemeralContainers"),
+        "v1/Pod" => retain("/spec", |name| {
+            !matches!(name, "ephemeralContainers" | "nodeName")
+        }),
         _ => {}
     }
     retain("/metadata", |name| KEPT_METADATA.contains(&name));

@@ -36,7 +36,17 @@ pub struct GetFlags {
 
 impl GetFlags {
     pub fn wants(&self, key: &[u8]) -> bool {
-        self.keys.contain(key) && is_in(self.namespace.as_deref(), key)
+        // `/team-1` and `/team-10` are two control planes.
+        let ends_at_slash = || {
+            self.keys.key().ends_with(b"/")
+                || key
+                    .get(self.keys.key().len())
+                    .is_none_or(|next| *next == b'/')
+        };
+        let is_one_plane = !self.manifest
+            || self.keys.key().iter().skip(1).any(|byte| *byte == b'/')
+            || ends_at_slash();
+        is_one_plane && self.keys.contain(key) && is_in(self.namespace.as_deref(), key)
     }
 }
 
@@ -155,9 +165,12 @@ impl<'a, W: Write> Printer<'a, W> {
         });
         let has_name = !object.text("/metadata/name").is_empty();
         // The key of an object without a namespace has its resource in that place.
-        let is_outside = self.flags.namespace.is_some()
+        let is_outside = self
+            .flags
+            .namespace
+            .as_ref()
+            .is_some_and(|wanted| wanted != object.text("/metadata/namespace"))
             && has_name
-            && object.text("/metadata/namespace").is_empty()
             && object.kind() != "v1/Namespace";
         if let Some(reason) =
             manifest::omission(&object).filter(|_| self.flags.keys.prefix && has_name)

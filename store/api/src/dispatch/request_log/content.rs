@@ -54,6 +54,9 @@ impl Display for Content<'_> {
             Method::MemberAdd => {
                 self.show(|r: &pb::MemberAddRequest| name(f, "urls", &r.peer_ur_ls.join(",")))
             }
+            Method::MigrationSetStandby => {
+                self.show(|r: &admin::SetStandbyRequest| write!(f, "store:{}", r.store))
+            }
             Method::Alarm => {
                 self.show(|r: &pb::AlarmRequest| write!(f, "{:?} {:?}", r.action(), r.alarm()))
             }
@@ -137,6 +140,7 @@ pub fn is_audited(method: Method, message: &Bytes, is_visit: bool) -> bool {
                 | Method::MigrationSetStandby
                 | Method::Snapshot
                 | Method::ArchiveExport
+                | Method::MigrationExportClosed
         )
 }
 

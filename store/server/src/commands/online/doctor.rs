@@ -73,7 +73,9 @@ pub async fn run(arguments: Arguments) -> Result<i32> {
 
 fn save(mut facts: Facts, path: &Path) -> Result<()> {
     // It has prefixes of keys.
-    facts.usage = None;
+    if let Some(usage) = &mut facts.usage {
+        usage.root.children.clear();
+    }
     let file = File::options()
         .write(true)
         .create_new(true)

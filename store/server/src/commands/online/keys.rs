@@ -218,6 +218,11 @@ fn read_value() -> Result<Vec<u8>> {
 }
 
 async fn get(flags: &GetFlags, target: &Target, source: Opened) -> Result<()> {
+    if target.store.is_some() && !flags.keys.prefix && !stdout().is_terminal() {
+        eprintln!(
+            "note: only a client of that store can put this back; `put` as root writes to the default store"
+        );
+    }
     let mut printer = Printer::new(flags, BufWriter::new(stdout()), stdout().is_terminal());
     match source {
         Opened::Archive(archive) => {
