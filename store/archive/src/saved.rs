@@ -23,8 +23,15 @@ pub struct Saved {
 impl Saved {
     /// The database of a stopped etcd has no checksum.
     pub fn open(file: File, store: Option<&str>) -> Result<Saved> {
-        if trailer::has_checksum(file.metadata()?.len()) {
+        const PAGE_BYTES_MIN: u64 = 512;
+        let bytes = file.metadata()?.len();
+        if trailer::has_checksum(bytes) {
             trailer::verify(&file)?;
+        } else {
+            ensure!(
+                bytes % PAGE_BYTES_MIN == 0,
+                "it is damaged or no backup: it does not consist of whole pages"
+            );
         }
         let backup = Backup::open(file)?;
         let prefix = store
