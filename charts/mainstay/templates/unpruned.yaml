@@ -2,7 +2,7 @@
 Argo CD would prune the Secrets of the chart 0.2 once the values name them. It neither applies nor prunes these stand-ins.
 Unlike plain `helm template`, it tells the chart the kinds of its cluster. Kubernetes refuses such a Secret without data.
 */}}
-{{- if and (.Capabilities.APIVersions.Has "apps/v1/StatefulSet") (not .Values.init.enabled) (not (include "mainstay.hasLookup" .)) }}
+{{- if and (.Capabilities.APIVersions.Has "apps/v1/StatefulSet") (not (include "mainstay.hasLookup" .)) }}
 {{- $name := include "mainstay.fullname" . }}
 {{- $kept := list }}
 {{- if eq .Values.tls.peer.existingSecret (print $name "-peer-tls") }}{{ $kept = list "-peer-tls" }}{{ end }}

@@ -20,11 +20,11 @@ const WAITING_BYTES_MAX: usize = 8 << 20;
 const DAILY_BYTES_OF_STORE: usize = 10 << 20;
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AuditPart {
     Main,
-    /// Of stores that have had their share of the day.
-    Busy,
+    /// Of the store with this id, which has had its share of the day.
+    Busy(u64),
 }
 
 /// Requests only add to a buffer. The server calls [`AuditLog::write_to`] on a thread of its own.
@@ -37,8 +37,8 @@ pub struct AuditLog {
 
 #[derive(Debug, Default)]
 struct Queue {
-    text: Vec<u8>,
-    busy_text: Vec<u8>,
+    texts: HashMap<AuditPart, Vec<u8>>,
+    bytes: usize,
     daily_bytes: HashMap<u64, usize>,
     day_began: Option<Instant>,
     bytes_by_store: HashMap<u64, usize>,
@@ -64,9 +64,7 @@ impl AuditLog {
         queue.sequence += 1;
         let of_store = queue.bytes_by_store.entry(line.store_id).or_default();
         // A store gets no more than stays free, so at most half.
-        if encoded.is_err()
-            || *of_store + queue.text.len() + queue.busy_text.len() + json.len() > WAITING_BYTES_MAX
-        {
+        if encoded.is_err() || *of_store + queue.bytes + json.len() > WAITING_BYTES_MAX {
             self.lost_lines.fetch_add(1, Relaxed);
             return;
         }
@@ -76,11 +74,15 @@ impl AuditLog {
         let is_busy = *today > DAILY_BYTES_OF_STORE
             && line.store_id != mainstay_mvcc::DEFAULT_STORE
             && !line.by_host;
-        let text = if is_busy {
-            &mut queue.busy_text
-        } else {
-            &mut queue.text
-        };
+        queue.bytes += json.len();
+        let text = queue
+            .texts
+            .entry(if is_busy {
+                AuditPart::Busy(line.store_id)
+            } else {
+                AuditPart::Main
+            })
+            .or_default();
         json.pop();
         text.extend(json);
         let lost = self.lost_lines.load(Relaxed) - queue.reported;
@@ -110,14 +112,12 @@ impl AuditLog {
             queue.day_began = Some(Instant::now());
             queue.daily_bytes.clear();
         }
-        let parts = [
-            (AuditPart::Main, take(&mut queue.text)),
-            (AuditPart::Busy, take(&mut queue.busy_text)),
-        ];
+        queue.bytes = 0;
+        let parts = take(&mut queue.texts);
         let reports = take(&mut queue.waiting_reports);
         drop(queue);
         let mut outcome = Ok(());
-        for (part, text) in parts.into_iter().filter(|(_, text)| !text.is_empty()) {
+        for (part, text) in parts {
             outcome = outcome.and(write(part, &text).inspect_err(|_| {
                 self.lost_lines.fetch_add(
                     text.split_inclusive(|byte| *byte == b'\n').count() as u64,
@@ -160,6 +160,6 @@ fn a_flood_leaves_room_for_other_stores_and_the_next_line_counts_the_loss() {
     }
     assert_eq!(
         parts[2..],
-        [AuditPart::Main, AuditPart::Busy, AuditPart::Main]
+        [AuditPart::Main, AuditPart::Busy(1), AuditPart::Main]
     );
 }

@@ -66,12 +66,8 @@ impl Kind {
                 "Stop the clients, and save a backup from each leader before you mend any link: one side will lose its writes.",
                 "members.md#recover-from-a-lost-quorum",
             ),
-            Kind::Minority => (
-                "Run this on another machine, with the URLs of all members, before you recover anything.",
-                LINKS,
-            ),
             Kind::Fenced => (
-                "See `mainstay migrate status`. Disarm the alarm only if this cluster is the source of no migration.",
+                "See `mainstay migrate status`. Disarm the alarm only if this cluster has never been the source of a migration.",
                 "migrate/troubleshooting.md",
             ),
             Kind::OldAlarm => ("Run `etcdctl alarm disarm`.", FULL),
@@ -106,8 +102,8 @@ impl Kind {
                 "Read the reason in the member's log: a firewall, a name or a certificate.",
                 LINKS,
             ),
-            Kind::NoLeader => (
-                "Bring a majority back. Recover from one member only if the others are lost for good.",
+            Kind::NoLeader | Kind::Minority => (
+                "Bring a majority back. Recover from one member only if the others are lost for good: behind a firewall or a broken link they may still serve, so check on their machines.",
                 "members.md#recover-from-a-lost-quorum",
             ),
             Kind::Corrupt | Kind::Diverged => (

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use mainstay_mvcc::Store;
 use mainstay_proto::admin::{self, PrefixUsage, StoreUsage, UsageRequest, UsageResponse};
+use mainstay_proto::etcdserverpb::RangeRequest;
 use tonic::Status;
 
 use self::tree::{Shape, Tree};
@@ -63,6 +64,14 @@ pub async fn usage(context: Arc<Context>, request: UsageRequest) -> Result<Usage
             };
             tree.add(key, &usage);
         });
+        // A read fails if a snapshot has freed the index meanwhile.
+        store
+            .range(&RangeRequest {
+                key: vec![0].into(),
+                count_only: true,
+                ..Default::default()
+            })
+            .map_err(Error::from)?;
         Ok(tree.finish())
     };
     Ok(UsageResponse {

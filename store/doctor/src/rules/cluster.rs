@@ -26,6 +26,20 @@ pub fn check(facts: &Facts, found: &mut Findings) {
                 Some(url),
                 format!("{url} takes connections, but does not answer."),
             ),
+            // Otherwise it is probably the URL of a member that has a finding of its own.
+            Some(Obstacle::NoConnection(reason))
+                if has_leader(facts)
+                    && facts
+                        .members
+                        .values()
+                        .all(|member| member.samples.is_some()) =>
+            {
+                found.add(
+                    Kind::OtherCluster,
+                    Some(url),
+                    format!("{url} is no member of this cluster, and does not answer: {reason}."),
+                )
+            }
             _ => {}
         }
     }
@@ -59,7 +73,7 @@ pub fn check(facts: &Facts, found: &mut Findings) {
         .values()
         .filter_map(|member| Some((member.get(metrics::APPLIED)? as u64, &member.name)));
     match applied.max().filter(|_| !has_leader(facts)) {
-        Some(_) if may_serve_elsewhere(facts) => found.add(Kind::Minority, None, "No member that answers has a leader, and a majority cannot be reached from here.".to_owned()),
+        Some((index, name)) if may_serve_elsewhere(facts) => found.add(Kind::Minority, None, format!("A majority cannot be reached from here, and the rest has no leader. Of these, {name} has applied most: {index} entries.")),
         Some((index, name)) => found.add(Kind::NoLeader, None, format!("No member has a leader. Of those that answer, {name} has applied most: {index} entries.")),
         None => {}
     }

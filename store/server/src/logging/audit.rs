@@ -1,5 +1,6 @@
 //! The file of `--audit-log`, and the thread that writes it.
 
+use std::collections::hash_map::{Entry, HashMap};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt as _;
@@ -16,6 +17,7 @@ use crate::settings::{LogOutput, LogSettings, Rotation};
 const WRITE_INTERVAL: Duration = Duration::from_millis(50);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 const FILE_BYTES: u64 = 100 << 20;
+const FILE_BYTES_OF_STORE: u64 = 10 << 20;
 const OLD_FILES: usize = 9;
 
 /// The thread drops each sender that it gets, after it has written the waiting lines.
@@ -28,15 +30,17 @@ fn identity(path: &Path) -> Option<(u64, u64)> {
 /// It opens its path again after another program, such as logrotate, has moved or deleted the file.
 struct Output {
     path: PathBuf,
+    max_bytes: u64,
     opened: Option<(u64, u64)>,
     file: Box<dyn Write + Send>,
     may_end_within_line: bool,
 }
 
 impl Output {
-    fn open(path: PathBuf, outputs: &[LogOutput]) -> io::Result<Output> {
+    fn open(path: PathBuf, max_bytes: u64, outputs: &[LogOutput]) -> io::Result<Output> {
         Ok(Output {
-            file: open_file(&path, outputs)?,
+            file: open_file(&path, max_bytes, outputs)?,
+            max_bytes,
             opened: identity(&path),
             path,
             may_end_within_line: false,
@@ -45,7 +49,7 @@ impl Output {
 
     fn write(&mut self, lines: &[u8]) -> io::Result<()> {
         if identity(&self.path) != self.opened {
-            *self = Output::open(self.path.clone(), &[])?;
+            *self = Output::open(self.path.clone(), self.max_bytes, &[])?;
         }
         if std::mem::replace(&mut self.may_end_within_line, true) {
             self.file.write_all(b"\n")?;
@@ -56,7 +60,11 @@ impl Output {
     }
 }
 
-fn open_file(path: &Path, outputs: &[LogOutput]) -> io::Result<Box<dyn Write + Send>> {
+fn open_file(
+    path: &Path,
+    max_bytes: u64,
+    outputs: &[LogOutput],
+) -> io::Result<Box<dyn Write + Send>> {
     let mut of_log = outputs.iter().filter_map(|output| match output {
         LogOutput::Stderr => identity("/dev/stderr".as_ref()),
         LogOutput::Stdout => identity("/dev/stdout".as_ref()),
@@ -73,7 +81,7 @@ fn open_file(path: &Path, outputs: &[LogOutput]) -> io::Result<Box<dyn Write + S
         return Ok(Box::new(File::options().append(true).open(path)?));
     }
     let rotation = Rotation {
-        max_bytes: FILE_BYTES,
+        max_bytes,
         max_backups: Some(OLD_FILES),
         ..Rotation::default()
     };
@@ -91,14 +99,22 @@ pub fn start(path: &Path, settings: &LogSettings) -> io::Result<()> {
         } else {
             path.to_owned()
         },
+        FILE_BYTES,
         &settings.outputs,
     )?;
-    let busy_path = (!is_stdout && path.is_file()).then(|| path.with_extension("busy.log"));
-    let mut busy: Option<Output> = None;
-    let mut write_part = move |part: AuditPart, lines: &[u8]| match (part, &busy_path, &mut busy) {
-        (AuditPart::Main, ..) | (_, None, _) => main.write(lines),
-        (_, _, Some(busy)) => busy.write(lines),
-        (_, Some(path), closed) => closed.insert(Output::open(path.clone(), &[])?).write(lines),
+    let has_files = !is_stdout && path.is_file();
+    let mut busy: HashMap<u64, Output> = HashMap::new();
+    let mut write_part = move |part: AuditPart, lines: &[u8]| match part {
+        AuditPart::Busy(store) if has_files => match busy.entry(store) {
+            Entry::Occupied(open) => open.into_mut().write(lines),
+            Entry::Vacant(closed) => {
+                let path = main.path.with_extension(format!("store{store}.log"));
+                closed
+                    .insert(Output::open(path, FILE_BYTES_OF_STORE, &[])?)
+                    .write(lines)
+            }
+        },
+        _ => main.write(lines),
     };
     let (sender, flushes) = sync_channel(1);
     let (log, _) = OPEN.get_or_init(|| {
@@ -143,7 +159,7 @@ pub fn flush() {
 fn a_file_that_was_moved_away_gets_no_more_lines() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("audit.log");
-    let mut output = Output::open(path.clone(), &[]).unwrap();
+    let mut output = Output::open(path.clone(), FILE_BYTES, &[]).unwrap();
     output.write(b"1\n").unwrap();
     fs::rename(&path, dir.path().join("old")).unwrap();
     output.write(b"2\n").unwrap();

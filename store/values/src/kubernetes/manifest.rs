@@ -112,6 +112,12 @@ pub fn warning(object: &Object) -> Option<&'static str> {
         "v1/Service" if !matches!(object.text("/spec/clusterIP"), "" | "None") => {
             Some("it asks for its old address, which another Service may have now")
         }
+        "v1/ServiceAccount" if object.text("/metadata/name") == "default" => Some(
+            "if Kubernetes has made it already, pipe the manifest of this key into `kubectl replace --filename -`, and restart the pods",
+        ),
+        "v1/Namespace" if object.json.pointer("/status/conditions/0").is_some() => {
+            Some("Kubernetes had already deleted its content; take an earlier revision or backup")
+        }
         "v1/Namespace" if !object.text("/metadata/deletionTimestamp").is_empty() => Some(
             "objects that were deleted before this revision are missing; `history --prefix --namespace` lists them",
         ),
@@ -161,9 +167,7 @@ pub fn clean(object: Object) -> Value {
             });
             retain("/data", |name| name != "token");
         }
-        "v1/Pod" => retain("/spec", |name| {
-            !matches!(name, "ephemeralContainers" | "nodeName")
-        }),
+        "v1/Pod" => retain("/spec", |name| name != "ephemeralContainers"),
         _ => {}
     }
     retain("/metadata", |name| KEPT_METADATA.contains(&name));

@@ -26,7 +26,7 @@ pub struct GetFlags {
     pub keys_only: bool,
     #[command(flatten)]
     style: Style,
-    /// Prints objects of Kubernetes for `kubectl apply` or `kubectl create`.
+    /// Prints objects of Kubernetes for `kubectl create --filename -`.
     #[arg(long)]
     manifest: bool,
     /// Leaves out the objects that cannot be decoded completely.

@@ -96,7 +96,7 @@ pub async fn run(options: &Options) -> Result<()> {
     expect_error(mainstay(&get), "--show-secrets").await?;
     kubectl(
         &plane,
-        "apply --server-side --field-manager undelete -f -",
+        "create -f -",
         &output(mainstay(&get).arg("--show-secrets")).await?,
     )
     .await?;

@@ -4,6 +4,7 @@ use std::io::{Write as _, stdout};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use futures::future::OptionFuture;
 use mainstay_client::kv::Get;
 use mainstay_client::watch::{WatchBuilder, WatchUpdate};
 use mainstay_client::{Client, Error, EventType, KeyValue};
@@ -129,13 +130,22 @@ async fn follow(
         .is_ok_and(|status| reports_progress_early(&status.version));
     // Each revision but the first has an event of some key.
     let all = client.watch("").prefix().from_revision(first);
-    let is_unfiltered = is_old && last > first;
-    let mut watch = if is_unfiltered {
-        all
-    } else {
-        events(client, keys, first)
-    }
-    .await?;
+    let (mut watch, is_unfiltered) = match OptionFuture::from(
+        (is_old && last > first).then(|| all.into_future()),
+    )
+    .await
+    {
+        Some(Ok(watch)) => (watch, true),
+        other => {
+            if let Some(Err(error)) = other {
+                ensure!(matches!(error, Error::Refused { .. }), error);
+                eprintln!(
+                    "warning: the newest versions may be missing; with this old etcd, that needs the right to read all keys"
+                );
+            }
+            (events(client, keys, first).await?, false)
+        }
+    };
     let mut heard = Instant::now();
     while watch.next_revision() <= last {
         match timeout(PROGRESS_INTERVAL, watch.next()).await {
