@@ -6,15 +6,25 @@ use mainstay_client::kv::{Op, OpResponse, TxnResponse};
 use mainstay_client::reflector::Change;
 use mainstay_client::watch::WatchUpdate;
 
-const _: fn(Op) = |(Op::Get { key: _ }
-                   | Op::GetPrefix { key: _ }
-                   | Op::Put {
-                       key: _,
-                       value: _,
-                       lease: _,
-                   }
-                   | Op::Delete { key: _ }
-                   | Op::DeletePrefix { key: _ })| ();
+#[test]
+fn an_operation_is_matched_without_a_wildcard() {
+    let key_of = |op| match op {
+        Op::Get { key }
+        | Op::GetPrefix { key }
+        | Op::Put {
+            key,
+            value: _,
+            lease: _,
+        }
+        | Op::Delete { key }
+        | Op::DeletePrefix { key } => key,
+    };
+    assert_eq!(
+        [Op::get("a"), Op::put("b", ""), Op::delete("c")].map(key_of),
+        ["a", "b", "c"]
+    );
+}
+
 const _: fn(OpResponse) = |(OpResponse::Get(_) | OpResponse::Put(_) | OpResponse::Delete(_))| ();
 const _: fn(TxnResponse) = |TxnResponse {
                                 succeeded: _,
