@@ -149,6 +149,20 @@ impl Facts {
         }
     }
 
+    /// The age in seconds of a young member that has not started together with the others. Metrics do not tell whether that was planned.
+    pub(crate) fn restarted(&self, member: &Member, now: SystemTime) -> Option<f64> {
+        const TOGETHER_SECONDS: f64 = 3.0;
+        const YOUNG_SECONDS: f64 = 600.0;
+        let started = member.get(metrics::STARTED)?;
+        let first = self
+            .members
+            .values()
+            .filter_map(|it| it.get(metrics::STARTED))
+            .fold(started, f64::min);
+        let age = now.duration_since(UNIX_EPOCH).ok()?.as_secs_f64() - started;
+        (started > first + TOGETHER_SECONDS && age < YOUNG_SECONDS).then_some(age)
+    }
+
     /// The entries that the leader had applied at the first sample, and that the member lacks at the last.
     pub(crate) fn behind(&self, member: &Member) -> Option<f64> {
         let of_leader = self

@@ -193,7 +193,7 @@ impl Findings {
 pub fn findings(facts: &Facts, now: SystemTime) -> Vec<Finding> {
     let mut found = Findings::default();
     cluster::check(facts, &mut found);
-    members::check(facts, now, &mut found);
+    members::check(facts, &mut found);
     limits::check(facts, now, &mut found);
     found.0.sort_by(|a, b| {
         (a.kind, a.member.is_none(), &a.member).cmp(&(b.kind, b.member.is_none(), &b.member))

@@ -132,6 +132,9 @@ fn row(facts: &Facts, id: u64, member: &Member, now: SystemTime) -> Row {
         _ if member.is_learner => "learner",
         _ => "follower",
     };
+    let restart = facts
+        .restarted(member, now)
+        .map(|seconds| format!("restarted {seconds:.0} s ago"));
     let cells = [
         facts.behind(member).map(|entries| entries.to_string()),
         member.sync().map(|mean| mean.to_string()),
@@ -157,6 +160,7 @@ fn row(facts: &Facts, id: u64, member: &Member, now: SystemTime) -> Row {
             .into_iter()
             .filter(|_| member.samples.is_some())
             .map(|cell| cell.unwrap_or("-".to_owned()))
+            .chain(restart)
             .collect(),
     }
 }

@@ -117,7 +117,8 @@ fn has_room(member: &Member) -> bool {
 }
 
 fn alarms(facts: &Facts, member: &Member, found: &mut Findings) {
-    for (alarm, kind) in [("NOSPACE", Kind::NoSpace), ("CORRUPT", Kind::Corrupt)] {
+    // The next step for NOSPACE disarms all alarms, so it must not be shown beside CORRUPT. A migration's fence has both.
+    for (alarm, kind) in [("CORRUPT", Kind::Corrupt), ("NOSPACE", Kind::NoSpace)] {
         // etcd forgets this metric at a restart.
         let in_metrics = member.all(metrics::ALARMS).filter(|it| {
             member.status.is_none() && it.value > 0.0 && it.label("alarm_type") == alarm
@@ -136,10 +137,12 @@ fn alarms(facts: &Facts, member: &Member, found: &mut Findings) {
                 .parse::<u64>()
                 .ok()
         };
-        for id in in_metrics
-            .map(|it| it.id("server_id"))
-            .chain(in_status.map(id_in))
-        {
+        let ids = Vec::from_iter(
+            in_metrics
+                .map(|it| it.id("server_id"))
+                .chain(in_status.map(id_in)),
+        );
+        for &id in &ids {
             let name = id
                 .and_then(|id| facts.members.get(&id))
                 .map(|member| &*member.name);
@@ -161,6 +164,9 @@ fn alarms(facts: &Facts, member: &Member, found: &mut Findings) {
                     name.unwrap_or("it")
                 ),
             );
+        }
+        if !ids.is_empty() {
+            break;
         }
     }
     for limit in member

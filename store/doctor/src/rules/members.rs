@@ -1,7 +1,5 @@
 //! Members that are away, cut off or slow.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use mainstay_client::reach::Obstacle;
 
 use super::cluster::has_leader;
@@ -15,11 +13,8 @@ const SYNCS_SECONDS_MIN: f64 = 0.3;
 const ROUND_TRIP_SECONDS_MAX: f64 = 0.15;
 const THREAD_DELAY_SECONDS_MAX: f64 = 0.5;
 const DISK_WAIT_SECONDS_MAX: f64 = 2.0;
-/// A member that has just started may be in a loop, if another one has lost it this often.
-const LOSSES_OF_LOOP: f64 = 3.0;
-const JUST_STARTED_SECONDS: f64 = 60.0;
 
-pub fn check(facts: &Facts, now: SystemTime, found: &mut Findings) {
+pub fn check(facts: &Facts, found: &mut Findings) {
     for (id, member) in &facts.members {
         let mut add = |kind: Kind, rest: String| {
             found.add(kind, Some(&member.name), format!("{} {rest}.", member.name))
@@ -39,38 +34,9 @@ pub fn check(facts: &Facts, now: SystemTime, found: &mut Findings) {
             }
             Some(samples) => {
                 links(facts, *id, member, &mut add);
-                restarts(facts, *id, member, now, &mut add);
                 speed(facts, member, samples, &mut add);
             }
         }
-    }
-}
-
-fn restarts(
-    facts: &Facts,
-    id: u64,
-    member: &Member,
-    now: SystemTime,
-    add: &mut impl FnMut(Kind, String),
-) {
-    let losses = facts
-        .members
-        .values()
-        .flat_map(|peer| peer.all("etcd_network_disconnected_peers_total"));
-    let losses = losses
-        .filter(|it| it.id("Remote") == Some(id))
-        .map(|it| it.value)
-        .fold(0.0, f64::max);
-    let age = now
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_secs_f64()
-        - member.get(metrics::STARTED).unwrap_or_default();
-    if losses >= LOSSES_OF_LOOP && age < JUST_STARTED_SECONDS {
-        add(
-            Kind::Restarted,
-            format!("has started {age:.0} s ago, and was lost {losses} times"),
-        );
     }
 }
 

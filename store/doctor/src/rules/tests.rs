@@ -134,6 +134,9 @@ fn only_a_state_of_both_samples_is_a_split_or_a_stall() {
 fn no_advice_destroys_what_may_be_sound() {
     let alarm = r#"etcd_debugging_server_alarms{alarm_type="CORRUPT",server_id="9"} 1"#;
     assert_eq!(kinds(&cluster(alarm)), [Kind::Fenced]);
+    let both = format!("{alarm}\n{}", alarm.replace("CORRUPT", "NOSPACE"));
+    assert_eq!(kinds(&cluster(&both)), [Kind::Fenced]);
+    assert_eq!(kinds(&cluster(&both.replace('9', "2"))), [Kind::Corrupt]);
     for (reason, kind) in [
         ("no route", Kind::Minority),
         ("Connection refused", Kind::NoLeader),
@@ -150,4 +153,14 @@ fn no_advice_destroys_what_may_be_sound() {
         }
         assert_eq!(kinds(&facts), [kind]);
     }
+}
+
+#[test]
+fn the_table_shows_a_recent_restart() {
+    let now = SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(62);
+    let table = diagnose(&cluster("process_start_time_seconds 50"), now).to_string();
+    assert!(
+        table.contains("restarted 12 s ago") && table.matches(" ago").count() == 1,
+        "{table}"
+    );
 }
