@@ -50,7 +50,7 @@ pub async fn respond<B: IncomingBody>(
     let Some(call) = GatewayCall::find(context, connection, path) else {
         return error_response(&Status::new(Code::NotFound, "Not Found"));
     };
-    let call = call.with_address(request.extensions().get().copied());
+    let call = call.with_client(request.extensions());
     if websocket::is_upgrade_request(&request) {
         return websocket::upgrade(context, connection, call, request, upgrade_task);
     }

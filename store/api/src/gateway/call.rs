@@ -22,7 +22,7 @@ use crate::context::Context;
 use crate::dispatch;
 use crate::error::Error;
 use crate::limits::INLINE_JSON_BYTES;
-use crate::logins::credentials::ClientAddress;
+use crate::logins::credentials::{CertificateName, ClientAddress, LoggedName};
 use crate::rights::{Rpc, RpcKind};
 use crate::wire::budget::ConnectionState;
 use crate::wire::grpc::{Body, Disconnected, RequestBody};
@@ -44,9 +44,8 @@ pub struct GatewayCall {
     rpc: &'static Rpc,
     types: MessageTypes,
     headers: HeaderMap,
-    /// Only the address of the connection is passed on. The client certificate is not: the gateway
-    /// does not act for the user in the certificate.
-    address: Option<ClientAddress>,
+    /// The address of the connection, and the name in its certificate only for logs: the gateway does not act for that user.
+    client: Extensions,
 }
 
 impl GatewayCall {
@@ -63,23 +62,23 @@ impl GatewayCall {
             rpc,
             types: MessageTypes::for_rpc(rpc)?,
             headers: HeaderMap::new(),
-            address: None,
+            client: Extensions::new(),
         })
     }
 
-    /// Sets the address of the client.
-    pub fn with_address(mut self, address: Option<ClientAddress>) -> GatewayCall {
-        self.address = address;
+    pub fn with_client(mut self, request: &Extensions) -> GatewayCall {
+        if let Some(address) = request.get::<ClientAddress>() {
+            self.client.insert(*address);
+        }
+        if let Some(name) = request.get::<CertificateName>() {
+            self.client.insert(LoggedName(name.0.clone()));
+        }
         self
     }
 
     /// The headers and extensions that identify the client.
     pub fn credentials(&self, headers: &HeaderMap) -> (HeaderMap, Extensions) {
-        let mut extensions = Extensions::new();
-        if let Some(address) = self.address {
-            extensions.insert(address);
-        }
-        (headers::metadata(headers), extensions)
+        (headers::metadata(headers), self.client.clone())
     }
 
     /// Makes the call. An error means that nothing was sent to the client yet.
@@ -262,9 +261,7 @@ impl GatewayCall {
         let mut request = Request::new(body);
         *request.method_mut() = http::Method::POST;
         *request.headers_mut() = self.headers.clone();
-        if let Some(address) = self.address {
-            request.extensions_mut().insert(address);
-        }
+        *request.extensions_mut() = self.client.clone();
         // This cannot fail: the names in the table of RPCs are valid in a path.
         *request.uri_mut() = path.parse().unwrap_or_default();
         dispatch::grpc(self.context.clone(), self.connection.clone(), request).await

@@ -24,6 +24,10 @@ pub struct ClientAddress(pub SocketAddr);
 #[derive(Clone, Debug)]
 pub struct CertificateName(pub Arc<str>);
 
+/// The same for a client of the JSON API. It gives no rights.
+#[derive(Clone, Debug)]
+pub struct LoggedName(pub Arc<str>);
+
 /// The credentials of one request. Contains `None` if the request has no token, and its connection has
 /// no address and no certificate, as with a unix socket.
 #[derive(Clone, Default)]
@@ -34,7 +38,7 @@ struct RawCredentials {
     /// The inner `None` means that the header is not valid text.
     token: Option<Option<Zeroizing<String>>>,
     certificate_name: Option<Arc<str>>,
-    is_from_gateway: bool,
+    logged_name: Option<LoggedName>,
     address: Option<SocketAddr>,
 }
 
@@ -52,11 +56,13 @@ impl Credentials {
             let token = text.strip_prefix(BEARER).unwrap_or(text);
             Some(Zeroizing::new(token.to_owned()))
         });
-        let certificate_name = certificate.map(|name| name.0.clone());
+        let certificate_name = certificate
+            .filter(|_| !headers.contains_key(GATEWAY_HEADER))
+            .map(|name| name.0.clone());
         Credentials(Some(Arc::new(RawCredentials {
             token,
             certificate_name,
-            is_from_gateway: headers.contains_key(GATEWAY_HEADER),
+            logged_name: extensions.get().cloned(),
             address: address.map(|address| address.0),
         })))
     }
@@ -68,16 +74,13 @@ impl Credentials {
     }
 
     pub fn certificate_name(&self) -> Option<&str> {
-        self.0
-            .as_ref()
-            .filter(|raw| !raw.is_from_gateway)?
-            .certificate_name
-            .as_deref()
+        self.0.as_ref()?.certificate_name.as_deref()
     }
 
-    /// For logs only: the certificate may be that of a proxy.
+    /// For logs only.
     pub fn connection_name(&self) -> Option<&str> {
-        self.0.as_ref()?.certificate_name.as_deref()
+        self.certificate_name()
+            .or_else(|| Some(&*self.0.as_ref()?.logged_name.as_ref()?.0))
     }
 
     pub fn address(&self) -> Option<IpAddr> {
