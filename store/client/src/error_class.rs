@@ -83,16 +83,17 @@ pub(crate) fn is_one_learner(endpoints: usize, message: &str) -> bool {
     endpoints > 1 && message.contains("rpc not supported for learner")
 }
 
-/// True if the client could not connect.
+/// True if the client could not connect, or the connection has ended before the member took the call. hyper cancels only calls
+/// whose body it has not sent, and h2 gives a graceful GOAWAY only to the streams that it excludes.
 fn never_sent(status: &Status) -> bool {
-    let mut reason = status.source();
-    while let Some(error) = reason {
-        if error.is::<ConnectError>() {
-            return true;
-        }
-        reason = error.source();
-    }
-    false
+    let is_excluded = |error: &h2::Error| {
+        error.is_go_away() && error.is_remote() && error.reason() == Some(h2::Reason::NO_ERROR)
+    };
+    std::iter::successors(status.source(), |&cause| cause.source()).any(|cause| {
+        cause.is::<ConnectError>()
+            || cause.downcast_ref().is_some_and(hyper::Error::is_canceled)
+            || cause.downcast_ref().is_some_and(is_excluded)
+    })
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ tokio::task_local! {
     pub(crate) static LEADER: Client;
 }
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(crate) struct Fence {
     /// True while the key of the lock or the leadership exists.
     pub(crate) compare: Compare,

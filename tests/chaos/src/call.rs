@@ -14,9 +14,14 @@ const FENCE_REFUSAL: &str = "etcdserver: corrupt cluster";
 /// Sends the request once and waits at most `timeout` for the response.
 pub async fn execute(connection: &Connection, request: &Request, timeout: Duration) -> Outcome {
     let response = async {
-        match convert::operation(request) {
-            Some(operation) => send_operation(connection, operation).await,
-            None => send_other(connection, request).await,
+        loop {
+            let answer = match convert::operation(request) {
+                Some(operation) => send_operation(connection, operation).await,
+                None => send_other(connection, request).await,
+            };
+            if !answer.as_ref().is_err_and(has_not_left) {
+                return answer;
+            }
         }
     };
     match tokio::time::timeout(timeout, response).await {
@@ -111,6 +116,13 @@ fn classify(status: &Status) -> Outcome {
         }
     };
     Outcome::Failed { code, message }
+}
+
+/// hyper cancels the calls in its queue when the connection ends. gRPC asks clients to put those on the next
+/// connection, and Go does, but tonic does not: https://github.com/grpc/proposal/blob/master/A6-client-retries.md#transparent-retries
+fn has_not_left(status: &Status) -> bool {
+    iter::successors(status.source(), |&cause| cause.source())
+        .any(|cause| cause.downcast_ref().is_some_and(hyper::Error::is_canceled))
 }
 
 fn is_connection_refused(status: &Status) -> bool {

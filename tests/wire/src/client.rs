@@ -162,6 +162,10 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
     case!("pages", keys::pages, plain);
     case!("lost responses", lost_responses::responses, plain);
     case!("dead members", lost_responses::members, plain);
+    cases.push(case(
+        "planned stops fail no write, and repeat none",
+        lost_responses::planned_stops,
+    ));
     case!("leases", leases::all, plain);
     case!("new leases on other members", leases::new_leases, plain);
     case!("watch", watches::all, plain);

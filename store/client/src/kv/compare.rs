@@ -33,8 +33,7 @@ impl Compare {
 
     /// The key exists.
     pub fn exists(key: impl AsRef<[u8]>) -> Compare {
-        let (result, target) = (CompareResult::Greater, CompareTarget::Create);
-        Compare::new(key.as_ref(), result, target, TargetUnion::CreateRevision(0))
+        Compare::create_revision(key, CompareResult::Greater, 0)
     }
 
     /// The key does not exist.
@@ -44,16 +43,12 @@ impl Compare {
 
     /// The key has not changed since you read it: its mod revision is still exactly `mod_revision`.
     pub fn unchanged_since(key: impl AsRef<[u8]>, mod_revision: i64) -> Compare {
-        let (result, target) = (CompareResult::Equal, CompareTarget::Mod);
-        let operand = TargetUnion::ModRevision(mod_revision);
-        Compare::new(key.as_ref(), result, target, operand)
+        Compare::mod_revision(key, CompareResult::Equal, mod_revision)
     }
 
     /// The key was created at this revision and has not been deleted since. It may have been overwritten.
     pub fn created_at(key: impl AsRef<[u8]>, create_revision: i64) -> Compare {
-        let (result, target) = (CompareResult::Equal, CompareTarget::Create);
-        let operand = TargetUnion::CreateRevision(create_revision);
-        Compare::new(key.as_ref(), result, target, operand)
+        Compare::create_revision(key, CompareResult::Equal, create_revision)
     }
 
     pub fn value(

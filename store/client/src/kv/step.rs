@@ -6,8 +6,10 @@ use mainstay_proto::etcdserverpb::{RequestOp, ResponseOp};
 
 use super::{Delete, DeleteResponse, Get, GetResponse, OpResponse, Put, PutResponse, Txn};
 use crate::error::Error;
+use crate::fence::Fence;
 
 /// A request that [`Txn::then_do`] takes. It keeps its namespace, but the client of the outermost transaction sends it.
+/// So a write of a lock's or a leader's client is refused in a transaction of another client.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Step {
@@ -68,6 +70,18 @@ impl Step {
             Step::Put(_) | Step::Delete(_) => false,
             Step::Txn(txn) => txn.is_read(),
         }
+    }
+
+    /// Whether it writes through a client whose fence is not this one.
+    pub(super) fn loses_fence_in(&self, fence: Option<&Fence>) -> bool {
+        let client = match self {
+            Step::Put(put) => &put.client,
+            Step::Delete(delete) => &delete.client,
+            Step::Txn(txn) if txn.steps().any(|step| step.loses_fence_in(fence)) => return true,
+            Step::Txn(txn) if !txn.is_read() => &txn.client,
+            Step::Get(_) | Step::Txn(_) => return false,
+        };
+        client.fence.is_some() && client.fence.as_deref() != fence
     }
 
     pub(super) fn request(&self) -> RequestOp {

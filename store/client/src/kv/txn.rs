@@ -77,7 +77,7 @@ impl Op {
 #[must_use = "a transaction is sent by .await"]
 #[derive(Clone, Debug)]
 pub struct Txn {
-    client: Client,
+    pub(super) client: Client,
     compares: Vec<Compare>,
     then: Vec<Step>,
     otherwise: Vec<Step>,
@@ -181,7 +181,11 @@ impl Txn {
     }
 
     pub(super) fn is_read(&self) -> bool {
-        self.then.iter().chain(&self.otherwise).all(Step::is_read)
+        self.steps().all(Step::is_read)
+    }
+
+    pub(super) fn steps(&self) -> impl Iterator<Item = &Step> {
+        self.then.iter().chain(&self.otherwise)
     }
 
     pub(super) fn request(&self) -> TxnRequest {
@@ -217,7 +221,18 @@ impl Txn {
     }
 
     async fn call_within_fence(&self) -> Result<TxnMessage, Error> {
-        let Some(fence) = self.client.current_fence().filter(|_| !self.is_read()) else {
+        let fence = self.client.current_fence();
+        if self
+            .steps()
+            .any(|step| step.loses_fence_in(fence.as_deref()))
+        {
+            return Err(Error::Refused {
+                call: "Txn",
+                code: tonic::Code::InvalidArgument,
+                message: "a step has a fence that its transaction lacks; call `txn` on the client of that lock or leader".to_owned(),
+            });
+        }
+        let Some(fence) = fence.filter(|_| !self.is_read()) else {
             return self.call(self.request()).await;
         };
         match fence

@@ -128,6 +128,17 @@ pub async fn fences(fixture: &mut Fixture<'_>) -> Result<()> {
     client.put(lock.key(), "").await?;
     wait_for("the loss of the lock", lock.lost(&leases[0])).await?;
     check_refused(&lock.client()).await?;
+    for unfenced in [
+        client.txn().then_do(lock.client().put("a", "")),
+        client
+            .txn()
+            .otherwise_do(client.txn().then_do(lock.client().delete("a"))),
+        client
+            .txn()
+            .then_do(lock.client().txn().then_do(client.put("a", ""))),
+    ] {
+        ensure!(matches!(unfenced.await, Err(Error::Refused { .. })));
+    }
 
     let (report, mut reports) = mpsc::unbounded_channel();
     let reconcile = move |_, client: Arc<Client>| {

@@ -9,8 +9,11 @@ use mainstay_client::{Client, Error};
 use mainstay_harness::ports::free_port;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
 
 use super::{Fixture, WAIT, put_with_retries, wait_for};
+use crate::cluster::{Cluster, Plan, stop};
+use crate::options::Options;
 
 /// A proxy between a client and a member. The proxy can drop all responses.
 struct LossyProxy {
@@ -126,4 +129,43 @@ pub async fn members(fixture: &mut Fixture<'_>) -> Result<()> {
             bail!("expected Unreachable for a write while all members are down, got {other:?}")
         }
     }
+}
+
+/// Each connection has many writers, so that some calls wait in it when its member asks for its end.
+pub async fn planned_stops(options: &Options) -> Result<()> {
+    let cluster = Cluster::start(&Plan::new(options.subject(), "subject", 3)).await?;
+    let mut fixture = Fixture { options, cluster };
+    let is_done = Arc::new(AtomicBool::new(false));
+    let mut writers = JoinSet::new();
+    for _ in 0..8 {
+        for client in vec![fixture.client()?; 8] {
+            let is_done = is_done.clone();
+            writers.spawn(async move {
+                let mut count = 0;
+                while !is_done.load(Ordering::Relaxed) {
+                    client.put("key", "").within(WAIT).await?;
+                    count += 1;
+                }
+                Ok::<i64, Error>(count)
+            });
+        }
+    }
+    for at in (0..3).cycle().take(9) {
+        let member = &mut fixture.cluster.members[at];
+        stop(member).await?;
+        member.start()?;
+        fixture.cluster.wait_ready().await?;
+    }
+    is_done.store(true, Ordering::Relaxed);
+    let acknowledged = writers
+        .join_all()
+        .await
+        .into_iter()
+        .sum::<Result<i64, _>>()?;
+    let applied = fixture.client()?.get("key").await?.revision - 1;
+    ensure!(
+        applied == acknowledged,
+        "{applied} puts were applied, and {acknowledged} acknowledged"
+    );
+    Ok(())
 }
