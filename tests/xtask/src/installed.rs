@@ -23,7 +23,7 @@ pub struct Options {
     /// Also run `cargo install --path`, with optimisation, and print its time and size; takes long
     #[arg(long)]
     from_clone: bool,
-    /// Also run `cargo install --git` for the last commit, with and without `--locked`; takes long
+    /// Also run `cargo install --git` for the last commit, with and without `--locked`, and print the time of the documented form; takes long
     #[arg(long)]
     from_git: bool,
 }
@@ -116,26 +116,23 @@ fn from_clone(folder: &Path) -> Result<()> {
 
 fn from_git(folder: &Path) -> Result<()> {
     let url = format!("file://{}", paths::checkout()?.display());
-    for (name, flags) in [("locked", &["--locked"][..]), ("newest", &[])] {
-        let root = folder.join(name);
-        for package in ["mainstay-server", "kubectl-mainstay"] {
-            let mut cargo = paths::cargo(&["install", "--debug", "--git", &url, package])?;
-            // A user has none of the settings in the checkout's `.cargo/config.toml`.
-            cargo.env_remove("ROCKSDB_LIB_DIR").env_remove("CFLAGS");
-            cargo.env("CARGO_TARGET_DIR", paths::cache()?.join("installed"));
-            tasks::run_command(
-                cargo
-                    .args(flags)
-                    .arg("--root")
-                    .arg(&root)
-                    .current_dir(folder),
-            )?;
-        }
-        store_a_key(
-            &format!("git, {name} dependencies"),
-            &root.join("bin/mainstay"),
-            folder,
-        )?;
+    let (root, cached) = (folder.join("git"), paths::cache()?.join("installed"));
+    let install = |arguments: &[&str], target: &Path| -> Result<()> {
+        let mut cargo = paths::cargo(&["install", "--force", "--git", &url, "--root"])?;
+        // A user has none of the settings in the checkout's `.cargo/config.toml`.
+        cargo.env_remove("ROCKSDB_LIB_DIR").env_remove("CFLAGS");
+        cargo.env("CARGO_TARGET_DIR", target).current_dir(folder);
+        tasks::run_command(cargo.arg(&root).args(arguments))
+    };
+    let server = root.join("bin/mainstay");
+    let begin = Instant::now();
+    install(&["--locked", "mainstay-server"], &folder.join("target"))?;
+    println!("installed from git in {:.0?}", begin.elapsed());
+    store_a_key("git, locked dependencies", &server, folder)?;
+    install(&["--debug", "mainstay-server"], &cached)?;
+    store_a_key("git, newest dependencies", &server, folder)?;
+    for flags in [&["--locked"][..], &[]] {
+        install(&[flags, &["--debug", "kubectl-mainstay"]].concat(), &cached)?;
         tasks::run_command(Command::new(root.join("bin/kubectl-mainstay")).arg("--version"))?;
     }
     Ok(())
