@@ -27,7 +27,7 @@ async fn earlier_store(timeline: &Timeline, target: &Target, located: &Located) 
             .transpose()?
         {
             Ok(last) => format!(
-                "this store has replaced another; `mainstay history` and `get` read that one with --time {}",
+                "this store has replaced another; `mainstay history` and `get` read that one with --time {}, and no --revision",
                 timestamp(last.time)
             ),
             Err(error) => {

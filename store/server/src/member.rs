@@ -5,6 +5,7 @@ mod components;
 pub mod dry_run;
 mod listeners;
 mod not_ready;
+pub mod removed;
 mod running;
 pub mod start;
 mod stop;

@@ -9,6 +9,7 @@ mod records;
 mod renewals;
 mod scenario;
 mod settings;
+mod split;
 mod steps;
 mod stopped;
 mod stopping;
@@ -70,6 +71,11 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
             disks::filled_by_another_program,
         )
         .needs("root", can_run_name_server),
+        case(
+            "split: a forced start beside a majority keeps its writes",
+            split::keeps_the_writes_of_the_majority,
+        )
+        .needs("root", crate::network::Network::is_possible()),
         case("settings: size and quota", settings::size_and_quota),
         case(
             "settings: no compaction at the start",

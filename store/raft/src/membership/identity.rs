@@ -21,6 +21,8 @@ const FORMAT: &str = "mainstay-identity ";
 const VERSION: u32 = 1;
 /// If this file exists, the member was removed and its data is no longer used.
 const REMOVED_FILE: &str = "removed";
+/// If this file exists too, the data may have acknowledged writes that the member which reported the removal lacks.
+const SPLIT_OFF_FILE: &str = "split-off";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
@@ -191,6 +193,19 @@ pub fn save_removed(dir: &Path) -> Result<(), IdentityError> {
         REMOVED_FILE,
         "this member was removed from its cluster\n",
     )
+}
+
+/// Notes that the member was [split off](crate::Node::is_split_off). Call this before [`save_removed`].
+pub fn save_split_off(dir: &Path) -> Result<(), IdentityError> {
+    write(
+        dir,
+        SPLIT_OFF_FILE,
+        "this member had a quorum when another one reported its removal\n",
+    )
+}
+
+pub fn is_split_off(dir: &Path) -> bool {
+    dir.join(SPLIT_OFF_FILE).exists()
 }
 
 fn write(dir: &Path, name: &str, text: &str) -> Result<(), IdentityError> {

@@ -20,7 +20,7 @@ use super::listeners::{ClientListeners, Connections};
 use super::threads::Threads;
 use super::tls::TlsConfigs;
 use super::upkeep::{cluster_version, compactor, corruption};
-use super::{listeners, not_ready, stop, telemetry};
+use super::{listeners, not_ready, removed, stop, telemetry};
 use crate::data_dir::DataDir;
 use crate::logging;
 use crate::process::signals::ShutdownSignals;
@@ -110,7 +110,7 @@ pub async fn run(
     let local_member = match local_member {
         Ok(LocalMember::Active(local_member)) => local_member,
         Ok(LocalMember::Removed(identity)) => {
-            log_removed(identity.member);
+            removed::log(&dir.member, identity.member);
             return Ok(StopReason::Removed);
         }
         Err(LocalMemberError::Refused(error)) => {
@@ -293,7 +293,10 @@ impl RunningMember<'_> {
     ) -> Result<StopReason> {
         tokio::select! {
             ended = serving => ended.map(|()| StopReason::Signal),
-            () = node.wait_until_removed() => self.save_removed().map(|()| StopReason::Removed),
+            () = node.wait_until_removed() => {
+                removed::save(&self.dir.member, self.identity.member, Some(node)).await?;
+                Ok(StopReason::Removed)
+            }
             () = wait_for_changed_intent(self.watched_intent, Some(self.identity.cluster)) => Ok(StopReason::IntentChanged),
             signal = signals.recv() => {
                 tracing::info!(signal, "stopping");
@@ -325,7 +328,7 @@ impl RunningMember<'_> {
                 Ok(Err(StopReason::Signal))
             }
             () = removal.wait() => {
-                self.save_removed()?;
+                removed::save(&self.dir.member, self.identity.member, None).await?;
                 Ok(Err(StopReason::Removed))
             }
         }
@@ -413,17 +416,4 @@ impl RunningMember<'_> {
             never = limiting => never,
         }
     }
-
-    fn save_removed(&self) -> Result<()> {
-        log_removed(self.identity.member);
-        Ok(identity::save_removed(&self.dir.member)?)
-    }
-}
-
-fn log_removed(member: u64) {
-    let member = format!("{member:x}");
-    tracing::warn!(
-        member,
-        "the member has been permanently removed from the cluster"
-    );
 }

@@ -108,7 +108,8 @@ pub const SUITES: &[Suite] = &[
     demanding(Full, "on-call", 30, 100, "mainstay-wire on-call").long("mainstay-wire on-call --long")
         .after("etcd api-server").root_part("the doctor").with(&[Ip, Strace]),
     suite(Full, "slips", 10, 40, "mainstay-wire slips").after("etcd old-servers"),
-    suite(Ci, "member", 15, 50, "mainstay-wire member").long("mainstay-wire member --long").after("etcd").root_part("SRV records"),
+    suite(Ci, "member", 15, 50, "mainstay-wire member").long("mainstay-wire member --long").after("etcd")
+        .root_part("SRV records, cut links").with(&[Ip]),
     demanding(Ci, "auth", 15, 50, "mainstay-wire auth")
         .long("mainstay-wire auth --long --timed && mainstay-wire auth --tls --timed")
         .after("etcd"),

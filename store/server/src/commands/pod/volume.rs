@@ -21,6 +21,8 @@ pub enum Content {
     Empty,
     /// The data of a member that was removed from its cluster.
     Removed,
+    /// Removed by a forced start of another member, which may lack its writes.
+    SplitOff,
     Member(Identity),
     /// Data without a readable identity. The member says what is wrong with it.
     Unknown,
@@ -39,6 +41,9 @@ impl Volume<'_> {
         let member = self.data_dir().join(MEMBER);
         let has = |name| member.join(name).try_exists();
         Ok(match identity::load(&member) {
+            Ok(Some(_)) if identity::is_split_off(&self.data_dir().join(MEMBER)) => {
+                Content::SplitOff
+            }
             Ok(Some(saved)) if saved.removed => Content::Removed,
             Ok(Some(saved)) => Content::Member(saved.identity),
             Ok(None) if !has(STORE)? && !has(WAL)? => Content::Empty,
@@ -141,6 +146,8 @@ mod tests {
         volume.save_new_member(ADDED).unwrap();
         identity::save_removed(&volume.data_dir().join(MEMBER)).unwrap();
         assert_eq!(volume.content().unwrap(), Content::Removed);
+        identity::save_split_off(&volume.data_dir().join(MEMBER)).unwrap();
+        assert_eq!(volume.content().unwrap(), Content::SplitOff);
         volume.clear().unwrap();
         assert_eq!(volume.content().unwrap(), Content::Empty);
         assert_eq!(volume.read_intent().unwrap().mode, Mode::Join);

@@ -1,0 +1,62 @@
+//! A forced start of a member whose majority still serves.
+
+use anyhow::{Context, Result, ensure};
+use mainstay_client::Client;
+use tokio::process::Command;
+use tokio::time::sleep;
+
+use crate::client::{WAIT, put_with_retries, wait_for};
+use crate::cluster::{Cluster, Plan};
+use crate::command;
+use crate::options::Options;
+
+pub async fn keeps_the_writes_of_the_majority(options: &Options) -> Result<()> {
+    let mut cluster = Cluster::start(&Plan::new(options.subject(), "subject", 3).network()).await?;
+    let backup = cluster.dir().join("backup.db");
+    let network = cluster.network.as_ref().context("no network")?;
+    let (forced, majority) = cluster.members.split_first_mut().context("no member")?;
+    forced.kill()?;
+    network.disconnect(0)?;
+    let client = Client::builder()
+        .endpoint(majority[0].client_url())
+        .build()?;
+    wait_for("a write", put_with_retries(&client, "order", "paid")).await??;
+    forced.set_flags(["--force-new-cluster".to_owned()]);
+    forced.start()?;
+    crate::client::poll("the forced start", async || {
+        Ok(forced
+            .log_since_start()?
+            .find("ready to serve client requests"))
+    })
+    .await?;
+    network.reconnect(0)?;
+
+    let mut kept = 0;
+    for member in majority {
+        member.wait_exit(WAIT, sleep).await?;
+        member.start()?;
+        member.wait_exit(WAIT, sleep).await?;
+        let log = member.log_since_start()?;
+        // The second one may have lost its quorum with the first.
+        if log.contains("permanently removed") {
+            continue;
+        }
+        ensure!(log.contains("forced to continue alone"), "{log}");
+        let backup = backup.with_extension(kept.to_string());
+        let program = || Command::new(options.subject());
+        command::output(
+            program()
+                .args(["snapshot", "save"])
+                .arg(&backup)
+                .arg("--data-dir")
+                .arg(member.data()),
+        )
+        .await?;
+        let value =
+            command::output(program().args(["get", "order", "--backup"]).arg(&backup)).await?;
+        ensure!(value.contains("paid"), "{value}");
+        kept += 1;
+    }
+    ensure!(kept > 0, "scripts would delete the data of both members");
+    Ok(())
+}
