@@ -86,8 +86,12 @@ pub fn stop(kubectl: &Kubectl) -> Result<()> {
     kubectl.run(&format!(
         "delete pod,service {NAME} --grace-period=1 --ignore-not-found"
     ))?;
-    kubectl.run(&format!("delete pvc {CLAIM} --timeout=60s"))?;
-    kubectl.run(&format!("delete secret store-tls {SECRET}"))
+    kubectl.run(&format!(
+        "delete pvc {CLAIM} --ignore-not-found --timeout=60s"
+    ))?;
+    kubectl.run(&format!(
+        "delete secret store-tls {SECRET} --ignore-not-found"
+    ))
 }
 
 /// A PersistentVolumeClaim.
