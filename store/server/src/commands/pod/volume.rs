@@ -41,9 +41,7 @@ impl Volume<'_> {
         let member = self.data_dir().join(MEMBER);
         let has = |name| member.join(name).try_exists();
         Ok(match identity::load(&member) {
-            Ok(Some(_)) if identity::is_split_off(&self.data_dir().join(MEMBER)) => {
-                Content::SplitOff
-            }
+            Ok(Some(_)) if identity::is_split_off(&member) => Content::SplitOff,
             Ok(Some(saved)) if saved.removed => Content::Removed,
             Ok(Some(saved)) => Content::Member(saved.identity),
             Ok(None) if !has(STORE)? && !has(WAL)? => Content::Empty,
