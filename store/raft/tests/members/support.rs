@@ -49,7 +49,24 @@ pub struct Member {
     peer: Peer,
     initial: InitialCluster,
     /// The member's thread ends when this is dropped, so that it takes no CPU time from the next test.
-    in_use: Option<oneshot::Sender<()>>,
+    in_use: Option<(oneshot::Sender<()>, ThreadEnd)>,
+}
+
+/// Waits for the member's thread when it is dropped. A store that closes while the process exits locks a
+/// static mutex of RocksDB that is already destroyed, and aborts.
+struct ThreadEnd {
+    ended: parking_lot::Mutex<mpsc::Receiver<()>>,
+    log_disk: SlowDisk,
+}
+
+impl Drop for ThreadEnd {
+    fn drop(&mut self) {
+        self.log_disk.set_delay(Duration::ZERO);
+        if !thread::panicking() {
+            let ended = self.ended.lock().recv_timeout(Duration::from_secs(60));
+            assert_eq!(ended, Err(mpsc::RecvTimeoutError::Disconnected));
+        }
+    }
 }
 
 /// A member that was stopped. It can start again at the same address.
@@ -239,12 +256,18 @@ fn spawn(
     sender: mpsc::Sender<Member>,
 ) {
     thread::spawn(move || {
+        // Dropped after the runtime, whose tasks hold the store.
+        let (_runs, ended) = mpsc::channel();
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.expect("a runtime");
         runtime.block_on(async {
             let mut member = start(peer, initial, listener, dir, election_timeout).await;
             let (in_use, dropped) = oneshot::channel();
-            member.in_use = Some(in_use);
+            let end = ThreadEnd {
+                ended: ended.into(),
+                log_disk: member.log_disk.clone(),
+            };
+            member.in_use = Some((in_use, end));
             // Fails if the test has already ended.
             let _ = sender.send(member);
             let _ = dropped.await;
