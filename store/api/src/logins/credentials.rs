@@ -62,7 +62,9 @@ impl Credentials {
         Credentials(Some(Arc::new(RawCredentials {
             token,
             certificate_name,
-            logged_name: extensions.get().cloned(),
+            logged_name: certificate
+                .map(|name| LoggedName(name.0.clone()))
+                .or_else(|| extensions.get().cloned()),
             address: address.map(|address| address.0),
         })))
     }
@@ -79,8 +81,7 @@ impl Credentials {
 
     /// For logs only.
     pub fn connection_name(&self) -> Option<&str> {
-        self.certificate_name()
-            .or_else(|| Some(&*self.0.as_ref()?.logged_name.as_ref()?.0))
+        Some(&self.0.as_ref()?.logged_name.as_ref()?.0)
     }
 
     pub fn address(&self) -> Option<IpAddr> {
@@ -140,6 +141,7 @@ mod tests {
         let gateway = headers(&[(GATEWAY_HEADER, b"application/json")]);
         let via_gateway = Credentials::from_request(&gateway, &extensions);
         assert_eq!(via_gateway.certificate_name(), None);
+        assert_eq!(via_gateway.connection_name(), Some("alice"));
         let nobody = Credentials::from_request(&headers(&[]), &Extensions::new());
         assert_eq!(nobody.certificate_name(), None);
     }
