@@ -19,8 +19,11 @@ pub async fn execute(connection: &Connection, request: &Request, timeout: Durati
                 Some(operation) => send_operation(connection, operation).await,
                 None => send_other(connection, request).await,
             };
-            if !answer.as_ref().is_err_and(has_not_left) {
-                return answer;
+            match answer {
+                Err(status) if was_not_taken(&status) => {
+                    eprintln!("sent again after {}", describe(&status))
+                }
+                answer => return answer,
             }
         }
     };
@@ -110,24 +113,43 @@ fn classify(status: &Status) -> Outcome {
         Code::Unavailable if message == STANDBY_REFUSAL => "Standby".to_owned(),
         Code::DataLoss if message == FENCE_REFUSAL => "Fenced".to_owned(),
         _ if is_connection_refused(status) => "ConnectionRefused".to_owned(),
-        code => {
-            let message = format!("{code:?}: {message}");
+        _ => {
+            let message = describe(status);
             return Outcome::Unknown { message };
         }
     };
     Outcome::Failed { code, message }
 }
 
-/// hyper cancels the calls in its queue when the connection ends. gRPC asks clients to put those on the next
-/// connection, and Go does, but tonic does not: https://github.com/grpc/proposal/blob/master/A6-client-retries.md#transparent-retries
-fn has_not_left(status: &Status) -> bool {
+/// hyper cancels the calls in its queue when the connection ends, and h2 fails those that a graceful GOAWAY excludes. gRPC asks
+/// clients to put both on the next connection, and Go does, but tonic does not:
+/// https://github.com/grpc/proposal/blob/master/A6-client-retries.md#transparent-retries
+fn was_not_taken(status: &Status) -> bool {
+    let is_excluded = |error: &h2::Error| {
+        error.is_go_away() && error.is_remote() && error.reason() == Some(h2::Reason::NO_ERROR)
+    };
+    causes(status).any(|cause| {
+        cause.downcast_ref().is_some_and(hyper::Error::is_canceled)
+            || cause.downcast_ref().is_some_and(is_excluded)
+    })
+}
+
+fn causes(status: &Status) -> impl Iterator<Item = &(dyn Error + 'static)> {
     iter::successors(status.source(), |&cause| cause.source())
-        .any(|cause| cause.downcast_ref().is_some_and(hyper::Error::is_canceled))
+}
+
+fn describe(status: &Status) -> String {
+    let cause = causes(status).last().map(|cause| format!(": {cause}"));
+    format!(
+        "{:?}: {}{}",
+        status.code(),
+        status.message(),
+        cause.unwrap_or_default()
+    )
 }
 
 fn is_connection_refused(status: &Status) -> bool {
-    let mut causes = iter::successors(status.source(), |&cause| cause.source());
-    causes.any(|cause| {
+    causes(status).any(|cause| {
         let kind = cause.downcast_ref::<io::Error>().map(io::Error::kind);
         kind == Some(io::ErrorKind::ConnectionRefused)
     })
