@@ -1,17 +1,13 @@
 //! The applied state in memory, for readers outside of apply.
 
-use std::{
-    collections::{HashMap, HashSet},
-    fmt,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
 
 use mainstay_mvcc::Store;
 use mainstay_proto::{etcdserverpb::AlarmMember, peer::Membership};
 
 use tokio::sync::watch;
 
+use crate::publish::RemovedBy;
 use crate::{LogPosition, Tenant, Tenants, sync::RwLock};
 
 /// What a member publishes about itself after it started.
@@ -39,7 +35,7 @@ struct Tables {
     /// Whether the leases of all stores expire on this member.
     is_leading: bool,
     membership: Arc<Membership>,
-    removed_ids: Arc<HashSet<u64>>,
+    removed_ids: Arc<HashMap<u64, RemovedBy>>,
     attributes: HashMap<u64, Attributes>,
     cluster_version: Option<String>,
     downgrade_target: Option<String>,
@@ -93,7 +89,11 @@ impl AppliedState {
 
     /// Whether a member with this id was removed. A removed id is never used again.
     pub fn is_removed(&self, member: u64) -> bool {
-        self.0.tables.read().removed_ids.contains(&member)
+        self.removed_by(member).is_some()
+    }
+
+    pub fn removed_by(&self, member: u64) -> Option<RemovedBy> {
+        self.0.tables.read().removed_ids.get(&member).copied()
     }
 
     /// The attributes that `member` has published; `None` before the first start of that member.
@@ -187,7 +187,7 @@ impl AppliedState {
     pub(crate) fn set_membership(
         &self,
         membership: Arc<Membership>,
-        removed_ids: Arc<HashSet<u64>>,
+        removed_ids: Arc<HashMap<u64, RemovedBy>>,
     ) {
         let mut tables = self.0.tables.write();
         tables.membership = membership;

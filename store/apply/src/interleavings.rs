@@ -53,7 +53,10 @@ fn the_last_entry_wakes_all_waiters() {
         let third = thread::spawn(move || block_on(by_id.wait_until_removed(7)));
         for index in 1..=3 {
             if index == 3 {
-                applied_state.set_membership(Arc::default(), Arc::new([7].into()));
+                applied_state.set_membership(
+                    Arc::default(),
+                    Arc::new([(7, crate::RemovedBy::Quorum)].into()),
+                );
                 applied_state.set_versions(Some("3.7".to_owned()), None);
             }
             applied_state.set_applied(position(index));

@@ -68,6 +68,7 @@ pub use lease::EndedLease;
 pub use long_delete::{LONG_DELETE_KEYS, long_delete_keys};
 pub use outcome::{Outcome, Reply};
 pub use position::{AppliedPosition, LogPosition};
+pub use publish::RemovedBy;
 pub use quota::{Quota, cost};
 pub use read::{is_read_only, read_txn};
 pub use request_counts::{Operation, RequestCount, RequestCounts};

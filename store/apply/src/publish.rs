@@ -15,11 +15,19 @@ use crate::{
     error::Failure, rows,
 };
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RemovedBy {
+    /// The cluster has every write that the member has acknowledged.
+    Quorum,
+    /// One entry has removed a majority of the voters, as only a forced start does. They may have served on without the cluster.
+    Force,
+}
+
 /// The replicated state about members and versions.
 #[derive(Debug, Default)]
 pub(crate) struct Members {
     membership: Arc<Membership>,
-    removed_ids: Arc<HashSet<u64>>,
+    removed_ids: Arc<HashMap<u64, RemovedBy>>,
     attributes: HashMap<u64, Attributes>,
     cluster_version: Option<String>,
     downgrade_target: Option<String>,
@@ -33,7 +41,7 @@ pub(crate) fn set_attributes(
 ) -> Result<Outcome, Failure> {
     // A member can be removed after it has sent this request. Then its attributes must not appear in
     // the member list again.
-    if members.removed_ids.contains(&request.member) {
+    if members.removed_ids.contains_key(&request.member) {
         return Ok(Outcome::Done);
     }
     let (key, value) = rows::member(request);
@@ -86,9 +94,12 @@ impl Members {
         if let Some((position, bytes)) = &applied.membership {
             members.membership = Arc::new(decode(position.index, bytes)?);
         }
-        let removed = store.meta_scan(rows::REMOVED)?;
-        let removed = removed.iter().map(|(key, _)| rows::removed_of(key));
-        members.removed_ids = Arc::new(removed.collect::<Result<_, _>>()?);
+        for (key, _) in store.meta_scan(rows::REMOVED)? {
+            let id = rows::removed_of(&key)?;
+            let split_off = store.meta(&rows::split_off_key(id))?;
+            let by = split_off.map_or(RemovedBy::Quorum, |_| RemovedBy::Force);
+            Arc::make_mut(&mut members.removed_ids).insert(id, by);
+        }
         for (key, value) in store.meta_scan(rows::MEMBERS)? {
             members.insert(rows::member_of(&key, value)?);
         }
@@ -111,13 +122,23 @@ impl Members {
     ) -> Result<(), Error> {
         let new_membership = decode(index, bytes)?;
         let remaining_ids: HashSet<u64> = new_membership.nodes.iter().map(|node| node.id).collect();
+        let is_forced = self.membership.configs.iter().any(|voters| {
+            let removed = voters.ids.iter().filter(|id| !remaining_ids.contains(id));
+            removed.count() > voters.ids.len() / 2
+        });
+        let by = if is_forced {
+            RemovedBy::Force
+        } else {
+            RemovedBy::Quorum
+        };
         for node in &self.membership.nodes {
             if remaining_ids.contains(&node.id) {
                 continue;
             }
             batch.put_meta(rows::removed_key(node.id), Some(Bytes::new()));
+            batch.put_meta(rows::split_off_key(node.id), is_forced.then(Bytes::new));
             batch.put_meta(rows::member_key(node.id), None);
-            Arc::make_mut(&mut self.removed_ids).insert(node.id);
+            Arc::make_mut(&mut self.removed_ids).insert(node.id, by);
             self.attributes.remove(&node.id);
         }
         changes::log_members(index, &self.membership, &new_membership);

@@ -14,9 +14,10 @@ use crate::{
 /// The ids from here on do not count for [`rows::LAST_STORE`]: the backups of a cluster that has had a store differ.
 pub(crate) const REFILL_IDS: u64 = 1 << 62;
 /// The rows that describe the cluster. Without its stamps, an archiver begins a new timeline.
-const KEPT_ROWS: [&[u8]; 5] = [
+const KEPT_ROWS: [&[u8]; 6] = [
     rows::MEMBERS,
     rows::REMOVED,
+    rows::SPLIT_OFF,
     rows::CLUSTER_VERSION,
     rows::DOWNGRADE,
     rows::LAST_STORE,

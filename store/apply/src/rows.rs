@@ -14,6 +14,8 @@ pub const ALARMS: &[u8] = b"alarm/";
 pub const MEMBERS: &[u8] = b"member/";
 /// Rows of removed members: this prefix, then the id in big-endian. The value is empty.
 pub const REMOVED: &[u8] = b"removed/";
+/// Like [`REMOVED`], for those that were removed by force. Older releases do not write them, so they have the prefix that no hash has.
+pub const SPLIT_OFF: &[u8] = b"stamp/split_off/";
 /// Row of the cluster version, as text.
 pub const CLUSTER_VERSION: &[u8] = b"cluster_version";
 /// Row of a downgrade job: the target version as text. Missing if there is no job.
@@ -59,6 +61,10 @@ pub fn member_key(id: u64) -> Bytes {
 /// Key of the row of a removed member.
 pub fn removed_key(id: u64) -> Bytes {
     key_with_id(REMOVED, id)
+}
+
+pub(crate) fn split_off_key(id: u64) -> Bytes {
+    key_with_id(SPLIT_OFF, id)
 }
 
 /// The member id from the key of a removed member's row.

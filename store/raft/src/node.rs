@@ -204,22 +204,8 @@ impl Node {
     }
 
     /// Returns once this member knows that it was removed from the cluster.
-    pub async fn wait_until_removed(&self) {
-        self.0.removal.wait().await;
-    }
-
-    /// After a removal: whether a quorum still confirms a membership with this member. Then no quorum has decided the removal,
-    /// but a forced start of a member that was cut off.
-    pub async fn is_split_off(&self) -> bool {
-        let is_member = || !self.0.applied_state.is_removed(self.0.own_id);
-        is_member()
-            && !self.0.proposer.expects_removal()
-            && self.has_leader_soon()
-            && self
-                .read_barrier(Instant::now() + self.0.election_timeout)
-                .await
-                .is_ok()
-            && is_member()
+    pub async fn wait_until_removed(&self) -> mainstay_apply::RemovedBy {
+        self.0.removal.wait().await
     }
 
     /// Transfers the leadership to the voter `target`, and waits at most one election timeout for

@@ -172,7 +172,7 @@ async fn run(
     tokio::select! {
         result = serve => return result,
         failure = node.wait_for_failure() => bail!("{failure}"),
-        () = node.wait_until_removed() => {}
+        _ = node.wait_until_removed() => {}
     }
     sleep(REMOVAL_SHUTDOWN_DELAY).await;
     Ok(())

@@ -366,6 +366,26 @@ fn all_state_survives_a_restart() {
 }
 
 #[test]
+fn only_the_removal_of_a_majority_counts_as_forced() {
+    use mainstay_apply::RemovedBy::{Force, Quorum};
+    let cases: [(&[u64], &[u64], _); 5] = [
+        (&[4, 5], &[4], Quorum),
+        (&[4, 5, 6], &[4, 6], Quorum),
+        (&[4, 5, 6], &[4], Force),
+        (&[4, 5, 6, 7, 8], &[4], Force),
+        (&[5], &[4], Force),
+    ];
+    for (before, after, by) in cases {
+        let mut harness = Harness::new(-1);
+        harness.set_members(before);
+        harness.set_members(after);
+        assert_eq!(harness.applied_state.removed_by(5), Some(by), "{before:?}");
+        assert_eq!(harness.reopen(-1).applied_state.removed_by(5), Some(by));
+    }
+    assert!(mainstay_apply::rows::SPLIT_OFF.starts_with(mainstay_mvcc::UNHASHED_META));
+}
+
+#[test]
 fn a_removed_member_cannot_come_back() {
     let mut harness = Harness::new(-1);
     let publish = |member| {

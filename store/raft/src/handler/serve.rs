@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use mainstay_apply::RemovedBy;
 use mainstay_proto::peer;
 use mainstay_transport::Slot;
 use openraft::async_runtime::WatchReceiver;
@@ -24,7 +25,7 @@ use crate::peer::frame::{
     ConnectionKind, MessageKind, Preamble, put_frame, read_frame, read_preamble, send,
     write_preamble,
 };
-use crate::peer::protocol::PROTOCOLS;
+use crate::peer::protocol::{PROTOCOLS, SPLIT_OFF};
 use crate::peer::spare::Offer;
 use crate::storage::snapshot::receive;
 
@@ -124,14 +125,17 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
     {
         return;
     }
-    let was_removed = |from| server.handler.applied_state.is_removed(from);
-    let is_removed = preamble.cluster == server.cluster && was_removed(preamble.from);
+    let removed_by = server
+        .handler
+        .applied_state
+        .removed_by(preamble.from)
+        .filter(|_| preamble.cluster == server.cluster);
     let response = Preamble {
         version: PROTOCOLS.respond(preamble.version, &from),
-        kind: if is_removed {
-            ConnectionKind::Removed
-        } else {
-            preamble.kind
+        kind: match removed_by {
+            Some(RemovedBy::Force) if preamble.version >= SPLIT_OFF => ConnectionKind::SplitOff,
+            Some(_) => ConnectionKind::Removed,
+            None => preamble.kind,
         },
         cluster: server.cluster,
         from: server.own_id,
@@ -146,7 +150,7 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
     if write_preamble(writer, &response).await.is_err() || is_too_old {
         return;
     }
-    if is_removed {
+    if removed_by.is_some() {
         let member = format!("{:x}", preamble.from);
         tracing::info!(
             from,
@@ -223,7 +227,8 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
         ConnectionKind::Append
         | ConnectionKind::Snapshot
         | ConnectionKind::MemberList
-        | ConnectionKind::Removed => {}
+        | ConnectionKind::Removed
+        | ConnectionKind::SplitOff => {}
     }
 }
 

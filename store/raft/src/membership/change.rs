@@ -139,7 +139,7 @@ impl MembershipChanger {
                 () = self.applied_state.wait_until(is_applied) => {}
                 // A removed member may not receive the entry of its own removal. Then another member
                 // tells it that it was removed.
-                () = self.removal.wait(), if removes_this_member => {}
+                _ = self.removal.wait(), if removes_this_member => {}
             }
         };
         let applied = timeout_at(deadline, applied).await;

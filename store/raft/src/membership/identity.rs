@@ -195,12 +195,12 @@ pub fn save_removed(dir: &Path) -> Result<(), IdentityError> {
     )
 }
 
-/// Notes that the member was [split off](crate::Node::is_split_off). Call this before [`save_removed`].
+/// Notes that a forced start has removed the member. Call this before [`save_removed`].
 pub fn save_split_off(dir: &Path) -> Result<(), IdentityError> {
     write(
         dir,
         SPLIT_OFF_FILE,
-        "this member had a quorum when another one reported its removal\n",
+        "another member was forced to continue alone, and may lack writes of this one\n",
     )
 }
 

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use mainstay_apply::RemovedBy;
 use mainstay_proto::peer;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -309,7 +310,8 @@ async fn read_responses<R: tokio::io::AsyncRead + Unpin>(
     while let Ok(Some(frame)) = read_frame(&mut reader).await {
         traffic.count_received(frame.payload.len());
         if frame.id == REMOVAL_NOTICE {
-            removal.record();
+            // No connection outlasts a forced start.
+            removal.record(RemovedBy::Quorum);
         } else if let Some(waiter) = pending.lock().remove(&frame.id) {
             let _ = waiter.send(frame.payload);
         }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
+use mainstay_apply::RemovedBy;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -213,8 +214,15 @@ async fn use_spare(target: &Target, spare: Connection, offer: Preamble) -> io::R
 }
 
 fn check_member(target: &Target, url: &str, response: &Preamble) -> io::Result<()> {
-    if response.kind == ConnectionKind::Removed && response.cluster == target.cluster {
-        target.removal.record();
+    let removed_by = match response.kind {
+        ConnectionKind::Removed => Some(RemovedBy::Quorum),
+        ConnectionKind::SplitOff => Some(RemovedBy::Force),
+        _ => None,
+    };
+    if let Some(by) = removed_by
+        && response.cluster == target.cluster
+    {
+        target.removal.record(by);
         return Err(io::Error::other(
             "this member has been permanently removed from the cluster",
         ));

@@ -47,6 +47,8 @@ pub enum ConnectionKind {
     Removed = 5,
     /// For the member that accepts it. That member may send a preamble later, as if it had opened the connection.
     Spare = 6,
+    /// Like `Removed`, after a forced start.
+    SplitOff = 7,
 }
 
 impl ConnectionKind {
@@ -58,6 +60,7 @@ impl ConnectionKind {
             4 => Some(ConnectionKind::MemberList),
             5 => Some(ConnectionKind::Removed),
             6 => Some(ConnectionKind::Spare),
+            7 => Some(ConnectionKind::SplitOff),
             _ => None,
         }
     }

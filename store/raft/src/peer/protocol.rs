@@ -31,6 +31,8 @@ pub const SIGNS_OF_LIFE: u8 = 2;
 pub const FIRST_DATA: u8 = 3;
 /// From this version on, a leader appends forwarded commands only in their term, and may be replaced at any moment.
 pub const FAST_FAILOVER: u8 = 4;
+/// From this version on, a member knows `ConnectionKind::SplitOff`.
+pub const SPLIT_OFF: u8 = 4;
 
 /// Members connect several times per second, so each version is logged at most once in this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);

@@ -3,42 +3,31 @@
 //! Normally a member applies the entry of its own removal. If it was down or disconnected, it learns
 //! of the removal when it connects to another member: members remember removed ids and refuse them.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use mainstay_apply::AppliedState;
-use tokio::sync::watch;
+use mainstay_apply::{AppliedState, RemovedBy};
+use tokio::sync::SetOnce;
 
 /// A flag that is set once the removal is known. Clones share it.
-#[derive(Clone, Debug)]
-pub struct Removal(watch::Sender<bool>);
-
-impl Default for Removal {
-    fn default() -> Removal {
-        Removal(watch::channel(false).0)
-    }
-}
+#[derive(Clone, Debug, Default)]
+pub struct Removal(Arc<SetOnce<RemovedBy>>);
 
 impl Removal {
-    /// Sets the flag.
-    pub fn record(&self) {
-        self.0.send_replace(true);
-    }
-
-    pub fn is_known(&self) -> bool {
-        *self.0.borrow()
+    /// Sets the flag. The first report counts.
+    pub fn record(&self, by: RemovedBy) {
+        let _already_known = self.0.set(by);
     }
 
     /// Returns once the removal is known.
-    pub async fn wait(&self) {
-        let mut known = self.0.subscribe();
-        // Cannot fail: `self` owns the sender.
-        drop(known.wait_for(|known| *known).await);
+    pub async fn wait(&self) -> RemovedBy {
+        *self.0.wait().await
     }
 
     /// Sets the flag when this member applies the entry that removes it.
     pub async fn watch_applied(self, applied_state: AppliedState, own_id: u64) {
         applied_state.wait_until_removed(own_id).await;
-        self.record();
+        self.record(RemovedBy::Quorum);
     }
 }
 
@@ -55,10 +44,9 @@ mod tests {
         let removal = Removal::default();
         let other = removal.clone();
         let waiting = tokio::spawn(async move { other.wait().await });
-        assert!(!removal.is_known());
-        removal.record();
-        waiting.await.unwrap();
-        removal.clone().wait().await;
-        assert!(removal.is_known());
+        removal.record(RemovedBy::Force);
+        removal.record(RemovedBy::Quorum);
+        assert_eq!(waiting.await.unwrap(), RemovedBy::Force);
+        assert_eq!(removal.wait().await, RemovedBy::Force);
     }
 }

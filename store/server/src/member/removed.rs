@@ -3,16 +3,14 @@
 use std::path::Path;
 
 use anyhow::Result;
-use mainstay_raft::{Node, identity};
+use mainstay_apply::RemovedBy;
+use mainstay_raft::identity;
 
-pub const SPLIT_OFF: &str = "another member was forced to continue alone while this one had a quorum, and may lack its writes; \
-    keep this data, and save it with `mainstay snapshot save FILE --data-dir DIR`";
+pub const SPLIT_OFF: &str = "another member was forced to continue alone, and may lack writes of this one; \
+    save them with `mainstay snapshot save FILE --data-dir DIR`, then delete this data to join again";
 
-/// `node` is `None` before raft has started.
-pub async fn save(dir: &Path, member: u64, node: Option<&Node>) -> Result<()> {
-    if let Some(node) = node
-        && node.is_split_off().await
-    {
+pub fn save(dir: &Path, member: u64, by: RemovedBy) -> Result<()> {
+    if by == RemovedBy::Force {
         identity::save_split_off(dir)?;
     }
     log(dir, member);

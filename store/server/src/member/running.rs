@@ -293,8 +293,8 @@ impl RunningMember<'_> {
     ) -> Result<StopReason> {
         tokio::select! {
             ended = serving => ended.map(|()| StopReason::Signal),
-            () = node.wait_until_removed() => {
-                removed::save(&self.dir.member, self.identity.member, Some(node)).await?;
+            by = node.wait_until_removed() => {
+                removed::save(&self.dir.member, self.identity.member, by)?;
                 Ok(StopReason::Removed)
             }
             () = wait_for_changed_intent(self.watched_intent, Some(self.identity.cluster)) => Ok(StopReason::IntentChanged),
@@ -327,8 +327,8 @@ impl RunningMember<'_> {
                 tracing::info!(signal, "shutting down: raft had not started yet");
                 Ok(Err(StopReason::Signal))
             }
-            () = removal.wait() => {
-                removed::save(&self.dir.member, self.identity.member, None).await?;
+            by = removal.wait() => {
+                removed::save(&self.dir.member, self.identity.member, by)?;
                 Ok(Err(StopReason::Removed))
             }
         }

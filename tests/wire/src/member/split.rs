@@ -29,20 +29,21 @@ pub async fn keeps_the_writes_of_the_majority(options: &Options) -> Result<()> {
             .find("ready to serve client requests"))
     })
     .await?;
+    // One member hears of it while it runs without a quorum, and the other at its start.
+    majority[1].kill()?;
     network.reconnect(0)?;
+    majority[0].wait_exit(WAIT, sleep).await?;
 
-    let mut kept = 0;
-    for member in majority {
-        member.wait_exit(WAIT, sleep).await?;
+    for (number, member) in majority.iter_mut().enumerate() {
         member.start()?;
         member.wait_exit(WAIT, sleep).await?;
         let log = member.log_since_start()?;
-        // The second one may have lost its quorum with the first.
-        if log.contains("permanently removed") {
-            continue;
-        }
+        ensure!(
+            !log.contains("the member has been permanently removed"),
+            "scripts would delete the data: {log}"
+        );
         ensure!(log.contains("forced to continue alone"), "{log}");
-        let backup = backup.with_extension(kept.to_string());
+        let backup = backup.with_extension(number.to_string());
         let program = || Command::new(options.subject());
         command::output(
             program()
@@ -55,8 +56,6 @@ pub async fn keeps_the_writes_of_the_majority(options: &Options) -> Result<()> {
         let value =
             command::output(program().args(["get", "order", "--backup"]).arg(&backup)).await?;
         ensure!(value.contains("paid"), "{value}");
-        kept += 1;
     }
-    ensure!(kept > 0, "scripts would delete the data of both members");
     Ok(())
 }

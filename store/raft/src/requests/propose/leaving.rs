@@ -22,7 +22,7 @@ impl Proposer {
         }
     }
 
-    pub fn expects_removal(&self) -> bool {
+    pub(super) fn expects_removal(&self) -> bool {
         self.removal_announced
             .lock()
             .is_some_and(|at| at.elapsed() < REFUSAL_TIME)
