@@ -9,6 +9,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use crate::segment::FileName;
 use crate::storage::{File, Storage};
@@ -18,8 +19,24 @@ use crate::{Error, Options};
 /// Largest number of spare files. Further free segments are removed.
 pub(crate) const SPARES_MAX: usize = 2;
 
-/// Bytes that the helper thread zeroes and syncs at a time. The limit keeps the log's own syncs fast.
-const ZERO_CHUNK: usize = 1 << 20;
+/// How the helper thread zeroes a file. The log's own syncs wait for each chunk.
+#[derive(Clone, Copy)]
+struct Pace {
+    chunk_bytes: usize,
+    pause: Duration,
+}
+
+const FAST: Pace = Pace {
+    chunk_bytes: 1 << 20,
+    pause: Duration::ZERO,
+};
+/// Leaves the disk to the log most of the time, and takes about 3 s for a segment.
+const SLOW: Pace = Pace {
+    chunk_bytes: 256 << 10,
+    pause: Duration::from_millis(10),
+};
+/// If no spare file was needed for this time, there is time for [`SLOW`].
+const SLOW_AFTER: Duration = Duration::from_secs(10);
 
 /// A file with the size of a segment.
 pub(crate) struct Spare {
@@ -156,6 +173,7 @@ impl Spares {
     /// The main function of the helper thread: creates a zeroed file whenever there is no spare file.
     pub fn run(&self) {
         loop {
+            let idle_since = Instant::now();
             let mut pool = self.pool.lock();
             while !pool.check_requested && !pool.closing {
                 self.wake.wait(&mut pool);
@@ -167,14 +185,15 @@ impl Spares {
             let needed = pool.ready.is_empty() && !pool.saves_space;
             drop(pool);
             if needed {
-                self.add_zeroed();
+                let has_time = idle_since.elapsed() > SLOW_AFTER;
+                self.add_zeroed(if has_time { SLOW } else { FAST });
             }
         }
     }
 
-    fn add_zeroed(&self) {
+    fn add_zeroed(&self, pace: Pace) {
         let path = self.new_path();
-        match self.create_zeroed(&path) {
+        match self.create_zeroed(&path, pace) {
             Ok(Some(file)) => {
                 self.pool.lock().ready.push(Spare {
                     path,
@@ -191,9 +210,9 @@ impl Spares {
         }
     }
 
-    fn create_zeroed(&self, path: &Path) -> std::io::Result<Option<Arc<dyn File>>> {
+    fn create_zeroed(&self, path: &Path, pace: Pace) -> std::io::Result<Option<Arc<dyn File>>> {
         let file = self.storage.create(path)?;
-        let zeros = vec![0; ZERO_CHUNK];
+        let zeros = vec![0; pace.chunk_bytes];
         let mut offset = 0;
         while offset < self.segment_bytes {
             if self.pool.lock().closing {
@@ -202,13 +221,14 @@ impl Spares {
             if self.saves_space() {
                 return self.storage.remove(path).map(|()| None);
             }
-            let left = usize::try_from(self.segment_bytes - offset).unwrap_or(ZERO_CHUNK);
-            let chunk = zeros.get(..left.min(ZERO_CHUNK)).unwrap_or(&zeros);
+            let left = usize::try_from(self.segment_bytes - offset).unwrap_or(pace.chunk_bytes);
+            let chunk = zeros.get(..left.min(pace.chunk_bytes)).unwrap_or(&zeros);
             file.write_at(chunk, offset)?;
             if self.sync {
                 file.sync()?;
             }
             offset += chunk.len() as u64;
+            std::thread::sleep(pace.pause);
         }
         file.drop_from_cache();
         Ok(Some(file))
