@@ -5,14 +5,14 @@
 //! in camelCase, numbers with or without quotes, standard or URL-safe base64 with or without padding,
 //! enums by name or number. Unknown fields are ignored.
 
+mod writer;
+
 use std::sync::LazyLock;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use mainstay_proto::FILE_DESCRIPTORS;
 use prost::Message;
-use prost_reflect::{
-    DescriptorPool, DeserializeOptions, DynamicMessage, MessageDescriptor, SerializeOptions,
-};
+use prost_reflect::{DescriptorPool, DeserializeOptions, DynamicMessage, MessageDescriptor};
 use tonic::{Code, Status};
 
 use super::response_reader::Part;
@@ -29,12 +29,6 @@ static POOL: LazyLock<DescriptorPool> =
 /// Accepts unknown fields and enum values, because newer clients can send them.
 static DESERIALIZE_OPTIONS: LazyLock<DeserializeOptions> =
     LazyLock::new(|| DeserializeOptions::new().deny_unknown_fields(false));
-
-static SERIALIZE_OPTIONS: LazyLock<SerializeOptions> = LazyLock::new(|| {
-    SerializeOptions::new()
-        .use_proto_field_name(true)
-        .skip_default_fields(true)
-});
 
 /// The message types of one RPC.
 #[derive(Clone, Debug)]
@@ -71,21 +65,12 @@ pub fn to_message(text: &[u8], message_type: MessageDescriptor) -> Result<Bytes,
 }
 
 /// Converts a message without its prefix to a JSON object.
-pub fn from_message(message: Bytes, message_type: MessageDescriptor) -> Result<Bytes, Status> {
-    let internal_error = |error: &dyn std::fmt::Display| {
-        let text = format!("grpc: error marshalling: {error}");
-        Status::new(Code::Internal, text)
-    };
+pub fn from_message(message: Bytes, message_type: MessageDescriptor) -> Result<Vec<u8>, Status> {
     let mut out = Vec::with_capacity(message.len().saturating_mul(2));
-    let message =
-        DynamicMessage::decode(message_type, message).map_err(|error| internal_error(&error))?;
-    message
-        .serialize_with_options(
-            &mut serde_json::Serializer::new(&mut out),
-            &SERIALIZE_OPTIONS,
-        )
-        .map_err(|error| internal_error(&error))?;
-    Ok(out.into())
+    writer::write_object(message, message_type, &mut out).map_err(|error| {
+        Status::new(Code::Internal, format!("grpc: error marshalling: {error}"))
+    })?;
+    Ok(out)
 }
 
 /// The texts of the parts of a message together are its object, between `before` and `after`. A message with several parts has
@@ -95,7 +80,7 @@ pub fn from_part(
     message_type: MessageDescriptor,
     [before, after]: [&str; 2],
 ) -> Result<Bytes, Status> {
-    let object = from_message(part.bytes.clone(), message_type)?;
+    let mut object = from_message(part.bytes.clone(), message_type)?;
     let (before, start) = match part.is_first {
         true => (before, Some(0)),
         false => (
@@ -111,11 +96,9 @@ pub fn from_part(
         false => ("", object.iter().rposition(|byte| *byte == b']')),
     };
     let (start, end) = start.zip(end).ok_or(Error::Internal)?;
-    let text = object.slice(start..end);
-    Ok(match before.is_empty() && after.is_empty() {
-        true => text,
-        false => [before.as_bytes(), &text, after.as_bytes()].concat().into(),
-    })
+    object.splice(end.., after.bytes());
+    object.splice(..start, before.bytes());
+    Ok(object.into())
 }
 
 /// The error for an invalid request. An error of the JSON parser can quote names and values of any
