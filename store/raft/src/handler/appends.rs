@@ -23,9 +23,6 @@ use crate::types::{AppendRange, AppendRequest, AppendResponse, AppendResult};
 
 /// Maximum appends of one connection that wait for raft (openraft's own pipeline has 64).
 const APPENDS_MAX: usize = 128;
-/// Maximum total size, in KiB, of the appends of one connection that raft has not answered yet. If the
-/// disk is slower than the network, the appends accumulate, and a vote waits until all of them are written.
-const APPENDS_KIB_MAX: u32 = 16 << 10;
 /// Maximum responses written with one system call.
 const WRITE_BATCH: usize = 64;
 
@@ -136,11 +133,13 @@ async fn read_appends(
     requests: mpsc::Sender<AppendRequest>,
     room_timeout: Duration,
 ) {
-    let budget = Arc::new(Semaphore::new(APPENDS_KIB_MAX as usize));
+    // If the disk is slower than the network, unanswered appends accumulate, and a vote waits until all of them are written.
+    let kib_max = (handler.admission.queue_bytes >> 10) as u32;
+    let budget = Arc::new(Semaphore::new(kib_max as usize));
     let mut is_first = true;
     while let Ok(Some(frame)) = read_frame(&mut reader).await {
         let kib = u32::try_from(frame.payload.len() >> 10).unwrap_or(u32::MAX);
-        let share = kib.saturating_add(1).min(APPENDS_KIB_MAX);
+        let share = kib.saturating_add(1).min(kib_max);
         let Ok(permit) = budget.clone().acquire_many_owned(share).await else {
             return;
         };

@@ -16,10 +16,8 @@ use crate::storage::state_machine::Raft;
 use crate::types::LogId;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
-/// The followers can commit entries that the leader has not written yet. These may take this much of its memory.
-const UNWRITTEN_BYTES_MAX: usize = 64 << 20;
-/// openraft reads all committed entries that it has not passed to apply into memory at once.
-const UNAPPLIED_BYTES_MAX: u64 = 8 << 20;
+/// The followers can commit entries that the leader has not written yet. These may take the memory of this many queues.
+const UNWRITTEN_QUEUES_MAX: usize = 4;
 
 pub struct Admission {
     pub raft: Raft,
@@ -27,6 +25,8 @@ pub struct Admission {
     pub health: Arc<Health>,
     pub applied_state: AppliedState,
     pub quota: Quota,
+    /// See [`crate::storage::raft_budget::queue_bytes`].
+    pub queue_bytes: usize,
     /// The size above which `log_compaction` purges.
     pub log_bytes_max: Arc<AtomicU64>,
 }
@@ -52,7 +52,11 @@ impl Admission {
 
     /// A follower that catches up can write entries faster than it applies them. That is no fault, so it is no [`Shortage`].
     pub async fn wait_for_apply(&self) {
-        while self.wal.exceeds(self.unapplied(), UNAPPLIED_BYTES_MAX) {
+        // openraft reads all committed entries that it has not passed to apply into memory at once.
+        while self
+            .wal
+            .exceeds(self.unapplied(), self.queue_bytes as u64 / 2)
+        {
             sleep(CHECK_INTERVAL).await;
         }
     }
@@ -73,7 +77,7 @@ impl Admission {
     }
 
     pub fn shortage(&self) -> Option<Shortage> {
-        if self.health.log.bytes() > UNWRITTEN_BYTES_MAX {
+        if self.health.log.bytes() > UNWRITTEN_QUEUES_MAX * self.queue_bytes {
             Some(Shortage::UnwrittenEntries)
         } else if self.is_log_full() {
             Some(Shortage::FullLog)

@@ -135,6 +135,7 @@ impl Proposer {
             raft: parts.raft,
             leadership: parts.leadership,
             health: parts.health,
+            budget: RaftBudget::new(parts.admission.queue_bytes),
             admission: parts.admission,
             members: parts.members,
             peers: parts.peers,
@@ -142,7 +143,6 @@ impl Proposer {
             applied_state: parts.applied_state,
             queue: Queue::default(),
             forwards: Arc::new(Semaphore::new(FORWARDS_MAX)),
-            budget: RaftBudget::default(),
             // Random, because entries from before a restart may still be applied and must not match
             // a new waiter.
             next_request: AtomicU64::new(random::number()),

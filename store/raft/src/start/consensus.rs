@@ -44,6 +44,7 @@ use crate::start::{Parts, Settings, StartError};
 use crate::storage::apply_thread::ApplyThread;
 use crate::storage::log::Log;
 use crate::storage::log_compaction::LogCompaction;
+use crate::storage::raft_budget::queue_bytes;
 use crate::storage::snapshot::Source;
 use crate::storage::snapshot::pins::LogPins;
 use crate::storage::snapshot::transfers::Transfers;
@@ -97,8 +98,13 @@ impl Consensus {
             pins: pins.clone(),
         };
         let applied_log_id = parts.applier.applied().log.as_ref().map(applied::log_id);
-        let apply_thread =
-            ApplyThread::start(parts.applier, parts.observer.clone(), health.apply.clone());
+        let queue_bytes = queue_bytes(&settings.store);
+        let apply_thread = ApplyThread::start(
+            parts.applier,
+            parts.observer.clone(),
+            health.apply.clone(),
+            queue_bytes,
+        );
         let apply_thread = Arc::new(apply_thread.map_err(StartError::Apply)?);
         let transfers = Arc::new(Transfers::default());
         let of_snapshots = applied_state.clone();
@@ -125,6 +131,7 @@ impl Consensus {
             health: health.clone(),
             applied_state: applied_state.clone(),
             quota: Quota::new(settings.quota_bytes),
+            queue_bytes,
             log_bytes_max: Arc::new(settings.log_compaction.log_bytes_max.into()),
         };
         let shared = Shared {

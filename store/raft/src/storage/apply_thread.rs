@@ -47,6 +47,7 @@ impl ApplyThread {
         applier: Applier,
         observer: Arc<dyn Observer>,
         backlog: Arc<Backlog>,
+        queue_bytes: usize,
     ) -> io::Result<ApplyThread> {
         let jobs = Arc::new(Queue::default());
         let (failure_sender, failure) = watch::channel(None);
@@ -65,7 +66,7 @@ impl ApplyThread {
         let thread = spawn(run)?;
         Ok(ApplyThread {
             jobs,
-            budget: RaftBudget::default(),
+            budget: RaftBudget::new(queue_bytes),
             failure,
             thread,
         })
@@ -219,7 +220,7 @@ mod tests {
 
     #[test]
     fn waiting_entries_form_one_batch_until_it_is_full_or_another_kind_of_job_follows() {
-        let budget = RaftBudget::default();
+        let budget = RaftBudget::new(1 << 20);
         let apply = |indices: std::ops::Range<u64>| {
             let entries = indices.map(|index| CommittedEntry {
                 term: 1,

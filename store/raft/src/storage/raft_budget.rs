@@ -11,32 +11,43 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Maximum entries inside raft. etcd refuses requests if more than 5,000 entries are not applied.
 const ENTRIES_MAX: u32 = 8192;
-/// A large entry counts as several: one more for every 2 KiB. So at most 16 MiB are inside
-/// raft, which a slow disk (50 MB/s) writes in less than the default election timeout.
-const BYTES_PER_UNIT: usize = 2048;
+/// A slow disk (50 MB/s) writes this in less than the default election timeout.
+const QUEUE_BYTES_MAX: usize = 16 << 20;
+const QUEUE_BYTES_MIN: usize = 4 << 20;
+
+/// The bytes of each queue of entries. Like the write buffers, they follow the memory limit.
+pub fn queue_bytes(store: &mainstay_mvcc::Options) -> usize {
+    (store.write_buffer_bytes / 2).clamp(QUEUE_BYTES_MIN, QUEUE_BYTES_MAX)
+}
 
 #[derive(Clone)]
-pub struct RaftBudget(Arc<Semaphore>);
+pub struct RaftBudget {
+    units: Arc<Semaphore>,
+    /// A large entry counts as several.
+    bytes_per_unit: usize,
+}
 
 /// The part of the budget that one batch uses. Dropping the permit frees this part.
 pub type BudgetPermit = OwnedSemaphorePermit;
 
-impl Default for RaftBudget {
-    fn default() -> RaftBudget {
-        RaftBudget(Arc::new(Semaphore::new(ENTRIES_MAX as usize)))
-    }
-}
-
 impl RaftBudget {
+    pub fn new(bytes: usize) -> RaftBudget {
+        RaftBudget {
+            units: Arc::new(Semaphore::new(ENTRIES_MAX as usize)),
+            bytes_per_unit: bytes / ENTRIES_MAX as usize,
+        }
+    }
+
     /// Waits until there is room for entries of these sizes. Returns `None` only if the semaphore
     /// is closed, which never happens.
     pub async fn acquire(&self, sizes: impl Iterator<Item = usize>) -> Option<BudgetPermit> {
         let units = sizes.fold(0_usize, |sum, bytes| {
-            sum.saturating_add(1).saturating_add(bytes / BYTES_PER_UNIT)
+            sum.saturating_add(1)
+                .saturating_add(bytes / self.bytes_per_unit)
         });
         // A batch that is larger than the whole budget gets all of it.
         let units = u32::try_from(units).unwrap_or(u32::MAX).min(ENTRIES_MAX);
-        self.0.clone().acquire_many_owned(units).await.ok()
+        self.units.clone().acquire_many_owned(units).await.ok()
     }
 }
 
@@ -48,7 +59,7 @@ mod tests {
 
     #[test]
     fn many_or_large_entries_wait_until_others_are_applied() {
-        let budget = RaftBudget::default();
+        let budget = RaftBudget::new(QUEUE_BYTES_MAX);
         let try_acquire =
             |sizes: Vec<usize>| budget.acquire(sizes.into_iter()).now_or_never().flatten();
         let small = try_acquire(vec![100; 4096]).expect("room for half of the maximum entries");
