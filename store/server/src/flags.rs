@@ -16,8 +16,8 @@ mod error;
 mod gates;
 mod go;
 pub mod help;
-mod memory;
-mod memory_limit;
+pub mod memory;
+pub mod memory_limit;
 #[cfg(test)]
 mod reference;
 mod removed;

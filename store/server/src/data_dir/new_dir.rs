@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 use mainstay_apply::AppliedPosition;
-use mainstay_mvcc::Options;
 use mainstay_raft::{FirstData, Identity, InitialCluster, identity};
 use mainstay_snapshot::{Digest, ImportSummary, Restoration};
 use rustix::fs::{FlockOperation, flock};
 
 use super::{MEMBER, MODE, STORE, etcd_guard, sync, sync_parent};
+use crate::flags::memory::offline_store;
 use crate::progress;
 
 /// The name of [`MEMBER`] until it is complete.
@@ -92,7 +92,7 @@ impl NewDir {
             stores_min,
             as_standby: false,
         };
-        let options = Options::new(self.store());
+        let options = offline_store(self.store());
         progress::import(file, &options, &self.applied, restoration)
     }
 
@@ -104,7 +104,7 @@ impl NewDir {
         };
         progress::import(
             file,
-            &Options::new(self.store()),
+            &offline_store(self.store()),
             &self.applied,
             restoration,
         )

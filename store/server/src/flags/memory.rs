@@ -1,7 +1,9 @@
 //! The flags that divide the memory of a member. Without them, each part gets a share of the memory limit.
 
 use std::num::NonZeroUsize;
+use std::path::PathBuf;
 
+use mainstay_mvcc::{BlockCache, Options};
 use mainstay_threads::ClientThreads;
 
 use super::error::FlagError;
@@ -62,6 +64,21 @@ fn divide(
             given => u64::try_from(given).ok(),
         },
     })
+}
+
+/// For restores, imports and other work on a store that serves no clients.
+pub fn offline_store(dir: impl Into<PathBuf>) -> Options {
+    fitted(Options::new(dir), memory_limit::of_this_process())
+}
+
+fn fitted(options: Options, limit: Option<u64>) -> Options {
+    let share = limit.map_or(usize::MAX, |limit| (limit / 32).max(2 * MIB) as usize);
+    Options {
+        cache: BlockCache::new(mainstay_mvcc::CACHE_BYTES.min(share)),
+        record_cache_bytes: options.record_cache_bytes.min(share),
+        write_buffer_bytes: options.write_buffer_bytes.min(share),
+        ..options
+    }
 }
 
 /// The number of client threads if `--client-threads` is not set.
@@ -140,6 +157,17 @@ mod tests {
         ] {
             let error = memory(&[flag], Some(256)).unwrap_err().to_string();
             assert!(error.contains(flag.0), "{error}");
+        }
+    }
+
+    #[test]
+    fn an_offline_store_has_the_write_buffers_of_a_member() {
+        for limit in [None, Some(64), Some(256), Some(8192)] {
+            let offline = fitted(Options::new("store"), limit.map(|mib| mib * MIB));
+            assert_eq!(
+                offline.write_buffer_bytes,
+                memory(&[], limit).unwrap().write_buffer_bytes
+            );
         }
     }
 }

@@ -17,6 +17,7 @@ use super::new_cluster::NewCluster;
 use super::replay::{self, NO_QUOTA};
 use super::restore::report;
 use crate::commands::backup_file::open;
+use crate::flags::memory::offline_store;
 use crate::progress;
 
 /// Number of entries that are applied in one batch.
@@ -58,7 +59,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     }
     let entries = committed_entries(&files)?;
     let dir = arguments.cluster.begin()?;
-    let options = Options::new(dir.store());
+    let options = offline_store(dir.store());
     let start_position = match entries.is_empty() {
         true => dir.applied.clone(),
         false => AppliedPosition {

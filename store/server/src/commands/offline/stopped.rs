@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use mainstay_apply::CommittedEntry;
-use mainstay_mvcc::{Options, POINTER_FILE};
+use mainstay_mvcc::POINTER_FILE;
 use mainstay_raft::{DataError, describe, identity};
 use mainstay_snapshot::{Cancel, export, export_without_version, origin, trailer};
 use mainstay_wal::{MarkOptions, Wal};
@@ -20,6 +20,7 @@ use super::inspect::lock_member;
 use super::replay;
 use crate::data_dir::foreign_data::is_own_segment;
 use crate::data_dir::{LOG_DIR_FILE, LOG_MARK, MODE, STORE, WAL};
+use crate::flags::memory::offline_store;
 use crate::progress;
 
 /// Entries are applied in batches of this size.
@@ -71,7 +72,7 @@ impl Stopped {
             }
         });
         let wal = opened.with_context(|| copy_of(&log_dir))?;
-        let opened = replay::open(&Options::new(store_copy));
+        let opened = replay::open(&offline_store(store_copy));
         let (store, mut applier) = opened.with_context(|| copy_of(&member.join(STORE)))?;
 
         let log_end = wal.state().last.map_or(0, |last| last.index);

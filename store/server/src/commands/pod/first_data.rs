@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use mainstay_apply::{TenantOptions, rows};
 use mainstay_auth::{Auth, ROOT};
 use mainstay_intent::revision_after_restore;
-use mainstay_mvcc::{Options, Store};
+use mainstay_mvcc::Store;
 use mainstay_proto::entry::{UserAdd, UserChangePassword};
 use mainstay_proto::etcdserverpb::AuthUserGrantRoleRequest;
 use mainstay_raft::{InitialCluster, Peer};
@@ -17,6 +17,7 @@ use mainstay_snapshot::{Digest, trailer};
 use super::config::{Config, Member};
 use super::volume::Volume;
 use crate::data_dir::new_dir::NewDir;
+use crate::flags::memory::offline_store;
 
 /// The default of `--bcrypt-cost`.
 const BCRYPT_COST: u32 = 10;
@@ -61,7 +62,7 @@ fn import(dir: &NewDir, file: File) -> Result<(String, Digest)> {
 /// Gives root this password and enables authentication. Other users of a backup stay as they are. Its alarms end: with
 /// one of them no pod is ready, so nobody could reach the cluster.
 fn prepare_store(dir: &NewDir, password: Option<&str>) -> Result<()> {
-    let (store, mut writer) = Store::open(Options::new(dir.store()))?;
+    let (store, mut writer) = Store::open(offline_store(dir.store()))?;
     let auth = Auth::new(TenantOptions::default().auth);
     auth.load(&store)?;
     let (mut update, mut batch) = (auth.begin_update(), writer.begin());

@@ -21,7 +21,6 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use mainstay_mvcc::Options;
 use mainstay_raft::{FirstData, Identity, ImportedLog, identity};
 use mainstay_snapshot::{EtcdFiles, EtcdMigration, v2_warning};
 use mainstay_wal::Wal;
@@ -34,6 +33,7 @@ use crate::data_dir::foreign_data::{
     self, ETCD_DB, ETCD_SNAP, ForeignData, is_etcd_segment, is_own_segment,
 };
 use crate::data_dir::{MEMBER, MODE, STORE, etcd_guard, parent, sync, sync_parent};
+use crate::flags::memory::offline_store;
 use crate::settings::Settings;
 
 const IMPORTING_SUFFIX: &str = "importing";
@@ -190,7 +190,7 @@ impl Dirs {
         }
         create_private(&self.importing).with_context(|| self.cannot_replace_message())?;
         let store = self.importing.join(STORE);
-        let imported = migration.import(&files, &Options::new(&store));
+        let imported = migration.import(&files, &offline_store(&store));
         let imported = imported.with_context(path_for_error)?;
         fs::set_permissions(&store, fs::Permissions::from_mode(MODE))
             .with_context(path_for_error)?;
