@@ -119,7 +119,7 @@ pub struct Budget {
     /// The part of `unread` that belongs to stalled streams.
     stalled: Gauge,
     is_memory_needed: IsMemoryNeeded,
-    uploads: Option<FairPool>,
+    uploads: Option<uploads::Turns>,
     pub connections: Gauge,
     pub waiting_buffers: Gauge,
     refusals: RefusalCounters,

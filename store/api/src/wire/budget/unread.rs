@@ -188,6 +188,8 @@ async fn monitor_reader(connection: Arc<ConnectionState>) {
 #[derive(Default)]
 struct Monitor {
     progress: Progress,
+    /// Whether the client has gone on after a pause. On a thin link, TCP shows its progress only in such steps.
+    is_slow: bool,
     /// What this connection has added to `Budget::stalled`.
     stalled: Option<Held>,
 }
@@ -196,7 +198,15 @@ impl Monitor {
     fn exceeded_limit(&mut self, connection: &ConnectionState) -> Option<&'static str> {
         let responses = &connection.responses;
         let budget = connection.budget();
-        let is_read = self.progress.check(responses.written.load(Relaxed), true) < UNREAD_TIME;
+        let last_pause = self.progress.stalled_for;
+        let pause = self.progress.check(responses.written.load(Relaxed), true);
+        self.is_slow |= pause < last_pause;
+        let is_read = pause
+            < if self.is_slow {
+                UNREAD_STREAM_TIME
+            } else {
+                UNREAD_TIME
+            };
         // While the client reads the connection, a stream may only be waiting for its turn.
         let streams = connection.streams.check(if is_read {
             UNREAD_STREAM_TIME
@@ -301,5 +311,18 @@ mod tests {
         responses[0].record_written(1);
         assert!(!connection.is_paused());
         assert_eq!(connection.wait_until_resumed().await, Ok(()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_on_a_thin_link_has_more_time_for_each_step() {
+        let connection = connect(&Arc::new(true.into()));
+        let mut response = of_stream(&connection, 1 << 20);
+        for seconds in [5, 20, 50] {
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            response.record_written(1);
+        }
+        assert!(!must_close(&connection));
+        tokio::time::sleep(2 * UNREAD_STREAM_TIME).await;
+        assert!(must_close(&connection));
     }
 }

@@ -12,25 +12,35 @@ use crate::limits::{
     UPLOAD_TURN_TIME,
 };
 
+#[derive(Clone)]
+pub(super) struct Turns {
+    /// For requests that fit into one window. They have arrived, so they need not wait for slow links.
+    short: FairPool,
+    long: FairPool,
+    /// The whole lengths of the uploads that have given up their turn.
+    slow: FairPool,
+}
+
 /// `None` if the member is large enough to do without.
-pub(super) fn turns(limits: &Limits) -> Option<FairPool> {
-    limits
-        .is_small()
-        .then(|| FairPool::new(limits.memory_bytes / 32))
+pub(super) fn turns(limits: &Limits) -> Option<Turns> {
+    let part = |divisor: usize| FairPool::new(limits.memory_bytes / divisor);
+    limits.is_small().then(|| Turns {
+        short: part(64),
+        long: part(32),
+        slow: part(4),
+    })
 }
 
 impl ConnectionState {
-    /// A slow upload gives its turn to the next one, but only while the requests use little memory.
-    pub async fn wait_until_turn_ends(self: Arc<Self>) {
-        let little = self
-            .budget
-            .uploads
-            .as_ref()
-            .map_or(usize::MAX, |turns| 3 * turns.size());
+    /// A slow upload gives its turn to the next one, but only while the requests use little memory, and its rest has room.
+    pub async fn wait_until_turn_ends(self: Arc<Self>, bytes: usize) -> Permit {
         loop {
             sleep(UPLOAD_TURN_TIME).await;
-            if self.budget.request_bytes() < little {
-                return;
+            if let Some(turns) = &self.budget.uploads
+                && self.budget.request_bytes() < 3 * turns.long.size()
+                && let Some(place) = turns.slow.try_take(self.budget.owner, bytes)
+            {
+                return place;
             }
         }
     }
@@ -50,7 +60,12 @@ impl ConnectionState {
         };
         let mut in_transport = Reservation::new(self.clone(), ClientClass::Authenticated);
         in_transport.grow(bytes.min(SHORT_WINDOW_BYTES as usize))?;
-        let turn = turns.take(self.budget.owner, bytes.min(turns.size() / 4));
+        let pool = if bytes <= SHORT_WINDOW_BYTES as usize {
+            &turns.short
+        } else {
+            &turns.long
+        };
+        let turn = pool.take(self.budget.owner, bytes.min(pool.size() / 4));
         Ok(timeout(2 * STALLED_REQUEST_TIME, turn).await.ok())
     }
 }

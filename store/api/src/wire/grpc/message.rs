@@ -116,14 +116,13 @@ where
     /// Like `single`, but a long message waits while others use the memory for requests.
     pub async fn single_in_turn<T: Message + Default>(&mut self) -> Result<T, Status> {
         self.first_size().await?;
-        if let Some((_, length)) = self.next_prefix() {
-            self.limits.wait_for_turn(length).await?;
-        }
+        let length = self.next_prefix().map_or(0, |(_, length)| length);
+        self.limits.wait_for_turn(length).await?;
         if self.limits.turn.is_some() {
-            let end = self.limits.end_of_turn();
+            let end = self.limits.end_of_turn(length);
             tokio::select! {
                 message = self.single() => return message,
-                () = end => self.limits.turn = None,
+                place = end => self.limits.turn = Some(place),
             }
         }
         self.single().await

@@ -98,8 +98,11 @@ impl RequestLimits {
         Ok(())
     }
 
-    pub fn end_of_turn(&self) -> impl Future<Output = ()> + use<> {
-        self.memory.connection().clone().wait_until_turn_ends()
+    pub fn end_of_turn(&self, length: usize) -> impl Future<Output = Permit> + use<> {
+        self.memory
+            .connection()
+            .clone()
+            .wait_until_turn_ends(length)
     }
 
     /// Counts this many bytes for the current message, in addition to the memory of the call.
