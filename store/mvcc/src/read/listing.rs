@@ -11,6 +11,7 @@ use crate::{
     format::{record::Record, revision::Revision},
     read::{
         kept::KeptRecords,
+        pinned_read::PinnedRead,
         reader::Reader,
         selection::{Item, Selection},
     },
@@ -22,7 +23,7 @@ use crate::{
 pub struct ListFormat {
     /// The number of the repeated field in the message; below 16.
     pub field: u32,
-    /// A list without values takes this many bytes from the index at once. It reads the other keys from their records.
+    /// A list without values takes this many bytes from the index at once. It finds the other keys while they are sent.
     pub key_bytes_max: usize,
 }
 
@@ -56,6 +57,30 @@ pub struct Listing {
     field: u32,
     keys_only: bool,
     kept: KeptRecords,
+    unread_keys: Option<UnreadKeys>,
+}
+
+/// Where the index has the rest of a list without values.
+struct UnreadKeys {
+    from: Bytes,
+    range_end: Bytes,
+    revision: i64,
+}
+
+impl UnreadKeys {
+    /// Returns the rest. `None` if a compaction or a snapshot has taken the keys from the index; their records still have them.
+    fn read(self, store: &Store, unread: &mut [(Entry, KeyValue)]) -> Option<UnreadKeys> {
+        let pinned = store.pin(self.revision).ok()?;
+        let kvs = pinned
+            .range_chunk(&self.from, &self.range_end, unread.len(), true)
+            .ok()?;
+        let last = kvs.get(unread.len().checked_sub(1)?)?;
+        let from = PinnedRead::next_key(&last.key);
+        for ((_, place), kv) in unread.iter_mut().zip(kvs) {
+            *place = kv;
+        }
+        Some(UnreadKeys { from, ..self })
+    }
 }
 
 fn differs() -> Error {
@@ -89,7 +114,8 @@ impl Store {
         let selection = Selection::new(reader, request, &at);
         let encodes_keys = request.keys_only && selection.is_plain();
         let mut encoded = Vec::new();
-        let selected = selection.run(|hit| {
+        let mut unread_keys = None;
+        let mut selected = selection.run(|hit| {
             let kv = hit.latest.keys_only_kv(hit.key);
             let of_value = match hit.latest.value_len as usize {
                 length if length > 0 && !request.keys_only => field_bytes(length),
@@ -99,6 +125,12 @@ impl Store {
             if encodes_keys && encoded.len() < format.key_bytes_max {
                 reader.memory.take(bytes)?;
                 encoding::message::encode(format.field, &kv, &mut encoded);
+            } else if encodes_keys && unread_keys.is_none() && reader.held.is_none() {
+                unread_keys = Some(UnreadKeys {
+                    from: kv.key,
+                    range_end: request.range_end.clone(),
+                    revision: at.upto.main,
+                });
             }
             Ok(Entry {
                 main: hit.latest.main,
@@ -106,6 +138,8 @@ impl Store {
                 encoded_bytes: bytes as u32,
             })
         })?;
+        selected.items.shrink_to_fit();
+        encoded.shrink_to_fit();
         // In this order, no compaction can have removed a record before it is kept.
         let kept = self.keep_records();
         reader.ensure_not_compacted(&at)?;
@@ -124,6 +158,7 @@ impl Store {
             field: format.field,
             keys_only: request.keys_only,
             kept,
+            unread_keys,
         })
     }
 }
@@ -168,6 +203,7 @@ impl Listing {
 
     /// Reads the record again for each part, so that a slow client holds only that part.
     fn encode_part(&mut self, first: Entry, bytes: usize, out: &mut Vec<u8>) -> Result<(), Error> {
+        self.unread_keys = None;
         let mut unread = [(first, KeyValue::default())];
         self.read(&mut unread)?;
         let [(_, kv)] = unread;
@@ -214,7 +250,13 @@ impl Listing {
         }
     }
 
-    fn read(&self, unread: &mut [(Entry, KeyValue)]) -> Result<(), Error> {
+    fn read(&mut self, unread: &mut [(Entry, KeyValue)]) -> Result<(), Error> {
+        if let Some(keys) = self.unread_keys.take_if(|_| !unread.is_empty()) {
+            self.unread_keys = keys.read(self.kept.store(), unread);
+        }
+        if self.unread_keys.is_some() {
+            return Ok(());
+        }
         let place = |(entry, _): &(Entry, KeyValue)| (entry.revision(), entry.encoded_bytes);
         let take = |(entry, kv): &mut (Entry, KeyValue), found: Option<Record>| {
             *kv = found
@@ -231,5 +273,55 @@ impl Listing {
             .store()
             .inner()
             .read_many(unread.iter_mut(), place, take)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mainstay_proto::etcdserverpb::RangeResponse;
+
+    use super::*;
+    use crate::{Options, work::Uncounted};
+
+    #[test]
+    fn keys_come_from_the_index_until_their_revision_is_compacted() {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, mut writer) = Store::open(Options::new(dir.path())).unwrap();
+        let mut put = |keys: std::ops::Range<u8>, compacts: bool| {
+            let mut batch = writer.begin();
+            let mut mutation = batch.mutate();
+            for key in keys {
+                mutation.put(&[key], "value".into(), 7, false).unwrap();
+            }
+            let revision = mutation.finish();
+            if compacts {
+                batch.compact(revision).unwrap();
+            }
+            batch.commit(Bytes::new()).unwrap();
+        };
+        put(1..100, false);
+        let request = RangeRequest {
+            key: vec![0].into(),
+            range_end: vec![0].into(),
+            keys_only: true,
+            ..RangeRequest::default()
+        };
+        let expected = store.range(&request).unwrap().kvs;
+        let format = ListFormat {
+            field: 2,
+            key_bytes_max: 40,
+        };
+        let mut list = store.list(&request, format, &Uncounted).unwrap();
+        let mut encoded = Vec::new();
+        list.encode_next(list.next_bytes(300), &mut encoded)
+            .unwrap();
+        assert_eq!(store.record_cache_bytes(), 0);
+        for (compacts, bytes) in [(false, 300), (true, usize::MAX)] {
+            put(30..200, compacts);
+            list.encode_next(list.next_bytes(bytes), &mut encoded)
+                .unwrap();
+            assert_eq!(list.unread_keys.is_none(), compacts);
+        }
+        assert_eq!(RangeResponse::decode(&encoded[..]).unwrap().kvs, expected);
     }
 }
