@@ -22,7 +22,7 @@ use mainstay_threads::Owner;
 use tonic::Status;
 
 pub use self::reads::Payer;
-pub use self::response_memory::{Attempt, Reserved, ResponseLimits};
+pub use self::response_memory::{Attempt, Reserved, ResponseLimits, ResponseMemory};
 pub use self::select::STORE_HEADER;
 pub use self::shared::{ContextParts, Feature, Shared};
 pub use self::turns::OpenCall;

@@ -29,6 +29,9 @@ pub const INLINE_RESPONSE_BYTES: usize = 256 * 1024;
 /// Responses up to this size are compressed on the client thread, in about 1 ms.
 pub const INLINE_COMPRESSED_BYTES: usize = 64 * 1024;
 
+/// This many long records fit into the cache of a small member.
+pub const SPLIT_RECORDS: usize = 8;
+
 /// The maximum number of backups that are being sent. Others wait.
 pub const CONCURRENT_BACKUPS: usize = 4;
 
@@ -61,7 +64,7 @@ pub const LEASE_CALLS: usize = 256;
 pub const STORE_CALL_BYTES_MIN: usize = 4 * MIB;
 pub const STORE_WATCH_STREAMS_MIN: usize = 128;
 
-/// The time that a store's request has for the reads that apply has left to it.
+/// The least time that a store's request has for the reads that apply has left to it.
 pub const STORE_LATE_READ_TIME: Duration = Duration::from_secs(10);
 
 /// A chunk of a RangeStream ends with the record that takes it above this many times `--max-request-bytes`.

@@ -18,6 +18,10 @@ use crate::Tenant;
 /// A txn is costly if it compares the values of more keys than this.
 const VALUE_COMPARES_MAX: usize = 4;
 
+/// Reads up to these sizes cost about as much as their request, so the rate of requests bounds them.
+const LITTLE_KEYS: u64 = 64;
+const LITTLE_BYTES: u64 = 64 << 10;
+
 /// A part of a command.
 enum Step<'a> {
     Compare(&'a Compare),
@@ -180,6 +184,42 @@ impl Tenant {
             Step::Revoke(id) => of_lease(id),
             Step::Range(_) => 0,
         }
+    }
+
+    /// Whether the range now has so little data that no order or filter makes it costly.
+    pub fn range_reads_little(&self, range: &RangeRequest) -> bool {
+        self.read_little(&[Step::Range(Some(range))])
+    }
+
+    /// Like [`Tenant::range_reads_little`], for all compares and ranges together.
+    pub fn txn_reads_little(&self, txn: &TxnRequest) -> bool {
+        let mut steps = Vec::new();
+        for_each_step_of_txn(txn, &mut |step| steps.push(step));
+        self.read_little(&steps)
+    }
+
+    fn read_little(&self, steps: &[Step<'_>]) -> bool {
+        let store = self.store();
+        let subtract = |(keys, bytes): (u64, u64), step: &Step<'_>| {
+            let size = match step {
+                Step::Range(Some(range)) if range.revision > 0 => return None,
+                Step::Range(Some(range)) => {
+                    store.measure_few(&range.key, &range.range_end, keys)?
+                }
+                Step::Compare(compare) => {
+                    store.measure_few(&compare.key, &compare.range_end, keys)?
+                }
+                Step::Delete(key, range_end) => store.measure_few(key, range_end, keys)?,
+                Step::Put(put) => store.measure_few(&put.key, &[], keys)?,
+                Step::Range(None) | Step::Revoke(_) => return None,
+            };
+            keys.checked_sub(size.keys.max(1))
+                .zip(bytes.checked_sub(size.key_bytes + size.value_bytes))
+        };
+        steps
+            .iter()
+            .try_fold((LITTLE_KEYS, LITTLE_BYTES), subtract)
+            .is_some()
     }
 
     /// Whether the command can create a key for which `counts` is true.

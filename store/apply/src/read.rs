@@ -9,7 +9,7 @@ use mainstay_proto::etcdserverpb::{
 use crate::{ApplyError, context::header, error::Failure, txn::Branch};
 
 /// The ranges of a txn may always have this size together.
-const RANGES_BYTES_MIN: usize = 64 << 20;
+pub(crate) const RANGES_BYTES_MIN: usize = 64 << 20;
 
 /// Whether both branches contain only ranges. A nested txn counts as a write, as in etcd.
 pub fn is_read_only(txn: &TxnRequest) -> bool {

@@ -99,7 +99,7 @@ impl ResponseReads {
     }
 }
 
-fn range_of(key: &Bytes, range_end: &Bytes) -> RangeRequest {
+pub(crate) fn range_of(key: &Bytes, range_end: &Bytes) -> RangeRequest {
     RangeRequest {
         key: key.clone(),
         range_end: range_end.clone(),

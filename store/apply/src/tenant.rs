@@ -29,8 +29,6 @@ const RING_BYTES: usize = 512 << 10;
 const HISTORY_CACHE_BYTES: usize = 2 << 20;
 /// Each of its watch streams has a buffer of this size.
 const FRAME_BUFFER_BYTES: usize = 2 << 10;
-/// The estimated memory of a lease without keys.
-const LEASE_BYTES: u64 = 200;
 
 /// The options from which the parts of each store are created.
 #[derive(Clone)]
@@ -200,8 +198,12 @@ impl Tenant {
 
     /// The estimated memory of the index, the leases and the users.
     pub fn memory_bytes(&self) -> u64 {
-        let leases = self.leases.count() as u64 * LEASE_BYTES;
-        self.store().needed_index_bytes() + leases + self.auth.bytes()
+        self.needed_index_bytes() + self.auth.bytes()
+    }
+
+    /// What counts against the limit of the index. The leases have copies of their keys, so they are part of it.
+    pub fn needed_index_bytes(&self) -> u64 {
+        self.store().needed_index_bytes() + self.leases.memory_bytes()
     }
 
     /// Whether the index, the leases and the users exceed the memory of the store.

@@ -114,14 +114,16 @@ impl Tenants {
     }
 
     pub fn index_bytes(&self) -> u64 {
-        self.all().map(|tenant| tenant.store().index_bytes()).sum()
+        self.all()
+            .map(|tenant| tenant.store().index_bytes() + tenant.leases.memory_bytes())
+            .sum()
     }
 
     /// The bytes to which the limit of the index applies. A restore that does not fit fails by itself, without an alarm.
     pub fn needed_index_bytes(&self) -> u64 {
         self.all()
             .filter(|tenant| !tenant.is_loading())
-            .map(|tenant| tenant.store().needed_index_bytes())
+            .map(|tenant| tenant.needed_index_bytes())
             .sum()
     }
 }

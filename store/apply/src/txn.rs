@@ -69,6 +69,21 @@ impl Branch {
         Ok(branch)
     }
 
+    /// The ranges, puts and deletes that run, in their order.
+    pub(crate) fn requests<'a>(&self, txn: &'a TxnRequest) -> Vec<&'a Request> {
+        let mut nested = self.nested.iter();
+        let mut all = Vec::new();
+        for request in self.ops(txn).iter().flat_map(|op| &op.request) {
+            match request {
+                Request::RequestTxn(inner) => {
+                    all.extend(nested.next().into_iter().flat_map(|it| it.requests(inner)))
+                }
+                request => all.push(request),
+            }
+        }
+        all
+    }
+
     pub(crate) fn ops<'a>(&self, request: &'a TxnRequest) -> &'a [RequestOp] {
         if self.succeeded {
             &request.success

@@ -1,5 +1,6 @@
 //! The shared handle to the leases. The apply code, Raft and the API use it.
 
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -40,23 +41,30 @@ struct Shared {
     min_ttl_seconds: i64,
     lessor: RwLock<Lessor>,
     timers: Timers,
+    /// A copy of [`Lessor::key_bytes`] that needs no lock.
+    key_bytes: AtomicUsize,
 }
+
+/// The estimated memory of a lease without keys.
+const LEASE_BYTES: usize = 200;
 
 impl Leases {
     pub fn new(options: Options) -> Leases {
         Leases(Arc::new(Shared {
             min_ttl_seconds: options.min_ttl_seconds.max(1),
             lessor: RwLock::default(),
+            key_bytes: AtomicUsize::default(),
             timers: Timers::new(options.now, options.election_timeout),
         }))
     }
 
     /// Loads the leases of a store that was just opened or installed.
     pub fn load(&self, store: &Store) -> Result<(), Error> {
-        let loaded = Lessor::load(store)?;
-        let mut lessor = self.0.lessor.write();
-        *lessor = loaded;
-        self.0.timers.load(lessor.granted());
+        let mut update = self.begin_update();
+        // The memory may not hold the old keys beside the new ones.
+        *update.lessor = Lessor::default();
+        *update.lessor = Lessor::load(store)?;
+        self.0.timers.load(update.lessor.granted());
         Ok(())
     }
 
@@ -65,6 +73,7 @@ impl Leases {
         LeaseUpdate {
             lessor: self.0.lessor.write(),
             timers: &self.0.timers,
+            key_bytes: &self.0.key_bytes,
         }
     }
 
@@ -119,6 +128,11 @@ impl Leases {
         self.0.lessor.read().span_of_keys(id, keys_min)
     }
 
+    /// The estimated memory of the leases and their keys. It does not wait for the batch that is being applied.
+    pub fn memory_bytes(&self) -> u64 {
+        (self.count() * LEASE_BYTES + self.0.key_bytes.load(Relaxed)) as u64
+    }
+
     /// Number of leases. It does not wait for the batch that is being applied.
     pub fn count(&self) -> usize {
         self.0.timers.count()
@@ -138,6 +152,13 @@ impl fmt::Debug for Leases {
 pub struct LeaseUpdate<'a> {
     lessor: RwLockWriteGuard<'a, Lessor>,
     timers: &'a Timers,
+    key_bytes: &'a AtomicUsize,
+}
+
+impl Drop for LeaseUpdate<'_> {
+    fn drop(&mut self) {
+        self.key_bytes.store(self.lessor.key_bytes(), Relaxed);
+    }
 }
 
 impl LeaseUpdate<'_> {

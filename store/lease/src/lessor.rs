@@ -14,13 +14,22 @@ pub const TTL_MAX_SECONDS: i64 = 9_000_000_000;
 #[derive(Debug, Default)]
 pub struct Lessor {
     leases: HashMap<i64, Lease>,
+    key_bytes: usize,
 }
 
 #[derive(Debug)]
 struct Lease {
     granted_seconds: i64,
     /// Sorted, because a revoke deletes in key order.
-    keys: BTreeSet<Bytes>,
+    keys: BTreeSet<Box<[u8]>>,
+}
+
+/// The first node of a set of keys.
+const SET_BYTES: usize = 192;
+
+/// The allocator rounds the length up, and the nodes of a set are half full.
+fn memory_of(key: &[u8]) -> usize {
+    key.len() + key.len() / 8 + 40
 }
 
 impl Lessor {
@@ -39,12 +48,12 @@ impl Lessor {
             );
         }
         for (id, key) in store.leased_keys() {
-            let Some(lease) = lessor.leases.get_mut(&id) else {
+            if !lessor.exists(id) {
                 return Err(Error::corrupt(format!(
                     "a key is attached to lease {id}, which does not exist"
                 )));
-            };
-            lease.keys.insert(Bytes::copy_from_slice(&key));
+            }
+            lessor.attach(&key, 0, id);
         }
         Ok(lessor)
     }
@@ -86,7 +95,7 @@ impl Lessor {
     /// Revokes the lease and deletes its keys in one revision, in key order. Returns the revision
     /// of the store, which is unchanged if the lease had no keys.
     pub fn revoke(&mut self, batch: &mut Batch<'_>, id: i64) -> Result<i64, Error> {
-        let lease = self.leases.remove(&id).ok_or(Error::NotFound)?;
+        let lease = self.remove(id).ok_or(Error::NotFound)?;
         let mut mutation = batch.mutate();
         for key in &lease.keys {
             mutation.delete_range(key, b"", false)?;
@@ -104,11 +113,23 @@ impl Lessor {
             .iter()
             .map(|key| mainstay_mvcc::work::in_short_keys(key))
             .sum();
-        (count >= keys_min).then(|| (first.clone(), last.clone()))
+        (count >= keys_min).then(|| (first.clone().into(), last.clone().into()))
     }
 
     pub(crate) fn forget(&mut self, id: i64) {
-        self.leases.remove(&id);
+        self.remove(id);
+    }
+
+    fn remove(&mut self, id: i64) -> Option<Lease> {
+        let lease = self.leases.remove(&id)?;
+        let of_keys: usize = lease.keys.iter().map(|key| memory_of(key)).sum();
+        self.key_bytes -= of_keys + SET_BYTES * usize::from(of_keys > 0);
+        Some(lease)
+    }
+
+    /// The estimated memory of the attached keys.
+    pub(crate) fn key_bytes(&self) -> usize {
+        self.key_bytes
     }
 
     /// Moves the key from one lease to another; 0 means no lease. The caller must check that the new
@@ -118,16 +139,19 @@ impl Lessor {
             return;
         }
         self.detach(key, from);
-        if let Some(lease) = self.leases.get_mut(&to) {
-            // Copied, because a slice would keep the whole network buffer of the request in memory.
-            lease.keys.insert(Bytes::copy_from_slice(key));
+        if let Some(lease) = self.leases.get_mut(&to)
+            && lease.keys.insert(key.into())
+        {
+            self.key_bytes += memory_of(key) + SET_BYTES * usize::from(lease.keys.len() == 1);
         }
     }
 
     /// Removes the key from its lease.
     pub fn detach(&mut self, key: &[u8], from: i64) {
-        if let Some(lease) = self.leases.get_mut(&from) {
-            lease.keys.remove(key);
+        if let Some(lease) = self.leases.get_mut(&from)
+            && lease.keys.remove(key)
+        {
+            self.key_bytes -= memory_of(key) + SET_BYTES * usize::from(lease.keys.is_empty());
         }
     }
 
@@ -144,7 +168,7 @@ impl Lessor {
     pub fn keys(&self, id: i64) -> Option<Vec<Bytes>> {
         self.leases
             .get(&id)
-            .map(|lease| lease.keys.iter().cloned().collect())
+            .map(|lease| lease.keys.iter().cloned().map(Bytes::from).collect())
     }
 
     /// Calls `check` for each key attached to the lease, and stops at the first error. Does nothing if
@@ -199,5 +223,13 @@ mod tests {
         lessor.attach(b"k", 2, 0);
         assert_eq!(lessor.keys(2), Some(vec![]));
         assert_eq!(lessor.keys(3), None);
+        assert_eq!(lessor.key_bytes(), 0);
+        for key in [b"a", b"b", b"a"] {
+            lessor.attach(key, 0, 1);
+        }
+        assert_eq!(lessor.key_bytes(), SET_BYTES + 2 * memory_of(b"a"));
+        lessor.forget(1);
+        lessor.detach(b"a", 1);
+        assert_eq!(lessor.key_bytes(), 0);
     }
 }

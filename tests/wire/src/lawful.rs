@@ -1,6 +1,7 @@
 //! Work within the limits must end as it does with etcd, on a member with little memory. `tests/wire/lawful` draws the work.
 
 mod long_responses;
+mod queues;
 mod secrets;
 
 use std::path::Path;
@@ -28,6 +29,14 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
             long_responses::compaction,
         ),
         case("long responses as JSON", long_responses::json),
+        case(
+            "a txn keeps the values that it cannot return",
+            queues::drain,
+        ),
+        case("the keys of a large lease", queues::keys_of_lease),
+        case("leases count for the index", queues::leases_fill_index),
+        case("many short events as JSON", long_responses::short_events),
+        case("slow readers of one large key", long_responses::large_key),
         case("a delete of many keys", delete_many),
         case("renewals beside leaked watches", leaked_watches),
     ];

@@ -10,7 +10,7 @@ pub(crate) mod hosting;
 mod isolation;
 mod limits;
 mod mixed;
-mod neighbours;
+pub mod neighbours;
 mod rows;
 pub(crate) mod search;
 mod waiting;

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
-use std::time::Duration;
 
 use mainstay_apply::Outcome;
 use mainstay_mvcc::{Store, work::ReadMemory};
@@ -114,7 +113,7 @@ impl Context {
         self.read_in_attempts(true, read).await
     }
 
-    async fn read_in_attempts<T, F>(
+    pub async fn read_in_attempts<T, F>(
         &self,
         waits_for_debt: bool,
         read: F,
@@ -165,21 +164,24 @@ impl Context {
     ) -> Result<Reserved<T>, Status> {
         // The write has waited for the debt before it was proposed.
         let read = self.read_in_attempts(false, move |_, memory| read(memory));
-        // No compacted record of the store is removed meanwhile, and too many of these would stop the writes of all.
-        let limit = self
-            .share
-            .as_ref()
-            .map_or(Duration::MAX, |_| STORE_LATE_READ_TIME);
-        let has_failed = |status: &Status, error: Error| status.message() == error.text();
-        match tokio::time::timeout(limit, read).await {
-            Ok(Err(status)) if has_failed(&status, Error::ResponseTooLarge) => {
-                Err(Error::ResponseLost.into())
+        let result = tokio::select! {
+            result = read => result,
+            () = self.wait_until_compactions_queue() => Err(Error::ResponseTooLate.into()),
+        };
+        result.map_err(|status| match status.message() {
+            text if text == Error::ResponseTooLarge.text() => Error::ResponseLost.into(),
+            text if text == Error::TooMuchWork.text() => Error::ResponseTooCostly.into(),
+            _ => status,
+        })
+    }
+
+    /// No compacted record of a store is removed during a late read, and too many of these would stop the writes of all.
+    async fn wait_until_compactions_queue(&self) {
+        loop {
+            tokio::time::sleep(STORE_LATE_READ_TIME).await;
+            if self.share.is_some() && self.store().own_removal_backlog().compactions > 1 {
+                return;
             }
-            Ok(Err(status)) if has_failed(&status, Error::TooMuchWork) => {
-                Err(Error::ResponseTooCostly.into())
-            }
-            Ok(result) => result,
-            Err(_) => Err(Error::ResponseTooLate.into()),
         }
     }
 }

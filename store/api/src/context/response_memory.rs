@@ -10,12 +10,15 @@ use mainstay_threads::{FairPool, Owner, Permit};
 use tonic::Status;
 
 use crate::error::Error;
+use crate::limits::INLINE_RESPONSE_BYTES;
 
 /// A response is in memory twice while it is encoded, and twice as often for JSON.
 const COPIES: usize = 2;
 /// Up to this memory, a response needs nothing of the pool.
 const FREE_BYTES_OF_HOST: usize = 256 << 10;
 const FREE_BYTES_OF_STORE: usize = 32 << 10;
+/// Thousands of such responses can be in transit.
+const FREE_DIVISOR: usize = 2048;
 /// A piece of a long list has this part of the memory that is left, so many slow readers fit.
 const SPARE_DIVISOR: usize = 32;
 const SMALL_DIVISOR: usize = 8;
@@ -51,6 +54,11 @@ impl ResponseLimits {
         self.bytes_max.load(Relaxed)
     }
 
+    /// The largest response that is built whole.
+    pub fn response_bytes_max(&self) -> usize {
+        self.bytes_max() / self.copies
+    }
+
     /// Only for the host, whose largest response is above the pool. The index needs room to grow too.
     pub fn leave_room_for_index(&self, bytes: usize) {
         let pool = self.pool.size();
@@ -60,7 +68,10 @@ impl ResponseLimits {
 
     pub fn new(pool: FairPool, owner: Owner) -> ResponseLimits {
         let (free_bytes, bytes_max) = match owner {
-            Owner::Host => (FREE_BYTES_OF_HOST, pool.size().saturating_mul(2)),
+            Owner::Host => (
+                (pool.size() / FREE_DIVISOR).clamp(FREE_BYTES_OF_STORE, FREE_BYTES_OF_HOST),
+                pool.size().saturating_mul(2),
+            ),
             Owner::Store(_) => (FREE_BYTES_OF_STORE, store_max(pool.size())),
         };
         ResponseLimits {
@@ -119,7 +130,16 @@ impl ResponseLimits {
             taken: Cell::new(0),
             read_bytes_left: Cell::new(usize::MAX),
             caller: None,
+            takes_only_spare: false,
             shortage: Cell::new(None),
+        }
+    }
+
+    /// For a response that could also go in pieces.
+    pub fn spare_memory(&self) -> ResponseMemory<'_> {
+        ResponseMemory {
+            takes_only_spare: true,
+            ..self.memory(None)
         }
     }
 
@@ -165,6 +185,7 @@ pub struct ResponseMemory<'a> {
     taken: Cell<usize>,
     read_bytes_left: Cell<usize>,
     caller: Option<Weak<()>>,
+    takes_only_spare: bool,
     shortage: Cell<Option<Shortage>>,
 }
 
@@ -245,6 +266,11 @@ impl ResponseMemory<'_> {
         }
         if needed > limits.bytes_max() {
             return Err(Shortage::Final(Error::ResponseTooLarge));
+        }
+        if self.takes_only_spare
+            && self.taken.get() > (4 * limits.spare_bytes()).max(INLINE_RESPONSE_BYTES)
+        {
+            return Err(Shortage::PoolIsBusy(needed));
         }
         // With some more, the next keys need no lock of the pool.
         let wanted = (needed + needed / 8).min(limits.bytes_max());

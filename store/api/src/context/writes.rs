@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use mainstay_apply::{Outcome, Shape, limit};
+use mainstay_apply::{Outcome, Shape, Tenant, limit};
 use mainstay_auth::{Caller, Registry};
 use mainstay_mvcc::work;
 use mainstay_proto::entry::command::Body;
@@ -48,10 +48,11 @@ enum Class {
 }
 
 impl Class {
-    fn of(body: &Body, shape: Shape) -> Class {
+    fn of(body: &Body, shape: Shape, tenant: &Tenant) -> Class {
+        let reads_little = || matches!(body, Body::Txn(txn) if tenant.txn_reads_little(txn));
         match shape.costly_steps {
             _ if changes_users(body) => Class::Exclusive,
-            0 if shape.has_hidden_reads => Class::Reading,
+            0 if shape.has_hidden_reads && !reads_little() => Class::Reading,
             0 => Class::Plain,
             1..=COSTLY_STEPS_BESIDE_OTHERS => Class::Costly,
             _ => Class::Exclusive,
@@ -108,7 +109,7 @@ impl Context {
         let (shape, bytes) = (Shape::of(body, checks_leases), body.encoded_len());
         let of_text =
             1 + work::of_writes(shape.steps as u64, bytes as u64) / STORE_WRITE_PERMIT_BYTES;
-        let class = Class::of(body, shape);
+        let class = Class::of(body, shape, &self.tenant);
         let is_in_debt = self.is_in_debt(share);
         let mut count = match (class, is_in_debt) {
             (Class::Exclusive, _) | (_, true) => STORE_WRITE_PERMITS,

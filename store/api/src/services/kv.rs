@@ -186,6 +186,13 @@ async fn run_txn(
     if is_read_only {
         return read_txn::run(context, &metadata, request).await;
     }
+    let bytes_max = context.response_limits.response_bytes_max();
+    if context
+        .tenant
+        .may_return_too_much(&request, context.limits.request_bytes, bytes_max)
+    {
+        Box::pin(read_txn::rehearse(context, &metadata, request.clone())).await?;
+    }
     let encoded_bytes = request.encoded_len();
     let outcome = context
         .propose(&metadata, Body::Txn(request), encoded_bytes)

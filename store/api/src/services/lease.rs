@@ -10,7 +10,7 @@ use futures::stream::TryReadyChunksError;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use mainstay_apply::{Outcome, PermissionCheck};
 use mainstay_auth::Access;
-use mainstay_mvcc::work::KEY_MEMORY;
+
 use mainstay_proto::entry::{LeaseRevoke, command::Body};
 use mainstay_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
@@ -212,7 +212,7 @@ pub async fn time_to_live(
         // Use a scan thread: `Leases::keys` waits for the batch that is being applied, and a lease can have many keys.
         let leases = context.tenant.leases.clone();
         let listed = context.read(move |_, memory| {
-            let count = |key: &[u8]| memory.take(KEY_MEMORY + key.len());
+            let count = |key: &[u8]| memory.take(size_of::<Bytes>() + key.len());
             leases
                 .try_for_each_key(request.id, count)
                 .map_err(Error::from)?;

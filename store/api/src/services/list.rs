@@ -2,14 +2,16 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::OptionFuture;
 use mainstay_mvcc::{Listing, work::ReadMemory};
 use mainstay_threads::{FairPool, Owner, Permit, client_task};
 use mainstay_watch::STALL_TIME;
 use tokio::{
     sync::{mpsc, watch},
-    time::{Instant, timeout},
+    time::{Instant, sleep, timeout},
 };
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
@@ -21,6 +23,8 @@ use crate::wire::grpc::{self, Encoding, PREFIX_BYTES, Piece, Reply};
 
 /// The progress of a client shows in steps of this size.
 const STEP_BYTES: usize = 128 << 10;
+/// Responses that split a record begin in turns, so a fast client gets all parts while the record is in the cache.
+const TURN_TIME: Duration = Duration::from_millis(200);
 
 /// A message that consists of records, and of encoded fields before and after them.
 pub struct List {
@@ -59,6 +63,8 @@ impl List {
             Encoding::Gzip => 16 * limits.spare_bytes(),
         };
         if bytes > whole_bytes_max {
+            // The places of the records have no second copy.
+            memory.keep(memory.taken() / 2);
             // This counts twice: one piece is sent while the next one is read.
             memory.take(piece_bytes).map_err(Error::from)?;
             return Ok(PreparedList::Long {
@@ -98,7 +104,18 @@ pub fn reply(context: &Context, prepared: Reserved<PreparedList>) -> Reply {
     let (progress, changes) = watch::channel(());
     let context = context.clone();
     let read = async move {
+        let is_split = list.records.longest_record_bytes() > piece_bytes;
+        let turn = OptionFuture::from(
+            is_split.then(|| context.pools.split_records.take(context.budget.owner, 1)),
+        )
+        .await;
+        let end_turn = async move {
+            sleep(TURN_TIME).await;
+            drop(turn);
+            std::future::pending().await
+        };
         tokio::select! {
+            never = end_turn, if is_split => never,
             result = read_pieces(&context, list, piece_bytes, Arc::new(memory), sender) => result,
             () = wait_until_stalled(&context, changes) => {
                 context.refusals.count(names::UNREAD_RESPONSES);

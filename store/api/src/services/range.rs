@@ -9,7 +9,7 @@ use tonic::Status;
 
 use super::large_response;
 use super::list::{self, List};
-use crate::context::{Attempt, Context, Reserved};
+use crate::context::{Attempt, Context, Reserved, ResponseMemory};
 use crate::error::Error;
 use crate::header;
 use crate::limits::INLINE_LIST_KEYS;
@@ -27,7 +27,7 @@ pub async fn read_and_encode(
     let ids = header::at(&context.node, 0);
     if is_short(&request)
         && (request.revision <= 0 || context.may_read_hidden_values_inline())
-        && let Some(response) = read_inline(context, |memory| {
+        && let Some(response) = read_inline(context.response_limits.spare_memory(), |memory| {
             read(&context.store(), &request, ids, memory)
         })
     {
@@ -36,7 +36,8 @@ pub async fn read_and_encode(
             .map(Reply::Whole);
     }
     let limits = context.response_limits.clone();
-    let prepared = context.read(move |store, memory| {
+    let waits_for_debt = context.share.is_some() && !context.tenant.range_reads_little(&request);
+    let prepared = context.read_in_attempts(waits_for_debt, move |store, memory| {
         let records = store
             .list(&request, limits.list_format(KVS_FIELD), memory)
             .map_err(Error::from)?;
@@ -67,10 +68,9 @@ pub async fn read_and_encode(
 
 /// Reads on this thread. `None` if the response does not get its memory; it must then be read again.
 pub fn read_inline<A>(
-    context: &Context,
+    memory: ResponseMemory<'_>,
     read: impl FnOnce(&dyn ReadMemory) -> Result<A, Status>,
 ) -> Option<Result<Reserved<A>, Status>> {
-    let memory = context.response_limits.memory(None);
     let result = read(&memory);
     match memory.finish(result) {
         Attempt::Done(Err(status)) if status.message() == Error::ResponseTooLarge.text() => None,

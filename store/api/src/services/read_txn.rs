@@ -29,19 +29,59 @@ pub async fn run(
     let read = |store: &Store, request: &TxnRequest, memory: &dyn ReadMemory| {
         Ok(mainstay_apply::read_txn(store, request, memory).map_err(Error::from)?)
     };
-    let inline = || read_inline(context, |memory| read(&context.store(), &request, memory));
+    let inline = || {
+        read_inline(context.response_limits.memory(None), |memory| {
+            read(&context.store(), &request, memory)
+        })
+    };
     let is_inline = is_short_txn(&request)
         && (context.may_read_hidden_values_inline() || !reads_hidden_values(&request));
     let mut response = match is_inline.then(inline).flatten() {
         Some(response) => response?,
-        None => {
-            Box::pin(context.check_allowance(|| Body::Txn(request.clone()))).await?;
-            Box::pin(context.read(move |store, memory| read(store, &request, memory))).await?
-        }
+        None => Box::pin(scan(context, request, read)).await?,
     };
     context.ensure_auth_unchanged(permit)?;
     response.value.header = header::complete(&context.node, response.value.header);
     Ok(response)
+}
+
+/// Refuses a txn that writes if its response would be too large.
+pub async fn rehearse(
+    context: &Context,
+    metadata: &RequestMetadata,
+    request: TxnRequest,
+) -> Result<(), Status> {
+    context.read_barrier().await?;
+    // The proposal refuses and audits such a txn. Its user must not learn what its compares find.
+    if context
+        .permit(metadata, |check| check.txn(&request))
+        .await
+        .is_err()
+    {
+        return Ok(());
+    }
+    let read = |store: &Store, request: &TxnRequest, memory: &dyn ReadMemory| {
+        Ok(mainstay_apply::rehearse(store, request, memory).map_err(Error::from)?)
+    };
+    scan(context, request, read).await.map(drop)
+}
+
+async fn scan<T: Send + 'static>(
+    context: &Context,
+    request: TxnRequest,
+    read: fn(&Store, &TxnRequest, &dyn ReadMemory) -> Result<T, Status>,
+) -> Result<Reserved<T>, Status> {
+    let waits_for_debt = context.share.is_some() && !context.tenant.txn_reads_little(&request);
+    if waits_for_debt {
+        context
+            .check_allowance(|| Body::Txn(request.clone()))
+            .await?;
+    }
+    context
+        .read_in_attempts(waits_for_debt, move |store, memory| {
+            read(store, &request, memory)
+        })
+        .await
 }
 
 /// Whether all ranges are serializable. This is true for an empty txn.

@@ -105,7 +105,13 @@ async fn export(
     context
         .wait_for_work(context.store().logical_bytes().unsigned_abs() as usize)
         .await;
-    let permit = context.pools.backups.take(context.budget.owner, 1).await;
+    // The memory of a small member is enough for half as many. A store has only one anyway.
+    let places = 1 + usize::from(context.limits.is_small() && context.share.is_none());
+    let permit = context
+        .pools
+        .backups
+        .take(context.budget.owner, places)
+        .await;
     warn_about_argon2_users(&context);
     let started = Instant::now();
     let exported = spawn_blocking(move || {

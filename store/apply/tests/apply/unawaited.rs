@@ -74,3 +74,29 @@ fn apply_leaves_long_reads_to_the_request() {
         assert!(bytes < VALUE_BYTES / 4, "{bytes} bytes for {body:?}");
     }
 }
+
+#[test]
+fn a_read_is_little_by_the_data_that_it_covers() {
+    let mut harness = filled();
+    harness
+        .apply_all(
+            (0..100)
+                .map(|key| put(&format!("q{key:02}"), "job"))
+                .collect(),
+        )
+        .unwrap();
+    let tenant = harness.applied_state.default_tenant();
+    let mut few = range("q0", "q1");
+    assert!(tenant.range_reads_little(&few));
+    assert!(!tenant.range_reads_little(&range("q", "r")), "many keys");
+    assert!(!tenant.range_reads_little(&range("k", "l")), "long values");
+    for (count, is_little) in [(6, true), (7, false)] {
+        let ranges = vec![Request::RequestRange(few.clone()); count];
+        assert_eq!(
+            tenant.txn_reads_little(&txn(vec![], ranges, vec![])),
+            is_little
+        );
+    }
+    few.revision = 2;
+    assert!(!tenant.range_reads_little(&few), "old versions");
+}

@@ -81,6 +81,17 @@ impl Store {
         size
     }
 
+    /// Like [`Store::measure`]. A range with more than `keys_max` keys is not visited.
+    pub fn measure_few(&self, key: &[u8], range_end: &[u8], keys_max: u64) -> Option<RangeSize> {
+        let count = self
+            .inner()
+            .shared
+            .read()
+            .index
+            .count(&Bounds::new(key, range_end));
+        (count <= keys_max).then(|| self.measure(key, range_end, |size| size.keys > keys_max))
+    }
+
     /// Whether the latest value of a key can be read without the disk; true if the key does not exist.
     pub fn is_cached(&self, key: &[u8]) -> bool {
         let row = self.uncached_record(key);
@@ -101,7 +112,7 @@ impl Store {
 
     /// The first keys whose values are not cached, each once. They are so few that all stay in the cache until they are used.
     pub fn worth_reading_ahead<'k>(&self, keys: impl IntoIterator<Item = &'k Bytes>) -> Vec<Bytes> {
-        let cache_bytes = self.inner().database().options.record_cache_bytes;
+        let cache_bytes = self.inner().database().records.capacity();
         let bytes_max = READ_AHEAD_BYTES_MAX.min(cache_bytes / READ_AHEAD_DIVISOR);
         let (mut seen, mut chosen, mut bytes) = (HashSet::new(), Vec::new(), 0);
         for key in keys.into_iter().filter(|key| seen.insert(*key)) {
@@ -114,6 +125,15 @@ impl Store {
             }
         }
         chosen
+    }
+
+    /// Makes the cache of records this much smaller than its option, but leaves a quarter.
+    pub fn reduce_record_cache(&self, bytes: usize) {
+        let database = self.inner().database();
+        let full = database.options.record_cache_bytes;
+        database
+            .records
+            .resize(full.saturating_sub(bytes).max(full / 4));
     }
 
     /// The memory of the cached records of all stores in this database.

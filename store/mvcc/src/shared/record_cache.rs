@@ -5,7 +5,7 @@
 
 use std::{
     hash::{BuildHasherDefault, DefaultHasher},
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
 };
 
 use bytes::Bytes;
@@ -76,6 +76,7 @@ pub(crate) struct RecordCache {
     rows: Cache<Key, Row, RowMemory, BuildHasherDefault<DefaultHasher>>,
     /// Until the first insert, writes need not search for the records that they supersede.
     is_used: AtomicBool,
+    capacity: AtomicUsize,
 }
 
 impl RecordCache {
@@ -90,11 +91,24 @@ impl RecordCache {
         Ok(RecordCache {
             rows: Cache::with_options(options, RowMemory, hasher, lifecycle),
             is_used: AtomicBool::new(false),
+            capacity: bytes.into(),
         })
     }
 
     pub fn bytes(&self) -> u64 {
         self.rows.weight()
+    }
+
+    pub fn capacity(&self) -> usize {
+        self.capacity.load(Relaxed)
+    }
+
+    /// A closed cache stays closed.
+    pub fn resize(&self, bytes: usize) {
+        let change = |old| (old != 0 && old != bytes).then_some(bytes);
+        if self.capacity.fetch_update(Relaxed, Relaxed, change).is_ok() {
+            self.rows.set_capacity(bytes as u64);
+        }
     }
 
     pub fn release_idle(&self) {
@@ -104,7 +118,7 @@ impl RecordCache {
 
     /// Frees all entries, and takes no new ones.
     pub fn close(&self) {
-        self.rows.set_capacity(0);
+        self.resize(0);
     }
 }
 

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
+use super::{MEMORY_BYTES, peak};
 use crate::cluster::{Cluster, Plan};
 use crate::observe::frames::{Client, DATA, END_STREAM};
 use crate::options::Options;
@@ -139,6 +140,14 @@ pub async fn json(options: &Options) -> Result<()> {
     );
 
     request["start_revision"] = delete["header"]["revision"].clone();
+    let line = first_events(&cluster, request).await?;
+    let events = line["result"]["events"].as_array().context("no events")?;
+    ensure!(events.iter().map(|event| &event["prev_kv"]).eq(kvs));
+    Ok(())
+}
+
+async fn first_events(cluster: &Cluster, request: Value) -> Result<Value> {
+    let member = &cluster.members[0];
     let mut curl = Command::new("curl")
         .args([
             "-sN",
@@ -153,8 +162,54 @@ pub async fn json(options: &Options) -> Result<()> {
         .spawn()?;
     let mut lines = BufReader::new(curl.stdout.take().context("no output")?).lines();
     lines.next_line().await?;
-    let line: Value = serde_json::from_str(&lines.next_line().await?.context("no events")?)?;
-    let events = line["result"]["events"].as_array().context("no events")?;
-    ensure!(events.iter().map(|event| &event["prev_kv"]).eq(kvs));
+    Ok(serde_json::from_str(
+        &lines.next_line().await?.context("no events")?,
+    )?)
+}
+
+pub async fn short_events(options: &Options) -> Result<()> {
+    const EVENTS: usize = 100_000;
+    let plan =
+        Plan::new(options.subject(), "subject", 1).flag(format!("--memory-bytes={MEMORY_BYTES}"));
+    let cluster = Cluster::start(&plan).await?;
+    put_many(&cluster.connect(0).await?, "k", 0..EVENTS, 1, 0).await?;
+    let mut request = json!({"key": "aw==", "range_end": "bA=="});
+    let delete = send(
+        cluster.members[0].client_port,
+        "POST",
+        "/v3/kv/deleterange",
+        &request.to_string(),
+    )
+    .await?;
+    request["start_revision"] =
+        serde_json::from_str::<Value>(&delete.body)?["header"]["revision"].take();
+    request["prev_kv"] = true.into();
+    let line = first_events(&cluster, request).await?;
+    ensure!(line["result"]["events"].as_array().map(Vec::len) == Some(EVENTS));
+    ensure!(peak(&cluster)? < MEMORY_BYTES * 3 / 4);
+    Ok(())
+}
+
+/// Whole copies would need more than the memory for responses, so the first readers would lose their connections.
+pub async fn large_key(options: &Options) -> Result<()> {
+    const BYTES: usize = 1_400_000;
+    let cluster = filled(options).await?;
+    put_many(&cluster.connect(0).await?, "v", 0..1, BYTES, 0).await?;
+    let request = pb::RangeRequest {
+        key: "v0000000".into(),
+        ..Default::default()
+    };
+    let mut readers = Vec::new();
+    for _ in 0..60 {
+        readers.push(Paused::call(&cluster, "/etcdserverpb.KV/Range", request.clone()).await?);
+    }
+    for mut reader in readers {
+        ensure!(
+            reader.message::<pb::RangeResponse>().await?.kvs[0]
+                .value
+                .len()
+                == BYTES
+        );
+    }
     Ok(())
 }

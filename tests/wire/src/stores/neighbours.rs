@@ -144,7 +144,7 @@ pub async fn late_reads(options: &Options) -> Result<()> {
     expect_status(
         a.kv.txn(txn(Vec::new(), [vec![put("ky", false)], lists].concat()))
             .await,
-        "the write has succeeded",
+        "the response is too large",
     )?;
     let delete = pb::DeleteRangeRequest {
         key: "k".into(),
@@ -152,7 +152,7 @@ pub async fn late_reads(options: &Options) -> Result<()> {
         prev_kv: true,
     };
     let deleted = a.kv.delete_range(delete).await?.into_inner().prev_kvs;
-    ensure!(deleted.len() == KEYS + 2 && deleted[0].value.len() == 100);
+    ensure!(deleted.len() == KEYS + 1 && deleted[0].value.len() == 100);
     Ok(())
 }
 

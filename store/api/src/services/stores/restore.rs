@@ -147,7 +147,7 @@ fn check_index(context: &Context) -> Result<(), Status> {
     let tenants = context.applied_state.tenants();
     let loading: u64 = tenants
         .loading()
-        .map(|tenant| tenant.store().needed_index_bytes())
+        .map(|tenant| tenant.needed_index_bytes())
         .sum();
     match context.index_bytes_max {
         Some(limit) if tenants.needed_index_bytes() + loading > limit => Err(Error::NoSpace.with_text(

@@ -84,9 +84,10 @@ fn send_part(
         let record = record.map_err(|error| batches.send(Err(error))).ok()?;
         bytes += RECORD_BYTES + record.key.len() + record.value.len();
         records.push(record);
-        if bytes >= BATCH_BYTES {
+        // Empty batches follow a long record, so that the channel limits the bytes.
+        while bytes >= BATCH_BYTES {
             send(std::mem::take(&mut records), false)?;
-            bytes = 0;
+            bytes -= BATCH_BYTES;
         }
     }
     send(records, true)

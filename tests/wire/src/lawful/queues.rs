@@ -1,0 +1,105 @@
+//! A store with job queues and leases, on a small member.
+
+use anyhow::{Result, ensure};
+use mainstay_proto::etcdserverpb::{self as pb, request_op::Request};
+
+use super::start;
+use crate::cluster::{Cluster, Plan};
+use crate::options::Options;
+use crate::plain_http::send;
+use crate::stores::neighbours::{expect_status, put, txn};
+use crate::stores::search::data::{LEASE, op, prefix, put_many};
+
+const GRANT: pb::LeaseGrantRequest = pb::LeaseGrantRequest {
+    id: LEASE,
+    ttl: 3600,
+};
+
+pub async fn drain(options: &Options) -> Result<()> {
+    let cluster = start(options, 1).await?;
+    let mut a = cluster.connect(0).await?;
+    put_many(&a, "k", 0..100, 200_000, 0).await?;
+    let delete = |prev_kv| {
+        op(Request::RequestDeleteRange(pb::DeleteRangeRequest {
+            key: "k".into(),
+            range_end: "l".into(),
+            prev_kv,
+        }))
+    };
+    let list = op(Request::RequestRange(prefix("k")));
+    let swaps = (0..100).map(|number| {
+        op(Request::RequestPut(pb::PutRequest {
+            key: format!("k{number:07}").into(),
+            prev_kv: true,
+            ..Default::default()
+        }))
+    });
+    let count = pb::RangeRequest {
+        count_only: true,
+        ..prefix("k")
+    };
+    let before = a.kv.range(count.clone()).await?.into_inner();
+    for ops in [
+        vec![delete(true)],
+        vec![list.clone(), delete(false)],
+        vec![op(Request::RequestTxn(txn(Vec::new(), vec![delete(true)])))],
+        swaps.collect(),
+    ] {
+        expect_status(
+            a.kv.txn(txn(Vec::new(), ops)).await,
+            "the response is too large",
+        )?;
+        ensure!(a.kv.range(count.clone()).await?.into_inner() == before);
+    }
+    // Neither of these returns the values.
+    a.kv.txn(pb::TxnRequest {
+        failure: vec![delete(true)],
+        ..txn(Vec::new(), vec![put("z", false)])
+    })
+    .await?;
+    a.kv.txn(txn(Vec::new(), vec![delete(false), list])).await?;
+    Ok(())
+}
+
+pub async fn keys_of_lease(options: &Options) -> Result<()> {
+    const KEYS: usize = 110_000;
+    let cluster = start(options, 1).await?;
+    let mut a = cluster.connect(0).await?;
+    a.lease.lease_grant(GRANT).await?;
+    put_many(&a, "k", 0..KEYS, 0, LEASE).await?;
+    let request = pb::LeaseTimeToLiveRequest {
+        id: LEASE,
+        keys: true,
+    };
+    ensure!(
+        a.lease
+            .lease_time_to_live(request)
+            .await?
+            .get_ref()
+            .keys
+            .len()
+            == KEYS
+    );
+    Ok(())
+}
+
+pub async fn leases_fill_index(options: &Options) -> Result<()> {
+    let cluster = Cluster::start(&Plan::new(options.subject(), "subject", 1)).await?;
+    let mut a = cluster.connect(0).await?;
+    a.lease.lease_grant(GRANT).await?;
+    let mut sizes: Vec<u64> = Vec::new();
+    for lease in [0, LEASE, 0] {
+        put_many(&a, &"k".repeat(93), 0..5000, 0, lease).await?;
+        // Apply has then left the batch of the last put.
+        put_many(&a, "z", 0..1, 0, 0).await?;
+        let page = send(cluster.members[0].client_port, "GET", "/metrics", "")
+            .await?
+            .body;
+        let size = page
+            .lines()
+            .find_map(|line| line.strip_prefix("mainstay_index_bytes "));
+        sizes.push(size.unwrap_or_default().parse()?);
+    }
+    ensure!(sizes[1] > sizes[0].max(sizes[2]) + 5000 * 100, "{sizes:?}");
+    Ok(())
+}
