@@ -47,6 +47,10 @@ struct Shared {
 
 /// The estimated memory of a lease without keys.
 const LEASE_BYTES: usize = 200;
+/// The memory of a key of a usual length.
+const KEY_BYTES: usize = 150;
+/// For the pace of expiry, this many keys count as one more lease.
+const KEYS_PER_REVOKE: usize = 4;
 
 impl Leases {
     pub fn new(options: Options) -> Leases {
@@ -79,6 +83,21 @@ impl Leases {
 
     pub fn timers(&self) -> &Timers {
         &self.0.timers
+    }
+
+    /// Like [`Timers::expired`], but a lease with many keys counts as several, so that other writes get their turn.
+    /// It does not wait for the batch that is being applied, and then assumes the average number of keys.
+    pub fn expired(&self, max: usize) -> Vec<i64> {
+        let average = self.0.key_bytes.load(Relaxed) / KEY_BYTES / self.count().max(1);
+        let keys = |id| {
+            self.0
+                .lessor
+                .try_read()
+                .map_or(average, |lessor| lessor.key_count(id))
+        };
+        self.0
+            .timers
+            .expired_by_weight(max, |id| 1 + keys(id) / KEYS_PER_REVOKE)
     }
 
     /// Raises a requested TTL to the minimum. The minimum depends on the election timeout, which can

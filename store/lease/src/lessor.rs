@@ -127,6 +127,10 @@ impl Lessor {
         Some(lease)
     }
 
+    pub(crate) fn key_count(&self, id: i64) -> usize {
+        self.leases.get(&id).map_or(0, |lease| lease.keys.len())
+    }
+
     /// The estimated memory of the attached keys.
     pub(crate) fn key_bytes(&self) -> usize {
         self.key_bytes

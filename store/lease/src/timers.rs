@@ -177,6 +177,14 @@ impl Timers {
 
     /// Returns at most `max` expired leases. The leader must now propose to revoke them.
     pub fn expired(&self, max: usize) -> Vec<i64> {
+        self.expired_by_weight(max, |_| 1)
+    }
+
+    pub(crate) fn expired_by_weight(
+        &self,
+        mut left: usize,
+        weight: impl Fn(i64) -> usize,
+    ) -> Vec<i64> {
         let mut state = self.state.lock();
         let now = self.time(&state);
         let mut ids = Vec::new();
@@ -185,7 +193,7 @@ impl Timers {
         }
         for _ in 0..CHECKS_MAX {
             let due = state.table.due.first().filter(|(due, _)| *due <= now);
-            let Some(&(_, id)) = due.filter(|_| ids.len() < max) else {
+            let Some(&(_, id)) = due.filter(|_| left > 0) else {
                 break;
             };
             let lease = state.table.leases.get(&id);
@@ -194,6 +202,7 @@ impl Timers {
                 Some(deadline) if deadline > now => state.table.postpone(id, deadline),
                 _ => {
                     ids.push(id);
+                    left = left.saturating_sub(weight(id));
                     state.table.postpone(id, now + RETRY);
                 }
             }
@@ -485,5 +494,17 @@ mod tests {
         timers.promote();
         assert_eq!(timers.renew(1), Renewal::Unknown);
         assert_eq!(was_locked.load(Ordering::Relaxed), 1);
+    }
+
+    #[test]
+    fn a_heavy_lease_ends_a_round_but_is_never_left_out() {
+        let (timers, time) = timers();
+        timers.promote();
+        for id in [1, 2, 50, 60] {
+            timers.add(id, id);
+        }
+        time.fetch_add(60_000, Ordering::Relaxed);
+        assert_eq!(timers.expired_by_weight(10, |id| id as usize), [1, 2, 50]);
+        assert_eq!(timers.expired_by_weight(10, |id| id as usize), [60]);
     }
 }

@@ -222,7 +222,7 @@ fn revokes(applied_state: &AppliedState, term: u64) -> Vec<(u64, Body)> {
     let share = REVOKES_MAX.div_ceil(due.len().max(1));
     let mut revokes = Vec::new();
     for tenant in due {
-        for id in tenant.leases.timers().expired(share) {
+        for id in tenant.leases.expired(share) {
             let revoke = entry::LeaseRevoke {
                 id,
                 expired_in_term: term,
