@@ -287,7 +287,7 @@ pub const PAUSE_BYTES: usize = 4 * MIB;
 pub const PAUSE_BYTES_UNDER_PRESSURE: usize = MIB / 4;
 
 /// While its memory is needed, a client must read something within this time, and of each stream within the longer one.
-pub const UNREAD_TIME: Duration = Duration::from_secs(10);
+pub const UNREAD_TIME: Duration = Duration::from_secs(20);
 pub const UNREAD_STREAM_TIME: Duration = Duration::from_secs(60);
 
 /// For this time, the watches of a new stream that have a start revision wait at the limit of their store.
