@@ -29,9 +29,6 @@ pub const INLINE_RESPONSE_BYTES: usize = 256 * 1024;
 /// Responses up to this size are compressed on the client thread, in about 1 ms.
 pub const INLINE_COMPRESSED_BYTES: usize = 64 * 1024;
 
-/// This many long records fit into the cache of a small member.
-pub const SPLIT_RECORDS: usize = 8;
-
 /// The maximum number of backups that are being sent. Others wait.
 pub const CONCURRENT_BACKUPS: usize = 4;
 

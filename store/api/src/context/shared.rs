@@ -23,8 +23,8 @@ use crate::http::member::feed::MemberFeed;
 use crate::http::page_cache::PageCache;
 use crate::http_access::HttpAccess;
 use crate::limits::{
-    CONCURRENT_BACKUPS, LEASE_CALLS, Limits, SCAN_THREADS_MAX, SCAN_THREADS_MIN, SPLIT_RECORDS,
-    STORE_LEASE_CALLS, STORE_WRITE_PERMITS, WRITE_PERMITS,
+    CONCURRENT_BACKUPS, LEASE_CALLS, Limits, SCAN_THREADS_MAX, SCAN_THREADS_MIN, STORE_LEASE_CALLS,
+    STORE_WRITE_PERMITS, WRITE_PERMITS,
 };
 use crate::load::{Meter, SAMPLES_MAX};
 use crate::logins::{LoginSettings, Logins};
@@ -98,7 +98,7 @@ pub struct Pools {
     /// One permit for each scan thread.
     pub scans: FairPool,
     pub backups: FairPool,
-    /// Turns for responses that send a record in parts.
+    /// Bytes of records that stay in memory while they are sent in parts.
     pub split_records: FairPool,
     /// For the calls of `Top`.
     pub samples: FairPool,
@@ -158,7 +158,7 @@ impl Shared {
             streams: FairPool::new(parts.limits.streams()),
             renewal_streams: FairPool::new(parts.limits.streams()),
             scans: FairPool::new(scan_threads),
-            split_records: FairPool::new(SPLIT_RECORDS),
+            split_records: FairPool::new(parts.limits.memory_bytes / 32),
             backups: FairPool::with_store_max(CONCURRENT_BACKUPS, 1),
             samples: FairPool::with_store_max(SAMPLES_MAX, 1),
             writes: FairPool::with_store_max(WRITE_PERMITS, STORE_WRITE_PERMITS),

@@ -5,13 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::OptionFuture;
 use mainstay_mvcc::{Listing, work::ReadMemory};
 use mainstay_threads::{FairPool, Owner, Permit, client_task};
 use mainstay_watch::STALL_TIME;
 use tokio::{
     sync::{mpsc, watch},
-    time::{Instant, sleep, timeout},
+    time::{Instant, timeout},
 };
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
@@ -23,8 +22,9 @@ use crate::wire::grpc::{self, Encoding, PREFIX_BYTES, Piece, Reply};
 
 /// The progress of a client shows in steps of this size.
 const STEP_BYTES: usize = 128 << 10;
-/// Responses that split a record begin in turns, so a fast client gets all parts while the record is in the cache.
-const TURN_TIME: Duration = Duration::from_millis(200);
+/// A response that splits its records begins with a turn, in which it reads each only once. A slow client loses it early.
+const TURN_TIME: Duration = Duration::from_secs(1);
+const PAUSE_IN_TURN: Duration = Duration::from_millis(100);
 
 /// A message that consists of records, and of encoded fields before and after them.
 pub struct List {
@@ -104,18 +104,7 @@ pub fn reply(context: &Context, prepared: Reserved<PreparedList>) -> Reply {
     let (progress, changes) = watch::channel(());
     let context = context.clone();
     let read = async move {
-        let is_split = list.records.longest_record_bytes() > piece_bytes;
-        let turn = OptionFuture::from(
-            is_split.then(|| context.pools.split_records.take(context.budget.owner, 1)),
-        )
-        .await;
-        let end_turn = async move {
-            sleep(TURN_TIME).await;
-            drop(turn);
-            std::future::pending().await
-        };
         tokio::select! {
-            never = end_turn, if is_split => never,
             result = read_pieces(&context, list, piece_bytes, Arc::new(memory), sender) => result,
             () = wait_until_stalled(&context, changes) => {
                 context.refusals.count(names::UNREAD_RESPONSES);
@@ -175,9 +164,25 @@ async fn read_pieces(
     pieces: mpsc::UnboundedSender<Bytes>,
 ) -> Result<(), Status> {
     let window = FairPool::new(2 * piece_bytes);
+    let pool = &context.pools.split_records;
+    let mut turn = match list.records.longest_record_bytes() {
+        longest if longest > piece_bytes => Some(
+            pool.take(context.budget.owner, longest.min(pool.size() / 4))
+                .await,
+        ),
+        _ => None,
+    };
+    let began = Instant::now();
     while list.remaining_bytes() > 0 {
         let record_bytes = list.records.next_bytes(piece_bytes);
-        let _place = window.take(Owner::Host, record_bytes).await;
+        let room = || window.take(Owner::Host, record_bytes);
+        if turn.is_some()
+            && (began.elapsed() > TURN_TIME || timeout(PAUSE_IN_TURN, room()).await.is_err())
+        {
+            turn = None;
+        }
+        list.records.keep_begun_record(turn.is_some());
+        let _place = room().await;
         let bytes;
         (bytes, list) = context
             .scan(move |_| Ok((list.next_piece(record_bytes)?, list)))

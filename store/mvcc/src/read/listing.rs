@@ -54,6 +54,9 @@ pub struct Listing {
     remaining_bytes: usize,
     /// The part of the first entry that earlier pieces had.
     begun_bytes: usize,
+    /// All of that entry, encoded.
+    begun: Option<Vec<u8>>,
+    keeps_begun: bool,
     field: u32,
     keys_only: bool,
     kept: KeptRecords,
@@ -155,6 +158,8 @@ impl Store {
             entries: selected.items.into(),
             encoded: encoded.into(),
             begun_bytes: 0,
+            begun: None,
+            keeps_begun: false,
             field: format.field,
             keys_only: request.keys_only,
             kept,
@@ -201,14 +206,27 @@ impl Listing {
         }
     }
 
-    /// Reads the record again for each part, so that a slow client holds only that part.
-    fn encode_part(&mut self, first: Entry, bytes: usize, out: &mut Vec<u8>) -> Result<(), Error> {
+    /// Without this, a record is read again for each part, so that a slow client holds only that part.
+    pub fn keep_begun_record(&mut self, keeps: bool) {
+        self.keeps_begun = keeps;
+        self.begun.take_if(|_| !keeps);
+    }
+
+    fn encode_whole(&mut self, entry: Entry) -> Result<Vec<u8>, Error> {
         self.unread_keys = None;
-        let mut unread = [(first, KeyValue::default())];
+        let mut unread = [(entry, KeyValue::default())];
         self.read(&mut unread)?;
         let [(_, kv)] = unread;
-        let mut whole = Vec::with_capacity(first.encoded_bytes as usize);
+        let mut whole = Vec::with_capacity(entry.encoded_bytes as usize);
         encoding::message::encode(self.field, &kv, &mut whole);
+        Ok(whole)
+    }
+
+    fn encode_part(&mut self, first: Entry, bytes: usize, out: &mut Vec<u8>) -> Result<(), Error> {
+        let whole = self
+            .begun
+            .take()
+            .map_or_else(|| self.encode_whole(first), Ok)?;
         let part = whole.get(self.begun_bytes..self.begun_bytes + bytes);
         out.extend_from_slice(
             part.filter(|_| whole.len() == first.encoded_bytes as usize)
@@ -218,6 +236,7 @@ impl Listing {
         self.remaining_bytes -= bytes;
         self.begun_bytes = (self.begun_bytes + bytes) % whole.len();
         self.entries.pop_front_if(|_| self.begun_bytes == 0);
+        self.begun = (self.keeps_begun && self.begun_bytes > 0).then_some(whole);
         Ok(())
     }
 
@@ -277,51 +296,4 @@ impl Listing {
 }
 
 #[cfg(test)]
-mod tests {
-    use mainstay_proto::etcdserverpb::RangeResponse;
-
-    use super::*;
-    use crate::{Options, work::Uncounted};
-
-    #[test]
-    fn keys_come_from_the_index_until_their_revision_is_compacted() {
-        let dir = tempfile::tempdir().unwrap();
-        let (store, mut writer) = Store::open(Options::new(dir.path())).unwrap();
-        let mut put = |keys: std::ops::Range<u8>, compacts: bool| {
-            let mut batch = writer.begin();
-            let mut mutation = batch.mutate();
-            for key in keys {
-                mutation.put(&[key], "value".into(), 7, false).unwrap();
-            }
-            let revision = mutation.finish();
-            if compacts {
-                batch.compact(revision).unwrap();
-            }
-            batch.commit(Bytes::new()).unwrap();
-        };
-        put(1..100, false);
-        let request = RangeRequest {
-            key: vec![0].into(),
-            range_end: vec![0].into(),
-            keys_only: true,
-            ..RangeRequest::default()
-        };
-        let expected = store.range(&request).unwrap().kvs;
-        let format = ListFormat {
-            field: 2,
-            key_bytes_max: 40,
-        };
-        let mut list = store.list(&request, format, &Uncounted).unwrap();
-        let mut encoded = Vec::new();
-        list.encode_next(list.next_bytes(300), &mut encoded)
-            .unwrap();
-        assert_eq!(store.record_cache_bytes(), 0);
-        for (compacts, bytes) in [(false, 300), (true, usize::MAX)] {
-            put(30..200, compacts);
-            list.encode_next(list.next_bytes(bytes), &mut encoded)
-                .unwrap();
-            assert_eq!(list.unread_keys.is_none(), compacts);
-        }
-        assert_eq!(RangeResponse::decode(&encoded[..]).unwrap().kvs, expected);
-    }
-}
+mod tests;

@@ -64,6 +64,7 @@ impl Harness {
         let mut list = self.store().list(request, format, &Uncounted)?;
         let mut encoded = Vec::new();
         while list.remaining_bytes() > 0 {
+            list.keep_begun_record(encoded.len() % 3 > 0);
             list.encode_next(list.next_bytes(5 + encoded.len() % 60), &mut encoded)?;
         }
         let kvs = RangeResponse::decode(&encoded[..]).unwrap().kvs;
