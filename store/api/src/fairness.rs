@@ -38,6 +38,8 @@ pub struct Share {
     pub charged_apply_work: AtomicU64,
     /// Renewals wait only for each other.
     pub renewal_work: Bucket,
+    /// Reads of little data, so that they and the long reads do not starve each other.
+    pub little_work: Bucket,
     pub waiting_bytes: Gauge,
     /// The memory of open calls, and of the keys of watches.
     pub call_bytes: Gauge,

@@ -18,7 +18,7 @@ use crate::Tenant;
 /// A txn is costly if it compares the values of more keys than this.
 const VALUE_COMPARES_MAX: usize = 4;
 
-/// Reads up to these sizes cost about as much as their request, so the rate of requests bounds them.
+/// Reads up to these sizes cost about as much as their request.
 const LITTLE_KEYS: u64 = 64;
 const LITTLE_BYTES: u64 = 64 << 10;
 

@@ -1,9 +1,8 @@
 //! Reads what a txn would return before it is proposed. Otherwise it could delete values that its response has no room for.
 
-use std::collections::HashSet;
-
+use bytes::Bytes;
 use mainstay_mvcc::{
-    Store,
+    PinnedRead, Store,
     work::{KEY_MEMORY, ReadMemory},
 };
 use mainstay_proto::etcdserverpb::{RangeRequest, TxnRequest, request_op::Request};
@@ -58,6 +57,58 @@ fn returned_range(request: &Request) -> Option<RangeRequest> {
     }
 }
 
+struct Span {
+    from: Bytes,
+    /// `None` for all later keys.
+    end: Option<Bytes>,
+}
+
+impl Span {
+    fn new(key: &Bytes, range_end: &Bytes) -> Span {
+        let end = match range_end[..] {
+            [] => Some(PinnedRead::next_key(key)),
+            [0] => None,
+            _ => Some(range_end.clone()),
+        };
+        Span {
+            from: key.clone(),
+            end,
+        }
+    }
+}
+
+/// Reads the parts of a range that lie in no gap. The gaps are sorted by their beginning.
+fn read_around(
+    store: &Store,
+    mut rest: RangeRequest,
+    gaps: &[Span],
+    memory: &dyn ReadMemory,
+) -> Result<(), Failure> {
+    let Span { end, .. } = Span::new(&rest.key, &rest.range_end);
+    let is_before_end = |key: &Bytes| end.as_ref().is_none_or(|end| key < end);
+    for gap in gaps.iter().take_while(|gap| is_before_end(&gap.from)) {
+        if rest.key < gap.from {
+            let part = RangeRequest {
+                range_end: gap.from.clone(),
+                ..rest.clone()
+            };
+            let found = store.range_within(&part, memory)?.kvs.len() as i64;
+            match rest.limit {
+                ..=0 => {}
+                limit if limit == found => return Ok(()),
+                _ => rest.limit -= found,
+            }
+            rest.key = gap.from.clone();
+        }
+        match gap.end.clone().filter(is_before_end) {
+            Some(after) => rest.key = rest.key.max(after),
+            None => return Ok(()),
+        }
+    }
+    store.range_within(&rest, memory)?;
+    Ok(())
+}
+
 /// Takes the memory of the response that the txn would have now. The caller must have the permissions for the txn.
 pub fn rehearse(
     store: &Store,
@@ -66,16 +117,20 @@ pub fn rehearse(
 ) -> Result<(), ApplyError> {
     let read = || {
         let branch = Branch::choose(&store.pin(0)?, txn)?;
-        let mut deleted = HashSet::new();
+        let mut deleted: Vec<Span> = Vec::new();
         for request in branch.requests(txn) {
-            if let Some(range) = returned_range(request)
-                && (range.revision > 0 || !deleted.contains(&(&*range.key, &*range.range_end)))
-            {
+            if let Some(range) = returned_range(request) {
                 check_size(store, memory)?;
-                store.range_within(&range, memory)?;
+                let gaps = if range.revision > 0 {
+                    &[]
+                } else {
+                    deleted.as_slice()
+                };
+                read_around(store, range, gaps, memory)?;
             }
             if let Request::RequestDeleteRange(delete) = request {
-                deleted.insert((&*delete.key, &*delete.range_end));
+                let span = Span::new(&delete.key, &delete.range_end);
+                deleted.insert(deleted.partition_point(|it| it.from < span.from), span);
             }
         }
         Ok(())

@@ -18,6 +18,7 @@ use crate::limits::{STORE_LATE_READ_TIME, WORK_PER_SECOND_OF_CPU};
 pub enum Payer {
     Work,
     Renewals,
+    LittleReads,
 }
 
 impl Context {
@@ -27,10 +28,15 @@ impl Context {
         T: Send + 'static,
         F: FnOnce(&Store) -> Result<T, Status> + Send + 'static,
     {
-        self.scan_response(true, read).await
+        self.scan_response(Payer::Work, true, read).await
     }
 
-    async fn scan_response<T, F>(&self, waits_for_debt: bool, read: F) -> Result<T, Status>
+    async fn scan_response<T, F>(
+        &self,
+        payer: Payer,
+        waits_for_debt: bool,
+        read: F,
+    ) -> Result<T, Status>
     where
         T: Send + 'static,
         F: FnOnce(&Store) -> Result<T, Status> + Send + 'static,
@@ -38,7 +44,7 @@ impl Context {
         if waits_for_debt {
             self.wait_for_work(0).await;
         }
-        self.run_scan(Payer::Work, waits_for_debt, read).await
+        self.run_scan(payer, waits_for_debt, read).await
     }
 
     /// Like [`Context::scan`], but waits only for a thread.
@@ -91,6 +97,7 @@ impl Context {
                         cpu_time().saturating_sub(began).as_secs_f64() * WORK_PER_SECOND_OF_CPU;
                     match payer {
                         Payer::Work => share.work.charge(work as usize),
+                        Payer::LittleReads => share.little_work.charge(work as usize),
                         Payer::Renewals => share.renewal_work.charge(work as usize),
                     }
                     result
@@ -110,11 +117,25 @@ impl Context {
         T: Send + 'static,
         F: Fn(&Store, &dyn ReadMemory) -> Result<T, Status> + Send + Sync + 'static,
     {
-        self.read_in_attempts(true, read).await
+        self.read_by_size(false, read).await
     }
 
-    pub async fn read_in_attempts<T, F>(
+    /// Like [`Context::read`]. A little read of a store waits only for the debt of its kind.
+    pub async fn read_by_size<T, F>(&self, is_little: bool, read: F) -> Result<Reserved<T>, Status>
+    where
+        T: Send + 'static,
+        F: Fn(&Store, &dyn ReadMemory) -> Result<T, Status> + Send + Sync + 'static,
+    {
+        let Some(share) = self.share.as_ref().filter(|_| is_little) else {
+            return self.read_in_attempts(Payer::Work, true, read).await;
+        };
+        self.wait_for_little_work(share).await;
+        self.read_in_attempts(Payer::LittleReads, false, read).await
+    }
+
+    async fn read_in_attempts<T, F>(
         &self,
+        payer: Payer,
         waits_for_debt: bool,
         read: F,
     ) -> Result<Reserved<T>, Status>
@@ -130,7 +151,7 @@ impl Context {
                 Arc::downgrade(&caller),
                 self.response_limits.clone(),
             );
-            let attempt = self.scan_response(waits_for_debt, move |store| {
+            let attempt = self.scan_response(payer, waits_for_debt, move |store| {
                 let memory = limits.memory(permit).for_scan(store, allowance, caller);
                 let result = read(store, &memory);
                 Ok(memory.finish(result))
@@ -163,7 +184,7 @@ impl Context {
         read: impl Fn(&dyn ReadMemory) -> Result<T, Status> + Send + Sync + 'static,
     ) -> Result<Reserved<T>, Status> {
         // The write has waited for the debt before it was proposed.
-        let read = self.read_in_attempts(false, move |_, memory| read(memory));
+        let read = self.read_in_attempts(Payer::Work, false, move |_, memory| read(memory));
         let result = tokio::select! {
             result = read => result,
             () = self.wait_until_compactions_queue() => Err(Error::ResponseTooLate.into()),

@@ -280,6 +280,11 @@ impl Context {
         }
     }
 
+    pub(super) async fn wait_for_little_work(&self, share: &Share) {
+        self.wait_in(&share.little_work, 0, || self.work_per_second())
+            .await;
+    }
+
     /// Waits until the store may send so many renewals to the leader.
     pub async fn wait_to_renew(&self, count: usize) -> Option<Permit> {
         let (share, rate) = (self.share.as_ref()?, || self.work_per_second());

@@ -36,8 +36,8 @@ pub async fn read_and_encode(
             .map(Reply::Whole);
     }
     let limits = context.response_limits.clone();
-    let waits_for_debt = context.share.is_some() && !context.tenant.range_reads_little(&request);
-    let prepared = context.read_in_attempts(waits_for_debt, move |store, memory| {
+    let is_little = context.share.is_some() && context.tenant.range_reads_little(&request);
+    let prepared = context.read_by_size(is_little, move |store, memory| {
         let records = store
             .list(&request, limits.list_format(KVS_FIELD), memory)
             .map_err(Error::from)?;

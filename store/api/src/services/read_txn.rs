@@ -71,14 +71,14 @@ async fn scan<T: Send + 'static>(
     request: TxnRequest,
     read: fn(&Store, &TxnRequest, &dyn ReadMemory) -> Result<T, Status>,
 ) -> Result<Reserved<T>, Status> {
-    let waits_for_debt = context.share.is_some() && !context.tenant.txn_reads_little(&request);
-    if waits_for_debt {
+    let is_little = context.share.is_some() && context.tenant.txn_reads_little(&request);
+    if !is_little {
         context
             .check_allowance(|| Body::Txn(request.clone()))
             .await?;
     }
     context
-        .read_in_attempts(waits_for_debt, move |store, memory| {
+        .read_by_size(is_little, move |store, memory| {
             read(store, &request, memory)
         })
         .await

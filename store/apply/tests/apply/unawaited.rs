@@ -85,10 +85,11 @@ fn a_read_is_little_by_the_data_that_it_covers() {
                 .collect(),
         )
         .unwrap();
+    harness.ok(Body::DeleteRange(delete("q2", "r")));
     let tenant = harness.applied_state.default_tenant();
     let mut few = range("q0", "q1");
     assert!(tenant.range_reads_little(&few));
-    assert!(!tenant.range_reads_little(&range("q", "r")), "many keys");
+    assert!(!tenant.range_reads_little(&range("q", "r")), "deleted keys");
     assert!(!tenant.range_reads_little(&range("k", "l")), "long values");
     for (count, is_little) in [(6, true), (7, false)] {
         let ranges = vec![Request::RequestRange(few.clone()); count];

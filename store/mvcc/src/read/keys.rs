@@ -81,15 +81,20 @@ impl Store {
         size
     }
 
-    /// Like [`Store::measure`]. A range with more than `keys_max` keys is not visited.
+    /// Like [`Store::measure`], if there are at most `keys_max` keys. Deleted ones count, because a read may have to pass them.
     pub fn measure_few(&self, key: &[u8], range_end: &[u8], keys_max: u64) -> Option<RangeSize> {
-        let count = self
-            .inner()
-            .shared
-            .read()
-            .index
-            .count(&Bounds::new(key, range_end));
-        (count <= keys_max).then(|| self.measure(key, range_end, |size| size.keys > keys_max))
+        let mut size = RangeSize::default();
+        let index = &self.inner().shared.read().index;
+        index.walk(&Bounds::new(key, range_end), false, |key, latest| {
+            size.keys += 1;
+            size.key_bytes += key.len() as u64;
+            size.value_bytes += u64::from(latest.value_len);
+            match size.keys > keys_max {
+                true => ControlFlow::Break(()),
+                false => ControlFlow::Continue(()),
+            }
+        });
+        (size.keys <= keys_max).then_some(size)
     }
 
     /// Whether the latest value of a key can be read without the disk; true if the key does not exist.

@@ -26,6 +26,13 @@ pub async fn drain(options: &Options) -> Result<()> {
             prev_kv,
         }))
     };
+    let remove = |key: &'static str, end: &'static str| {
+        op(Request::RequestDeleteRange(pb::DeleteRangeRequest {
+            key: key.into(),
+            range_end: end.into(),
+            prev_kv: false,
+        }))
+    };
     let list = op(Request::RequestRange(prefix("k")));
     let swaps = (0..100).map(|number| {
         op(Request::RequestPut(pb::PutRequest {
@@ -44,6 +51,7 @@ pub async fn drain(options: &Options) -> Result<()> {
         vec![list.clone(), delete(false)],
         vec![op(Request::RequestTxn(txn(Vec::new(), vec![delete(true)])))],
         swaps.collect(),
+        vec![remove("k0000050", ""), remove("kz", "a"), delete(true)],
     ] {
         expect_status(
             a.kv.txn(txn(Vec::new(), ops)).await,
@@ -51,13 +59,21 @@ pub async fn drain(options: &Options) -> Result<()> {
         )?;
         ensure!(a.kv.range(count.clone()).await?.into_inner() == before);
     }
-    // Neither of these returns the values.
+    // None of these returns the values.
     a.kv.txn(pb::TxnRequest {
         failure: vec![delete(true)],
         ..txn(Vec::new(), vec![put("z", false)])
     })
     .await?;
-    a.kv.txn(txn(Vec::new(), vec![delete(false), list])).await?;
+    for deletes in [
+        vec![delete(false)],
+        vec![remove("a", "\0")],
+        vec![remove("k0000002", "k0000099"), remove("k0000000", "")],
+    ] {
+        put_many(&a, "k", 0..100, 200_000, 0).await?;
+        a.kv.txn(txn(Vec::new(), [deletes, vec![list.clone()]].concat()))
+            .await?;
+    }
     Ok(())
 }
 

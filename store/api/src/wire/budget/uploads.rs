@@ -17,8 +17,6 @@ pub(super) struct Turns {
     /// For requests that fit into one window. They have arrived, so they need not wait for slow links.
     short: FairPool,
     long: FairPool,
-    /// The whole lengths of the uploads that have given up their turn.
-    slow: FairPool,
 }
 
 /// `None` if the member is large enough to do without.
@@ -27,20 +25,18 @@ pub(super) fn turns(limits: &Limits) -> Option<Turns> {
     limits.is_small().then(|| Turns {
         short: part(64),
         long: part(32),
-        slow: part(4),
     })
 }
 
 impl ConnectionState {
-    /// A slow upload gives its turn to the next one, but only while the requests use little memory, and its rest has room.
-    pub async fn wait_until_turn_ends(self: Arc<Self>, bytes: usize) -> Permit {
+    /// A slow upload gives its turn to the next one, but only while the requests use little memory.
+    pub async fn wait_until_turn_ends(self: Arc<Self>) {
         loop {
             sleep(UPLOAD_TURN_TIME).await;
             if let Some(turns) = &self.budget.uploads
                 && self.budget.request_bytes() < 3 * turns.long.size()
-                && let Some(place) = turns.slow.try_take(self.budget.owner, bytes)
             {
-                return place;
+                return;
             }
         }
     }

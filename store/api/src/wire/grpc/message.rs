@@ -116,13 +116,14 @@ where
     /// Like `single`, but a long message waits while others use the memory for requests.
     pub async fn single_in_turn<T: Message + Default>(&mut self) -> Result<T, Status> {
         self.first_size().await?;
-        let length = self.next_prefix().map_or(0, |(_, length)| length);
-        self.limits.wait_for_turn(length).await?;
+        if let Some((_, length)) = self.next_prefix() {
+            self.limits.wait_for_turn(length).await?;
+        }
         if self.limits.turn.is_some() {
-            let end = self.limits.end_of_turn(length);
+            let end = self.limits.end_of_turn();
             tokio::select! {
                 message = self.single() => return message,
-                place = end => self.limits.turn = Some(place),
+                () = end => self.limits.turn = None,
             }
         }
         self.single().await

@@ -98,11 +98,8 @@ impl RequestLimits {
         Ok(())
     }
 
-    pub fn end_of_turn(&self, length: usize) -> impl Future<Output = Permit> + use<> {
-        self.memory
-            .connection()
-            .clone()
-            .wait_until_turn_ends(length)
+    pub fn end_of_turn(&self) -> impl Future<Output = ()> + use<> {
+        self.memory.connection().clone().wait_until_turn_ends()
     }
 
     /// Counts this many bytes for the current message, in addition to the memory of the call.

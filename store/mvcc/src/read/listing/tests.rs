@@ -1,4 +1,3 @@
-
 use mainstay_proto::etcdserverpb::RangeResponse;
 
 use super::*;
