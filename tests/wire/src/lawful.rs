@@ -166,6 +166,16 @@ struct Outcome {
     peak: u64,
 }
 
+async fn metric(cluster: &Cluster, series: &str) -> Result<u64> {
+    let page = crate::plain_http::send(cluster.members[0].client_port, "GET", "/metrics", "")
+        .await?
+        .body;
+    let value = page
+        .lines()
+        .find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
+    Ok(value.context("no such metric")?.parse()?)
+}
+
 fn peak(cluster: &Cluster) -> Result<u64> {
     let pid = cluster.members[0].pid().context("the member has died")?;
     Ok(peak_resident(pid)? - resident_of_files(pid)?)

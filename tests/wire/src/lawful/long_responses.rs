@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
-use super::{MEMORY_BYTES, peak};
+use super::{MEMORY_BYTES, metric, peak};
 use crate::cluster::{Cluster, Plan};
 use crate::observe::frames::{Client, DATA, END_STREAM};
 use crate::options::Options;
@@ -190,7 +190,7 @@ pub async fn short_events(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Whole copies would need more than the memory for responses, so the first readers would lose their connections.
+/// Whole copies would fill the 21 MiB for responses, and others would have to wait.
 pub async fn large_key(options: &Options) -> Result<()> {
     const BYTES: usize = 1_400_000;
     let cluster = filled(options).await?;
@@ -203,6 +203,12 @@ pub async fn large_key(options: &Options) -> Result<()> {
     for _ in 0..60 {
         readers.push(Paused::call(&cluster, "/etcdserverpb.KV/Range", request.clone()).await?);
     }
+    let held = metric(
+        &cluster,
+        r#"mainstay_client_memory_bytes{store="default",part="responses"}"#,
+    )
+    .await?;
+    ensure!(held < 16 << 20, "the readers hold {held} bytes");
     for mut reader in readers {
         ensure!(
             reader.message::<pb::RangeResponse>().await?.kvs[0]

@@ -3,10 +3,9 @@
 use anyhow::{Result, ensure};
 use mainstay_proto::etcdserverpb::{self as pb, request_op::Request};
 
-use super::start;
+use super::{metric, start};
 use crate::cluster::{Cluster, Plan};
 use crate::options::Options;
-use crate::plain_http::send;
 use crate::stores::neighbours::{expect_status, put, txn};
 use crate::stores::search::data::{LEASE, op, prefix, put_many};
 
@@ -108,13 +107,7 @@ pub async fn leases_fill_index(options: &Options) -> Result<()> {
         put_many(&a, &"k".repeat(93), 0..5000, 0, lease).await?;
         // Apply has then left the batch of the last put.
         put_many(&a, "z", 0..1, 0, 0).await?;
-        let page = send(cluster.members[0].client_port, "GET", "/metrics", "")
-            .await?
-            .body;
-        let size = page
-            .lines()
-            .find_map(|line| line.strip_prefix("mainstay_index_bytes "));
-        sizes.push(size.unwrap_or_default().parse()?);
+        sizes.push(metric(&cluster, "mainstay_index_bytes").await?);
     }
     ensure!(sizes[1] > sizes[0].max(sizes[2]) + 5000 * 100, "{sizes:?}");
     Ok(())
