@@ -97,7 +97,7 @@ impl Leases {
         };
         self.0
             .timers
-            .expired_by_weight(max, |id| 1 + keys(id) / KEYS_PER_REVOKE)
+            .expired(max, |id| 1 + keys(id) / KEYS_PER_REVOKE)
     }
 
     /// Raises a requested TTL to the minimum. The minimum depends on the election timeout, which can

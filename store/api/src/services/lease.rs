@@ -10,7 +10,6 @@ use futures::stream::TryReadyChunksError;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use mainstay_apply::{Outcome, PermissionCheck};
 use mainstay_auth::Access;
-
 use mainstay_proto::entry::{LeaseRevoke, command::Body};
 use mainstay_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
