@@ -8,9 +8,9 @@ use std::path::Path;
 use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
-use futures::stream;
+use futures::{TryStreamExt, future::try_join_all, stream};
 use mainstay_harness::process::{peak_resident, resident_of_files};
-use mainstay_proto::etcdserverpb::LeaseKeepAliveRequest;
+use mainstay_proto::etcdserverpb::{LeaseKeepAliveRequest, SnapshotRequest};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 
@@ -33,6 +33,8 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
             "a txn keeps the values that it cannot return",
             queues::drain,
         ),
+        case("a range that grows after its check", queues::growth),
+        case("several backups at once", backups),
         case("the keys of a large lease", queues::keys_of_lease),
         case("leases count for the index", queues::leases_fill_index),
         case("many short events as JSON", long_responses::short_events),
@@ -96,6 +98,30 @@ async fn delete_many(options: &Options) -> Result<()> {
         peak < MEMORY_BYTES * 3 / 4,
         "the member has used {peak} bytes"
     );
+    Ok(())
+}
+
+async fn backups(options: &Options) -> Result<()> {
+    let cluster = start(options, 0).await?;
+    let mut connection = cluster.connect(0).await?;
+    put_many(&connection, "k", 0..100, 1_000_000, 0).await?;
+    let mut readers = Vec::new();
+    for _ in 0..4 {
+        let backup = connection.maintenance.snapshot(SnapshotRequest {}).await?;
+        readers.push(
+            backup
+                .into_inner()
+                .try_fold(0, async |sum, part| Ok(sum + part.blob.len())),
+        );
+    }
+    let lengths = try_join_all(readers).await?;
+    ensure!(
+        lengths.iter().all(|&bytes| bytes > 100_000_000),
+        "{lengths:?}"
+    );
+    let peak = peak(&cluster)?;
+    println!("peak memory in MiB: {}", peak >> 20);
+    ensure!(peak < MEMORY_BYTES / 2, "the member has used {peak} bytes");
     Ok(())
 }
 

@@ -9,14 +9,16 @@ use mainstay_threads::{Permit, cpu_time, run_in_own_task};
 use tonic::Status;
 
 use super::Context;
-use super::response_memory::{Attempt, Reserved};
+use super::response_memory::{Attempt, Reserved, ResponseLimits};
 use crate::error::Error;
 use crate::limits::{STORE_LATE_READ_TIME, WORK_PER_SECOND_OF_CPU};
 
 /// The bucket of a store that pays for a scan.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 pub enum Payer {
     Work,
+    /// The same bucket, but the scan waits while it is in debt.
+    WorkAfterDebt,
     Renewals,
     LittleReads,
 }
@@ -28,39 +30,14 @@ impl Context {
         T: Send + 'static,
         F: FnOnce(&Store) -> Result<T, Status> + Send + 'static,
     {
-        self.scan_response(Payer::Work, true, read).await
+        self.scan_for(Payer::WorkAfterDebt, read).await
     }
 
-    async fn scan_response<T, F>(
-        &self,
-        payer: Payer,
-        waits_for_debt: bool,
-        read: F,
-    ) -> Result<T, Status>
-    where
-        T: Send + 'static,
-        F: FnOnce(&Store) -> Result<T, Status> + Send + 'static,
-    {
-        if waits_for_debt {
-            self.wait_for_work(0).await;
-        }
-        self.run_scan(payer, waits_for_debt, read).await
-    }
-
-    /// Like [`Context::scan`], but waits only for a thread.
-    pub async fn scan_for<T, F>(&self, payer: Payer, read: F) -> Result<T, Status>
-    where
-        T: Send + 'static,
-        F: FnOnce(&Store) -> Result<T, Status> + Send + 'static,
-    {
-        self.run_scan(payer, false, read).await
-    }
-
-    async fn wait_for_thread(&self, waits_for_debt: bool) -> Permit {
+    async fn wait_for_thread(&self, payer: Payer) -> Permit {
         loop {
             let permit = self.pools.scans.take(self.budget.owner, 1).await;
             // The scans that were ahead in the queue may have caused a debt.
-            if !waits_for_debt
+            if payer != Payer::WorkAfterDebt
                 || !self
                     .share
                     .as_ref()
@@ -73,14 +50,18 @@ impl Context {
         }
     }
 
-    async fn run_scan<T, F>(&self, payer: Payer, waits_for_debt: bool, read: F) -> Result<T, Status>
+    /// Like [`Context::scan`], with a choice of who pays.
+    pub async fn scan_for<T, F>(&self, payer: Payer, read: F) -> Result<T, Status>
     where
         T: Send + 'static,
         F: FnOnce(&Store) -> Result<T, Status> + Send + 'static,
     {
+        if payer == Payer::WorkAfterDebt {
+            self.wait_for_work(0).await;
+        }
         let context = self.clone();
         let scan = run_in_own_task(async move {
-            let permit = context.wait_for_thread(waits_for_debt).await;
+            let permit = context.wait_for_thread(payer).await;
             if context.is_stopping.load(SeqCst) {
                 return Ok(Err(Error::Stopped.into()));
             }
@@ -96,7 +77,7 @@ impl Context {
                     let work =
                         cpu_time().saturating_sub(began).as_secs_f64() * WORK_PER_SECOND_OF_CPU;
                     match payer {
-                        Payer::Work => share.work.charge(work as usize),
+                        Payer::Work | Payer::WorkAfterDebt => share.work.charge(work as usize),
                         Payer::LittleReads => share.little_work.charge(work as usize),
                         Payer::Renewals => share.renewal_work.charge(work as usize),
                     }
@@ -127,16 +108,19 @@ impl Context {
         F: Fn(&Store, &dyn ReadMemory) -> Result<T, Status> + Send + Sync + 'static,
     {
         let Some(share) = self.share.as_ref().filter(|_| is_little) else {
-            return self.read_in_attempts(Payer::Work, true, read).await;
+            return self
+                .read_in_attempts(Payer::WorkAfterDebt, &self.response_limits, read)
+                .await;
         };
         self.wait_for_little_work(share).await;
-        self.read_in_attempts(Payer::LittleReads, false, read).await
+        self.read_in_attempts(Payer::LittleReads, &self.response_limits, read)
+            .await
     }
 
     async fn read_in_attempts<T, F>(
         &self,
         payer: Payer,
-        waits_for_debt: bool,
+        limits: &ResponseLimits,
         read: F,
     ) -> Result<Reserved<T>, Status>
     where
@@ -146,12 +130,8 @@ impl Context {
         let (read, caller, mut permit) = (Arc::new(read), Arc::new(()), None);
         let allowance = self.allowance() as usize;
         loop {
-            let (read, caller, limits) = (
-                read.clone(),
-                Arc::downgrade(&caller),
-                self.response_limits.clone(),
-            );
-            let attempt = self.scan_response(payer, waits_for_debt, move |store| {
+            let (read, caller, limits) = (read.clone(), Arc::downgrade(&caller), limits.clone());
+            let attempt = self.scan_for(payer, move |store| {
                 let memory = limits.memory(permit).for_scan(store, allowance, caller);
                 let result = read(store, &memory);
                 Ok(memory.finish(result))
@@ -183,8 +163,9 @@ impl Context {
         &self,
         read: impl Fn(&dyn ReadMemory) -> Result<T, Status> + Send + Sync + 'static,
     ) -> Result<Reserved<T>, Status> {
+        let limits = self.response_limits.clone().after_write();
         // The write has waited for the debt before it was proposed.
-        let read = self.read_in_attempts(Payer::Work, false, move |_, memory| read(memory));
+        let read = self.read_in_attempts(Payer::Work, &limits, move |_, memory| read(memory));
         let result = tokio::select! {
             result = read => result,
             () = self.wait_until_compactions_queue() => Err(Error::ResponseTooLate.into()),

@@ -22,6 +22,7 @@ const FREE_DIVISOR: usize = 2048;
 /// A piece of a long list has this part of the memory that is left, so many slow readers fit.
 const SPARE_DIVISOR: usize = 32;
 const SMALL_DIVISOR: usize = 8;
+const MARGIN_DIVISOR: usize = 8;
 /// Each part costs a read of the whole record.
 const PARTS_OF_RECORD_MAX: usize = 32;
 const PIECE_BYTES_MIN: usize = 8 << 10;
@@ -36,6 +37,8 @@ pub struct ResponseLimits {
     owner: Owner,
     free_bytes: usize,
     bytes_max: Arc<AtomicUsize>,
+    /// Allowed above `bytes_max`, outside the pool.
+    margin_bytes: usize,
     copies: usize,
 }
 
@@ -79,6 +82,7 @@ impl ResponseLimits {
             owner,
             free_bytes,
             bytes_max: Arc::new(bytes_max.into()),
+            margin_bytes: 0,
             copies: COPIES,
         }
     }
@@ -118,6 +122,14 @@ impl ResponseLimits {
     pub fn for_json(self) -> ResponseLimits {
         ResponseLimits {
             copies: 2 * COPIES,
+            ..self
+        }
+    }
+
+    /// A write is checked before it is proposed. Its ranges can grow after that, when a refusal would come too late.
+    pub fn after_write(self) -> ResponseLimits {
+        ResponseLimits {
+            margin_bytes: self.pool.size() / MARGIN_DIVISOR,
             ..self
         }
     }
@@ -264,7 +276,7 @@ impl ResponseMemory<'_> {
         if needed <= self.covered.get() {
             return Ok(());
         }
-        if needed > limits.bytes_max() {
+        if needed.saturating_sub(limits.margin_bytes) > limits.bytes_max() {
             return Err(Shortage::Final(Error::ResponseTooLarge));
         }
         if self.takes_only_spare

@@ -1,6 +1,6 @@
 //! A store with job queues and leases, on a small member.
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use mainstay_proto::etcdserverpb::{self as pb, request_op::Request};
 
 use super::{metric, start};
@@ -74,6 +74,37 @@ pub async fn drain(options: &Options) -> Result<()> {
             .await?;
     }
     Ok(())
+}
+
+/// The txn's own put stands for one that another client makes between the check and the write.
+pub async fn growth(options: &Options) -> Result<()> {
+    let cluster = start(options, 1).await?;
+    let mut a = cluster.connect(0).await?;
+    let mut kv = a.kv.clone().max_decoding_message_size(usize::MAX);
+    let grow = op(Request::RequestPut(pb::PutRequest {
+        key: "kz".into(),
+        value: vec![0; 1_400_000].into(),
+        ..Default::default()
+    }));
+    let request = txn(
+        Vec::new(),
+        vec![grow, op(Request::RequestRange(prefix("k")))],
+    );
+    let undo = pb::DeleteRangeRequest {
+        key: "kz".into(),
+        ..Default::default()
+    };
+    put_many(&a, "k", 0..30, 500_000, 0).await?;
+    for number in 30..40 {
+        let result = kv.txn(request.clone()).await;
+        if a.kv.delete_range(undo.clone()).await?.get_ref().deleted == 0 {
+            ensure!(number > 30, "even the first txn is refused");
+            return expect_status(result, "the response is too large");
+        }
+        result?;
+        put_many(&a, "k", number..number + 1, 500_000, 0).await?;
+    }
+    bail!("no txn has reached the limit")
 }
 
 pub async fn keys_of_lease(options: &Options) -> Result<()> {
