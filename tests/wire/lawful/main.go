@@ -44,6 +44,9 @@ func main() {
 		run(step)
 	}
 	run(w.deleteAll)
+	run(w.herd)
+	run(w.pop)
+	run(w.revoke)
 }
 
 func run(step func(context.Context)) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"os"
+	"slices"
 	"strconv"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -136,4 +137,55 @@ func (w *work) deleteAll(ctx context.Context) {
 			return fmt.Sprint(response.Deleted, digest(0, response.PrevKvs...)), nil
 		})
 	})
+}
+
+// API servers send that many reads after an outage.
+func (w *work) herd(ctx context.Context) {
+	value := w.value(draw(w, 120_000, 900_000))
+	must(w.client.Put(ctx, "herd", value))
+	clients := link{}.clients(ctx, draw(w, 1, 3))
+	report(fmt.Sprint("concurrent gets of ", len(value)), draw(w, 30, 140)*1_000_000/len(value), func(number int) (string, error) {
+		response, err := clients[number%len(clients)].Get(ctx, "herd")
+		if err != nil {
+			return "", err
+		}
+		return fmt.Sprint(digest(0, response.Kvs...)), nil
+	})
+}
+
+// Each consumer reads and deletes its queue in one txn.
+func (w *work) pop(ctx context.Context) {
+	items := draw(w, 1, 5)
+	length := draw(w, 10_000, 600_000)
+	link := w.link(items * length)
+	clients := append([]*clientv3.Client{w.client}, link.clients(ctx, draw(w, 1, 7))...)
+	queue := func(number int) string { return fmt.Sprint("queue/", number%len(clients), "/") }
+	for number := range items * len(clients) {
+		must(w.client.Put(ctx, queue(number)+strconv.Itoa(number), w.value(length)))
+	}
+	report(fmt.Sprintf("pops of %d x %d, %+v", items, length, link), len(clients), func(number int) (string, error) {
+		all := clientv3.WithPrefix()
+		response, err := clients[number].Txn(ctx).Then(clientv3.OpGet(queue(number), all), clientv3.OpDelete(queue(number), all)).Commit()
+		if err != nil {
+			return "", err
+		}
+		return fmt.Sprint(digest(0, response.Responses[0].GetResponseRange().Kvs...)), nil
+	})
+}
+
+// As with the events of Kubernetes, many keys share a lease.
+func (w *work) revoke(ctx context.Context) {
+	const valueBytes = 400
+	s := watches{prefix: "events/", streams: draw(w, 1, 3), connections: 3, events: draw(w, 1000, 10_000), previous: true}
+	s.link = w.link(s.events * valueBytes)
+	lease := must(w.client.Grant(ctx, 3600)).ID
+	for numbers := range slices.Chunk(w.random.Perm(s.events), 128) {
+		var puts []clientv3.Op
+		for _, number := range numbers {
+			puts = append(puts, clientv3.OpPut(s.prefix+strconv.Itoa(number), w.value(valueBytes), clientv3.WithLease(lease)))
+		}
+		must(w.client.Txn(ctx).Then(puts...).Commit())
+	}
+	fmt.Println("keys of the lease", len(must(w.client.TimeToLive(ctx, lease, clientv3.WithAttachedKeys())).Keys))
+	s.around(ctx, func() { must(w.client.Revoke(ctx, lease)) })
 }
