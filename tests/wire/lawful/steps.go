@@ -139,12 +139,12 @@ func (w *work) deleteAll(ctx context.Context) {
 	})
 }
 
-// API servers send that many reads after an outage.
+// An API server has up to 400 reads under way. Twice as many would exceed the rate of the store.
 func (w *work) herd(ctx context.Context) {
 	value := w.value(draw(w, 120_000, 900_000))
 	must(w.client.Put(ctx, "herd", value))
 	clients := link{}.clients(ctx, draw(w, 1, 3))
-	report(fmt.Sprint("concurrent gets of ", len(value)), draw(w, 30, 140)*1_000_000/len(value), func(number int) (string, error) {
+	report(fmt.Sprint("concurrent gets of ", len(value)), min(draw(w, 30, 140)*1_000_000/len(value), 400), func(number int) (string, error) {
 		response, err := clients[number%len(clients)].Get(ctx, "herd")
 		if err != nil {
 			return "", err

@@ -120,8 +120,10 @@ async fn backups(options: &Options) -> Result<()> {
         "{lengths:?}"
     );
     let peak = peak(&cluster)?;
-    println!("peak memory in MiB: {}", peak >> 20);
-    ensure!(peak < MEMORY_BYTES / 2, "the member has used {peak} bytes");
+    ensure!(
+        peak < MEMORY_BYTES * 3 / 8,
+        "the member has used {peak} bytes"
+    );
     Ok(())
 }
 
