@@ -112,28 +112,22 @@ fn a_new_leader_extends_leases_that_expired_meanwhile() {
 
 #[test]
 fn many_leases_do_not_delay_a_new_leader() {
-    const LEASES: i64 = 500_000;
+    const LEASES: usize = 3 * CHECKS_MAX;
     let (timers, time) = timers();
-    timers.load((0..LEASES).map(|id| (id, 60)));
+    timers.load((0..LEASES as i64).map(|id| (id, 60)));
     time.fetch_add(600_000, Ordering::Relaxed);
-    let mut shortest = Duration::MAX;
-    for _ in 0..5 {
-        let begun = std::time::Instant::now();
-        timers.promote();
-        assert_eq!(timers.expired(10, |_| 1), vec![]);
-        shortest = shortest.min(begun.elapsed());
-    }
-    assert_eq!(timers.times(7), Some((61, 60)));
-    let begun = std::time::Instant::now();
-    for id in 0..LEASES {
-        timers.renew(id);
-    }
-    let renewals = begun.elapsed();
-    // If the promotion updated every lease, it would take about as long as these renewals.
-    assert!(
-        shortest < renewals / 10,
-        "the fastest promotion took {shortest:?}, and renewing all leases took {renewals:?}"
-    );
+    let updated = || {
+        let state = timers.state.lock();
+        let leases = state.table.leases.values();
+        leases
+            .filter(|lease| lease.deadline.max(lease.due) > (timers.now)())
+            .count()
+    };
+    timers.promote();
+    assert_eq!(updated(), 0);
+    assert_eq!(timers.expired(10, |_| 1), vec![]);
+    assert_eq!(updated(), CHECKS_MAX);
+    assert_eq!(timers.times(LEASES as i64 - 1), Some((61, 60)));
 }
 
 #[test]
