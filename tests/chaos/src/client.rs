@@ -6,22 +6,34 @@ use anyhow::bail;
 use mainstay_model::{Operation, Outcome, Request, Response};
 use tokio::time::Instant;
 
-use crate::{call, cluster::HEAL_TIMEOUT, connection::Connection, recorder::Recorder};
+use crate::{
+    call, cluster::HEAL_TIMEOUT, connection::Connection, go_client::GoClient, recorder::Recorder,
+};
+
+/// The member of an operation for which a library has chosen the member.
+pub const ANY_MEMBER: u32 = 99;
 
 /// A client waits this long after an error. Without the pause it would send thousands of requests per
 /// second to a dead member and fill the history with errors.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(40);
 
-/// A client that uses its own connections in turn.
 #[derive(Debug)]
 pub struct Client {
     pub id: u32,
     pub recorder: Arc<Recorder>,
-    /// Only one if the client is pinned to a member.
-    connections: Vec<Connection>,
-    timeout: Duration,
+    sender: Sender,
     /// Grows with each request, and selects the connection.
     turn: usize,
+}
+
+#[derive(Debug)]
+enum Sender {
+    /// Uses its connections in turn. It has only one if the client is pinned to a member.
+    Own {
+        connections: Vec<Connection>,
+        timeout: Duration,
+    },
+    Go(GoClient),
 }
 
 impl Client {
@@ -35,9 +47,22 @@ impl Client {
         Client {
             id,
             recorder,
-            connections,
-            timeout,
+            sender: Sender::Own {
+                connections,
+                timeout,
+            },
             turn: id as usize,
+        }
+    }
+
+    /// A client with a new id, whose calls go through etcd's Go client.
+    #[must_use]
+    pub fn of_go(recorder: Arc<Recorder>, go: GoClient) -> Client {
+        Client {
+            id: recorder.new_client(),
+            recorder,
+            sender: Sender::Go(go),
+            turn: 0,
         }
     }
 
@@ -83,12 +108,21 @@ impl Client {
     /// Sends one request, but records another one in the history.
     pub async fn send(&mut self, to_send: &Request, to_record: Request) -> Outcome {
         self.turn += 1;
-        let connection = &self.connections[self.turn % self.connections.len()];
         let call = self.recorder.now();
-        let outcome = call::execute(connection, to_send, self.timeout).await;
+        let (member, outcome) = match &self.sender {
+            Sender::Own {
+                connections,
+                timeout,
+            } => {
+                let connection = &connections[self.turn % connections.len()];
+                let outcome = call::execute(connection, to_send, *timeout).await;
+                (connection.member, outcome)
+            }
+            Sender::Go(go) => (ANY_MEMBER, go.call(to_send).await),
+        };
         self.recorder.add_operation(Operation {
             client: self.id,
-            member: connection.member,
+            member,
             call,
             ret: self.recorder.now(),
             request: to_record,

@@ -3,8 +3,8 @@
 //!
 //! This crate must not depend on the implementation of the server. Most scenarios use only etcd's flags
 //! and API, so they also run against etcd, which shows that the tests themselves are correct. Some scenarios, for example
-//! `members` and `snapshot`, also read the data files and the log output of Mainstay. Clients whose requests are recorded
-//! never retry a request: if a response is lost, the outcome is recorded as unknown.
+//! `members` and `snapshot`, also read the data files and the log output of Mainstay. Our own clients
+//! never retry a request: if a response is lost, the outcome is recorded as unknown. [`go_client`] has the retries of etcd's library.
 //!
 //! Read next: [`session`] for the steps of a run, [`faults`] for the injected faults, [`disk`] for
 //! power cuts, [`scenario`] for the scenarios. Half-failures are in [`links`], [`volume`], [`damage`] and
@@ -22,10 +22,12 @@ pub mod convert;
 pub mod damage;
 pub mod disk;
 pub mod faults;
+pub mod go_client;
 pub mod lease_load;
 pub mod links;
 pub mod load;
 pub mod lock;
+pub mod lock_load;
 pub mod name_server;
 pub mod options;
 pub mod pattern;

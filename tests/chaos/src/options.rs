@@ -22,7 +22,7 @@ pub struct Flags {
     /// Seed of all random choices; by default it comes from the clock
     #[arg(long)]
     pub seed: Option<u64>,
-    /// How long faults are injected (run, stores, quorum, half)
+    /// How long faults are injected (run, application, stores, quorum, half)
     #[arg(long, default_value_t = 60)]
     pub seconds: u64,
     /// Size of the cluster (run, planted, malformed, disk-full)

@@ -1,6 +1,7 @@
 //! The scenarios, one in each module.
 
 pub mod abuse;
+pub mod application;
 pub mod bootstrap;
 pub mod disk_full;
 pub mod disks;
@@ -46,6 +47,11 @@ pub const SUITES: &[Suite] = &[
         name: "run",
         about: "members are killed and paused and lose power under load; then the history is checked",
         cases: |_| vec![scenario("faults under load", faults::run)],
+    },
+    Suite {
+        name: "application",
+        about: "etcd's Go client with its retries, during cuts, pauses, kills and hung disks of up to 40 s",
+        cases: |_| vec![scenario("long outages", application::run)],
     },
     Suite {
         name: "stores",

@@ -219,6 +219,12 @@ impl Session {
         Ok(())
     }
 
+    /// Becomes true when the clients must stop.
+    #[must_use]
+    pub fn load_stop(&self) -> watch::Receiver<bool> {
+        self.stop_load.subscribe()
+    }
+
     pub fn stop_load(&self) {
         self.stop_load.send_replace(true);
     }

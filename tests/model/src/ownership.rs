@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use crate::{
-    history::{History, Operation},
+    history::{History, Operation, seconds},
     key_value::{Event, EventKind},
     real_time::SeenRevisions,
     request::Request,
@@ -104,12 +104,14 @@ struct Unclaimed {
 struct Index<'a> {
     /// Acknowledged writes by the revision in their response header.
     claims: BTreeMap<i64, Vec<usize>>,
-    /// Writes without an acknowledgement. The map has an entry for each value that such a write puts. No two
-    /// puts of a run have the same value.
+    /// Writes without an acknowledgement. The map has an entry for each value that such a write puts. Only the
+    /// puts of locks share a value.
     values: HashMap<&'a str, Vec<usize>>,
     /// Requests that may have deleted keys, although no response proves it. These are successful revokes,
     /// revokes of unknown outcome, and deletes of unknown outcome.
     deletes: Vec<usize>,
+    /// Leases whose time to live is longer than the run.
+    lasting_leases: HashSet<i64>,
 }
 
 impl<'a> Index<'a> {
@@ -118,8 +120,14 @@ impl<'a> Index<'a> {
             claims: BTreeMap::new(),
             values: HashMap::new(),
             deletes: Vec::new(),
+            lasting_leases: HashSet::new(),
         };
         for (position, operation) in history.operations.iter().enumerate() {
+            if let Request::LeaseGrant { id, ttl } = operation.request
+                && ttl as f64 > seconds(history.end)
+            {
+                index.lasting_leases.insert(id);
+            }
             match &operation.outcome {
                 Outcome::Ok(response) if response.body.wrote() => {
                     let claims = index.claims.entry(response.revision);
@@ -163,7 +171,9 @@ impl<'a> Index<'a> {
         };
         for &position in positions.into_iter().flatten() {
             let operation = &history.operations[position];
-            if state.evaluate(&operation.request).events != events {
+            if is_about_another_key(&operation.request, events)
+                || state.evaluate(&operation.request).events != events
+            {
                 continue;
             }
             match &operation.outcome {
@@ -179,12 +189,24 @@ impl<'a> Index<'a> {
         if let Some(id) = deleted.map(|kv| kv.lease)
             && put.is_none()
             && id != 0
+            // The matching must not prefer an impossible expiry to a request.
+            && (unclaimed.possible_owners.is_empty() || !self.lasting_leases.contains(&id))
             && state.evaluate(&Request::LeaseRevoke { id }).events == events
         {
             unclaimed.possible_owners.push(Owner::Expiry(id));
         }
         unclaimed
     }
+}
+
+/// Much quicker than the model. The writes of locks all have the same value and no response, so a run has thousands of candidates.
+fn is_about_another_key(request: &Request, events: &[Event]) -> bool {
+    let key = match request {
+        Request::Put(put) => &put.key,
+        Request::DeleteRange(delete) if delete.range_end.is_empty() => &delete.key,
+        _ => return false,
+    };
+    events.iter().any(|event| event.kv.key != *key)
 }
 
 fn may_delete(request: &Request) -> bool {

@@ -30,7 +30,7 @@ pub enum Task {
     OlderServers,
     /// Lint all crates and their tests
     Clippy,
-    /// Check the Go client of the benchmarks
+    /// Check the Go clients of the benchmarks and tests
     GoLint,
     /// Run these checks of cargo-deny
     Deny { checks: Vec<String> },

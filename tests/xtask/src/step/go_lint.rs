@@ -1,4 +1,4 @@
-//! Checks the Go clients of the benchmarks and of lawful work with `gofmt` and `go vet`.
+//! Checks the Go clients of the benchmarks, the fault tests and lawful work with `gofmt` and `go vet`.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,7 +8,9 @@ use mainstay_harness::command;
 use xtask::{go, paths, peers, tasks};
 
 pub fn run() -> Result<()> {
-    ["bench/go", "wire/lawful"].into_iter().try_for_each(check)
+    ["bench/go", "chaos/go", "wire/lawful"]
+        .into_iter()
+        .try_for_each(check)
 }
 
 fn check(folder: &str) -> Result<()> {
