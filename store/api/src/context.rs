@@ -17,7 +17,7 @@ use mainstay_apply::{FormerStore, Outcome, PermissionCheck, Tenant};
 use mainstay_auth::{Caller, Error as AuthError, Registry};
 use mainstay_mvcc::Store;
 use mainstay_proto::{entry::command::Body, etcdserverpb::ResponseHeader};
-use mainstay_raft::{ProposeError, ReadError};
+use mainstay_raft::{ReadError, Refusal, WriteError};
 use mainstay_threads::Owner;
 use tonic::Status;
 
@@ -213,7 +213,7 @@ impl Context {
         }
         metadata.add_event("Send raft proposal");
         if let Some(share) = &self.share {
-            return Box::pin(self.propose_in_turn(share, caller, body)).await;
+            return Box::pin(self.propose_in_turn(share, &metadata.writes, caller, body)).await;
         }
         let body = match mainstay_apply::may_write_much(&body) {
             true => Box::pin(self.check_txn_fits(body)).await?,
@@ -222,8 +222,11 @@ impl Context {
         let outcome = self
             .node
             .propose_for(self.tenant.id, caller, body, self.deadline());
-        let outcome = outcome.await;
-        if matches!(outcome, Ok(_) | Err(ProposeError::Apply(_))) {
+        let outcome = metadata.writes.track(outcome).await;
+        if matches!(
+            outcome,
+            Ok(_) | Err(WriteError::NotApplied(Refusal::Apply(_)))
+        ) {
             metadata.add_event("Receive raft result");
         }
         Ok(outcome.map_err(Error::from)?)

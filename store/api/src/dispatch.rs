@@ -7,9 +7,11 @@
 mod grpc_request;
 pub mod request_log;
 
+use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Arc;
 
+use futures::FutureExt;
 use http::{
     Extensions, HeaderMap, HeaderName, HeaderValue, Method as HttpMethod, Request, Response,
     StatusCode, Version, header::CONTENT_TYPE,
@@ -24,6 +26,7 @@ use crate::context::{Context, STORE_HEADER};
 use crate::error::Error;
 use crate::logins::credentials::Credentials;
 use crate::metadata::RequestMetadata;
+use crate::outcome::CallWrites;
 use crate::rights::{self, InStandby, Learner, Method, Rpc, RpcKind, Scope};
 use crate::services::{
     archive, auth, cluster, downgrade, election, health, kv, lease, lock, maintenance, migration,
@@ -46,6 +49,7 @@ pub async fn grpc<B: IncomingBody>(
     context: Arc<Context>,
     connection: Arc<ConnectionState>,
     request: Request<B>,
+    writes: &CallWrites,
 ) -> Response<Body> {
     let headers = request.headers();
     if !grpc::is_valid_content_type(headers) {
@@ -111,21 +115,28 @@ pub async fn grpc<B: IncomingBody>(
     }
     // Pinned because the future is large, and would otherwise be stored twice: once for each branch
     // of the `match` below.
-    let mut response = pin!(route(GrpcRequest {
+    let response = route(GrpcRequest {
         response_encoding: encoding.for_response(headers),
         context,
         connection,
         rpc,
         encoding,
         call,
+        writes: writes.clone(),
         request,
-    }));
-    match deadline {
-        None => response.as_mut().await,
-        Some(deadline) => timeout_at(deadline, response.as_mut())
-            .await
-            .unwrap_or_else(|_| grpc::error_response(&Error::DeadlineExceeded.into())),
-    }
+    });
+    // After a panic, h2 would reset the stream with CANCEL, and etcd's client would repeat the call.
+    let mut response = pin!(AssertUnwindSafe(response).catch_unwind());
+    let ended = match deadline {
+        None => Ok(response.as_mut().await),
+        Some(deadline) => timeout_at(deadline, response.as_mut()).await,
+    };
+    let error = match ended {
+        Ok(Ok(response)) => return response,
+        Ok(Err(_panic)) => Error::Internal,
+        Err(_elapsed) => Error::DeadlineExceeded,
+    };
+    grpc::error_response(&writes.answer(error.into()))
 }
 
 async fn wait_for_first_message(mut body: impl IncomingBody) {
@@ -142,6 +153,7 @@ fn admit(
     rpc: &Rpc,
     headers: &HeaderMap,
     extensions: &Extensions,
+    writes: CallWrites,
 ) -> Result<RequestMetadata, Error> {
     if rpc.scope == Scope::Cluster && !context.tenant.is_default() {
         return Err(Error::PermissionDenied);
@@ -159,7 +171,7 @@ fn admit(
         return Err(Error::NoLeader);
     }
     let credentials = Credentials::from_request(headers, extensions);
-    Ok(RequestMetadata::new(needs_leader, credentials))
+    Ok(RequestMetadata::new(needs_leader, credentials, writes))
 }
 
 /// Returns the header `client-api-version`, or `unknown`. The value must be UTF-8.
@@ -198,10 +210,10 @@ async fn route_infrequent<B: IncomingBody>(request: GrpcRequest<B>) -> Response<
         Method::LeaseRevoke => request.unary_with_metadata(lease::revoke).await,
         Method::LeaseTimeToLive => request.unary_large(lease::time_to_live).await,
         Method::LeaseLeases => request.unary_large(lease::leases).await,
-        Method::MemberAdd => request.unary(cluster::member_add).await,
-        Method::MemberRemove => request.unary(cluster::member_remove).await,
-        Method::MemberUpdate => request.unary(cluster::member_update).await,
-        Method::MemberPromote => request.unary(cluster::member_promote).await,
+        Method::MemberAdd => request.unary_with_metadata(cluster::member_add).await,
+        Method::MemberRemove => request.unary_with_metadata(cluster::member_remove).await,
+        Method::MemberUpdate => request.unary_with_metadata(cluster::member_update).await,
+        Method::MemberPromote => request.unary_with_metadata(cluster::member_promote).await,
         Method::MemberList => request.unary(cluster::member_list).await,
         Method::Alarm => request.unary_with_metadata(maintenance::alarm).await,
         Method::Status => request.unary_with_metadata(maintenance::status).await,

@@ -137,7 +137,8 @@ errors! {
     BackupStalled => Aborted, "mainstay: the client has stopped reading the backup";
     // Not in etcd, which runs out of memory.
     ResponseTooLarge => ResourceExhausted, "mainstay: the response is too large; ask for fewer keys at a time";
-    // The code must not invite a client to send the write again.
+    // These follow a write that may have been applied; see `outcome.rs`.
+    OutcomeUnknown => Unknown, "mainstay: the call has failed, but its write may have been applied";
     ResponseLost => Unknown, "mainstay: the write has succeeded, but its response is too large";
     ResponseTooCostly => Unknown, "mainstay: the write has succeeded, but its ranges visit more than its store allows";
     ResponseTooLate => Unknown, "mainstay: the write has succeeded, but its response was not read in time";

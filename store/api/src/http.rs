@@ -1,9 +1,9 @@
 //! Answers HTTP requests that are not gRPC: health, version, metrics, variables, and the JSON
 //! gateway.
 
-mod health;
+pub mod health;
 pub mod member;
-mod metrics;
+pub mod metrics;
 pub mod page_cache;
 mod readyz;
 mod redirect;

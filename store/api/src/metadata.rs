@@ -1,8 +1,9 @@
-//! The metadata of a request: its headers and its span.
+//! The metadata of a request: its headers, its span and its writes.
 
 use opentelemetry::KeyValue;
 
 use crate::logins::credentials::Credentials;
+use crate::outcome::CallWrites;
 use crate::spans::ActiveSpan;
 
 /// The metadata of a request that its handler needs.
@@ -12,16 +13,30 @@ pub struct RequestMetadata {
     pub needs_leader: bool,
     /// Not verified yet. `Context::identify` verifies them.
     pub credentials: Credentials,
+    pub writes: CallWrites,
     /// The parent of all spans that the handler creates.
     span: Option<ActiveSpan>,
 }
 
 impl RequestMetadata {
-    pub fn new(needs_leader: bool, credentials: Credentials) -> RequestMetadata {
+    pub fn new(
+        needs_leader: bool,
+        credentials: Credentials,
+        writes: CallWrites,
+    ) -> RequestMetadata {
         RequestMetadata {
             needs_leader,
             credentials,
+            writes,
             span: None,
+        }
+    }
+
+    /// For writes that do no harm if the client repeats its call.
+    pub fn repeatable(self) -> RequestMetadata {
+        RequestMetadata {
+            writes: CallWrites::default(),
+            ..self
         }
     }
 

@@ -12,19 +12,31 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use crate::context::Context;
 use crate::dispatch;
 use crate::error::Error;
 use crate::http::member::{self, InactiveMember};
+use crate::http::{health, metrics};
 use crate::limits::{HEADER_LIST_BYTES, HTTP1_BUFFER_BYTES};
 use crate::wire::grpc::{self, Body, text};
 
 /// Says why a process is not a member. Also describes the inactive member in its data directory, if there is one.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct NotReady {
     pub reason: String,
     /// The reason as a word that programs can compare. It is the last line of `/readyz`.
     pub code: Option<&'static str>,
     pub member: Option<InactiveMember>,
+    /// Set only at the metrics URLs of a member that starts. As in etcd, these also answer `/metrics` and
+    /// `/health?serializable=true`.
+    pub start: Option<Start>,
+}
+
+/// How far the start of a member has come.
+#[derive(Clone)]
+pub enum Start {
+    BeforeRaft,
+    WithRaft(Arc<Context>),
 }
 
 impl NotReady {
@@ -33,6 +45,7 @@ impl NotReady {
             reason: reason.into(),
             code: None,
             member: None,
+            start: None,
         }
     }
 }
@@ -52,8 +65,8 @@ where
         .timer(TokioTimer::new())
         .max_header_list_size(HEADER_LIST_BYTES);
     let service = service_fn(move |request: Request<Incoming>| {
-        let response = respond(&request, &state);
-        async move { Ok::<_, Infallible>(response) }
+        let (request, state) = (request.map(drop), state.clone());
+        async move { Ok::<_, Infallible>(respond(&request, &state).await) }
     });
     let mut connection = pin!(builder.serve_connection(TokioIo::new(io), service));
     let served = tokio::select! {
@@ -68,7 +81,7 @@ where
     }
 }
 
-fn respond<B>(request: &Request<B>, state: &NotReady) -> Response<Body> {
+async fn respond(request: &Request<()>, state: &NotReady) -> Response<Body> {
     let reason = state.reason.as_str();
     if dispatch::is_grpc(request) {
         return grpc::error_response(&Error::TryAnotherMember.into());
@@ -76,6 +89,19 @@ fn respond<B>(request: &Request<B>, state: &NotReady) -> Response<Body> {
     let path = request.uri().path();
     if path == "/livez" || path.starts_with("/livez/") {
         return text(StatusCode::OK, "ok\n".to_owned());
+    }
+    let query = request.uri().query().unwrap_or_default();
+    let asks_for_life = path == "/health" && health::is_serializable(query);
+    match &state.start {
+        Some(Start::BeforeRaft) if path == "/metrics" => return metrics::respond_before_raft(),
+        Some(Start::BeforeRaft) if asks_for_life => return health::healthy(),
+        Some(Start::WithRaft(context)) if path == "/metrics" => {
+            return metrics::respond(context, request.headers()).await;
+        }
+        Some(Start::WithRaft(context)) if asks_for_life => {
+            return health::respond(context, request.method(), query).await;
+        }
+        _ => {}
     }
     let unavailable = |body| text(StatusCode::SERVICE_UNAVAILABLE, body);
     if path == "/health" {
@@ -115,7 +141,7 @@ mod tests {
             code: Some("Removed"),
             ..NotReady::new("it was \"removed\"")
         };
-        let response = respond(&request, &state);
+        let response = respond(&request, &state).await;
         let status = response.status().as_u16();
         let body = response.into_body().collect().await;
         let Ok(body) = body else {

@@ -28,6 +28,7 @@ use crate::limits::{
     SEND_BUFFER_BYTES,
 };
 use crate::logins::credentials::{CertificateName, ClientAddress};
+use crate::outcome::CallWrites;
 use crate::spans::LocalAddress;
 use crate::wire::budget::{ActiveRequest, ConnectionExecutor, ConnectionState, CpuLimiter, names};
 use crate::wire::grpc::{self, Body, RequestBody};
@@ -293,7 +294,7 @@ async fn respond(
             if protocols != Protocols::Http && dispatch::is_grpc(&request) =>
         {
             let request = request.map(RequestBody::from_network);
-            dispatch::grpc(context, connection.clone(), request).await
+            dispatch::grpc(context, connection.clone(), request, &CallWrites::default()).await
         }
         Listener::Client {
             protocols: Protocols::Grpc,

@@ -15,7 +15,7 @@ mod lock;
 
 use std::future::IntoFuture;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -37,7 +37,8 @@ const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(1);
 
 /// The key of one contender. Dropping a `Contender` deletes the key if a member can be reached; otherwise
-/// the key is deleted when the lease ends.
+/// the key is deleted when the lease ends. That deletion can arrive after the next call with the same lease has adopted the key.
+/// So a contender that adopts a key writes it, and the deletion spares a key that was written since.
 #[derive(Debug)]
 pub(crate) struct Contender {
     client: Client,
@@ -46,6 +47,8 @@ pub(crate) struct Contender {
     key: Bytes,
     /// The create revision of the key. The contender with the lowest one owns the lock or is the leader.
     revision: i64,
+    /// The revision of this contender's last write of the key. 0 if the outcome of that write is unknown.
+    written_at: AtomicI64,
     lease: i64,
     deleted: AtomicBool,
 }
@@ -72,22 +75,10 @@ impl Contender {
         let key = Bytes::from([&prefix[..], id.as_bytes()].concat());
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
         let mut outage = Outage::new("create", &key);
-        let revision = loop {
-            let put = Op::put_leased(&key, value.clone(), lease.id());
-            let txn = client.txn().when(Compare::missing(&key));
-            let result = while_held(lease, txn.then(put).otherwise(Op::get(&key))).await?;
-            match result {
-                Ok(response) if response.succeeded => break response.revision,
-                Ok(response) => match response.first_get().and_then(|found| found.first()) {
-                    Some(kv) if kv.value == value => break kv.create_revision,
-                    // The key has an old value: delete it and create it again.
-                    Some(kv) => {
-                        let unchanged = Compare::created_at(&key, kv.create_revision);
-                        let delete = client.txn().when(unchanged).then(Op::delete(&key));
-                        let _ = while_held(lease, delete).await?;
-                    }
-                    None => {}
-                },
+        let (revision, written_at) = loop {
+            match while_held(lease, write_key(client, &key, &value, lease.id())).await? {
+                Ok(Some(revisions)) => break revisions,
+                Ok(None) => {}
                 // A retry is safe: only this lease uses the key.
                 Err(error) if error.may_have_happened() => {
                     outage.fail(error);
@@ -101,6 +92,7 @@ impl Contender {
             prefix,
             key,
             revision,
+            written_at: AtomicI64::new(written_at),
             lease: lease.id(),
             deleted: AtomicBool::new(false),
         })
@@ -114,8 +106,7 @@ impl Contender {
     }
 
     fn fenced_client(&self) -> Client {
-        let compare =
-            Compare::created_at(&self.key, self.revision).message(self.client.namespace());
+        let compare = self.is_same_key().message(self.client.namespace());
         let mut client = self.client.clone();
         client.fence = Some(Arc::new(Fence {
             compare,
@@ -176,7 +167,7 @@ impl Contender {
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
         let mut outage = Outage::new("delete", &self.key);
         let result = loop {
-            match self.deletion().await {
+            match self.delete_if(self.is_same_key()).await {
                 // A retry is safe: the transaction deletes only this contender's key.
                 Err(error) if error.may_have_happened() => {
                     outage.fail(error);
@@ -189,8 +180,21 @@ impl Contender {
         result
     }
 
-    fn deletion(&self) -> crate::kv::Txn {
-        let unchanged = Compare::created_at(&self.key, self.revision);
+    /// Changes the value of the key.
+    async fn replace(&self, value: Vec<u8>) -> Result<(), Error> {
+        self.written_at.store(0, Ordering::Relaxed);
+        let client = self.fenced_client();
+        let written = client.put(&self.key, value).lease(self.lease).await?;
+        self.written_at
+            .fetch_max(written.revision, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn is_same_key(&self) -> Compare {
+        Compare::created_at(&self.key, self.revision)
+    }
+
+    fn delete_if(&self, unchanged: Compare) -> crate::kv::Txn {
         self.client
             .txn()
             .when(unchanged)
@@ -204,7 +208,10 @@ impl Drop for Contender {
             return;
         }
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            let deletion = self.deletion();
+            let deletion = self.delete_if(match self.written_at.load(Ordering::Relaxed) {
+                0 => self.is_same_key(),
+                revision => Compare::unchanged_since(&self.key, revision),
+            });
             runtime.spawn(async move {
                 if let Err(error) = deletion.await {
                     tracing::debug!(%error, "could not delete the key of a lock or election; it expires with its lease");
@@ -212,6 +219,36 @@ impl Drop for Contender {
             });
         }
     }
+}
+
+/// Creates or adopts the key, and returns its create revision and the revision of the write. `None` means that the caller must
+/// try again. Each write has a condition, so one that arrives late changes nothing.
+async fn write_key(
+    client: &Client,
+    key: &Bytes,
+    value: &[u8],
+    lease: i64,
+) -> Result<Option<(i64, i64)>, Error> {
+    let put = || Op::put_leased(key, value, lease);
+    let create = client.txn().when(Compare::missing(key)).then(put());
+    let created = create.otherwise(Op::get(key)).await?;
+    if created.succeeded {
+        return Ok(Some((created.revision, created.revision)));
+    }
+    let Some(existing) = created.first_get().and_then(|found| found.first()) else {
+        return Ok(None);
+    };
+    let if_unchanged = client
+        .txn()
+        .when(Compare::unchanged_since(key, existing.mod_revision));
+    if existing.value != value {
+        // The key has an old value: delete it and create it again.
+        return if_unchanged.then(Op::delete(key)).await.map(|_| None);
+    }
+    let adopted = if_unchanged.then(put()).await?;
+    Ok(adopted
+        .succeeded
+        .then_some((existing.create_revision, adopted.revision)))
 }
 
 /// Runs `work` and cancels it if the lease is lost.

@@ -198,8 +198,12 @@ impl CorruptionChecker {
                 async move {
                     let too_long = async { sleep(STALL_MAX + own.await.1 * SLOWNESS_MAX).await };
                     let kind = MessageKind::Hash;
-                    let call =
-                        client.call_until::<HashResponse>(kind, &request, Duration::MAX, too_long);
+                    let call = client.call_until::<_, HashResponse>(
+                        kind,
+                        &request,
+                        Duration::MAX,
+                        too_long,
+                    );
                     call.await.map_err(HashError::from)
                 }
             };

@@ -4,6 +4,7 @@ mod ask_versions;
 mod reached;
 pub mod status;
 
+use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -26,15 +27,16 @@ use crate::leadership::changes::ClusterChanges;
 use crate::leadership::pauses::{HeartbeatGaps, LongestPauses, Pauses};
 use crate::leadership::transfer::{LeadershipTransfer, TransferError};
 use crate::member_lists::{Member, is_learner, list_members};
-use crate::membership::change::{MembershipChangeError, MembershipChanger};
+use crate::membership::change::MembershipChanger;
 use crate::membership::rules::MembershipChange;
 use crate::peer::peers::Peers;
 use crate::process::planted::PlantedFault;
 use crate::process::removal::Removal;
 use crate::process::tasks::Tasks;
 use crate::requests::lease::{LeaseCalls, LeaseError};
-use crate::requests::propose::{ProposeError, Proposer};
+use crate::requests::propose::Proposer;
 use crate::requests::read_index::{ReadError, ReadIndex};
+use crate::requests::write_error::WriteError;
 use crate::storage::apply_thread::ApplyThread;
 use crate::storage::state_machine::Raft;
 
@@ -127,9 +129,8 @@ impl Node {
     }
 
     /// Replicates one of this member's own commands, without permission checks, and waits until this
-    /// member has applied it. After one of the three timeouts of [`ProposeError`]
-    /// the command may still be applied. For requests of clients use [`Node::propose_for`].
-    pub async fn propose(&self, body: Body, deadline: Instant) -> Result<Outcome, ProposeError> {
+    /// member has applied it. For requests of clients use [`Node::propose_for`].
+    pub async fn propose(&self, body: Body, deadline: Instant) -> Result<Outcome, WriteError> {
         self.propose_for(DEFAULT_STORE, Caller::Member, body, deadline)
             .await
     }
@@ -141,8 +142,24 @@ impl Node {
         caller: Caller,
         body: Body,
         deadline: Instant,
-    ) -> Result<Outcome, ProposeError> {
-        self.0.proposer.propose(store, caller, body, deadline).await
+    ) -> Result<Outcome, WriteError> {
+        self.propose_until(store, caller, body, deadline, pending())
+            .await
+    }
+
+    /// Like [`Node::propose_for`]. Once `abandoned` is ready, the command is not sent any more. If it was sent before, the
+    /// future still waits for its outcome. Dropping the future also ends the sending.
+    pub fn propose_until(
+        &self,
+        store: u64,
+        caller: Caller,
+        body: Body,
+        deadline: Instant,
+        abandoned: impl Future<Output = ()>,
+    ) -> impl Future<Output = Result<Outcome, WriteError>> {
+        self.0
+            .proposer
+            .propose(store, caller, body, deadline, abandoned)
     }
 
     /// Returns once a read of the local store is linearizable: it sees every write that any member
@@ -188,7 +205,7 @@ impl Node {
         &self,
         change: MembershipChange,
         deadline: Instant,
-    ) -> Result<(), MembershipChangeError> {
+    ) -> Result<(), WriteError> {
         self.0.changer.change(change, deadline).await
     }
 
@@ -259,7 +276,7 @@ impl Node {
             let deadline = Instant::now() + election_timeout * PUBLISH_ATTEMPT_TIMEOUTS;
             attempts.push(self.propose(Body::Publish(publish.clone()), deadline));
             match timeout(election_timeout * PUBLISH_REPEAT_TIMEOUTS, attempts.next()).await {
-                Ok(Some(Ok(_) | Err(ProposeError::Stopped))) => return,
+                Ok(Some(Ok(_))) => return,
                 Ok(Some(Err(error))) => {
                     tracing::debug!(%error, "cannot publish this member yet");
                     sleep(PUBLISH_PAUSE).await;

@@ -3,3 +3,4 @@
 pub mod lease;
 pub mod propose;
 pub mod read_index;
+pub mod write_error;

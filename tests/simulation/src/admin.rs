@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::FutureExt;
-use mainstay_raft::{Member, MembershipChange, MembershipChangeError};
+use mainstay_raft::{Member, MembershipChange, Refusal, WriteError};
 use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::task::JoinHandle;
@@ -24,7 +24,7 @@ pub struct Admin {
     next_spare: usize,
     /// A change that may still be applied. No other one begins until then.
     change: Option<MembershipChange>,
-    attempt: Option<JoinHandle<Result<(), MembershipChangeError>>>,
+    attempt: Option<JoinHandle<Result<(), WriteError>>>,
     has_failed_attempt: bool,
 }
 
@@ -60,7 +60,9 @@ impl Admin {
             trace::record(&format!("membership change: {:?}", result.as_ref().ok()));
             self.attempt = None;
             match result {
-                Ok(Err(MembershipChangeError::Refused(_))) if !self.has_failed_attempt => {
+                Ok(Err(WriteError::NotApplied(Refusal::Membership(_))))
+                    if !self.has_failed_attempt =>
+                {
                     self.change = None
                 }
                 _ => self.has_failed_attempt = true,

@@ -9,7 +9,7 @@ use mainstay_model::{Body, KeyValue, Outcome, Request, Response};
 use mainstay_mvcc::DEFAULT_STORE;
 use mainstay_proto::entry::{self, command::Body as Command};
 use mainstay_proto::{etcdserverpb as pb, mvccpb};
-use mainstay_raft::{Node, ProposeError};
+use mainstay_raft::{Node, Refusal, WriteError};
 use tokio::time::Instant;
 
 /// The history has only a label of each value. The label `7+1000` is sent with 1000 random bytes, and `7*1000` with 1000
@@ -68,6 +68,14 @@ pub fn is_served(outcome: &Outcome) -> bool {
     matches!(outcome, Outcome::Ok(_)) || *outcome == failed(ApplyError::NoSpace)
 }
 
+/// True for the outcomes that `store/api` turns into an error after which etcd's Go client sends the write again
+/// (`docs/internals/retries.md`).
+pub fn is_repeated(outcome: &Outcome) -> bool {
+    [Refusal::NoLeader, Refusal::TryAnotherMember]
+        .map(failed)
+        .contains(outcome)
+}
+
 async fn read(
     node: &Node,
     state: &AppliedState,
@@ -98,13 +106,11 @@ async fn propose(node: &Node, request: Request, deadline: Instant) -> Result<(i6
         })) => Ok((revision_of(header), Body::LeaseGrant { id, ttl })),
         Ok(Applied::LeaseRevoke { revision }) => Ok((revision, Body::LeaseRevoke)),
         Ok(other) => panic!("got the result of another request: {other:?}"),
-        Err(ProposeError::Apply(ApplyError::LeaseNotFound)) => Err(failed("lease not found")),
-        Err(
-            error @ (ProposeError::Timeout
-            | ProposeError::TimeoutWithoutLeader
-            | ProposeError::TimeoutLeaderFail),
-        ) => Err(unknown(error)),
-        Err(error) => Err(failed(error)),
+        Err(WriteError::NotApplied(Refusal::Apply(ApplyError::LeaseNotFound))) => {
+            Err(failed("lease not found"))
+        }
+        Err(WriteError::NotApplied(refusal)) => Err(failed(refusal)),
+        Err(WriteError::Unknown(doubt)) => Err(unknown(doubt)),
     }
 }
 

@@ -10,11 +10,14 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::task::JoinHandle;
 
-use self::roles::{Bulk, LeaseHolder, Once, Plan, Role, Steady};
-use crate::call::{call, is_served, put_bytes, unknown};
+use self::roles::{Application, Bulk, LeaseHolder, Once, Plan, Role, Steady};
+use crate::call::{call, is_repeated, is_served, put_bytes, unknown};
 use crate::climate::HOSTS;
 use crate::cluster::Cluster;
 use crate::trace::{self, now};
+
+/// A member answers within the time limit of a plan. A client that repeats calls waits this many times as long, like kube-apiserver.
+const REPEATING_PATIENCE: u32 = 5;
 
 pub struct Load {
     /// The client with the number of a host is [`Steady`] on that host.
@@ -34,6 +37,9 @@ struct Client {
 struct Call {
     plan: Plan,
     began: Duration,
+    /// When the client gives up.
+    deadline: Duration,
+    repeats: bool,
     task: JoinHandle<Outcome>,
 }
 
@@ -47,6 +53,7 @@ impl Load {
         };
         (0..HOSTS).for_each(|host| load.add(Steady::new(host)));
         (1..=2).for_each(|number| load.add(LeaseHolder::new(number)));
+        load.add(Application::default());
         load
     }
 
@@ -86,7 +93,7 @@ impl Load {
 
     pub fn step(&mut self, cluster: &Cluster) {
         for (number, client) in (0..).zip(&mut self.clients) {
-            if let Some(outcome) = client.call.as_mut().and_then(Call::outcome)
+            if let Some(outcome) = client.call.as_mut().and_then(|call| call.outcome(cluster))
                 && let Some(call) = client.call.take()
             {
                 client.role.learn(&outcome);
@@ -97,7 +104,8 @@ impl Load {
             }
             if client.call.is_none() && client.idle_until <= now() {
                 let plan = client.role.plan(cluster, self.patience, &mut self.random);
-                client.call = plan.and_then(|plan| Call::begin(plan, cluster));
+                client.call =
+                    plan.and_then(|plan| Call::begin(plan, client.role.repeats(), cluster));
             }
         }
     }
@@ -149,19 +157,35 @@ impl Load {
 }
 
 impl Call {
-    fn begin(plan: Plan, cluster: &Cluster) -> Option<Call> {
-        let machine = &cluster.machines[plan.host];
-        let state = machine.member()?.state.clone();
-        let task = machine.spawn(|node| call(node, state, plan.request.clone(), plan.limit))?;
-        let began = now();
-        Some(Call { plan, began, task })
+    fn begin(plan: Plan, repeats: bool, cluster: &Cluster) -> Option<Call> {
+        let patience = plan.limit * if repeats { REPEATING_PATIENCE } else { 1 };
+        Some(Call {
+            task: attempt(&plan, plan.host, cluster)?,
+            plan,
+            began: now(),
+            deadline: now() + patience,
+            repeats,
+        })
     }
 
-    fn outcome(&mut self) -> Option<Outcome> {
-        if let Some(result) = (&mut self.task).now_or_never() {
-            return Some(result.unwrap_or_else(|_| unknown("the member has ended")));
+    /// Sends the request to the next host that runs. False if there is none.
+    fn repeat(&mut self, cluster: &Cluster) -> bool {
+        for host in (1..=HOSTS).map(|step| (self.plan.host + step) % HOSTS) {
+            if let Some(task) = attempt(&self.plan, host, cluster) {
+                (self.task, self.plan.host) = (task, host);
+                return true;
+            }
         }
-        (now() > self.began + self.plan.limit).then(|| {
+        false
+    }
+
+    fn outcome(&mut self, cluster: &Cluster) -> Option<Outcome> {
+        if let Some(result) = (&mut self.task).now_or_never() {
+            let outcome = result.unwrap_or_else(|_| unknown("the member has ended"));
+            let goes_on = self.repeats && is_repeated(&outcome) && now() < self.deadline;
+            return (!(goes_on && self.repeat(cluster))).then_some(outcome);
+        }
+        (now() > self.deadline).then(|| {
             self.task.abort();
             unknown("the client has given up")
         })
@@ -178,6 +202,12 @@ impl Call {
             outcome,
         }
     }
+}
+
+fn attempt(plan: &Plan, host: usize, cluster: &Cluster) -> Option<JoinHandle<Outcome>> {
+    let machine = &cluster.machines[host];
+    let state = machine.member()?.state.clone();
+    machine.spawn(|node| call(node, state, plan.request.clone(), plan.limit))
 }
 
 pub fn is_read(operation: &Operation) -> bool {

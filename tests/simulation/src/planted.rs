@@ -3,13 +3,14 @@
 use anyhow::Result;
 use mainstay_raft::PlantedFault;
 
-pub const ALL: [(&str, PlantedFault); 6] = [
+pub const ALL: [(&str, PlantedFault); 7] = [
     ("read-without-quorum", PlantedFault::ReadWithoutQuorum),
     ("ack-before-sync", PlantedFault::AckBeforeSync),
     ("resend-forward", PlantedFault::ResendForward),
     ("never-silent", PlantedFault::NeverSilent),
     ("repeat-unproved", PlantedFault::RepeatUnproved),
     ("renew-without-quorum", PlantedFault::RenewWithoutQuorum),
+    ("unknown-as-not-applied", PlantedFault::UnknownAsNotApplied),
 ];
 
 #[cfg(feature = "planted-faults")]

@@ -1,6 +1,7 @@
 mod metrics;
 mod metrics_page;
 mod roles;
+mod start;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -95,6 +96,10 @@ const QUORUM_LOSS_WAIT: Duration = Duration::from_secs(20);
 
 pub fn cases(_flags: &Flags) -> Vec<Case> {
     vec![
+        case(
+            "probes during a start without a quorum",
+            start::without_quorum,
+        ),
         case("one member", alarm_states),
         case("metrics port", metrics_port),
         case("separate URLs", separate_urls),

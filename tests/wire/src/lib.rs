@@ -43,6 +43,7 @@ pub mod observe;
 pub mod on_call;
 pub mod options;
 pub mod outcome;
+pub mod outcomes;
 pub mod pasts;
 pub mod perform;
 pub mod plain_http;
@@ -133,6 +134,11 @@ pub const SUITES: &[Suite] = &[
         name: "lock",
         about: "the lock and election services, and `etcdctl lock` and `elect`",
         cases: lock::cases,
+    },
+    Suite {
+        name: "outcomes",
+        about: "what an application sees of a call that fails or is abandoned",
+        cases: outcomes::cases,
     },
     Suite {
         name: "member",

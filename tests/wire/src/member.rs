@@ -5,6 +5,7 @@
 mod discovery;
 mod disks;
 mod intent;
+mod majority;
 mod records;
 mod renewals;
 mod scenario;
@@ -43,6 +44,18 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
         case(
             "renewals of one stream share their rounds",
             renewals::share_rounds,
+        ),
+        case(
+            "majority: a frozen learner is not promoted",
+            majority::promotion,
+        ),
+        case(
+            "majority: without the strict check it is",
+            majority::promotion_without_strict_check,
+        ),
+        case(
+            "majority: a running member stays beside a frozen one",
+            majority::removal,
         ),
         case("stopping: open calls are answered", stopping::open_calls),
         case(

@@ -120,7 +120,11 @@ impl Context {
             Scope::Store | Scope::Cluster => return Err(Error::NotInOtherStore.into()),
             Scope::StoreOrRoot => {}
         }
-        let metadata = RequestMetadata::new(false, Credentials::from_request(headers, extensions));
+        let metadata = RequestMetadata::new(
+            false,
+            Credentials::from_request(headers, extensions),
+            Default::default(),
+        );
         let permit = self.permit(&metadata, |check| check.root()).await?;
         let name = headers
             .get(STORE_HEADER)

@@ -13,8 +13,9 @@ use mainstay_apply::{Outcome, Shape, Tenant, limit};
 use mainstay_auth::{Caller, Registry};
 use mainstay_mvcc::work;
 use mainstay_proto::entry::command::Body;
-use mainstay_raft::ProposeError;
+use mainstay_raft::WriteError;
 use mainstay_threads::{Permit, client_task};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
@@ -23,6 +24,7 @@ use super::reads::Payer;
 use crate::error::Error;
 use crate::fairness::Share;
 use crate::limits::{STORE_ALLOWANCE_MIN, STORE_WRITE_PERMIT_BYTES, STORE_WRITE_PERMITS};
+use crate::outcome::CallWrites;
 
 /// With more costly steps, a write is estimated only after the earlier writes are applied, because these could add keys.
 const COSTLY_STEPS_BESIDE_OTHERS: usize = 16;
@@ -69,6 +71,7 @@ impl Context {
     pub(super) async fn propose_in_turn(
         &self,
         share: &Share,
+        writes: &CallWrites,
         caller: Caller,
         body: Body,
     ) -> Result<Outcome, Status> {
@@ -80,11 +83,15 @@ impl Context {
             self.tenant.id,
             Arc::unwrap_or_clone(body),
         );
-        let mut proposal = Proposal(Some(Box::pin(async move {
+        let (waits, abandoned) = oneshot::channel();
+        let outcome = Box::pin(async move {
             let _permit = permit;
-            node.propose_for(store, caller, body, deadline).await
-        })));
-        Ok(Pin::new(&mut proposal).await.map_err(Error::from)?)
+            let abandoned = abandoned.map(drop);
+            node.propose_until(store, caller, body, deadline, abandoned)
+                .await
+        });
+        let proposal = Proposal(Some((waits, outcome)));
+        Ok(writes.track(proposal).await.map_err(Error::from)?)
     }
 
     async fn admit_write(
@@ -268,11 +275,14 @@ fn added_key_set_bytes(registry: &Registry, body: &Body) -> Option<u64> {
     }
 }
 
-/// Goes on by itself if it is dropped. Otherwise a client that cancels its writes would have any number of them in the log.
-struct Proposal(Option<BoxFuture<'static, Result<Outcome, ProposeError>>>);
+type PendingOutcome = BoxFuture<'static, Result<Outcome, WriteError>>;
+
+/// If it is dropped, its command is not sent any more. One that was sent keeps its permit until it is applied. Otherwise a
+/// client that cancels its writes would have any number of them in the log.
+struct Proposal(Option<(oneshot::Sender<()>, PendingOutcome)>);
 
 impl Future for Proposal {
-    type Output = Result<Outcome, ProposeError>;
+    type Output = Result<Outcome, WriteError>;
 
     fn poll(
         mut self: Pin<&mut Self>,
@@ -281,7 +291,9 @@ impl Future for Proposal {
         let polled = self
             .0
             .as_mut()
-            .map_or(std::task::Poll::Pending, |proposal| proposal.poll_unpin(cx));
+            .map_or(std::task::Poll::Pending, |(_, outcome)| {
+                outcome.poll_unpin(cx)
+            });
         self.0.take_if(|_| polled.is_ready());
         polled
     }
@@ -289,12 +301,15 @@ impl Future for Proposal {
 
 impl Drop for Proposal {
     fn drop(&mut self) {
-        if let Some((proposal, runtime)) = self
+        if let Some(((waits, mut outcome), runtime)) = self
             .0
             .take()
             .zip(tokio::runtime::Handle::try_current().ok())
         {
-            runtime.spawn(async move { drop(client_task(pin!(proposal)).await) });
+            drop(waits);
+            if outcome.as_mut().now_or_never().is_none() {
+                runtime.spawn(async move { drop(client_task(pin!(outcome)).await) });
+            }
         }
     }
 }

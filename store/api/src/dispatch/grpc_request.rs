@@ -23,6 +23,7 @@ use crate::limits::{HEADER_BYTES, UNAUTHENTICATED_MESSAGE_BYTES, WAITING_CALL_BY
 use crate::load::OpenStream;
 use crate::logins::credentials::Credentials;
 use crate::metadata::RequestMetadata;
+use crate::outcome::CallWrites;
 use crate::rights::{Method, Right, Rpc};
 use crate::services::{auth_monitor::AuthMonitor, large_response, watch};
 use crate::wire::budget::{ClientClass, ConnectionState, names};
@@ -40,6 +41,7 @@ pub struct GrpcRequest<B> {
     /// Compression of the response.
     pub response_encoding: Encoding,
     pub call: Call,
+    pub writes: CallWrites,
     pub request: Request<B>,
 }
 
@@ -48,8 +50,15 @@ async fn admit_and_authorize(
     rpc: &'static Rpc,
     parts: &http::request::Parts,
     request_bytes: usize,
+    writes: &CallWrites,
 ) -> Result<(RequestMetadata, OpenCall), Status> {
-    let metadata = admit(context, rpc, &parts.headers, &parts.extensions)?;
+    let metadata = admit(
+        context,
+        rpc,
+        &parts.headers,
+        &parts.extensions,
+        writes.clone(),
+    )?;
     let open_call = context.open_call(rpc, || {
         waiting_call_bytes(&parts.headers) + request_bytes.min(UNAUTHENTICATED_MESSAGE_BYTES)
     })?;
@@ -278,7 +287,7 @@ impl<B: IncomingBody> GrpcRequest<B> {
     {
         let request_limits = self.request_limits();
         let (context, connection, rpc) = (self.context, self.connection, self.rpc);
-        let (encoding, mut call) = (self.response_encoding, self.call);
+        let (encoding, mut call, writes) = (self.response_encoding, self.call, self.writes);
         let (parts, body) = self.request.into_parts();
         // `messages` lives until this function returns, so that the memory of the request counts while it is served.
         let mut messages =
@@ -309,36 +318,41 @@ impl<B: IncomingBody> GrpcRequest<B> {
         let response = match message {
             // The request has too many operations. As in etcd, an error of `admit_and_authorize` comes first.
             Err(status) if status.code() == Code::InvalidArgument => {
-                admit_and_authorize(&context, rpc, &parts, 0)
+                admit_and_authorize(&context, rpc, &parts, 0, &writes)
                     .await
                     .and(Err(status))
             }
             Err(status) => Err(status),
-            Ok(message) => match admit_and_authorize(&context, rpc, &parts, request_bytes).await {
-                Err(status) => Err(status),
-                Ok((metadata, open_call)) => {
-                    mark_if_auth_is_off(&context, rpc, &connection);
-                    let metadata = metadata.with_span(call.span());
-                    let response = handler(context.clone(), metadata, message, encoding).await;
-                    match response.map(A::into) {
-                        Ok(Reply::Pieces { bytes, pieces }) => {
-                            let pieces = context.clone().at_rate(rpc.method, open_call, pieces);
-                            Ok(Reply::Pieces { bytes, pieces })
-                        }
-                        whole => {
-                            let bytes = whole.as_ref().map_or(0, Reply::bytes);
-                            context.wait_to_send(bytes).await;
-                            whole
+            Ok(message) => {
+                match admit_and_authorize(&context, rpc, &parts, request_bytes, &writes).await {
+                    Err(status) => Err(status),
+                    Ok((metadata, open_call)) => {
+                        mark_if_auth_is_off(&context, rpc, &connection);
+                        let metadata = metadata.with_span(call.span());
+                        let response = handler(context.clone(), metadata, message, encoding).await;
+                        match response.map(A::into) {
+                            Ok(Reply::Pieces { bytes, pieces }) => {
+                                let pieces = context.clone().at_rate(rpc.method, open_call, pieces);
+                                Ok(Reply::Pieces { bytes, pieces })
+                            }
+                            whole => {
+                                let bytes = whole.as_ref().map_or(0, Reply::bytes);
+                                context.wait_to_send(bytes).await;
+                                whole
+                            }
                         }
                     }
                 }
-            },
+            }
         };
+        let response = response.map_err(|error| writes.answer(error));
         logged_call.end(&response);
         match response {
             Ok(Reply::Pieces { pieces, .. }) => {
                 mark_if_proven(&context, rpc, &parts, &connection);
-                grpc::stream_response(pieces, encoding, call)
+                let pieces = pieces.map_err(move |error| writes.answer(error));
+                // The handler has succeeded, so the deadline has nothing left to end.
+                grpc::stream_response(Box::pin(pieces), encoding, call.with_deadline(None))
             }
             Ok(Reply::Whole(encoded)) => {
                 mark_if_proven(&context, rpc, &parts, &connection);
@@ -363,6 +377,7 @@ impl<B: IncomingBody> GrpcRequest<B> {
         let request_limits = self.request_limits();
         let (context, connection, rpc, mut call) =
             (self.context, self.connection, self.rpc, self.call);
+        let writes = self.writes;
         let (parts, body) = self.request.into_parts();
         let mut messages =
             MessageReader::new(body, self.encoding, call.received_counter(), request_limits);
@@ -390,7 +405,7 @@ impl<B: IncomingBody> GrpcRequest<B> {
                 status,
             );
         };
-        let stream = match admit_and_authorize(&context, rpc, &parts, 0).await {
+        let stream = match admit_and_authorize(&context, rpc, &parts, 0, &writes).await {
             Err(status) => Err(status),
             Ok((metadata, open_call)) => {
                 // As in etcd, an unauthenticated client can open a stream. It gets the error when

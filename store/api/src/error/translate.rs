@@ -2,7 +2,7 @@
 
 use mainstay_apply::{ApplyError, StoreRefusal};
 use mainstay_raft::{
-    LeaseError, MembershipChangeError, MembershipRefusal, ProposeError, ReadError, TransferError,
+    Doubt, LeaseError, MembershipRefusal, ReadError, Refusal, TransferError, WriteError,
 };
 
 use super::Error;
@@ -94,19 +94,21 @@ impl From<mainstay_auth::Error> for Error {
     }
 }
 
-impl From<ProposeError> for Error {
-    fn from(error: ProposeError) -> Error {
+/// These are the errors of etcd. `outcome.rs` changes the code of those with an unknown outcome.
+impl From<WriteError> for Error {
+    fn from(error: WriteError) -> Error {
         match error {
-            ProposeError::Apply(error) => error.into(),
-            // The request waited for a leader until its deadline. In this case etcd returns the
-            // error of Go's package `context`.
-            ProposeError::NoLeader | ProposeError::TimeoutWithoutLeader => Error::DeadlineExceeded,
-            ProposeError::Timeout => Error::Timeout,
-            ProposeError::TimeoutLeaderFail => Error::TimeoutLeaderFail,
-            ProposeError::TooManyRequests => Error::TooManyRequests,
-            ProposeError::TooLarge => Error::RequestTooLarge,
-            ProposeError::TryAnotherMember => Error::TryAnotherMember,
-            ProposeError::Stopped => Error::Stopped,
+            WriteError::Unknown(Doubt::Timeout) => Error::Timeout,
+            WriteError::Unknown(Doubt::LeaderLost) => Error::TimeoutLeaderFail,
+            WriteError::NotApplied(refusal) => match refusal {
+                // After this error of Go's package `context`, etcd's client tries its next endpoint.
+                Refusal::NoLeader => Error::DeadlineExceeded,
+                Refusal::TooManyRequests => Error::TooManyRequests,
+                Refusal::TooLarge => Error::RequestTooLarge,
+                Refusal::TryAnotherMember => Error::TryAnotherMember,
+                Refusal::Apply(error) => error.into(),
+                Refusal::Membership(refusal) => refusal.into(),
+            },
         }
     }
 }
@@ -139,21 +141,18 @@ impl From<TransferError> for Error {
     }
 }
 
-impl From<MembershipChangeError> for Error {
-    fn from(error: MembershipChangeError) -> Error {
-        match error {
-            MembershipChangeError::Timeout => Error::Timeout,
-            MembershipChangeError::Refused(refusal) => match refusal {
-                // For a removed member etcd reports "not found".
-                MembershipRefusal::NotFound | MembershipRefusal::IdRemoved => Error::MemberNotFound,
-                MembershipRefusal::IdExists => Error::MemberExists,
-                MembershipRefusal::UrlExists => Error::PeerUrlExists,
-                MembershipRefusal::NotLearner => Error::MemberNotLearner,
-                MembershipRefusal::NotReady => Error::LearnerNotReady,
-                MembershipRefusal::TooManyLearners => Error::TooManyLearners,
-                MembershipRefusal::NotEnoughStarted => Error::NotEnoughStarted,
-                MembershipRefusal::Unhealthy => Error::Unhealthy,
-            },
+impl From<MembershipRefusal> for Error {
+    fn from(refusal: MembershipRefusal) -> Error {
+        match refusal {
+            // For a removed member etcd reports "not found".
+            MembershipRefusal::NotFound | MembershipRefusal::IdRemoved => Error::MemberNotFound,
+            MembershipRefusal::IdExists => Error::MemberExists,
+            MembershipRefusal::UrlExists => Error::PeerUrlExists,
+            MembershipRefusal::NotLearner => Error::MemberNotLearner,
+            MembershipRefusal::NotReady => Error::LearnerNotReady,
+            MembershipRefusal::TooManyLearners => Error::TooManyLearners,
+            MembershipRefusal::NotEnoughStarted => Error::NotEnoughStarted,
+            MembershipRefusal::Unhealthy => Error::Unhealthy,
         }
     }
 }

@@ -23,6 +23,7 @@ use crate::dispatch;
 use crate::error::Error;
 use crate::limits::INLINE_JSON_BYTES;
 use crate::logins::credentials::{CertificateName, ClientAddress, LoggedName};
+use crate::outcome::CallWrites;
 use crate::rights::{Rpc, RpcKind};
 use crate::wire::budget::ConnectionState;
 use crate::wire::grpc::{Body, Disconnected, RequestBody};
@@ -46,6 +47,7 @@ pub struct GatewayCall {
     headers: HeaderMap,
     /// The address of the connection, and the name in its certificate only for logs: the gateway does not act for that user.
     client: Extensions,
+    writes: CallWrites,
 }
 
 impl GatewayCall {
@@ -63,6 +65,7 @@ impl GatewayCall {
             types: MessageTypes::for_rpc(rpc)?,
             headers: HeaderMap::new(),
             client: Extensions::new(),
+            writes: CallWrites::default(),
         })
     }
 
@@ -105,7 +108,11 @@ impl GatewayCall {
             client_can_pause,
         );
         match self.rpc.kind {
-            RpcKind::Unary => with_timeout(timeout, self.unary(input)).await,
+            RpcKind::Unary => {
+                let writes = self.writes.clone();
+                let response = with_timeout(timeout, self.unary(input)).await;
+                response.map_err(|error| writes.answer(error))
+            }
             RpcKind::ServerStream => {
                 let message = self.read_message(&mut input).await?;
                 let input_error = Arc::default();
@@ -236,10 +243,11 @@ impl GatewayCall {
                     return;
                 }
             };
+            let mut is_in_message = false;
             loop {
                 let next = tokio::select! {
                     next = responses.next() => next,
-                    () = &mut timer => Some(Err(Error::DeadlineExceeded.into())),
+                    () = &mut timer, if !is_in_message => Some(Err(Error::DeadlineExceeded.into())),
                 };
                 let object = match next {
                     None => break,
@@ -247,6 +255,7 @@ impl GatewayCall {
                     Some(Err(status)) => Err(input_error.lock().take().unwrap_or(status)),
                 };
                 let is_last = object.is_err();
+                is_in_message = object.as_ref().is_ok_and(|part| !part.is_last);
                 yield object;
                 if is_last {
                     break;
@@ -264,7 +273,13 @@ impl GatewayCall {
         *request.extensions_mut() = self.client.clone();
         // This cannot fail: the names in the table of RPCs are valid in a path.
         *request.uri_mut() = path.parse().unwrap_or_default();
-        dispatch::grpc(self.context.clone(), self.connection.clone(), request).await
+        dispatch::grpc(
+            self.context.clone(),
+            self.connection.clone(),
+            request,
+            &self.writes,
+        )
+        .await
     }
 }
 

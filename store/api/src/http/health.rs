@@ -14,9 +14,7 @@ pub async fn respond(context: &Context, method: &Method, query: &str) -> Respons
     if let Some(refusal) = refuse_unless_get(method) {
         return refusal;
     }
-    let serializable = query_values(query, "serializable")
-        .first()
-        .is_some_and(|value| value == "true");
+    let serializable = is_serializable(query);
     let excluded = query_values(query, "exclude");
     let reason = match alarm_reason(&context.applied_state.alarms(), &excluded) {
         Some(reason) => Some(reason),
@@ -34,12 +32,22 @@ pub async fn respond(context: &Context, method: &Method, query: &str) -> Respons
     };
     counter.inc();
     match reason {
-        None => text(StatusCode::OK, body(true, "")),
+        None => healthy(),
         Some(reason) => {
             tracing::warn!(reason, "serving /health false");
             text(StatusCode::SERVICE_UNAVAILABLE, body(false, &reason) + "\n")
         }
     }
+}
+
+pub fn is_serializable(query: &str) -> bool {
+    query_values(query, "serializable")
+        .first()
+        .is_some_and(|value| value == "true")
+}
+
+pub fn healthy() -> Response<Body> {
+    text(StatusCode::OK, body(true, ""))
 }
 
 fn alarm_reason(alarms: &[AlarmMember], excluded: &[String]) -> Option<String> {

@@ -53,6 +53,17 @@ pub async fn respond(context: &Context, headers: &HeaderMap) -> Response<Body> {
     response
 }
 
+/// The page of a member whose raft has not started: the process, and that it has no leader.
+pub fn respond_before_raft() -> Response<Body> {
+    let mut text = MetricsText::default();
+    raft::has_leader(false, &mut text);
+    process::write(&mut text);
+    let mut response = Response::new(Body::full(text.finish()));
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, CONTENT_TYPE);
+    response
+}
+
 fn compress(page: &[u8]) -> io::Result<Bytes> {
     let mut compressed = Vec::new();
     GzEncoder::new(page, Compression::fast()).read_to_end(&mut compressed)?;

@@ -11,14 +11,14 @@ mod users;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mainstay_apply::{Outcome, PermissionCheck};
+use mainstay_apply::{ApplyError, Outcome, PermissionCheck};
 use mainstay_auth::{Caller, Error as AuthError, Registry};
 use mainstay_proto::entry::{self, command::Body};
 use mainstay_proto::etcdserverpb::{
     AuthDisableRequest, AuthDisableResponse, AuthEnableRequest, AuthEnableResponse,
     AuthStatusRequest, AuthStatusResponse, AuthenticateResponse, ResponseHeader,
 };
-use mainstay_raft::{ProposeError, ReadError};
+use mainstay_raft::{ReadError, Refusal, WriteError};
 use tonic::Status;
 use zeroize::Zeroizing;
 
@@ -183,7 +183,7 @@ async fn propose_token(
             token: new_token.token(index),
         })),
         Ok(_) => Err(wrong_outcome("login")),
-        Err(ProposeError::Apply(mainstay_apply::ApplyError::Auth(AuthError::OldRevision))) => {
+        Err(WriteError::NotApplied(Refusal::Apply(ApplyError::Auth(AuthError::OldRevision)))) => {
             Ok(None)
         }
         Err(error) => Err(Error::from(error).into()),

@@ -15,6 +15,7 @@ use crate::check;
 use crate::context::Context;
 use crate::error::Error;
 use crate::header;
+use crate::metadata::RequestMetadata;
 
 /// Lists the members, sorted by id. The revision in the header is 0, as in all responses of this
 /// service.
@@ -34,6 +35,7 @@ pub async fn member_list(
 /// Adds a voter or a learner. Its id depends on its URLs and the time, as in etcd.
 pub async fn member_add(
     context: Arc<Context>,
+    metadata: RequestMetadata,
     request: MemberAddRequest,
 ) -> Result<MemberAddResponse, Status> {
     let mut peer_urls = check::peer_urls(&request.peer_ur_ls)?;
@@ -46,7 +48,7 @@ pub async fn member_add(
         peer_urls: peer_urls.clone(),
         learner,
     };
-    propose_change(&context, change).await?;
+    propose_change(&context, &metadata, change).await?;
     Ok(MemberAddResponse {
         header: header(&context),
         member: Some(pb::Member {
@@ -62,9 +64,15 @@ pub async fn member_add(
 /// Removes a member. Its id can never be used again.
 pub async fn member_remove(
     context: Arc<Context>,
+    metadata: RequestMetadata,
     request: MemberRemoveRequest,
 ) -> Result<MemberRemoveResponse, Status> {
-    propose_change(&context, MembershipChange::Remove { id: request.id }).await?;
+    propose_change(
+        &context,
+        &metadata,
+        MembershipChange::Remove { id: request.id },
+    )
+    .await?;
     let mut members = members(&context);
     // If this member removes itself, it can get the result before it has applied the change.
     members.retain(|member| member.id != request.id);
@@ -77,13 +85,14 @@ pub async fn member_remove(
 /// Changes the peer URLs of a member.
 pub async fn member_update(
     context: Arc<Context>,
+    metadata: RequestMetadata,
     request: MemberUpdateRequest,
 ) -> Result<MemberUpdateResponse, Status> {
     let change = MembershipChange::Update {
         id: request.id,
         peer_urls: check::peer_urls(&request.peer_ur_ls)?,
     };
-    propose_change(&context, change).await?;
+    propose_change(&context, &metadata, change).await?;
     Ok(MemberUpdateResponse {
         header: header(&context),
         members: members(&context),
@@ -93,13 +102,19 @@ pub async fn member_update(
 /// Promotes a learner that has at least 90 % of the log of the leader.
 pub async fn member_promote(
     context: Arc<Context>,
+    metadata: RequestMetadata,
     request: MemberPromoteRequest,
 ) -> Result<MemberPromoteResponse, Status> {
-    let promoted = propose_change(&context, MembershipChange::Promote { id: request.id }).await;
-    let result = promoted.map_err(|error| match (error, context.node.leader()) {
-        // etcd's error. Like a timeout, it does not say that nothing has changed.
-        (Error::Timeout, None) => Error::NoLeader,
-        (error, _) => error,
+    let promoted = propose_change(
+        &context,
+        &metadata,
+        MembershipChange::Promote { id: request.id },
+    )
+    .await;
+    let result = promoted.map_err(|error| match error {
+        // The error of etcd.
+        Error::DeadlineExceeded => Error::NoLeader,
+        error => error,
     });
     context.metrics.promotions.count(result.err());
     result?;
@@ -109,9 +124,13 @@ pub async fn member_promote(
     })
 }
 
-async fn propose_change(context: &Context, change: MembershipChange) -> Result<(), Error> {
-    let result = context.node.change(change, context.deadline()).await;
-    result.map_err(Error::from)
+async fn propose_change(
+    context: &Context,
+    metadata: &RequestMetadata,
+    change: MembershipChange,
+) -> Result<(), Error> {
+    let changed = context.node.change(change, context.deadline());
+    Ok(metadata.writes.track(changed).await?)
 }
 
 fn header(context: &Context) -> Option<ResponseHeader> {

@@ -4,6 +4,10 @@
 //! This module follows the rules of the etcd client library, so its keys work together with the
 //! sessions, mutexes and elections of that library. A contender watches the key that was created
 //! just before its own. So a deletion wakes only one contender.
+//!
+//! Calls with the same lease share a key, for example a call and its retry at another member. A call that gives up must not delete
+//! a key that another call relies on. So each call writes the key when it joins, a call wins only with the last write, and a call
+//! that gives up deletes the key only if its own write is the last one.
 
 mod keys;
 
@@ -13,7 +17,7 @@ use bytes::Bytes;
 use mainstay_apply::PermissionCheck;
 use mainstay_auth::Access;
 use mainstay_proto::etcdserverpb::{
-    DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, RangeRequest, ResponseHeader,
+    Compare, LeaseGrantRequest, LeaseRevokeRequest, RangeRequest, RequestOp, ResponseHeader,
     TxnRequest, TxnResponse, range_request::SortOrder, request_op::Request,
 };
 use tonic::{Code, Status};
@@ -26,7 +30,7 @@ use super::{kv, lease};
 use crate::context::Context;
 use crate::error::Error;
 use crate::metadata::RequestMetadata;
-use keys::{created_at, key, key_request, lists, op, put, read};
+use keys::{created_at, delete, key, key_request, lists, modified_at, op, put, read, touch};
 
 /// The TTL of the lease that is created for a contender without a lease, as in etcd.
 const SESSION_SECONDS: i64 = 60;
@@ -71,26 +75,26 @@ pub struct Contender {
     pub key: Bytes,
     /// The create revision of the key, or 0 while it is unknown.
     pub revision: i64,
+    /// The revision at which this call has written the key, or 0 while it is unknown.
+    written_at: i64,
     keep_key_on_drop: bool,
 }
 
 /// The state when a contender joined.
 pub struct JoinResult {
     pub header: Option<ResponseHeader>,
-    /// Whether the key of the contender existed already, with another value.
-    pub has_other_value: bool,
     /// Whether the key of the contender was the oldest with the prefix, so that the contender has won.
     pub is_first: bool,
 }
 
 impl Contender {
-    /// Creates the key unless it exists, and reads which key is first.
+    /// Creates or adopts the key, and reads which key is first. Without a `value`, an adopted key keeps its own.
     pub async fn join(
         context: &Arc<Context>,
         metadata: &RequestMetadata,
         name: &[u8],
         session: Session,
-        value: Bytes,
+        value: Option<Bytes>,
     ) -> Result<(Contender, JoinResult), Status> {
         let prefix = prefix(name);
         let key = key(&prefix, session.lease);
@@ -101,21 +105,29 @@ impl Contender {
             prefix,
             key,
             revision: 0,
+            written_at: 0,
             keep_key_on_drop: false,
         };
         let joined = contender.put(value).await?;
+        // A repetition of the call adopts the key, and no later write of this call can harm it.
+        metadata.writes.allow_repetition();
+        contender.metadata = metadata.clone().repeatable();
         Ok((contender, joined))
     }
 
-    async fn put(&mut self, value: Bytes) -> Result<JoinResult, Status> {
+    async fn put(&mut self, value: Option<Bytes>) -> Result<JoinResult, Status> {
         let read_first_key = op(Request::RequestRange(first_key_request(&self.prefix)));
+        let create = put(
+            &self.key,
+            value.clone().unwrap_or_default(),
+            self.session.lease,
+        );
+        let adopt = value.map_or_else(|| touch(&self.key), |_| create.clone());
         let request = TxnRequest {
             compare: vec![created_at(&self.key, 0)],
-            success: vec![
-                put(&self.key, value.clone(), self.session.lease),
-                read_first_key.clone(),
-            ],
+            success: vec![create, read_first_key.clone()],
             failure: vec![
+                adopt,
                 op(Request::RequestRange(key_request(&self.key))),
                 read_first_key,
             ],
@@ -123,20 +135,14 @@ impl Contender {
         let response = kv::txn(self.context.clone(), self.metadata.clone(), request)
             .await?
             .value;
-        let (header, succeeded) = (response.header, response.succeeded);
+        let header = response.header;
         let mut lists = lists(response);
         let first_key = lists.pop().unwrap_or_default().into_iter().next();
-        let existing_key = lists.pop().unwrap_or_default().into_iter().next();
-        self.revision = match &existing_key {
-            Some(existing) if !succeeded => existing.create_revision,
-            _ => header.map_or(0, |header| header.revision),
-        };
+        let adopted_key = lists.pop().unwrap_or_default().into_iter().next();
+        self.written_at = header.map_or(0, |header| header.revision);
+        self.revision = adopted_key.map_or(self.written_at, |key| key.create_revision);
         let is_first = first_key.is_none_or(|first| first.create_revision == self.revision);
-        Ok(JoinResult {
-            header,
-            has_other_value: existing_key.is_some_and(|existing| existing.value != value),
-            is_first,
-        })
+        Ok(JoinResult { header, is_first })
     }
 
     /// Waits until the key of this contender is the first one. Then checks that the key still
@@ -161,17 +167,14 @@ impl Contender {
             refusal = auth_monitor.wait_until_denied(check_rights) => return Err(refusal.into()),
             result = self.wait_for_earlier_keys() => match result {
                 Err(_) if self.context.has_stop_begun() => {
-                    // The client repeats the call with the same key, so that must be gone first.
-                    resign(self.context.clone(), self.metadata.clone(), &self.key, self.revision).await?;
+                    // A task that deletes the key later would not outlast the stop.
+                    self.withdraw().await?;
                     return Err(Error::TryAnotherMember.into());
                 }
                 result => result?,
             },
         }
-        match self.still_has_key().await? {
-            (header, true) => Ok(header),
-            (_, false) => Err(Error::SessionExpired.into()),
-        }
+        self.claim().await
     }
 
     /// Waits until no earlier key with the prefix exists.
@@ -197,13 +200,33 @@ impl Contender {
         }
     }
 
-    /// Returns whether the key still has the same create revision, with the header of the read.
-    async fn still_has_key(&self) -> Result<(Option<ResponseHeader>, bool), Status> {
+    /// Checks that the key still exists. If another call has written it last, writes it again, so that this other call
+    /// cannot delete it.
+    async fn claim(&self) -> Result<Option<ResponseHeader>, Status> {
         let (header, found) = read(&self.context, &self.metadata, key_request(&self.key))
             .await?
             .value;
-        let still_has_key = found.is_some_and(|found| found.create_revision == self.revision);
-        Ok((header, still_has_key))
+        if found.is_some_and(|found| found.mod_revision == self.written_at) {
+            return Ok(header);
+        }
+        let (context, metadata) = (self.context.clone(), self.metadata.clone());
+        let exists = created_at(&self.key, self.revision);
+        let claimed = write_if(context, metadata, exists, touch(&self.key)).await?;
+        match claimed.succeeded {
+            true => Ok(claimed.header),
+            false => Err(Error::SessionExpired.into()),
+        }
+    }
+
+    /// Deletes the key, unless another call has adopted it.
+    fn withdraw(&self) -> impl Future<Output = Result<TxnResponse, Status>> + use<> {
+        let is_own = modified_at(&self.key, self.written_at);
+        write_if(
+            self.context.clone(),
+            self.metadata.clone(),
+            is_own,
+            delete(&self.key),
+        )
     }
 
     /// Keeps the key and its lease, because the client gets them with the response.
@@ -222,21 +245,17 @@ impl Drop for Contender {
         if self.keep_key_on_drop {
             return;
         }
-        let (context, session) = (self.context.clone(), self.session);
-        let metadata = std::mem::take(&mut self.metadata);
-        let (key, revision) = (std::mem::take(&mut self.key), self.revision);
-        if session.is_new {
-            runtime.spawn(async move {
-                let request = LeaseRevokeRequest { id: session.lease };
-                log_failure(lease::revoke(context, metadata, request).await.err());
-            });
-        } else if revision != 0 {
-            // If the revision is unknown (0), the key stays until its lease ends, as in etcd. Deleting the
-            // key without its revision is not safe: a client that tries again with this lease gets the same
-            // key, and may have won already.
-            runtime.spawn(async move {
-                log_failure(resign(context, metadata, &key, revision).await.err())
-            });
+        if self.session.is_new {
+            let request = LeaseRevokeRequest {
+                id: self.session.lease,
+            };
+            let metadata = self.metadata.clone().repeatable();
+            let revoked = lease::revoke(self.context.clone(), metadata, request);
+            runtime.spawn(async move { log_failure(revoked.await.err()) });
+        } else if self.written_at != 0 {
+            // If the outcome of the write is unknown, the key stays until its lease ends, as in etcd.
+            let withdrawn = self.withdraw();
+            runtime.spawn(async move { log_failure(withdrawn.await.err()) });
         }
     }
 }
@@ -259,16 +278,7 @@ pub async fn resign(
     key: &Bytes,
     revision: i64,
 ) -> Result<TxnResponse, Status> {
-    let delete = DeleteRangeRequest {
-        key: key.clone(),
-        ..Default::default()
-    };
-    let request = TxnRequest {
-        compare: vec![created_at(key, revision)],
-        success: vec![op(Request::RequestDeleteRange(delete))],
-        failure: Vec::new(),
-    };
-    Ok(kv::txn(context, metadata, request).await?.value)
+    write_if(context, metadata, created_at(key, revision), delete(key)).await
 }
 
 /// Changes the value of the key of a contender if its create revision is `revision`.
@@ -280,9 +290,24 @@ pub async fn replace(
     value: Bytes,
     lease: i64,
 ) -> Result<TxnResponse, Status> {
+    write_if(
+        context,
+        metadata,
+        created_at(key, revision),
+        put(key, value, lease),
+    )
+    .await
+}
+
+async fn write_if(
+    context: Arc<Context>,
+    metadata: RequestMetadata,
+    condition: Compare,
+    write: RequestOp,
+) -> Result<TxnResponse, Status> {
     let request = TxnRequest {
-        compare: vec![created_at(key, revision)],
-        success: vec![put(key, value, lease)],
+        compare: vec![condition],
+        success: vec![write],
         failure: Vec::new(),
     };
     Ok(kv::txn(context, metadata, request).await?.value)

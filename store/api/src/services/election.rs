@@ -36,14 +36,11 @@ async fn campaign_and_wait(
     request: CampaignRequest,
 ) -> Result<CampaignResponse, Status> {
     let session = Session::open(context, metadata, request.lease).await?;
-    let value = request.value.clone();
+    // A contender that campaigns again replaces its value.
+    let value = Some(request.value);
     let (contender, joined) =
         Contender::join(context, metadata, &request.name, session, value).await?;
     let (key, rev, lease) = (contender.key.clone(), contender.revision, session.lease);
-    // A contender that campaigns again replaces its value.
-    if joined.has_other_value {
-        replace_value(context, metadata, &key, rev, request.value, lease).await?;
-    }
     let header = contender.wait_until_first(&joined).await?;
     contender.keep_key();
     Ok(CampaignResponse {
@@ -65,37 +62,20 @@ pub async fn proclaim(
 ) -> Result<ProclaimResponse, Status> {
     let leader = request.leader.ok_or(Error::LeaderNotGiven)?;
     let proclaim = async {
-        let session = Session::open(&context, &metadata, leader.lease).await?;
-        replace_value(
-            &context,
-            &metadata,
+        let lease = Session::open(&context, &metadata, leader.lease)
+            .await?
+            .lease;
+        contest::replace(
+            context,
+            metadata,
             &leader.key,
             leader.rev,
             request.value,
-            session.lease,
+            lease,
         )
         .await
     };
-    proclaim.await.map_err(with_code_unknown)
-}
-
-async fn replace_value(
-    context: &Arc<Context>,
-    metadata: &RequestMetadata,
-    key: &bytes::Bytes,
-    revision: i64,
-    value: bytes::Bytes,
-    lease: i64,
-) -> Result<ProclaimResponse, Status> {
-    let response = contest::replace(
-        context.clone(),
-        metadata.clone(),
-        key,
-        revision,
-        value,
-        lease,
-    )
-    .await?;
+    let response = proclaim.await.map_err(with_code_unknown)?;
     if !response.succeeded {
         return Err(Error::ElectionNotLeader.into());
     }

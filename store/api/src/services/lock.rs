@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use mainstay_proto::etcdserverpb::DeleteRangeRequest;
 use mainstay_proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use tonic::Status;
@@ -31,7 +30,7 @@ async fn acquire(
 ) -> Result<LockResponse, Status> {
     let session = Session::open(context, metadata, request.lease).await?;
     let (contender, joined) =
-        Contender::join(context, metadata, &request.name, session, Bytes::new()).await?;
+        Contender::join(context, metadata, &request.name, session, None).await?;
     let header = contender.wait_until_first(&joined).await?;
     let key = contender.keep_key();
     Ok(LockResponse { header, key })

@@ -59,6 +59,10 @@ pub async fn alarm(
         }
         _ => {}
     }
+    let metadata = match request.action() {
+        AlarmAction::Get => metadata.repeatable(),
+        _ => metadata,
+    };
     let encoded_bytes = request.encoded_len();
     match context
         .propose(&metadata, Body::Alarm(request), encoded_bytes)

@@ -257,6 +257,8 @@ pub async fn replay(
             return Err(Error::RequestTooLarge.into());
         }
     }
+    // Apply skips the events that the standby already has.
+    let metadata = metadata.repeatable();
     let auth_revision = Users::revision_of(request.users_version);
     let body = Body::Replay(Replay {
         request: Some(request),

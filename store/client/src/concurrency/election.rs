@@ -168,11 +168,7 @@ impl Leadership {
     /// # Errors
     /// [`Error::LeaseLost`] if this client does not lead any more.
     pub async fn proclaim(&self, value: impl Into<Vec<u8>>) -> Result<(), Error> {
-        self.client()
-            .put(&self.0.key, value)
-            .lease(self.0.lease)
-            .await
-            .map(drop)
+        self.0.replace(value.into()).await
     }
 
     /// Ends the leadership, so that the next candidate can lead.

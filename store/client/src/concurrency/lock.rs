@@ -16,8 +16,8 @@ use crate::lease::Lease;
 pub struct Lock(Contender);
 
 impl Client {
-    /// Waits for the lock with this name. One lease counts as one owner: a second call with it returns at once, and either
-    /// result releases the lock.
+    /// Waits for the lock with this name. One lease counts as one owner: a second call with it returns at once.
+    /// [`Lock::unlock`] on either result releases the lock, and so does dropping the later result.
     ///
     /// # Errors
     /// [`Error::LeaseLost`] if the lease ends before this client gets the lock.

@@ -6,6 +6,7 @@
 //! leader were lost between the two entries, somebody would have to finish the change.
 
 mod encoding;
+mod majority;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,6 +33,7 @@ use crate::peer::frame::MessageKind;
 use crate::peer::peers::Peers;
 use crate::process::removal::Removal;
 use crate::requests::propose::leaving::FINISH_TIMEOUT;
+use crate::requests::write_error::{Doubt, Refusal, WriteError};
 use crate::storage::state_machine::Raft;
 use crate::types::{Membership, Peer, StoredMembership};
 
@@ -49,15 +51,6 @@ pub struct MembershipPolicy {
     pub strict: bool,
     /// `--max-learners`.
     pub learners_max: usize,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum MembershipChangeError {
-    #[error(transparent)]
-    Refused(#[from] MembershipRefusal),
-    /// The change may still happen.
-    #[error("the change was not applied in time")]
-    Timeout,
 }
 
 /// The result of a change on the leader.
@@ -107,7 +100,7 @@ impl MembershipChanger {
         &self,
         change: MembershipChange,
         deadline: Instant,
-    ) -> Result<(), MembershipChangeError> {
+    ) -> Result<(), WriteError> {
         if self.policy.strict {
             let is_healthy = |id| self.connectivity.is_healthy(id);
             let is_reachable = |id| self.connectivity.is_reachable(id);
@@ -125,7 +118,7 @@ impl MembershipChanger {
                 // If the result is unknown, the change may have been made. Then this member will apply it.
                 ChangeOutcome::Done | ChangeOutcome::Unknown => break,
                 ChangeOutcome::NotMade if Instant::now() >= deadline => {
-                    return Err(MembershipChangeError::Timeout);
+                    return Err(Refusal::NoLeader.into());
                 }
                 ChangeOutcome::NotMade => sleep(RETRY_PAUSE).await,
             }
@@ -143,7 +136,7 @@ impl MembershipChanger {
             }
         };
         let applied = timeout_at(deadline, applied).await;
-        applied.map_err(|_| MembershipChangeError::Timeout)
+        applied.map_err(|_| Doubt::Timeout.into())
     }
 
     /// Sends the change to the current leader once.
@@ -213,6 +206,14 @@ impl MembershipChanger {
                 Ok(raft_change) => raft_change,
                 Err(refusal) => return ChangeOutcome::Refused(refusal),
             };
+            if let (true, RaftChange::Membership(next)) = (self.policy.strict, &raft_change)
+                && !self.keeps_majority(stored.membership(), next).await
+            {
+                return ChangeOutcome::Refused(match change {
+                    MembershipChange::Promote { .. } => MembershipRefusal::NotReady,
+                    _ => MembershipRefusal::NotEnoughStarted,
+                });
+            }
             if let MembershipChange::Remove { id } = change {
                 self.announce_removal(*id).await;
             }
@@ -294,9 +295,6 @@ impl MembershipChanger {
                 voters.remove(id);
             }
             MembershipChange::Promote { id } => {
-                if self.policy.strict {
-                    rules::check_quorum_for_promotion(&members)?;
-                }
                 voters.insert(*id);
             }
             MembershipChange::Update { id, peer_urls } => {
@@ -391,6 +389,9 @@ impl MembershipChanger {
         let Ok(next) = Membership::new(vec![voters], nodes) else {
             return;
         };
+        if !self.keeps_majority(membership, &next).await {
+            return;
+        }
         let appended = timeout(
             self.peers.pace().stretch(LEADER_TIMEOUT),
             self.append(&stored, RaftChange::Membership(next)),

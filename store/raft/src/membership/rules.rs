@@ -3,7 +3,7 @@
 //! As in etcd, a member has started once it has published its name. Two rules protect the quorum
 //! (`--strict-reconfig-check`). First, the voters that have started must be enough for a quorum of the
 //! changed cluster. Second, the member that receives the client's request must have been connected to
-//! enough voters for a while.
+//! enough voters for a while. The leader adds a rule of our own (`change/majority.rs`).
 
 use crate::member_lists::Member;
 
@@ -173,15 +173,6 @@ pub fn check_caught_up(matched: u64, last: u64) -> Result<(), MembershipRefusal>
     match u128::from(matched) * 10 >= u128::from(last) * 9 {
         true => Ok(()),
         false => Err(MembershipRefusal::NotReady),
-    }
-}
-
-/// Checks `--strict-reconfig-check` for a promotion: the learner counts as a started voter.
-pub fn check_quorum_for_promotion(members: &[Member]) -> Result<(), MembershipRefusal> {
-    let voter_count = voters(members).count();
-    match count_started(voters(members)) + 1 >= quorum(voter_count + 1) {
-        true => Ok(()),
-        false => Err(MembershipRefusal::NotEnoughStarted),
     }
 }
 

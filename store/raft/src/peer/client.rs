@@ -1,6 +1,7 @@
 //! Sends requests to one member over one persistent connection. A request need not wait for the
 //! responses to earlier ones.
 
+use std::borrow::Borrow;
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
@@ -127,36 +128,39 @@ impl PeerClient {
     }
 
     /// Like `call`, but stops waiting as soon as the future `cancelled` completes.
-    pub async fn call_until<A: prost::Message + Default>(
+    pub async fn call_until<Q: prost::Message, A: prost::Message + Default>(
         &self,
         kind: MessageKind,
-        request: &impl prost::Message,
+        request: &Q,
         time_limit: Duration,
         cancelled: impl Future<Output = ()>,
     ) -> Result<A, PeerError> {
-        self.call_and_tell(kind, request, time_limit, cancelled, drop)
+        self.call_with::<Q, A, _>(kind, |_| Some(request), time_limit, cancelled)
             .await
     }
 
-    /// Like `call_until`. Just before the request is sent, `on_send` gets the protocol version of its connection.
-    pub async fn call_and_tell<A: prost::Message + Default>(
+    /// Like `call_until`, with a request that is made when the connection can take it. `make_request` gets the protocol version
+    /// of the connection. If it returns `None`, nothing is sent.
+    pub async fn call_with<Q: prost::Message, A: prost::Message + Default, R: Borrow<Q>>(
         &self,
         kind: MessageKind,
-        request: &impl prost::Message,
+        make_request: impl FnOnce(u8) -> Option<R>,
         time_limit: Duration,
         cancelled: impl Future<Output = ()>,
-        on_send: impl FnOnce(u8),
     ) -> Result<A, PeerError> {
         let member = self.0.target.to;
         let started = Instant::now();
         let sent = AtomicBool::new(false);
-        let on_send = |version: u8| {
+        let make_frame = |version: u8, id: u64| {
+            let request = make_request(version)?;
             sent.store(true, Ordering::Relaxed);
-            on_send(version);
+            let mut frame = BytesMut::new();
+            put_frame(&mut frame, kind, id, request.borrow());
+            Some(frame)
         };
         let time_limit = self.0.target.dialler.pace.stretch(time_limit);
         let result = tokio::select! {
-            result = timeout(time_limit, self.exchange(kind, request, on_send)) => {
+            result = timeout(time_limit, self.exchange(make_frame)) => {
                 result.unwrap_or_else(|_| {
                     self.close_silent_link();
                     Err(PeerError::Timeout { member })
@@ -188,17 +192,13 @@ impl PeerClient {
 
     async fn exchange(
         &self,
-        kind: MessageKind,
-        request: &impl prost::Message,
-        on_send: impl FnOnce(u8),
+        make_frame: impl FnOnce(u8, u64) -> Option<BytesMut>,
     ) -> Result<Bytes, PeerError> {
         let lost = || PeerError::Lost {
             member: self.0.target.to,
         };
         let link = self.link().await?;
         let id = link.next_id.fetch_add(1, Ordering::Relaxed);
-        let mut frame = BytesMut::new();
-        put_frame(&mut frame, kind, id, request);
         let (sender, response) = oneshot::channel();
         link.pending.lock().insert(id, sender);
         // Removes the request from `pending` if the caller stops waiting.
@@ -207,8 +207,7 @@ impl PeerClient {
             id,
         };
         let permit = link.frames.reserve().await.map_err(|_| lost())?;
-        on_send(link.version);
-        permit.send(frame);
+        permit.send(make_frame(link.version, id).ok_or_else(lost)?);
         response.await.map_err(|_| lost())
     }
 

@@ -20,6 +20,8 @@ pub enum PlantedFault {
     RepeatUnproved,
     /// A leader renews leases without asking a quorum.
     RenewWithoutQuorum,
+    /// A member without a leader reports each late write as not applied, and still sends it when it can.
+    UnknownAsNotApplied,
 }
 
 impl PlantedFault {

@@ -2,8 +2,7 @@
 //!
 //! The member that received the request waits until it has applied the entry itself, even if another
 //! member is the leader. A command is sent again only if it was not appended, or its term has ended without it. So it is
-//! never applied twice. If the result is unknown, the client may get a timeout. Clients of etcd know that
-//! a request may have been executed in spite of a timeout.
+//! never applied twice. A command whose caller has its answer, or has left, is not sent any more.
 //!
 //! [`Proposer::propose`] runs on the thread of the request and puts the request into a queue. The consensus
 //! thread takes it from there. A follower forwards commands to the leader in batches, one batch per frame.
@@ -17,11 +16,14 @@ mod sending;
 #[cfg(test)]
 mod tests;
 
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::FusedFuture;
 use mainstay_apply::{AppliedState, ApplyError, Outcome, Reply, Waiters};
 use mainstay_auth::Caller;
 use mainstay_proto::admin::ReplayRequest;
@@ -33,7 +35,8 @@ use tokio::sync::oneshot::error::TryRecvError;
 use tokio::time::{Instant, sleep_until};
 
 use self::proposal_state::{End, ProposalState, Stage};
-use self::request_limits::{RequestLimits, RequestPermit};
+use self::request_limits::RequestLimits;
+use super::write_error::{Doubt, Refusal, WriteError};
 use crate::health::Health;
 use crate::leadership::Leadership;
 use crate::member_lists::Members;
@@ -54,39 +57,6 @@ const ETCD_HEADER_BYTES: usize = 14;
 /// The rows of a restore may be this much larger than a request: they come in groups, and each has more than its value.
 const RESTORE_EXTRA_BYTES: usize = 512 << 10;
 
-#[derive(Debug, thiserror::Error)]
-pub enum ProposeError {
-    #[error("there was no leader before the deadline")]
-    NoLeader,
-    #[error("the proposal was not applied before the deadline")]
-    Timeout,
-    /// The proposal was sent to a former leader, or the member was trying that.
-    #[error(
-        "the proposal was not applied before the deadline, and no leader was confirmed meanwhile"
-    )]
-    TimeoutWithoutLeader,
-    #[error("the leader was lost before the proposal was committed")]
-    TimeoutLeaderFail,
-    #[error("too many requests are waiting")]
-    TooManyRequests,
-    #[error("the request is too large")]
-    TooLarge,
-    #[error("this member has not sent the request, because it stops or its volume is full")]
-    TryAnotherMember,
-    #[error("the member is stopping")]
-    Stopped,
-    #[error(transparent)]
-    Apply(#[from] ApplyError),
-}
-
-struct QueuedRequest {
-    bytes: Bytes,
-    state: ProposalState,
-    /// A cancelled request counts against the limits until it has left the queue. Otherwise many
-    /// requests that are cancelled immediately could fill the memory.
-    _permit: Arc<RequestPermit>,
-}
-
 pub use self::request_limits::WAITING_REQUESTS_MAX;
 
 pub struct Proposer {
@@ -101,11 +71,11 @@ pub struct Proposer {
     peers: Arc<Peers>,
     waiters: Waiters,
     applied_state: AppliedState,
-    queue: Queue<QueuedRequest>,
+    queue: Queue<ProposalState>,
     forwards: Arc<Semaphore>,
     budget: RaftBudget,
     next_request: AtomicU64,
-    limits: Arc<RequestLimits>,
+    limits: RequestLimits,
     /// Number of requests that failed or timed out.
     failed: AtomicU64,
     removal_announced: Mutex<Option<Instant>>,
@@ -146,7 +116,7 @@ impl Proposer {
             // Random, because entries from before a restart may still be applied and must not match
             // a new waiter.
             next_request: AtomicU64::new(random::number()),
-            limits: Arc::default(),
+            limits: RequestLimits::default(),
             failed: AtomicU64::new(0),
             removal_announced: Mutex::default(),
         }
@@ -160,43 +130,43 @@ impl Proposer {
         self.failed.load(Ordering::Relaxed)
     }
 
-    /// Proposes a command and returns once this member has applied it. After one of the
-    /// three timeouts the command may still be applied later. After any other error it will
-    /// not be.
+    /// See [`crate::Node::propose_until`].
     pub async fn propose(
         &self,
         store: u64,
         caller: Caller,
         body: Body,
         deadline: Instant,
-    ) -> Result<Outcome, ProposeError> {
+        abandoned: impl Future<Output = ()>,
+    ) -> Result<Outcome, WriteError> {
         let bytes_max = match body {
             Body::StoreChange(_) => self.request_bytes_max.saturating_add(RESTORE_EXTRA_BYTES),
             Body::Replay(_) => ReplayRequest::BYTES_MAX,
             _ => self.request_bytes_max,
         };
         if body.encoded_len() + ETCD_HEADER_BYTES > bytes_max {
-            return Err(ProposeError::TooLarge);
+            return Err(Refusal::TooLarge.into());
         }
         if self.health.is_disk_hung() {
             self.failed.fetch_add(1, Ordering::Relaxed);
-            return Err(ProposeError::NoLeader);
+            return Err(Refusal::NoLeader.into());
         }
         self.ensure_room(&body)?;
         let request = self.next_request.fetch_add(1, Ordering::Relaxed);
         let bytes = self.encode(store, request, caller, body)?;
-        let permit = self.limits.acquire(bytes.len())?;
+        let _permit = self.limits.acquire(bytes.len())?;
+        let mut abandoned = pin!(abandoned.fuse());
         loop {
             if self.is_stranded() || self.expects_removal() {
-                return Err(ProposeError::TryAnotherMember);
+                return Err(Refusal::TryAnotherMember.into());
             }
-            let queued = QueuedRequest {
-                bytes: bytes.clone(),
-                state: ProposalState::default(),
-                _permit: permit.clone(),
-            };
-            match self.attempt(request, queued, deadline).await {
-                Ok(Some(reply)) => return reply.map_err(ProposeError::Apply),
+            let state = ProposalState::new(bytes.clone());
+            match self
+                .attempt(request, state, deadline, abandoned.as_mut())
+                .await
+            {
+                Ok(Some(reply)) => return Ok(reply?),
+                Ok(None) if abandoned.is_terminated() => return Err(Refusal::NoLeader.into()),
                 Ok(None) => {}
                 Err(error) => {
                     self.failed.fetch_add(1, Ordering::Relaxed);
@@ -216,34 +186,40 @@ impl Proposer {
     async fn attempt(
         &self,
         request: u64,
-        queued: QueuedRequest,
+        state: ProposalState,
         deadline: Instant,
-    ) -> Result<Option<Reply>, ProposeError> {
+        mut abandoned: Pin<&mut impl FusedFuture<Output = ()>>,
+    ) -> Result<Option<Reply>, WriteError> {
         let mut reply = self.waiters.register(request);
         let mut answered_term = self.waiters.answered_term();
-        let state = queued.state.clone();
-        let _cancel = CancelOnDrop {
+        let withdrawal = WithdrawOnDrop {
             waiters: &self.waiters,
             request,
             state: &state,
         };
-        self.queue.push(queued);
-        let mut has_seen_leader = false;
+        self.enqueue(state.clone());
         loop {
             tokio::select! {
                 biased;
                 reply = &mut reply => return match reply {
                     Ok(reply) => Ok(Some(reply)),
                     // A snapshot has replaced the store, and may contain the entry.
-                    Err(_) if state.cancel() != Stage::Queued => Err(ProposeError::Timeout),
+                    Err(_) if state.withdraw() != Stage::Queued => Err(Doubt::Timeout.into()),
                     Err(_) => Ok(None),
                 },
+                () = &mut abandoned => { state.withdraw(); }
                 Ok(()) = answered_term.changed() => {}
                 () = sleep_until(deadline.min(Instant::now() + STATE_CHECK_INTERVAL)) => {}
             }
-            has_seen_leader |= self.leadership.leader().is_some();
             let is_stranded = self.is_stranded();
             let is_late = is_stranded || Instant::now() >= deadline;
+            if PlantedFault::UnknownAsNotApplied.is_planted()
+                && is_late
+                && self.leadership.leader().is_none()
+            {
+                std::mem::forget(withdrawal);
+                return Err(Refusal::NoLeader.into());
+            }
             let term = match PlantedFault::RepeatUnproved.is_planted() {
                 true => self.leadership.term(),
                 false => *answered_term.borrow(),
@@ -254,17 +230,23 @@ impl Proposer {
             // The reply or the snapshot may have come just before the term.
             return match (reply.try_recv(), end) {
                 (Ok(reply), _) => Ok(Some(reply)),
-                (Err(TryRecvError::Empty), End::TermIsOver) if !is_late => Ok(None),
-                (_, End::Failed(ProposeError::NoLeader)) if is_stranded => {
-                    Err(ProposeError::TryAnotherMember)
-                }
-                (_, End::TermIsOver) => Err(ProposeError::TimeoutLeaderFail),
-                (_, End::Failed(ProposeError::Timeout)) if is_late && !has_seen_leader => {
-                    Err(ProposeError::TimeoutWithoutLeader)
-                }
-                (_, End::Failed(error)) => Err(error),
+                (_, End::Unknown(doubt)) => Err(doubt.into()),
+                (Err(TryRecvError::Closed), End::TermIsOver) => Err(Doubt::LeaderLost.into()),
+                (_, End::TermIsOver) if !is_late => Ok(None),
+                _ if is_stranded => Err(Refusal::TryAnotherMember.into()),
+                _ => Err(Refusal::NoLeader.into()),
             };
         }
+    }
+
+    fn enqueue(&self, state: ProposalState) {
+        self.queue.change(|queue| {
+            // Withdrawn commands count against no limit, and nobody empties the queue while the leader is busy.
+            if queue.len() >= 2 * WAITING_REQUESTS_MAX {
+                queue.retain(|queued| queued.bytes().is_some());
+            }
+            queue.push_back(state);
+        });
     }
 
     fn encode(
@@ -278,16 +260,16 @@ impl Proposer {
     }
 }
 
-/// When dropped, removes the waiter and cancels the request if it was not sent yet.
-struct CancelOnDrop<'a> {
+/// When dropped, removes the waiter and withdraws the command.
+struct WithdrawOnDrop<'a> {
     waiters: &'a Waiters,
     request: u64,
     state: &'a ProposalState,
 }
 
-impl Drop for CancelOnDrop<'_> {
+impl Drop for WithdrawOnDrop<'_> {
     fn drop(&mut self) {
         self.waiters.forget(self.request);
-        self.state.cancel();
+        self.state.withdraw();
     }
 }

@@ -18,7 +18,7 @@ use mainstay_proto::entry::command::Body;
 use mainstay_proto::etcdserverpb::PutRequest;
 use mainstay_raft::{
     Dialler, Identity, InitialCluster, LogCompactionLimits, MembershipPolicy, Node, Observer,
-    Parts, Peer, PeerListener, ProposeError, Removal, Settings,
+    Parts, Peer, PeerListener, Removal, Settings, WriteError,
 };
 use mainstay_transport::{ConnectionLimit, ConnectionLimiter, ListenSocket, Resolver};
 use mainstay_wal::Wal;
@@ -81,7 +81,7 @@ pub struct FrozenMember {
 }
 
 impl Member {
-    pub fn put(&self, key: &str, limit: Duration) -> Result<Outcome, ProposeError> {
+    pub fn put(&self, key: &str, limit: Duration) -> Result<Outcome, WriteError> {
         let receiver = self.propose(Member::put_command(key), limit);
         receiver.recv().expect("the member runs")
     }
@@ -103,7 +103,7 @@ impl Member {
         &self,
         body: Body,
         limit: Duration,
-    ) -> mpsc::Receiver<Result<Outcome, ProposeError>> {
+    ) -> mpsc::Receiver<Result<Outcome, WriteError>> {
         let node = self.node.clone();
         let (sender, receiver) = mpsc::channel();
         self.runtime.spawn(async move {

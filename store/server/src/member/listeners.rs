@@ -185,6 +185,12 @@ impl ClientListeners {
         let listeners = self.clients.iter().chain(&self.http);
         listeners.chain(&self.metrics).collect()
     }
+
+    /// The listeners of the client URLs, and those of the metrics URLs.
+    pub fn split(&self) -> (Vec<&BoundListener>, Vec<&BoundListener>) {
+        let clients = self.clients.iter().chain(&self.http);
+        (clients.collect(), self.metrics.iter().collect())
+    }
 }
 
 /// Starts accepting clients.

@@ -1,8 +1,8 @@
 //! Serves the client ports while no member is running in this process. Probes learn that the process is alive but not
 //! ready, and why.
 //!
-//! With `--membership-intent-file`, `/livez` must succeed during the slow steps of the start. The operator's pods have no
-//! startup probe, so without a response the liveness probe would restart the member, and the step would never end.
+//! `/livez` must succeed during the slow steps of the start. Otherwise a liveness probe would restart the member, and the step
+//! would never end.
 
 use std::future::{pending, poll_fn};
 use std::io;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use mainstay_api::{NotReady, RefusalCounters};
+use mainstay_api::{NotReady, RefusalCounters, Start};
 use mainstay_transport::{RemoteAddress, Socket};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -44,6 +44,19 @@ pub async fn during_step<T>(
 /// Serves these listeners. Never returns; dropping the future sends the clients away.
 pub async fn serve(listeners: &[&BoundListener], state: NotReady) {
     tracing::warn!(reason = state.reason, "not ready");
+    accept_and_serve(listeners, state).await;
+}
+
+/// Serves the metrics URLs of a member that starts. Never returns.
+pub async fn serve_start(listeners: &[&BoundListener], reason: &str, start: Start) {
+    let state = NotReady {
+        start: Some(start),
+        ..NotReady::new(reason)
+    };
+    accept_and_serve(listeners, state).await;
+}
+
+async fn accept_and_serve(listeners: &[&BoundListener], state: NotReady) {
     let state = Arc::new(state);
     let limiter = listeners::not_ready_limiter();
     let timeouts = OpenTimeouts::new(&RefusalCounters::default());

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
-use mainstay_api::{NotReady, RefusalCounters};
+use mainstay_api::{NotReady, RefusalCounters, Start};
 use mainstay_intent::{Intent, Mode};
 use mainstay_raft::{
     Dialler, FirstData, Identity, Node, REMOVAL_SHUTDOWN_DELAY, Removal, StartError, identity,
@@ -100,7 +100,7 @@ pub async fn run(
     // `serve_not_ready` never returns: it only answers probes until another branch ends.
     let local_member = tokio::select! {
         local_member = local_member::determine(settings, &dir, &dialler) => local_member,
-        () = serve_not_ready(&listeners, watched_intent, "the member is looking for its cluster") => return Ok(StopReason::IntentChanged),
+        () = serve_not_ready(&listeners, watched_intent, Start::BeforeRaft, "the member is looking for its cluster") => return Ok(StopReason::IntentChanged),
         () = wait_for_changed_intent(watched_intent, None) => return Ok(StopReason::IntentChanged),
         signal = signals.recv() => {
             tracing::info!(signal, "shutting down: the member had no cluster yet");
@@ -131,7 +131,12 @@ pub async fn run(
     };
     let dir = Arc::new(dir);
     let opening = open_components(settings.clone(), dir.clone(), wiring);
-    let probes = serve_not_ready(&listeners, watched_intent, "the member is opening its data");
+    let probes = serve_not_ready(
+        &listeners,
+        watched_intent,
+        Start::BeforeRaft,
+        "the member is opening its data",
+    );
     let components = not_ready::during_step(opening, probes).await?;
     let running = RunningMember {
         settings,
@@ -181,16 +186,25 @@ async fn wait_for_changed_intent(watched_intent: Option<&WatchedIntent>, cluster
     }
 }
 
-/// If there is an intent file, serves the client ports with "not ready" and this reason. Never returns.
+/// Answers probes with "not ready" and this reason. Never returns.
+///
+/// Without an intent file, the client URLs stay silent, as in etcd: their clients wait until the member serves.
 async fn serve_not_ready(
     listeners: &ClientListeners,
     watched_intent: Option<&WatchedIntent>,
+    start: Start,
     reason: &str,
 ) {
-    if watched_intent.is_some() {
-        not_ready::serve(&listeners.all(), NotReady::new(reason)).await;
-    }
-    std::future::pending().await
+    let (clients, metrics) = listeners.split();
+    let serve_clients = async {
+        if watched_intent.is_some() {
+            not_ready::serve(&clients, NotReady::new(reason)).await;
+        }
+    };
+    tokio::join!(
+        serve_clients,
+        not_ready::serve_start(&metrics, reason, start)
+    );
 }
 
 struct RunningMember<'a> {
@@ -319,7 +333,7 @@ impl RunningMember<'_> {
                 Err(StartError::Bootstrap(error)) => Ok(Err(StopReason::Refused(error.to_string()))),
                 Err(error) => Err(error.into()),
             },
-            () = serve_not_ready(listeners, self.watched_intent, "the member is waiting for the others to form a cluster") => {
+            () = serve_not_ready(listeners, self.watched_intent, Start::BeforeRaft, "the member is waiting for the others to form a cluster") => {
                 Ok(Err(StopReason::IntentChanged))
             }
             () = wait_for_changed_intent(self.watched_intent, Some(self.identity.cluster)) => Ok(Err(StopReason::IntentChanged)),
@@ -352,14 +366,17 @@ impl RunningMember<'_> {
             let urls = settings.advertise_client_urls.clone();
             node.publish(settings.name.clone(), urls).await;
         };
+        let probes = |reason: &'static str| {
+            let start = Start::WithRaft(context.clone());
+            serve_not_ready(&listeners, self.watched_intent, start, reason)
+        };
         tokio::select! {
             () = caught_up => {}
-            () = serve_not_ready(&listeners, self.watched_intent, "the member is catching up with its cluster") => {}
+            () = probes("the member is catching up with its cluster") => {}
         }
         if self.watched_intent.is_some() {
             let reason = "the member waits until the other members reach it";
-            let probes = serve_not_ready(&listeners, self.watched_intent, reason);
-            not_ready::during_step(node.wait_until_reached(), probes).await;
+            not_ready::during_step(node.wait_until_reached(), probes(reason)).await;
         }
         // The applied log entries may contain logins whose tokens have expired.
         for tenant in context.applied_state.tenants().all() {
@@ -368,8 +385,7 @@ impl RunningMember<'_> {
 
         if settings.corruption.at_start {
             let reason = "the member is comparing its data with that of the other members";
-            let probes = serve_not_ready(&listeners, self.watched_intent, reason);
-            not_ready::during_step(corruption::check_at_start(node), probes).await?;
+            not_ready::during_step(corruption::check_at_start(node), probes(reason)).await?;
         }
         let clients = listeners::serve(listeners, context, connections);
         let applied_state = context.applied_state.clone();

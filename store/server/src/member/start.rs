@@ -5,15 +5,16 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use mainstay_api::{InactiveMember, NotReady};
+use mainstay_api::{InactiveMember, NotReady, Start};
 use mainstay_intent::reason::Cause;
 use mainstay_intent::{Decision, Intent, Mode, SavedData};
 use mainstay_raft::{DataError, identity};
+use mainstay_transport::Side;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::bootstrap::{intent, restoration, takeover};
-use super::listeners::ClientListeners;
+use super::listeners::{ClientListeners, bind_each};
 use super::not_ready;
 use super::running::{self, StopReason, WatchedIntent};
 use super::tls::{self, TlsConfigs};
@@ -41,8 +42,8 @@ pub async fn run(settings: Settings, log: &logging::Guard) -> Result<()> {
         let tls = tls::open(&settings)?;
         return follow_intent(settings, &file, &tls, &mut signals, log).await;
     }
-    // Nothing else runs yet, so a long import of etcd's data may block this thread. Signals are handled after the import.
-    takeover::prepare(&settings, settings.join)?;
+    // Signals are handled after the import.
+    import_etcd_data(&settings).await?;
     let dir = DataDir::open(&settings.data_dir, settings.wal_dir.as_deref())?;
     let tls = tls::open(&settings)?;
     match running::run(&settings, dir, &tls, &mut signals, None).await? {
@@ -50,6 +51,27 @@ pub async fn run(settings: Settings, log: &logging::Guard) -> Result<()> {
         StopReason::Signal | StopReason::Removed | StopReason::IntentChanged => Ok(()),
         StopReason::Refused(reason) => bail!(reason),
     }
+}
+
+/// Answers probes meanwhile, because an import can take long.
+async fn import_etcd_data(settings: &Settings) -> Result<()> {
+    let own_settings = settings.clone();
+    let importing = spawn_blocking(move || takeover::prepare(&own_settings, own_settings.join));
+    let probes = async {
+        // A self-signed certificate would have to be written into the data directory.
+        let bound = tls::from_files(settings, Side::Client)
+            .and_then(|tls| bind_each(&settings.listen_metrics, tls.as_ref()));
+        let reason = "the member is checking its data directory";
+        match bound {
+            Ok(bound) => {
+                not_ready::serve_start(&Vec::from_iter(&bound), reason, Start::BeforeRaft).await
+            }
+            Err(error) => {
+                tracing::warn!(error = format!("{error:#}"), "cannot listen for probes yet")
+            }
+        }
+    };
+    not_ready::during_step(importing, probes).await?
 }
 
 /// The fields have etcd's names, because people search for them.
@@ -276,6 +298,7 @@ async fn serve_not_ready(settings: &Settings, tls: &TlsConfigs, reason: &str) {
             reason,
             code,
             member,
+            start: None,
         },
     )
     .await;

@@ -14,7 +14,7 @@ use mainstay_proto::etcdserverpb as pb;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use tokio::{task::JoinSet, time::sleep};
 
-use super::{Case, scenario, stores};
+use super::{Case, application, scenario, stores};
 use crate::{
     client::Client,
     cluster::Setup,
@@ -39,14 +39,17 @@ enum Planted {
     ProgressBeforeEvents,
     /// The writes of all stores go to one of them.
     StoreIdIgnored,
+    /// A member without a leader invites the client to repeat a write that it still sends.
+    UnknownAsNotApplied,
 }
 
-const ALL: [Planted; 5] = [
+const ALL: [Planted; 6] = [
     Planted::AckBeforeFsync,
     Planted::ReadWithoutReadIndex,
     Planted::AppliedIndexApart,
     Planted::ProgressBeforeEvents,
     Planted::StoreIdIgnored,
+    Planted::UnknownAsNotApplied,
 ];
 
 /// The number of power cuts in [`cut_power`]. [`kill_during_flush`] has twice as many kills.
@@ -74,6 +77,7 @@ impl Planted {
             Planted::AppliedIndexApart => "applied-index-apart",
             Planted::ProgressBeforeEvents => "progress-before-events",
             Planted::StoreIdIgnored => "store-id-ignored",
+            Planted::UnknownAsNotApplied => "unknown-as-not-applied",
         }
     }
 
@@ -109,7 +113,7 @@ impl Planted {
             // not converge, so `has_lost_data` is true in this case too.
             Planted::AppliedIndexApart => has_lost_data,
             Planted::ProgressBeforeEvents => violates(&[Rule::WatchBookmarkable]),
-            Planted::StoreIdIgnored => {
+            Planted::StoreIdIgnored | Planted::UnknownAsNotApplied => {
                 violates(&[Rule::Ownership, Rule::UnknownWrite, Rule::Orphan])
             }
         }
@@ -206,6 +210,9 @@ async fn run_scenario(
             stores::run(options, &name, setup, config, STORES_SECONDS, tally).await?;
         return Ok(findings.swap_remove(0));
     }
+    if planted == Planted::UnknownAsNotApplied {
+        return application::with_cut_follower(options, &name, setup, tally).await;
+    }
     let mut session = Session::start(options, &name, &setup, config, &mut random).await?;
     let result = match planted {
         Planted::AckBeforeFsync => cut_power(&mut session).await,
@@ -215,7 +222,7 @@ async fn run_scenario(
         }
         Planted::AppliedIndexApart => kill_during_flush(&mut session, &mut random).await,
         Planted::ProgressBeforeEvents => request_progress(&mut session).await,
-        Planted::StoreIdIgnored => Ok(()),
+        Planted::StoreIdIgnored | Planted::UnknownAsNotApplied => Ok(()),
     };
     // With the fault the cluster may never recover. Then only the history until this point is checked.
     tally.outcome("the scenario was completed", result);

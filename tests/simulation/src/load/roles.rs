@@ -19,11 +19,16 @@ pub trait Role {
     /// `patience` is the usual time limit of a call.
     fn plan(&mut self, cluster: &Cluster, patience: Duration, random: &mut StdRng) -> Option<Plan>;
     fn learn(&mut self, outcome: &Outcome);
+    /// Whether a failed call goes on at the next host, by the rules of etcd's Go client.
+    fn repeats(&self) -> bool {
+        false
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     Steady,
+    Application,
     LeaseHolder,
     Bulk,
     Finished,
@@ -78,6 +83,35 @@ impl Role for Steady {
 
     fn learn(&mut self, _: &Outcome) {
         self.calls += 1;
+    }
+}
+
+/// Puts without a condition, through a library that knows all hosts and repeats calls by itself.
+#[derive(Default)]
+pub struct Application {
+    calls: usize,
+}
+
+impl Role for Application {
+    fn kind(&self) -> Kind {
+        Kind::Application
+    }
+
+    fn plan(&mut self, cluster: &Cluster, patience: Duration, _: &mut StdRng) -> Option<Plan> {
+        self.calls += 1;
+        let hosts = cluster.hosts();
+        Some(Plan {
+            host: hosts[self.calls % hosts.len()],
+            request: Request::put("application", &self.calls.to_string()),
+            limit: patience,
+            pause: cluster.climate.timeout / 4,
+        })
+    }
+
+    fn learn(&mut self, _: &Outcome) {}
+
+    fn repeats(&self) -> bool {
+        true
     }
 }
 

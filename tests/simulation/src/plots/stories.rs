@@ -65,6 +65,7 @@ pub const ALL: &[Story] = &[
     ("frozen-leaders", |_| {}, |run| failover::lose_leaders(run, Power::Paused, SECOND * 13 / 10)),
     ("one-bad-link-at-a-time", |_| {}, failover::one_bad_link_at_a_time),
     ("dead-successor", |it| it.initial_members = 5, failover::dead_successor),
+    ("follower-cut-for-long", |_| {}, failover::follower_cut_for_long),
 ];
 
 pub fn run(name: &str, seed: u64, dir: &Path) -> Result<()> {

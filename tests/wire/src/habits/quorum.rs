@@ -2,13 +2,13 @@
 
 use anyhow::Result;
 use futures::future::try_join_all;
-use mainstay_proto::etcdserverpb::StatusRequest;
 use serde_json::Value;
 
 use crate::client::poll;
-use crate::cluster::{Cluster, Plan};
+use crate::cluster::Plan;
 use crate::compare::compare_servers;
 use crate::options::Options;
+use crate::outcomes::start_with_leader_first;
 use crate::plain_http::send;
 
 /// The calls that etcd answers without a time limit, or with a false success, are in the table of differences instead.
@@ -51,19 +51,8 @@ pub async fn run(options: &Options) -> Result<()> {
 
 async fn compare(options: &Options, at_leader: bool) -> Result<()> {
     compare_servers(options, async |program, label| {
-        let mut cluster = Cluster::start(&Plan::new(program, label, 3)).await?;
-        for at in 0..3 {
-            let mut client = cluster.connect(at).await?.maintenance;
-            let status = client.status(StatusRequest {}).await?.into_inner();
-            if at_leader
-                == status
-                    .header
-                    .is_some_and(|header| header.member_id == status.leader)
-            {
-                cluster.members.swap(0, at);
-                break;
-            }
-        }
+        let mut cluster = start_with_leader_first(&Plan::new(program, label, 3)).await?;
+        cluster.members.swap(0, usize::from(!at_leader));
         let port = cluster.members[0].client_port;
         let call = async |path: &str, body: &str| {
             let response = send(port, "POST", &format!("/v3/{path}"), body).await?;

@@ -67,7 +67,7 @@ pub const SUITES: &[Suite] = &[
     suite(Ci, "script", 15, 35, "mainstay-wire script")
         .long("mainstay-wire script --long && mainstay-wire script::cluster --tls")
         .after("etcd"),
-    demanding(Ci, "planted", 25, 100, "mainstay-chaos planted").root_part("power cuts").with(&[Mkfs]),
+    demanding(Ci, "planted", 25, 100, "mainstay-chaos planted").after("etcd").root_part("power cuts").with(&[Mkfs]),
     suite(Full, "simulation", 20, 100, "mainstay-simulation stories && mainstay-simulation search --seeds 25 --jobs 1")
         .long("mainstay-simulation stories && mainstay-simulation search --new --seeds 5000 && mainstay-simulation-planted planted"),
     suite(Full, "client", 15, 45, "mainstay-wire client --seeds 1 --skip etcd --skip reflector --skip fleet")
@@ -124,6 +124,7 @@ pub const SUITES: &[Suite] = &[
         .long("mainstay-wire diff --seeds 100 && mainstay-wire diff --tls --seeds 20 --start-seed 101")
         .after("etcd"),
     suite(Ci, "etcdctl", 5, 40, "mainstay-wire etcdctl").long("mainstay-wire etcdctl --long").after("etcd"),
+    suite(Ci, "outcomes", 7, 25, "mainstay-wire outcomes").after("etcd"),
     suite(Ci, "habits", 5, 40, "mainstay-wire habits").after("etcd"),
     suite(Ci, "http", 5, 30, "mainstay-wire http").after("etcd"),
     demanding(Ci, "bootstrap", 5, 30, "mainstay-chaos bootstrap").long("mainstay-chaos bootstrap --timed"),
@@ -140,6 +141,10 @@ pub const SUITES: &[Suite] = &[
         .long("mainstay-chaos run --seconds 300 --timed && mainstay-chaos run --seconds 120 --members 5 --timed")
         .root_part("power cuts")
         .with(&[Mkfs]),
+    demanding(Ci, "application", 10, 70, "mainstay-chaos application --seconds 40")
+        .long("mainstay-chaos application --seconds 300")
+        .after("etcd")
+        .root_part("hung disks"),
     demanding(Full, "store-faults", 12, 90, "mainstay-chaos stores --seconds 20")
         .long("mainstay-chaos stores --seconds 300 --timed")
         .with(&[Mkfs]),

@@ -11,13 +11,17 @@ pub fn write(context: &Context, text: &mut MetricsText) {
     server_info_and_alarms(context, text);
 }
 
-fn leadership(context: &Context, text: &mut MetricsText) {
-    let node = &context.node;
+pub fn has_leader(has_leader: bool, text: &mut MetricsText) {
     text.gauge(
         "etcd_server_has_leader",
         "Whether or not a leader exists. 1 is existence, 0 is not.",
     )
-    .value(u8::from(node.leader().is_some()));
+    .value(u8::from(has_leader));
+}
+
+fn leadership(context: &Context, text: &mut MetricsText) {
+    let node = &context.node;
+    has_leader(node.leader().is_some(), text);
     text.gauge(
         "etcd_server_is_leader",
         "Whether or not this member is a leader. 1 if is, 0 otherwise.",

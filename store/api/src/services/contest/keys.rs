@@ -1,11 +1,12 @@
 //! The keys of the contenders for a lock or an election, and the requests that read and write these
-//! keys. Both are the same as in the etcd client library.
+//! keys. The keys are the same as in the etcd client library.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use mainstay_proto::etcdserverpb::{
-    Compare, PutRequest, RangeRequest, RequestOp, ResponseHeader, TxnRequest, TxnResponse,
+    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, ResponseHeader, TxnRequest,
+    TxnResponse,
     compare::{CompareResult, CompareTarget, TargetUnion},
     range_request::{SortOrder, SortTarget},
     request_op::Request,
@@ -103,6 +104,23 @@ pub fn put(key: &Bytes, value: Bytes, lease: i64) -> RequestOp {
     }))
 }
 
+/// A put that changes only the modification revision and the version.
+pub fn touch(key: &Bytes) -> RequestOp {
+    op(Request::RequestPut(PutRequest {
+        key: key.clone(),
+        ignore_value: true,
+        ignore_lease: true,
+        ..Default::default()
+    }))
+}
+
+pub fn delete(key: &Bytes) -> RequestOp {
+    op(Request::RequestDeleteRange(DeleteRangeRequest {
+        key: key.clone(),
+        ..Default::default()
+    }))
+}
+
 pub fn op(request: Request) -> RequestOp {
     RequestOp {
         request: Some(request),
@@ -117,6 +135,15 @@ pub fn created_at(key: &Bytes, revision: i64) -> Compare {
         key: key.clone(),
         target_union: Some(TargetUnion::CreateRevision(revision)),
         ..Default::default()
+    }
+}
+
+/// A compare that is true if the key was last written at this revision.
+pub fn modified_at(key: &Bytes, revision: i64) -> Compare {
+    Compare {
+        target: CompareTarget::Mod as i32,
+        target_union: Some(TargetUnion::ModRevision(revision)),
+        ..created_at(key, revision)
     }
 }
 

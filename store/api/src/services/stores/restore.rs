@@ -14,7 +14,7 @@ use mainstay_proto::admin::{RestoreStoreRequest, RestoreStoreResponse, Store};
 use mainstay_proto::entry::{
     BeginRefill, FinishRestore, RestoredRows, StoreRow, store_change::Change,
 };
-use mainstay_raft::{FileSystem, Node, ProposeError};
+use mainstay_raft::{FileSystem, Node, Refusal, WriteError};
 use mainstay_snapshot::{ImportSummary, RowsOf};
 use prost::Message;
 use tokio::io::AsyncWriteExt;
@@ -97,7 +97,7 @@ pub async fn restore<B: IncomingBody>(
                 let change = Change::Restore(RestoredRows { store, keys, values });
                 match context.node.propose(body(change), context.deadline()).await {
                     // These rows may still arrive after later ones, so only a new store is safe.
-                    Err(ProposeError::TimeoutLeaderFail | ProposeError::Timeout | ProposeError::TimeoutWithoutLeader) if attempts < ATTEMPTS_MAX => {
+                    Err(WriteError::Unknown(_) | WriteError::NotApplied(Refusal::NoLeader)) if attempts < ATTEMPTS_MAX => {
                         attempts += 1;
                         continue 'attempt;
                     }
@@ -291,7 +291,7 @@ async fn cancel(node: &Node, store: u64) {
         .propose(body(Change::CancelRestore(store)), deadline)
         .await
     {
-        Ok(_) | Err(ProposeError::Apply(_)) => {}
+        Ok(_) | Err(WriteError::NotApplied(Refusal::Apply(_))) => {}
         Err(error) => {
             tracing::warn!(store, %error, "cannot delete the store of a failed restore yet")
         }

@@ -243,10 +243,10 @@ impl Kind {
             }
             Kind::Stream(stream) => {
                 let frame = ready!(stream.poll(cx));
-                if frame.is_trailers() {
+                if !frame.as_ref().is_ok_and(Frame::is_data) {
                     *self = Kind::Empty;
                 }
-                Poll::Ready(Some(Ok(frame)))
+                Poll::Ready(Some(frame))
             }
             Kind::Chunks(chunks) => {
                 let chunk = ready!(chunks.as_mut().poll_next(cx));
@@ -262,25 +262,31 @@ impl Kind {
 
 impl StreamState {
     /// Returns the next frame: either all small messages that are ready, or one large message.
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Frame<Chunk>> {
+    ///
+    /// Trailers stand only between messages: within one, gRPC for Go ignores their status and reports `unexpected EOF`. So the
+    /// deadline waits for the end of the message, and an error of the source resets the stream.
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<Frame<Chunk>, Status>> {
         loop {
             if self.small_messages.is_empty() {
                 if let Some(large) = self.large_message.take() {
-                    return Poll::Ready(Frame::data(large));
+                    return Poll::Ready(Ok(Frame::data(large)));
                 }
                 if let Some(status) = self.end.take() {
                     self.call.end_with(&status);
-                    return Poll::Ready(Frame::trailers(trailers(&status)));
+                    return Poll::Ready(match self.is_in_message {
+                        // Without a source, the reset has the code INTERNAL_ERROR, after which no client repeats a write.
+                        true => Err(Status::new(status.code(), status.message())),
+                        false => Ok(Frame::trailers(trailers(&status))),
+                    });
                 }
             } else if self.small_messages.len() >= COALESCE_BYTES
                 || self.large_message.is_some()
                 || self.end.is_some()
             {
-                return Poll::Ready(Frame::data(Chunk::unprefixed(
-                    self.small_messages.split().freeze(),
-                )));
+                return Poll::Ready(Ok(self.take_small_messages()));
             }
             if let Some(timeout) = &mut self.timeout
+                && !self.is_in_message
                 && timeout.as_mut().poll(cx).is_ready()
             {
                 self.timeout = None;
@@ -293,12 +299,14 @@ impl StreamState {
                 Poll::Ready(None) => self.end = Some(Status::new(Code::Ok, "")),
                 Poll::Pending if self.small_messages.is_empty() => return Poll::Pending,
                 Poll::Pending => {
-                    return Poll::Ready(Frame::data(Chunk::unprefixed(
-                        self.small_messages.split().freeze(),
-                    )));
+                    return Poll::Ready(Ok(self.take_small_messages()));
                 }
             }
         }
+    }
+
+    fn take_small_messages(&mut self) -> Frame<Chunk> {
+        Frame::data(Chunk::unprefixed(self.small_messages.split().freeze()))
     }
 
     /// A message of several pieces is never compressed, because its length must be known at its start.
@@ -333,6 +341,8 @@ pub fn trailers(status: &Status) -> HeaderMap {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use futures::TryStreamExt;
     use http_body_util::BodyExt;
 
@@ -388,6 +398,49 @@ mod tests {
         assert_eq!(data_frames.len(), 1);
         assert_eq!(end["grpc-status"], "14");
         assert_eq!(end["grpc-message"], "gone");
+    }
+
+    /// The body after the first of three pieces. The second one comes after the deadline.
+    async fn begin_message(second: Result<Piece, Status>) -> Body {
+        let piece = |rest| {
+            Ok(Piece {
+                bytes: "x".into(),
+                rest,
+            })
+        };
+        let source = async_stream::stream! {
+            yield piece(2);
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            yield second;
+            yield piece(0);
+            std::future::pending::<()>().await;
+        };
+        let deadline = tokio::time::Instant::now() + Duration::from_secs(1);
+        let call = CallMetrics::new(1, false)
+            .start(0)
+            .with_deadline(Some(deadline));
+        let mut body = Body::stream(Box::pin(source), Encoding::Identity, call);
+        assert!(body.frame().await.unwrap().unwrap().is_data());
+        body
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_deadline_ends_a_stream_only_after_its_message() {
+        let body = begin_message(Ok(Piece {
+            bytes: "y".into(),
+            rest: 1,
+        }))
+        .await;
+        let rest = body.collect().await.unwrap();
+        assert_eq!(rest.trailers().unwrap()["grpc-status"], "4");
+        assert_eq!(rest.to_bytes(), "yx");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_error_within_a_message_resets_the_stream() {
+        let mut body = begin_message(Err(Error::Stopped.into())).await;
+        assert!(body.frame().await.unwrap().is_err());
+        assert!(body.frame().await.is_none());
     }
 
     #[tokio::test(start_paused = true)]

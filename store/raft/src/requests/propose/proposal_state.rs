@@ -1,80 +1,102 @@
-//! The state of one attempt to get a request into the log.
+//! The state of one attempt to get a command into the log. It decides what is known of an attempt that has no reply.
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::ProposeError;
+use crate::requests::write_error::Doubt;
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
     /// Certainly not appended anywhere.
-    #[default]
     Queued,
-    Sending,
     /// Appended in this term, or not at all.
     Bound(u64),
+    /// Sent to a leader of an earlier release, which has not responded.
+    Sending,
     /// Sent to the leader of this term. It is of an earlier release, and could append it in a later one.
     Unbound(u64),
-    /// Raft has failed. The request may or may not be in the log.
+    /// Raft has failed. The command may or may not be in the log.
     Unknown,
-    /// Nobody waits any more. No other stage follows: otherwise the request could be sent hours later, when there is a leader.
-    Cancelled,
 }
 
 /// Why an attempt has ended.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(super) enum End {
+    /// No leader has the command, and none will get it.
+    NotSent,
     /// Unless the waiter has its reply or was closed, no member will ever apply it.
     TermIsOver,
-    Failed(ProposeError),
+    Unknown(Doubt),
 }
 
 /// Shared by the client thread that waits for the request and the consensus thread that sends it.
-#[derive(Clone, Default)]
-pub(super) struct ProposalState(Arc<Mutex<Stage>>);
+#[derive(Clone)]
+pub(super) struct ProposalState(Arc<Mutex<State>>);
+
+struct State {
+    stage: Stage,
+    /// `None` once it is withdrawn. No queue has a copy, so nobody can send it then, and its memory is free.
+    command: Option<Bytes>,
+}
 
 impl ProposalState {
-    /// Returns false if the request was cancelled.
-    pub fn advance(&self, next: Stage) -> bool {
-        let mut stage = self.0.lock();
-        let is_awaited = *stage != Stage::Cancelled;
-        if is_awaited {
-            *stage = next;
-        }
-        is_awaited
+    pub fn new(command: Bytes) -> ProposalState {
+        ProposalState(Arc::new(Mutex::new(State {
+            stage: Stage::Queued,
+            command: Some(command),
+        })))
     }
 
-    /// For a request that the leader of `term` may have appended.
+    /// The size of the command. `None` if it is withdrawn.
+    pub fn bytes(&self) -> Option<usize> {
+        self.0.lock().command.as_ref().map(Bytes::len)
+    }
+
+    /// Returns the command unless it is withdrawn. The caller must pass it on without a wait.
+    pub fn send(&self, next: Stage) -> Option<Bytes> {
+        let mut state = self.0.lock();
+        let command = state.command.clone()?;
+        state.stage = next;
+        Some(command)
+    }
+
+    /// For a command that was [sent](Self::send).
+    pub fn advance(&self, next: Stage) {
+        self.0.lock().stage = next;
+    }
+
+    /// For a command that the leader of `term` may have appended.
     pub fn end_sending(&self, term: u64) {
-        let mut stage = self.0.lock();
-        if *stage == Stage::Sending {
-            *stage = Stage::Unbound(term);
+        let mut state = self.0.lock();
+        if state.stage == Stage::Sending {
+            state.stage = Stage::Unbound(term);
         }
     }
 
-    /// Cancels an attempt that cannot succeed any more. That is one step with the check, because `NoLeader` promises that the
-    /// request is never sent.
+    /// Ends an attempt that cannot succeed any more. The check and the withdrawal are one step, so that
+    /// [`End::NotSent`] stays true.
     pub fn give_up(&self, answered_term: u64, is_late: bool) -> Option<End> {
-        let mut stage = self.0.lock();
-        let end = match *stage {
+        let mut state = self.0.lock();
+        let end = match state.stage {
+            Stage::Queued if is_late || state.command.is_none() => End::NotSent,
             // Terms never decrease in the log.
             Stage::Bound(term) if answered_term > term => End::TermIsOver,
-            Stage::Unbound(term) if answered_term > term => {
-                End::Failed(ProposeError::TimeoutLeaderFail)
-            }
-            Stage::Unknown => End::Failed(ProposeError::TimeoutLeaderFail),
-            _ if !is_late => return None,
-            Stage::Queued => End::Failed(ProposeError::NoLeader),
-            _ => End::Failed(ProposeError::Timeout),
+            Stage::Unbound(term) if answered_term > term => End::Unknown(Doubt::LeaderLost),
+            Stage::Unknown => End::Unknown(Doubt::LeaderLost),
+            _ if is_late => End::Unknown(Doubt::Timeout),
+            _ => return None,
         };
-        *stage = Stage::Cancelled;
+        state.command = None;
         Some(end)
     }
 
-    /// Returns the last stage.
-    pub fn cancel(&self) -> Stage {
-        std::mem::replace(&mut self.0.lock(), Stage::Cancelled)
+    /// From now on the command is not sent. Returns the stage that it has reached.
+    pub fn withdraw(&self) -> Stage {
+        let mut state = self.0.lock();
+        state.command = None;
+        state.stage
     }
 }
 
@@ -83,42 +105,41 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_request_that_is_bound_to_a_past_term_may_be_repeated() {
+    fn only_a_command_that_was_not_sent_or_whose_term_is_over_has_a_known_outcome() {
+        let (timeout, leader_lost) = (Doubt::Timeout, Doubt::LeaderLost);
         for (stage, term, is_late, expected) in [
-            (Stage::Queued, 9, false, "None"),
-            (Stage::Queued, 9, true, "Some(Failed(NoLeader))"),
-            (Stage::Sending, 9, false, "None"),
-            (Stage::Sending, 9, true, "Some(Failed(Timeout))"),
-            (Stage::Bound(7), 7, false, "None"),
-            (Stage::Bound(7), 7, true, "Some(Failed(Timeout))"),
-            (Stage::Bound(7), 8, false, "Some(TermIsOver)"),
-            (Stage::Unbound(7), 7, false, "None"),
-            (
-                Stage::Unbound(7),
-                8,
-                false,
-                "Some(Failed(TimeoutLeaderFail))",
-            ),
-            (Stage::Unknown, 0, false, "Some(Failed(TimeoutLeaderFail))"),
+            (Stage::Queued, 9, false, None),
+            (Stage::Queued, 9, true, Some(End::NotSent)),
+            (Stage::Sending, 9, false, None),
+            (Stage::Sending, 9, true, Some(End::Unknown(timeout))),
+            (Stage::Bound(7), 7, false, None),
+            (Stage::Bound(7), 7, true, Some(End::Unknown(timeout))),
+            (Stage::Bound(7), 8, false, Some(End::TermIsOver)),
+            (Stage::Unbound(7), 7, false, None),
+            (Stage::Unbound(7), 8, false, Some(End::Unknown(leader_lost))),
+            (Stage::Unknown, 0, false, Some(End::Unknown(leader_lost))),
         ] {
-            let state = ProposalState::default();
-            assert!(state.advance(stage));
-            let end = state.give_up(term, is_late);
-            assert_eq!(format!("{end:?}"), expected, "{stage:?}");
+            let state = ProposalState::new("put".into());
+            state.advance(stage);
+            assert_eq!(state.give_up(term, is_late), expected, "{stage:?}");
             assert_eq!(
-                state.advance(Stage::Sending),
-                end.is_none(),
+                state.send(Stage::Sending).is_some(),
+                expected.is_none(),
                 "an attempt that has ended is never sent"
             );
         }
     }
 
     #[test]
-    fn a_request_cancelled_while_it_was_sent_is_not_queued_again() {
-        let state = ProposalState::default();
-        assert!(state.advance(Stage::Sending));
-        assert_eq!(state.cancel(), Stage::Sending);
-        assert!(!state.advance(Stage::Queued));
-        assert!(!state.advance(Stage::Sending));
+    fn a_withdrawn_command_is_freed_and_not_sent_again_after_a_refusal() {
+        let command = Bytes::from(vec![0; 100]);
+        let state = ProposalState::new(command.clone());
+        assert!(state.send(Stage::Bound(7)).is_some());
+        assert_eq!(state.withdraw(), Stage::Bound(7));
+        assert!(command.is_unique());
+        assert_eq!(state.give_up(7, false), None, "it may still be applied");
+        state.advance(Stage::Queued);
+        assert_eq!(state.send(Stage::Bound(7)), None);
+        assert_eq!(state.give_up(7, false), Some(End::NotSent));
     }
 }

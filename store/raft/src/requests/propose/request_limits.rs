@@ -1,9 +1,8 @@
 //! Limits the number and size of requests whose log entry this member has not applied yet.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::ProposeError;
+use crate::requests::write_error::Refusal;
 
 /// Maximum waiting requests. More are refused ("too many requests"). etcd allows 5,000 entries
 /// between commit and apply.
@@ -19,29 +18,29 @@ pub struct RequestLimits {
 }
 
 /// Counts one request against the limits until this permit is dropped.
-pub struct RequestPermit {
-    limits: Arc<RequestLimits>,
+pub struct RequestPermit<'a> {
+    limits: &'a RequestLimits,
     bytes: usize,
 }
 
 impl RequestLimits {
-    pub fn acquire(self: &Arc<Self>, bytes: usize) -> Result<Arc<RequestPermit>, ProposeError> {
-        let permit = Arc::new(RequestPermit {
-            limits: self.clone(),
+    pub fn acquire(&self, bytes: usize) -> Result<RequestPermit<'_>, Refusal> {
+        let permit = RequestPermit {
+            limits: self,
             bytes,
-        });
+        };
         let requests = self.requests.fetch_add(1, Ordering::Relaxed);
         let total = self.bytes.fetch_add(bytes, Ordering::Relaxed);
         if requests >= WAITING_REQUESTS_MAX || total.saturating_add(bytes) > WAITING_BYTES_MAX {
-            return Err(ProposeError::TooManyRequests);
+            return Err(Refusal::TooManyRequests);
         }
         Ok(permit)
     }
 }
 
-impl Drop for RequestPermit {
+impl Drop for RequestPermit<'_> {
     fn drop(&mut self) {
-        let limits = &self.limits;
+        let limits = self.limits;
         limits.requests.fetch_sub(1, Ordering::Relaxed);
         limits.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
     }
@@ -53,21 +52,18 @@ mod tests {
 
     #[test]
     fn requests_are_limited_in_number_and_bytes() {
-        let limits: Arc<RequestLimits> = Arc::default();
+        let limits = RequestLimits::default();
         let mut permits: Vec<_> = (0..WAITING_REQUESTS_MAX)
             .map(|_| limits.acquire(1).unwrap())
             .collect();
         let result = limits.acquire(1);
-        assert!(matches!(result, Err(ProposeError::TooManyRequests)));
+        assert!(matches!(result, Err(Refusal::TooManyRequests)));
         permits.pop();
         permits.push(limits.acquire(1).unwrap());
         drop(permits);
-        let callers_permit = limits.acquire(WAITING_BYTES_MAX).unwrap();
-        // The proposer's queue has a clone of the permit. So the request still counts after the caller drops its permit.
-        let queued_permit = callers_permit.clone();
-        drop(callers_permit);
+        let permit = limits.acquire(WAITING_BYTES_MAX).unwrap();
         assert!(limits.acquire(1).is_err());
-        drop(queued_permit);
+        drop(permit);
         assert!(limits.acquire(1).is_ok());
         assert_eq!(limits.requests.load(Ordering::Relaxed), 0);
         assert_eq!(limits.bytes.load(Ordering::Relaxed), 0);

@@ -3,16 +3,17 @@
 use mainstay_apply::{ApplyError, cost};
 use mainstay_proto::entry::command::Body;
 
-use super::{ProposeError, Proposer};
+use super::Proposer;
 use crate::health::Room;
 use crate::leadership::quorum_of_each;
+use crate::requests::write_error::Refusal;
 use crate::storage::volume::reported_room;
 
 /// Enough for a lock, and for the key that kube-apiserver puts before each compaction.
 const SMALL_BYTES: usize = 1 << 10;
 
 impl Proposer {
-    pub(super) fn ensure_room(&self, body: &Body) -> Result<(), ProposeError> {
+    pub(super) fn ensure_room(&self, body: &Body) -> Result<(), Refusal> {
         let is_large = body.encoded_len() > SMALL_BYTES;
         let adds_data =
             cost(body) > 0 || (is_large && matches!(body, Body::Replay(_) | Body::StoreChange(_)));
@@ -28,8 +29,8 @@ impl Proposer {
         let has_room =
             |id: u64| reported_room(&self.leadership, id).is_some_and(|room| room < limit);
         Err(match quorum_of_each(&self.leadership.voters(), has_room) {
-            true => ProposeError::TryAnotherMember,
-            false => ApplyError::NoSpace.into(),
+            true => Refusal::TryAnotherMember,
+            false => Refusal::Apply(ApplyError::NoSpace),
         })
     }
 }

@@ -5,13 +5,14 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::StreamExt;
 use mainstay_proto::peer;
 use openraft::errors::ClientWriteError;
 use tokio::time::sleep;
 
-use super::proposal_state::Stage;
-use super::{Proposer, QueuedRequest};
+use super::Proposer;
+use super::proposal_state::{ProposalState, Stage};
 use crate::leadership::KnownLeader;
 use crate::peer::client::{LONG_WAIT, PeerClient};
 use crate::peer::frame::{BATCH_BYTES_MAX, MessageKind};
@@ -37,18 +38,16 @@ impl Proposer {
         }
     }
 
-    /// Returns commands to the queue. Only for commands that were certainly not appended anywhere.
-    fn return_to_queue(&self, batch: Vec<QueuedRequest>) {
+    /// Only for commands in the stage `Queued`.
+    fn return_to_queue(&self, batch: Vec<ProposalState>) {
         self.queue.change(|queue| {
             for request in batch.into_iter().rev() {
-                if request.state.advance(Stage::Queued) {
-                    queue.push_front(request);
-                }
+                queue.push_front(request);
             }
         });
     }
 
-    async fn send(self: &Arc<Self>, batch: Vec<QueuedRequest>) {
+    async fn send(self: &Arc<Self>, batch: Vec<ProposalState>) {
         let leader = self.leadership.known_leader();
         if let (Some(term), Some(leader)) = (self.leadership.leading_term(), leader) {
             return self.append(term, leader, batch).await;
@@ -83,7 +82,7 @@ impl Proposer {
         });
     }
 
-    async fn requeue_then_back_off(&self, batch: Vec<QueuedRequest>) {
+    async fn requeue_then_back_off(&self, batch: Vec<ProposalState>) {
         self.return_to_queue(batch);
         self.leadership.pause_before_retry().await;
     }
@@ -92,9 +91,9 @@ impl Proposer {
         self: &Arc<Self>,
         term: u64,
         leader: KnownLeader,
-        mut batch: Vec<QueuedRequest>,
+        mut batch: Vec<ProposalState>,
     ) {
-        let sizes = batch.iter().map(|request| request.bytes.len());
+        let sizes = batch.iter().filter_map(ProposalState::bytes);
         let permit = tokio::select! {
             biased;
             permit = self.acquire_budget(sizes) => permit,
@@ -103,15 +102,11 @@ impl Proposer {
         let Some(permit) = permit else {
             return self.return_to_queue(batch);
         };
-        // Drop requests that were cancelled in the meantime.
-        batch.retain(|request| request.state.advance(Stage::Bound(term)));
-        if batch.is_empty() {
+        let commands = take_commands(&mut batch, Stage::Bound(term));
+        if commands.is_empty() {
             return;
         }
-        let commands: Vec<Command> = batch
-            .iter()
-            .map(|request| Command(request.bytes.clone()))
-            .collect();
+        let commands: Vec<Command> = commands.into_iter().map(Command).collect();
         let Ok(mut results) = self.write(term, commands).await else {
             return advance_all(&batch, Stage::Unknown);
         };
@@ -123,9 +118,7 @@ impl Proposer {
                     // A discarded entry may still be committed. Its waiter finds that out.
                     Some(Ok(Ok(_) | Err(ClientWriteError::LogEntryDiscarded(_)))) => {}
                     Some(Ok(Err(ClientWriteError::ForwardToLeader(_)))) => refused.push(request),
-                    _ => {
-                        request.state.advance(Stage::Unknown);
-                    }
+                    _ => request.advance(Stage::Unknown),
                 }
             }
             drop(permit);
@@ -135,34 +128,30 @@ impl Proposer {
         });
     }
 
-    async fn forward(&self, client: PeerClient, leader: KnownLeader, batch: Vec<QueuedRequest>) {
-        let message = peer::ForwardRequest {
-            commands: batch.iter().map(|request| request.bytes.clone()).collect(),
-            term: Some(leader.term),
-        };
+    async fn forward(
+        &self,
+        client: PeerClient,
+        leader: KnownLeader,
+        mut batch: Vec<ProposalState>,
+    ) {
         let leader_lost = async {
             self.leadership.wait_until_changed(leader).await;
             sleep(LATE_RESPONSE_TIMEOUT).await;
         };
-        let on_send = |version: u8| {
-            if version >= FAST_FAILOVER {
-                advance_all(&batch, Stage::Bound(leader.term));
-            }
+        // The connection can take long, and the callers may leave meanwhile. So the frame is made last.
+        let make_frame = |version: u8| {
+            let stage = match version >= FAST_FAILOVER {
+                true => Stage::Bound(leader.term),
+                false => Stage::Sending,
+            };
+            let commands = take_commands(&mut batch, stage);
+            let term = Some(leader.term);
+            (!commands.is_empty()).then_some(peer::ForwardRequest { commands, term })
         };
         let response: Result<peer::ForwardResponse, _> = client
-            .call_and_tell(
-                MessageKind::Forward,
-                &message,
-                LONG_WAIT,
-                leader_lost,
-                on_send,
-            )
+            .call_with(MessageKind::Forward, make_frame, LONG_WAIT, leader_lost)
             .await;
-        let sent_in = |term: u64| {
-            batch
-                .iter()
-                .for_each(|request| request.state.end_sending(term))
-        };
+        let sent_in = |term: u64| batch.iter().for_each(|request| request.end_sending(term));
         match response {
             Ok(response) if response.accepted => sent_in(response.term),
             Ok(_) => self.requeue_after_delay(batch).await,
@@ -177,28 +166,38 @@ impl Proposer {
     }
 
     /// Call this on a separate task, so that the pause does not block the task that reads the queue.
-    async fn requeue_after_delay(&self, batch: Vec<QueuedRequest>) {
+    async fn requeue_after_delay(&self, batch: Vec<ProposalState>) {
         advance_all(&batch, Stage::Queued);
         self.leadership.pause_before_retry().await;
         self.return_to_queue(batch);
     }
 }
 
-fn advance_all(batch: &[QueuedRequest], stage: Stage) {
-    for request in batch {
-        request.state.advance(stage);
-    }
+fn advance_all(batch: &[ProposalState], stage: Stage) {
+    batch.iter().for_each(|request| request.advance(stage));
 }
 
-fn take_batch(queue: &mut VecDeque<QueuedRequest>) -> Vec<QueuedRequest> {
+/// Removes the withdrawn requests from the batch, and returns the commands of the others.
+fn take_commands(batch: &mut Vec<ProposalState>, stage: Stage) -> Vec<Bytes> {
+    let mut commands = Vec::with_capacity(batch.len());
+    batch.retain(|request| {
+        let command = request.send(stage);
+        let is_sent = command.is_some();
+        commands.extend(command);
+        is_sent
+    });
+    commands
+}
+
+fn take_batch(queue: &mut VecDeque<ProposalState>) -> Vec<ProposalState> {
     let mut batch = Vec::with_capacity(queue.len().min(BATCH_ENTRIES_MAX));
     let mut bytes = 0_usize;
     while batch.len() < BATCH_ENTRIES_MAX
         && bytes < BATCH_BYTES_MAX
         && let Some(request) = queue.pop_front()
     {
-        if request.state.advance(Stage::Sending) {
-            bytes = bytes.saturating_add(request.bytes.len());
+        if let Some(length) = request.bytes() {
+            bytes = bytes.saturating_add(length);
             batch.push(request);
         }
     }

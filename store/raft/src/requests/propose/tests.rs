@@ -2,7 +2,14 @@
 
 use std::time::Duration;
 
+use futures::FutureExt;
+use mainstay_auth::Caller;
+use mainstay_mvcc::DEFAULT_STORE;
+use tokio::time::Instant;
+
+use super::FORWARDS_MAX;
 use crate::members::{Member, cluster, wait_until};
+use crate::{Refusal, WriteError};
 
 const PUT_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -61,4 +68,31 @@ fn writes_through_followers_continue_as_soon_as_there_is_a_new_leader() {
     for follower in followers {
         follower.put("after", PUT_TIMEOUT).unwrap();
     }
+}
+
+#[test]
+fn a_write_that_was_answered_dropped_or_abandoned_is_not_sent_afterwards() {
+    let members = cluster(3);
+    let (follower, not_applied) = (&members[1], Err(WriteError::NotApplied(Refusal::NoLeader)));
+    follower.put("warm", PUT_TIMEOUT).unwrap();
+    let (node, deadline) = (&follower.node, Instant::now() + PUT_TIMEOUT);
+    let forwards = node.0.proposer.forwards.acquire_many(FORWARDS_MAX as u32);
+    let blocked = follower.runtime.block_on(forwards).unwrap();
+
+    assert_eq!(
+        follower.put("answered", Duration::from_millis(50)),
+        not_applied
+    );
+    follower.runtime.block_on(async {
+        let dropped = node.propose(Member::put_command("dropped"), deadline);
+        assert!(dropped.now_or_never().is_none());
+        let put = Member::put_command("abandoned");
+        let abandoned = node.propose_until(DEFAULT_STORE, Caller::Member, put, deadline, async {});
+        assert_eq!(abandoned.await, not_applied);
+    });
+    assert_eq!(node.metrics().pending, 0, "they count against no limit");
+
+    drop(blocked);
+    follower.put("last", PUT_TIMEOUT).unwrap();
+    assert_eq!(node.0.applied_state.store().revision(), 3);
 }

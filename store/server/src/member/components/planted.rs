@@ -34,6 +34,7 @@ mod enabled {
                 "" => {}
                 "ack-before-fsync" => faults.ack_before_sync = true,
                 "read-without-read-index" => PlantedFault::SkipReadIndex.plant(),
+                "unknown-as-not-applied" => PlantedFault::UnknownAsNotApplied.plant(),
                 "applied-index-apart" => faults.split_applied = true,
                 "progress-before-events" => faults.progress_first = true,
                 "store-id-ignored" => faults.ignore_store_ids = true,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use mainstay_model::Request;
 
-use super::{SECOND, lead};
+use super::{SECOND, lead, links_of};
 use crate::call::is_served;
 use crate::load::roles::Kind;
 use crate::run::Run;
@@ -71,6 +71,17 @@ pub fn dead_successor(run: &mut Run) -> Result<()> {
         run.set_faults(Vec::new());
         run.expect_all_to_serve()?;
         lead(run, 0)?;
+    }
+    Ok(())
+}
+
+/// The cut outlasts the time limit of a write, so the application's library repeats writes at other members.
+pub fn follower_cut_for_long(run: &mut Run) -> Result<()> {
+    for seconds in [8, 13, 23] {
+        run.set_faults(vec![links_of(1, LinkFault::Cut)]);
+        run.wait(SECOND * seconds)?;
+        run.set_faults(Vec::new());
+        run.expect_all_to_serve()?;
     }
     Ok(())
 }
