@@ -113,9 +113,7 @@ pub async fn grpc<B: IncomingBody>(
         }
         return grpc::error_response(&status);
     }
-    // Pinned because the future is large, and would otherwise be stored twice: once for each branch
-    // of the `match` below.
-    let response = route(GrpcRequest {
+    let request = GrpcRequest {
         response_encoding: encoding.for_response(headers),
         context,
         connection,
@@ -124,15 +122,17 @@ pub async fn grpc<B: IncomingBody>(
         call,
         writes: writes.clone(),
         request,
-    });
-    // After a panic, h2 would reset the stream with CANCEL, and etcd's client would repeat the call.
-    let mut response = pin!(AssertUnwindSafe(response).catch_unwind());
+    };
+    // Pinned because the future is large, and would otherwise be stored twice: once for each branch
+    // of the `match` below.
+    let mut response = pin!(AssertUnwindSafe(route(request)).catch_unwind());
     let ended = match deadline {
         None => Ok(response.as_mut().await),
         Some(deadline) => timeout_at(deadline, response.as_mut()).await,
     };
     let error = match ended {
         Ok(Ok(response)) => return response,
+        // Otherwise h2 would reset the stream with CANCEL, and etcd's client would repeat the call.
         Ok(Err(_panic)) => Error::Internal,
         Err(_elapsed) => Error::DeadlineExceeded,
     };
