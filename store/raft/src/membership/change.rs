@@ -23,6 +23,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use self::encoding::{decode_outcome, decode_request, encode_outcome, encode_request};
+use self::majority::Majority;
 use super::connectivity::Connectivity;
 use super::identity::id_from_hash;
 use super::rules::{self, MembershipChange, MembershipRefusal};
@@ -32,6 +33,7 @@ use crate::member_lists::{Members, list_members};
 use crate::peer::frame::MessageKind;
 use crate::peer::peers::Peers;
 use crate::process::removal::Removal;
+use crate::requests::propose::Proposer;
 use crate::requests::propose::leaving::FINISH_TIMEOUT;
 use crate::requests::write_error::{Doubt, Refusal, WriteError};
 use crate::storage::state_machine::Raft;
@@ -74,6 +76,7 @@ pub struct MembershipChanger {
     pub policy: MembershipPolicy,
     pub transfer: Arc<LeadershipTransfer>,
     pub raft: Raft,
+    pub proposer: Arc<Proposer>,
     pub leadership: Arc<Leadership>,
     pub members: Arc<Members>,
     pub peers: Arc<Peers>,
@@ -194,9 +197,10 @@ impl MembershipChanger {
             self.transfer.resign().await;
         }
         loop {
-            if self.leadership.leading_term().is_none() || Instant::now() >= deadline {
+            let term = self.leadership.leading_term();
+            let Some(term) = term.filter(|_| Instant::now() < deadline) else {
                 return ChangeOutcome::NotMade;
-            }
+            };
             // Check the change against a membership that is committed and applied.
             let Some(stored) = self.committed_membership() else {
                 sleep(RETRY_PAUSE).await;
@@ -206,13 +210,18 @@ impl MembershipChanger {
                 Ok(raft_change) => raft_change,
                 Err(refusal) => return ChangeOutcome::Refused(refusal),
             };
-            if let (true, RaftChange::Membership(next)) = (self.policy.strict, &raft_change)
-                && !self.keeps_majority(stored.membership(), next).await
-            {
-                return ChangeOutcome::Refused(match change {
-                    MembershipChange::Promote { .. } => MembershipRefusal::NotReady,
-                    _ => MembershipRefusal::NotEnoughStarted,
-                });
+            if let (true, RaftChange::Membership(next)) = (self.policy.strict, &raft_change) {
+                let majority = self.majority_after(term, stored.membership(), next);
+                match (timeout_at(deadline, majority).await, change) {
+                    (Ok(Majority::Kept), _) => {}
+                    (Ok(Majority::Lacking), MembershipChange::Promote { .. }) => {
+                        return ChangeOutcome::Refused(MembershipRefusal::NotReady);
+                    }
+                    (Ok(Majority::Lacking), _) => {
+                        return ChangeOutcome::Refused(MembershipRefusal::NotEnoughStarted);
+                    }
+                    (Ok(Majority::Unproved) | Err(_), _) => return ChangeOutcome::NotMade,
+                }
             }
             if let MembershipChange::Remove { id } = change {
                 self.announce_removal(*id).await;
@@ -369,7 +378,7 @@ impl MembershipChanger {
     }
 
     /// Makes a joining member a voter in raft. Errors are ignored, because the caller tries again.
-    pub async fn promote_joining(&self, id: u64) {
+    pub async fn promote_joining(&self, term: u64, id: u64) {
         let Ok(_guard) = self.change_lock.try_lock() else {
             return;
         };
@@ -389,7 +398,7 @@ impl MembershipChanger {
         let Ok(next) = Membership::new(vec![voters], nodes) else {
             return;
         };
-        if !self.keeps_majority(membership, &next).await {
+        if self.majority_after(term, membership, &next).await != Majority::Kept {
             return;
         }
         let appended = timeout(

@@ -36,9 +36,9 @@ pub async fn promote_when_ready(changer: Arc<MembershipChanger>, health: Arc<Hea
     loop {
         ticks.tick().await;
         let previous_rounds = std::mem::take(&mut rounds);
-        if changer.leadership.leading_term().is_none() {
+        let Some(term) = changer.leadership.leading_term() else {
             continue;
-        }
+        };
         for (id, node) in changer.members.others() {
             if !node.joining || changer.members.is_voter(id) {
                 continue;
@@ -60,7 +60,7 @@ pub async fn promote_when_ready(changer: Arc<MembershipChanger>, health: Arc<Hea
                     .contacts()
                     .has_answered_within(timeout, began)
             {
-                changer.promote_joining(id).await;
+                changer.promote_joining(term, id).await;
             } else if let Some(round) = round
                 && logged_at.is_none_or(|at| began - at > LOG_INTERVAL)
                 && slow_before.replace(id) == Some(id)

@@ -143,10 +143,11 @@ impl Consensus {
             health,
             applied_state,
         };
-        let changer = shared.membership_changer(settings, parts.removal.clone());
+        let proposer = Arc::new(shared.proposer(settings, parts.waiters));
+        let changer = shared.membership_changer(settings, proposer.clone(), parts.removal.clone());
         let read_index = Arc::new(shared.read_index());
         Ok(Consensus {
-            proposer: Arc::new(shared.proposer(settings, parts.waiters)),
+            proposer,
             local_leases: Arc::new(shared.local_leases(read_index.clone())),
             read_index,
             hasher: Arc::new(KeyHasher::new(shared.applied_state.clone())),
@@ -377,7 +378,12 @@ impl Shared {
         }
     }
 
-    fn membership_changer(&self, settings: &Settings, removal: Removal) -> MembershipChanger {
+    fn membership_changer(
+        &self,
+        settings: &Settings,
+        proposer: Arc<Proposer>,
+        removal: Removal,
+    ) -> MembershipChanger {
         let transfer = LeadershipTransfer {
             raft: self.raft.clone(),
             leadership: self.leadership.clone(),
@@ -387,6 +393,7 @@ impl Shared {
         MembershipChanger {
             policy: settings.members,
             transfer: Arc::new(transfer),
+            proposer,
             raft: self.raft.clone(),
             leadership: self.leadership.clone(),
             members: self.members.clone(),

@@ -4,6 +4,7 @@
 mod backlog;
 mod disks;
 mod failed_transfer;
+mod majority;
 mod member_list;
 mod restored_disks;
 #[allow(dead_code, reason = "the unit tests of the crate use the rest")]

@@ -1,37 +1,72 @@
 //! After a change of the voters, those that can vote now must be a majority.
 //!
-//! Raft uses the new voters as soon as the entry is appended. If too few of them respond, the entry is never committed, and no
-//! further change can undo it. An earlier contact proves nothing, so the leader waits for new responses.
+//! Raft uses the new voters as soon as the entry is appended. If too few of them store it, the entry is never committed, and no
+//! further change can undo it. A heartbeat does not show a hung disk, so the leader first lets them store a trial entry.
 
+use std::collections::BTreeSet;
+use std::pin::pin;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout};
+use mainstay_mvcc::DEFAULT_STORE;
+use mainstay_proto::entry::command::Body;
+use mainstay_proto::etcdserverpb::AlarmRequest;
+use tokio::time::{Instant, sleep};
 
 use super::{MembershipChanger, RETRY_PAUSE};
 use crate::leadership::quorum_of_each;
 use crate::types::Membership;
 
-/// The time in which the voters must respond.
-const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1500);
+/// The future voters may need this much longer for the trial entry than twice the time of the present ones.
+const EXTRA_TIME: Duration = Duration::from_millis(1500);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Majority {
+    Kept,
+    Lacking,
+    /// This member has stopped leading, so it cannot tell.
+    Unproved,
+}
 
 impl MembershipChanger {
-    /// A voter counts if it accepts a further append or heartbeat, and has stored all entries that exist now.
-    pub(super) async fn keeps_majority(&self, before: &Membership, after: &Membership) -> bool {
-        if before.get_joint_config() == after.get_joint_config() {
-            return true;
+    pub(super) async fn majority_after(
+        &self,
+        term: u64,
+        before: &Membership,
+        after: &Membership,
+    ) -> Majority {
+        let own_id = self.members.own_id();
+        let answers = |id: u64| id == own_id || self.connectivity.is_reachable(id);
+        let voters: BTreeSet<u64> = after.voter_ids().collect();
+        let gains_voter = voters
+            .iter()
+            .any(|id| before.voter_ids().all(|old| old != *id));
+        let loses_vote = before
+            .voter_ids()
+            .any(|id| !voters.contains(&id) && answers(id));
+        if !gains_voter && !loses_vote {
+            return Majority::Kept;
         }
-        let (own_id, began) = (self.members.own_id(), Instant::now());
         let (_, last_index) = self.progress(own_id);
-        let can_vote = |id: u64| {
-            let has_responded = self.peers.link(id).contacts().ack >= Some(began);
-            id == own_id || (has_responded && self.progress(id).0 >= last_index)
-        };
-        let majority = async {
-            while !quorum_of_each(after.get_joint_config(), can_vote) {
-                sleep(RETRY_PAUSE).await;
+        let has_stored = |id: u64| self.progress(id).0 > last_index;
+        let mut time_is_up = pin!(async {
+            let began = Instant::now();
+            // A request for the list of alarms changes nothing, in every release.
+            let trial = (DEFAULT_STORE, Body::Alarm(AlarmRequest::default()));
+            self.proposer.propose_as_leader(term, vec![trial]).await;
+            sleep(began.elapsed() + self.peers.pace().stretch(EXTRA_TIME)).await;
+        });
+        while self.leadership.leading_term() == Some(term) {
+            if quorum_of_each(after.get_joint_config(), has_stored) {
+                return Majority::Kept;
             }
-        };
-        let limit = self.peers.pace().stretch(RESPONSE_TIMEOUT);
-        timeout(limit, majority).await.is_ok()
+            if !quorum_of_each(after.get_joint_config(), answers) {
+                return Majority::Lacking;
+            }
+            tokio::select! {
+                () = &mut time_is_up => return Majority::Lacking,
+                () = sleep(RETRY_PAUSE) => {}
+            }
+        }
+        Majority::Unproved
     }
 }
