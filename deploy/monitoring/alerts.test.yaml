@@ -19,6 +19,25 @@ tests:
             exp_annotations:
               summary: Member db-1 of n/db is down.
 
+  - name: a member whose start does not end is down, and its missing leader is no second alert
+    interval: 1m
+    input_series:
+      - series: mainstay_starting{job="mainstay", namespace="n", cluster="db", pod="db-0"}
+        values: 1x10
+      - series: etcd_server_has_leader{job="mainstay", namespace="n", cluster="db", pod="db-0"}
+        values: 0x10
+      - series: mainstay_starting{job="mainstay", namespace="n", cluster="db", pod="db-1"}
+        values: 1x1 0x8
+    alert_rule_test:
+      - alertname: MainstayMemberDown
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: mainstay, namespace: n, cluster: db, pod: db-0}
+            exp_annotations:
+              summary: Member db-0 of n/db is down.
+      - alertname: MainstayNoLeader
+        eval_time: 5m
+
   - name: a member has no leader
     interval: 1m
     input_series:

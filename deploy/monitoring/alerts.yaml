@@ -9,14 +9,14 @@ groups:
   - name: mainstay-members
     rules:
       - alert: MainstayMemberDown
-        expr: up{job="mainstay"} == 0
+        expr: up{job="mainstay"} == 0 or mainstay_starting{job="mainstay"} == 1
         for: 3m
         labels:
           severity: warning
         annotations:
           summary: "Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is down."
       - alert: MainstayNoLeader
-        expr: etcd_server_has_leader{job="mainstay"} == 0
+        expr: etcd_server_has_leader{job="mainstay"} == 0 unless mainstay_starting{job="mainstay"} == 1
         for: 1m
         labels:
           severity: critical

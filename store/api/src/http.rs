@@ -164,7 +164,7 @@ async fn page<B>(
         ),
         "/health" => health::respond(context, method, query).await,
         serving::PATH => serving::respond(context, request, is_client_url).await,
-        "/metrics" => metrics::respond(context, request.headers()).await,
+        "/metrics" => metrics::respond(context, request.headers(), false).await,
         "/member" => member::respond(context, method, query, request.extensions().get()),
         "/version" if is_client_url => version::respond(context, method),
         "/debug/vars" if is_client_url => vars::respond(context, method),

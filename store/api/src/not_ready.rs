@@ -96,7 +96,7 @@ async fn respond(request: &Request<()>, state: &NotReady) -> Response<Body> {
         Some(Start::BeforeRaft) if path == "/metrics" => return metrics::respond_before_raft(),
         Some(Start::BeforeRaft) if asks_for_life => return health::healthy(),
         Some(Start::WithRaft(context)) if path == "/metrics" => {
-            return metrics::respond(context, request.headers()).await;
+            return metrics::respond(context, request.headers(), true).await;
         }
         Some(Start::WithRaft(context)) if asks_for_life => {
             return health::respond(context, request.method(), query).await;

@@ -33,10 +33,12 @@ const CONTENT_TYPE: HeaderValue =
     HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8; escaping=underscores");
 
 /// Returns the page, compressed if the client prefers that. A compressed page is ten times shorter.
-pub async fn respond(context: &Context, headers: &HeaderMap) -> Response<Body> {
+pub async fn respond(context: &Context, headers: &HeaderMap, is_starting: bool) -> Response<Body> {
     let scrapes = &context.metrics.scrapes;
     let active_scrape = scrapes.start();
-    let page = context.metrics_page.get(|| page(context).into());
+    let page = context
+        .metrics_page
+        .get(|| page(context, is_starting).into());
     let compressed = match wants_gzip(headers) {
         true => page.compressed(compress).await,
         false => None,
@@ -56,6 +58,7 @@ pub async fn respond(context: &Context, headers: &HeaderMap) -> Response<Body> {
 /// The page of a member whose raft has not started: the process, and that it has no leader.
 pub fn respond_before_raft() -> Response<Body> {
     let mut text = MetricsText::default();
+    write_start(true, &mut text);
     raft::has_leader(false, &mut text);
     process::write(&mut text);
     let mut response = Response::new(Body::full(text.finish()));
@@ -90,9 +93,18 @@ fn wants_gzip(headers: &HeaderMap) -> bool {
     gzip_q > identity_q && gzip_q > Some(0.0)
 }
 
-fn page(context: &Context) -> String {
+fn write_start(is_starting: bool, text: &mut MetricsText) {
+    text.gauge(
+        "mainstay_starting",
+        "1 until the member serves clients, for example while it opens its data or waits for a quorum.",
+    )
+    .value(u8::from(is_starting));
+}
+
+fn page(context: &Context, is_starting: bool) -> String {
     let registries = [&context.metrics.registry, &context.storage_metrics.registry];
     let mut text = MetricsText::of(&registries);
+    write_start(is_starting, &mut text);
     raft::write(context, &mut text);
     network::write(context, &mut text);
     store::write(context, &mut text);

@@ -15,6 +15,10 @@ async fn pages_of_lone_member(cluster: &mut Cluster) -> Result<Vec<String>> {
     let port = cluster.metrics_ports[0];
     let has_leader = async || Ok(metric(port, "etcd_server_has_leader ").await.ok().flatten());
     ensure!(poll("the metrics", has_leader).await? == 0.0);
+    // etcd does not have this metric.
+    let is_starting = async || Ok(metric(port, "mainstay_starting ").await.ok());
+    let expected = (cluster.label != "etcd").then_some(1.0);
+    ensure!(poll("the metrics", is_starting).await? == expected);
     let mut pages = Vec::new();
     for path in PATHS {
         // A connection can be closed when the start goes on to its next step.
