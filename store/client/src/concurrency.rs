@@ -47,7 +47,7 @@ pub(crate) struct Contender {
     key: Bytes,
     /// The create revision of the key. The contender with the lowest one owns the lock or is the leader.
     revision: i64,
-    /// The revision of this contender's last write of the key. 0 if the outcome of that write is unknown.
+    /// The revision of this contender's last successful write of the key.
     written_at: AtomicI64,
     lease: i64,
     deleted: AtomicBool,
@@ -106,7 +106,8 @@ impl Contender {
     }
 
     fn fenced_client(&self) -> Client {
-        let compare = self.is_same_key().message(self.client.namespace());
+        let compare =
+            Compare::created_at(&self.key, self.revision).message(self.client.namespace());
         let mut client = self.client.clone();
         client.fence = Some(Arc::new(Fence {
             compare,
@@ -166,14 +167,19 @@ impl Contender {
     pub(crate) async fn leave(self) -> Result<(), Error> {
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
         let mut outage = Outage::new("delete", &self.key);
+        let mut seen_at = self.written_at.load(Ordering::Relaxed);
         let result = loop {
-            match self.delete_if(self.is_same_key()).await {
+            match self.deletion(seen_at).otherwise(Op::get(&self.key)).await {
+                Ok(response) => match response.first_get().and_then(|found| found.first()) {
+                    Some(kv) if kv.create_revision == self.revision => seen_at = kv.mod_revision,
+                    _ => break Ok(()),
+                },
                 // A retry is safe: the transaction deletes only this contender's key.
                 Err(error) if error.may_have_happened() => {
                     outage.fail(error);
                     tokio::time::sleep(backoff.next()).await;
                 }
-                result => break result.map(|_| ()),
+                Err(error) => break Err(error),
             }
         };
         self.deleted.store(result.is_ok(), Ordering::Relaxed);
@@ -182,7 +188,6 @@ impl Contender {
 
     /// Changes the value of the key.
     async fn replace(&self, value: Vec<u8>) -> Result<(), Error> {
-        self.written_at.store(0, Ordering::Relaxed);
         let client = self.fenced_client();
         let written = client.put(&self.key, value).lease(self.lease).await?;
         self.written_at
@@ -190,11 +195,9 @@ impl Contender {
         Ok(())
     }
 
-    fn is_same_key(&self) -> Compare {
-        Compare::created_at(&self.key, self.revision)
-    }
-
-    fn delete_if(&self, unchanged: Compare) -> crate::kv::Txn {
+    /// Deletes the key if it was last written at this revision.
+    fn deletion(&self, written_at: i64) -> crate::kv::Txn {
+        let unchanged = Compare::unchanged_since(&self.key, written_at);
         self.client
             .txn()
             .when(unchanged)
@@ -208,10 +211,7 @@ impl Drop for Contender {
             return;
         }
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            let deletion = self.delete_if(match self.written_at.load(Ordering::Relaxed) {
-                0 => self.is_same_key(),
-                revision => Compare::unchanged_since(&self.key, revision),
-            });
+            let deletion = self.deletion(self.written_at.load(Ordering::Relaxed));
             runtime.spawn(async move {
                 if let Err(error) = deletion.await {
                     tracing::debug!(%error, "could not delete the key of a lock or election; it expires with its lease");

@@ -51,7 +51,12 @@ pub const SUITES: &[Suite] = &[
     Suite {
         name: "application",
         about: "etcd's Go client with its retries, during cuts, pauses, kills and hung disks of up to 40 s",
-        cases: |_| vec![scenario("long outages", application::run)],
+        cases: |_| {
+            vec![
+                scenario("long outages", application::run),
+                scenario("late writes of locks", application::late_writes::run),
+            ]
+        },
     },
     Suite {
         name: "stores",

@@ -5,11 +5,12 @@
 //! sessions, mutexes and elections of that library. A contender watches the key that was created
 //! just before its own. So a deletion wakes only one contender.
 //!
-//! Calls with the same lease share a key, for example a call and its retry at another member. A call that gives up must not delete
-//! a key that another call relies on. So each call writes the key when it joins, a call wins only with the last write, and a call
-//! that gives up deletes the key only if its own write is the last one.
+//! Calls with the same lease share a key, for example a call and its retry at another member, and any write can arrive late. So each
+//! write names the version of the key that its call has seen, and changes no other. A call adopts an existing key by writing it,
+//! and wins only if its own write is the last one. After that, no write of an earlier call can delete the key.
 
 mod keys;
+mod owner;
 
 use std::sync::Arc;
 
@@ -17,12 +18,14 @@ use bytes::Bytes;
 use mainstay_apply::PermissionCheck;
 use mainstay_auth::Access;
 use mainstay_proto::etcdserverpb::{
-    Compare, LeaseGrantRequest, LeaseRevokeRequest, RangeRequest, RequestOp, ResponseHeader,
-    TxnRequest, TxnResponse, range_request::SortOrder, request_op::Request,
+    LeaseGrantRequest, LeaseRevokeRequest, RangeRequest, ResponseHeader, TxnRequest, TxnResponse,
+    range_request::SortOrder, request_op::Request,
 };
+use mainstay_proto::mvccpb::KeyValue;
 use tonic::{Code, Status};
 
 pub use keys::{first_key_request, prefix, read_leader};
+pub use owner::{release, replace};
 
 use super::auth_monitor::AuthMonitor;
 use super::key_watch::KeyWatch;
@@ -30,7 +33,8 @@ use super::{kv, lease};
 use crate::context::Context;
 use crate::error::Error;
 use crate::metadata::RequestMetadata;
-use keys::{created_at, delete, key, key_request, lists, modified_at, op, put, read, touch};
+use keys::{delete, key, key_request, lists, modified_at, op, put, read, touch};
+use owner::write_if;
 
 /// The TTL of the lease that is created for a contender without a lease, as in etcd.
 const SESSION_SECONDS: i64 = 60;
@@ -116,33 +120,35 @@ impl Contender {
     }
 
     async fn put(&mut self, value: Option<Bytes>) -> Result<JoinResult, Status> {
-        let read_first_key = op(Request::RequestRange(first_key_request(&self.prefix)));
-        let create = put(
-            &self.key,
-            value.clone().unwrap_or_default(),
-            self.session.lease,
-        );
-        let adopt = value.map_or_else(|| touch(&self.key), |_| create.clone());
-        let request = TxnRequest {
-            compare: vec![created_at(&self.key, 0)],
-            success: vec![create, read_first_key.clone()],
-            failure: vec![
-                adopt,
-                op(Request::RequestRange(key_request(&self.key))),
-                read_first_key,
-            ],
-        };
-        let response = kv::txn(self.context.clone(), self.metadata.clone(), request)
-            .await?
-            .value;
-        let header = response.header;
-        let mut lists = lists(response);
-        let first_key = lists.pop().unwrap_or_default().into_iter().next();
-        let adopted_key = lists.pop().unwrap_or_default().into_iter().next();
-        self.written_at = header.map_or(0, |header| header.revision);
-        self.revision = adopted_key.map_or(self.written_at, |key| key.create_revision);
-        let is_first = first_key.is_none_or(|first| first.create_revision == self.revision);
-        Ok(JoinResult { header, is_first })
+        let mut existing: Option<KeyValue> = None;
+        loop {
+            let write = match (&existing, value.clone()) {
+                (Some(_), None) => touch(&self.key),
+                (_, value) => put(&self.key, value.unwrap_or_default(), self.session.lease),
+            };
+            let seen_at = existing.as_ref().map_or(0, |key| key.mod_revision);
+            let request = TxnRequest {
+                compare: vec![modified_at(&self.key, seen_at)],
+                success: vec![
+                    write,
+                    op(Request::RequestRange(first_key_request(&self.prefix))),
+                ],
+                failure: vec![op(Request::RequestRange(key_request(&self.key)))],
+            };
+            let response = kv::txn(self.context.clone(), self.metadata.clone(), request)
+                .await?
+                .value;
+            let (header, succeeded) = (response.header, response.succeeded);
+            let found = lists(response).into_iter().flatten().next();
+            if !succeeded {
+                existing = found;
+                continue;
+            }
+            self.written_at = header.map_or(0, |header| header.revision);
+            self.revision = existing.map_or(self.written_at, |key| key.create_revision);
+            let is_first = found.is_none_or(|first| first.create_revision == self.revision);
+            return Ok(JoinResult { header, is_first });
+        }
     }
 
     /// Waits until the key of this contender is the first one. Then checks that the key still
@@ -203,18 +209,21 @@ impl Contender {
     /// Checks that the key still exists. If another call has written it last, writes it again, so that this other call
     /// cannot delete it.
     async fn claim(&self) -> Result<Option<ResponseHeader>, Status> {
-        let (header, found) = read(&self.context, &self.metadata, key_request(&self.key))
-            .await?
-            .value;
-        if found.is_some_and(|found| found.mod_revision == self.written_at) {
-            return Ok(header);
-        }
-        let (context, metadata) = (self.context.clone(), self.metadata.clone());
-        let exists = created_at(&self.key, self.revision);
-        let claimed = write_if(context, metadata, exists, touch(&self.key)).await?;
-        match claimed.succeeded {
-            true => Ok(claimed.header),
-            false => Err(Error::SessionExpired.into()),
+        loop {
+            let (header, found) = read(&self.context, &self.metadata, key_request(&self.key))
+                .await?
+                .value;
+            let found = found.filter(|found| found.create_revision == self.revision);
+            let seen_at = found.ok_or(Error::SessionExpired)?.mod_revision;
+            if seen_at == self.written_at {
+                return Ok(header);
+            }
+            let (context, metadata) = (self.context.clone(), self.metadata.clone());
+            let unchanged = modified_at(&self.key, seen_at);
+            let claimed = write_if(context, metadata, unchanged, touch(&self.key)).await?;
+            if claimed.succeeded {
+                return Ok(claimed.header);
+            }
         }
     }
 
@@ -269,48 +278,6 @@ fn log_failure(failure: Option<Status>) {
             "cannot delete the key of a disconnected contender: it stays until its lease expires"
         );
     }
-}
-
-/// Deletes the key of a contender if its create revision is `revision`.
-pub async fn resign(
-    context: Arc<Context>,
-    metadata: RequestMetadata,
-    key: &Bytes,
-    revision: i64,
-) -> Result<TxnResponse, Status> {
-    write_if(context, metadata, created_at(key, revision), delete(key)).await
-}
-
-/// Changes the value of the key of a contender if its create revision is `revision`.
-pub async fn replace(
-    context: Arc<Context>,
-    metadata: RequestMetadata,
-    key: &Bytes,
-    revision: i64,
-    value: Bytes,
-    lease: i64,
-) -> Result<TxnResponse, Status> {
-    write_if(
-        context,
-        metadata,
-        created_at(key, revision),
-        put(key, value, lease),
-    )
-    .await
-}
-
-async fn write_if(
-    context: Arc<Context>,
-    metadata: RequestMetadata,
-    condition: Compare,
-    write: RequestOp,
-) -> Result<TxnResponse, Status> {
-    let request = TxnRequest {
-        compare: vec![condition],
-        success: vec![write],
-        failure: Vec::new(),
-    };
-    Ok(kv::txn(context, metadata, request).await?.value)
 }
 
 /// All errors of the Lock and Election services have the code Unknown and the text of their cause,

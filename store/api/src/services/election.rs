@@ -102,7 +102,7 @@ pub async fn resign(
     request: ResignRequest,
 ) -> Result<ResignResponse, Status> {
     let leader = request.leader.ok_or(Error::LeaderNotGiven)?;
-    let resigned = contest::resign(context, metadata, &leader.key, leader.rev).await;
-    let header = resigned.map_err(with_code_unknown)?.header;
+    let resigned = contest::release(context, metadata, &leader.key, Some(leader.rev)).await;
+    let header = resigned.map_err(with_code_unknown)?;
     Ok(ResignResponse { header })
 }

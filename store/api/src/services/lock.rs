@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
+use mainstay_auth::Access;
 use mainstay_proto::etcdserverpb::DeleteRangeRequest;
 use mainstay_proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use tonic::Status;
 
-use super::contest::{Contender, Session, with_code_unknown};
+use super::contest::{Contender, Session, release, with_code_unknown};
 use super::kv;
 use crate::context::Context;
 use crate::metadata::RequestMetadata;
@@ -42,13 +43,20 @@ pub async fn unlock(
     metadata: RequestMetadata,
     request: UnlockRequest,
 ) -> Result<UnlockResponse, Status> {
-    let delete = DeleteRangeRequest {
-        key: request.key,
-        ..Default::default()
+    let key = request.key;
+    let may_read = context.permit(&metadata, |check| check.keys(Access::Read, &key, b""));
+    let released = match may_read.await {
+        Ok(_) => release(context, metadata, &key, None).await,
+        // A compare needs that permission. Without it, the caller cannot take the lock again either.
+        Err(_) => {
+            let delete = DeleteRangeRequest {
+                key,
+                ..Default::default()
+            };
+            let deleted = kv::delete(&context, metadata, delete).await;
+            deleted.map(|(response, _)| response.header)
+        }
     };
-    let (deleted, _) = kv::delete(&context, metadata, delete)
-        .await
-        .map_err(with_code_unknown)?;
-    let header = deleted.header;
+    let header = released.map_err(with_code_unknown)?;
     Ok(UnlockResponse { header })
 }

@@ -166,7 +166,8 @@ impl Leadership {
     /// Changes the value of this leader.
     ///
     /// # Errors
-    /// [`Error::LeaseLost`] if this client does not lead any more.
+    /// [`Error::LeaseLost`] if this client does not lead any more. After [`Error::OutcomeUnknown`], dropping this value may
+    /// leave the key until its lease ends; use [`Leadership::resign`].
     pub async fn proclaim(&self, value: impl Into<Vec<u8>>) -> Result<(), Error> {
         self.0.replace(value.into()).await
     }

@@ -1,6 +1,7 @@
 //! What an application sees: etcd's Go client makes the calls, with all endpoints and its default retries. The history is
 //! recorded above that library, so a write that it repeats by itself is a write that was applied twice.
 
+pub mod late_writes;
 mod outage;
 
 use std::{path::Path, sync::Arc, time::Duration};
