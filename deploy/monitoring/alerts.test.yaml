@@ -19,7 +19,7 @@ tests:
             exp_annotations:
               summary: Member db-1 of n/db is down.
 
-  - name: a member whose start does not end is down, and its missing leader is no second alert
+  - name: a member whose start does not end is down, and its missing leader is critical only if no member has one
     interval: 1m
     input_series:
       - series: mainstay_starting{job="mainstay", namespace="n", cluster="db", pod="db-0"}
@@ -28,6 +28,8 @@ tests:
         values: 0x10
       - series: mainstay_starting{job="mainstay", namespace="n", cluster="db", pod="db-1"}
         values: 1x1 0x8
+      - series: etcd_server_has_leader{job="mainstay", namespace="n", cluster="db", pod="db-1"}
+        values: 1x5 stale
     alert_rule_test:
       - alertname: MainstayMemberDown
         eval_time: 5m
@@ -37,6 +39,12 @@ tests:
               summary: Member db-0 of n/db is down.
       - alertname: MainstayNoLeader
         eval_time: 5m
+      - alertname: MainstayNoLeader
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: mainstay, namespace: n, cluster: db, pod: db-0}
+            exp_annotations:
+              summary: "Member db-0 of n/db has no leader and accepts no writes."
 
   - name: a member has no leader
     interval: 1m

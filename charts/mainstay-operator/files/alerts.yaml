@@ -16,7 +16,7 @@ groups:
         annotations:
           summary: "Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is down."
       - alert: MainstayNoLeader
-        expr: etcd_server_has_leader{job="mainstay"} == 0 unless mainstay_starting{job="mainstay"} == 1
+        expr: etcd_server_has_leader{job="mainstay"} == 0 unless (mainstay_starting{job="mainstay"} == 1 and on (namespace, cluster) etcd_server_has_leader{job="mainstay"} == 1)
         for: 1m
         labels:
           severity: critical

@@ -25,6 +25,10 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
             "a dropped lock of our client spares the next one",
             locks::dropped_guard,
         ),
+        case(
+            "many calls with one lease need few entries",
+            locks::shared_lease,
+        ),
         case("a deadline cuts no message", deadlines::long_list),
     ]
 }

@@ -5,9 +5,9 @@
 //! sessions, mutexes and elections of that library. A contender watches the key that was created
 //! just before its own. So a deletion wakes only one contender.
 //!
-//! Calls with the same lease share a key, for example a call and its retry at another member, and any write can arrive late. So each
-//! write names the version of the key that its call has seen, and changes no other. A call adopts an existing key by writing it,
-//! and wins only if its own write is the last one. After that, no write of an earlier call can delete the key.
+//! Calls with the same lease share a key, for example a call and its retry at another member, and any write can arrive late. So a call
+//! that finds its key adopts it with a second write, and writes it again if it wins after another call's write. A
+//! deletion names the version that its call has seen, so it spares a key that was adopted since.
 
 mod keys;
 mod owner;
@@ -33,7 +33,7 @@ use super::{kv, lease};
 use crate::context::Context;
 use crate::error::Error;
 use crate::metadata::RequestMetadata;
-use keys::{delete, key, key_request, lists, modified_at, op, put, read, touch};
+use keys::{created_at, delete, key, key_request, lists, modified_at, op, put, read, touch};
 use owner::write_if;
 
 /// The TTL of the lease that is created for a contender without a lease, as in etcd.
@@ -122,13 +122,22 @@ impl Contender {
     async fn put(&mut self, value: Option<Bytes>) -> Result<JoinResult, Status> {
         let mut existing: Option<KeyValue> = None;
         loop {
-            let write = match (&existing, value.clone()) {
-                (Some(_), None) => touch(&self.key),
-                (_, value) => put(&self.key, value.unwrap_or_default(), self.session.lease),
+            let (condition, write) = match (&existing, &value) {
+                (Some(key), value) if value.as_ref().is_none_or(|value| *value == key.value) => {
+                    (created_at(&self.key, key.create_revision), touch(&self.key))
+                }
+                // If this put arrives late, it must not replace a newer value.
+                (key, value) => (
+                    modified_at(&self.key, key.as_ref().map_or(0, |key| key.mod_revision)),
+                    put(
+                        &self.key,
+                        value.clone().unwrap_or_default(),
+                        self.session.lease,
+                    ),
+                ),
             };
-            let seen_at = existing.as_ref().map_or(0, |key| key.mod_revision);
             let request = TxnRequest {
-                compare: vec![modified_at(&self.key, seen_at)],
+                compare: vec![condition],
                 success: vec![
                     write,
                     op(Request::RequestRange(first_key_request(&self.prefix))),
@@ -209,21 +218,18 @@ impl Contender {
     /// Checks that the key still exists. If another call has written it last, writes it again, so that this other call
     /// cannot delete it.
     async fn claim(&self) -> Result<Option<ResponseHeader>, Status> {
-        loop {
-            let (header, found) = read(&self.context, &self.metadata, key_request(&self.key))
-                .await?
-                .value;
-            let found = found.filter(|found| found.create_revision == self.revision);
-            let seen_at = found.ok_or(Error::SessionExpired)?.mod_revision;
-            if seen_at == self.written_at {
-                return Ok(header);
-            }
-            let (context, metadata) = (self.context.clone(), self.metadata.clone());
-            let unchanged = modified_at(&self.key, seen_at);
-            let claimed = write_if(context, metadata, unchanged, touch(&self.key)).await?;
-            if claimed.succeeded {
-                return Ok(claimed.header);
-            }
+        let (header, found) = read(&self.context, &self.metadata, key_request(&self.key))
+            .await?
+            .value;
+        if found.ok_or(Error::SessionExpired)?.mod_revision == self.written_at {
+            return Ok(header);
+        }
+        let (context, metadata) = (self.context.clone(), self.metadata.clone());
+        let exists = created_at(&self.key, self.revision);
+        let claimed = write_if(context, metadata, exists, touch(&self.key)).await?;
+        match claimed.succeeded {
+            true => Ok(claimed.header),
+            false => Err(Error::SessionExpired.into()),
         }
     }
 

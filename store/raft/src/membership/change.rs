@@ -321,15 +321,12 @@ impl MembershipChanger {
             .map_err(|_| MembershipRefusal::NotFound)
     }
 
-    /// Returns two indices: the last entry that member `id` has confirmed to this leader, and the last
+    /// Returns two indices: the last entry that member `id` has on disk, as far as this leader knows, and the last
     /// entry in the leader's own log.
     pub fn progress(&self, id: u64) -> (u64, u64) {
         let data = self.raft.data_metrics();
         let data = data.borrow_watched();
         let last = data.last_log.map_or(0, |last| last.index);
-        if id == self.members.own_id() {
-            return (last, last);
-        }
         let matched = data.replication.as_ref().and_then(|all| all.get(&id));
         let index = matched
             .and_then(|matched| matched.as_ref())

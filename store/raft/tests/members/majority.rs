@@ -46,6 +46,24 @@ fn a_hung_disk_does_not_count_although_nothing_was_written_since() {
 }
 
 #[test]
+fn the_hung_disk_of_the_leader_does_not_count_either() {
+    let _cpu = CPU.lock();
+    let members = settled_cluster(3);
+    let (leader, healthy) = (&members[0], members[1].node.member_id());
+    leader.log_disk.set_delay(TIMEOUT);
+    let removal = MembershipChange::Remove { id: healthy };
+    let deadline = Instant::now() + Duration::from_secs(7);
+    let removed = leader
+        .runtime
+        .block_on(leader.node.change(removal, deadline));
+    assert!(
+        matches!(removed, Err(WriteError::NotApplied(_))),
+        "{removed:?}"
+    );
+    members[2].put("serves", TIMEOUT).unwrap();
+}
+
+#[test]
 fn a_dead_member_is_removed_beside_a_slow_one() {
     let _cpu = CPU.lock();
     let mut members = settled_cluster(3);

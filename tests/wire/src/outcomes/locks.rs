@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use futures::future::try_join_all;
 use mainstay_client::Client;
 use mainstay_proto::v3electionpb::{CampaignRequest, election_client::ElectionClient};
 use mainstay_proto::v3lockpb::{LockRequest, lock_client::LockClient};
@@ -152,5 +153,31 @@ pub async fn dropped_guard(options: &Options) -> Result<()> {
         .await?;
         ensure!(keys(&client).await? == expected, "expected {expected} keys");
     }
+    Ok(())
+}
+
+pub async fn shared_lease(options: &Options) -> Result<()> {
+    const CALLS: usize = 50;
+    let cluster = Cluster::start(&Plan::new(options.subject(), "subject", 1)).await?;
+    let client = Client::builder()
+        .endpoint(cluster.members[0].client_url())
+        .build()?;
+    let (lease, channel) = (client.lease(TTL).await?, cluster.connect(0).await?.channel);
+    let request = LockRequest {
+        name: "job".into(),
+        lease: lease.id(),
+    };
+    let calls =
+        (0..CALLS).map(async |_| LockClient::new(channel.clone()).lock(request.clone()).await);
+    try_join_all(calls).await?;
+    let entries = metric(
+        cluster.http_endpoint(0),
+        "etcd_server_proposals_applied_total",
+    )
+    .await?;
+    ensure!(
+        entries.is_some_and(|entries| entries < 3.0 * CALLS as f64),
+        "{entries:?} entries"
+    );
     Ok(())
 }

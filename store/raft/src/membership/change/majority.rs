@@ -23,7 +23,7 @@ const EXTRA_TIME: Duration = Duration::from_millis(1500);
 pub(super) enum Majority {
     Kept,
     Lacking,
-    /// This member has stopped leading, so it cannot tell.
+    /// This member has stopped leading, or raft has refused the trial entry.
     Unproved,
 }
 
@@ -48,12 +48,16 @@ impl MembershipChanger {
         }
         let (_, last_index) = self.progress(own_id);
         let has_stored = |id: u64| self.progress(id).0 > last_index;
-        let mut time_is_up = pin!(async {
+        let mut trial_ends = pin!(async {
             let began = Instant::now();
             // A request for the list of alarms changes nothing, in every release.
             let trial = (DEFAULT_STORE, Body::Alarm(AlarmRequest::default()));
             self.proposer.propose_as_leader(term, vec![trial]).await;
+            if self.applied_state.applied_index() <= last_index {
+                return Majority::Unproved;
+            }
             sleep(began.elapsed() + self.peers.pace().stretch(EXTRA_TIME)).await;
+            Majority::Lacking
         });
         while self.leadership.leading_term() == Some(term) {
             if quorum_of_each(after.get_joint_config(), has_stored) {
@@ -63,7 +67,7 @@ impl MembershipChanger {
                 return Majority::Lacking;
             }
             tokio::select! {
-                () = &mut time_is_up => return Majority::Lacking,
+                majority = &mut trial_ends => return majority,
                 () = sleep(RETRY_PAUSE) => {}
             }
         }
