@@ -100,7 +100,7 @@ capabilities:
 {{- define "operator.withClusterLabel" -}}
 {{- $root := first . }}
 {{- $label := $root.Values.monitoring.clusterLabel | default "cluster" }}
-{{- regexReplaceAll `(\$labels\.|\{\{|by \((?:\w+, )*|["}], )cluster\b` ($root.Files.Get (last .)) (printf "${1}%s" $label) }}
+{{- regexReplaceAll `(\$labels\.|\{\{|(?:by|on|without|ignoring) \((?:\w+, )*|["}], )cluster\b` ($root.Files.Get (last .)) (printf "${1}%s" $label) }}
 {{- end }}
 
 {{- /*
