@@ -99,7 +99,7 @@ mod tests {
         for (only, expected) in [
             ("fmt,clippy", "fmt,clippy"),
             ("fmt,diff,http", "fmt,quick-programs,etcd,diff,http"),
-            ("planted", "quick-programs,planted"),
+            ("planted", "quick-programs,etcd,planted"),
             ("quick-programs,diff", "quick-programs,etcd,diff"),
             ("leaders", "core-programs,leaders"),
             ("unit", "build,unit"),
