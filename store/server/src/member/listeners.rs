@@ -182,8 +182,8 @@ impl ClientListeners {
 
     /// All listeners: probes may use any of them.
     pub fn all(&self) -> Vec<&BoundListener> {
-        let listeners = self.clients.iter().chain(&self.http);
-        listeners.chain(&self.metrics).collect()
+        let (clients, metrics) = self.split();
+        [clients, metrics].concat()
     }
 
     /// The listeners of the client URLs, and those of the metrics URLs.
