@@ -24,4 +24,4 @@ runs:
       with:
         path: ${{ env.MAINSTAY_CACHE }}
         restore-keys: test-${{ hashFiles('rust-toolchain.toml') }}-
-        key: test-${{ hashFiles('rust-toolchain.toml') }}-${{ hashFiles('Cargo.*', '.cargo/config.toml', 'store/rocksdb/build.rs', 'tests/peers/*/*', 'tests/xtask/src/builds.rs', 'tests/xtask/src/conda.rs', 'tests/xtask/src/release.rs') }}
+        key: test-${{ hashFiles('rust-toolchain.toml') }}-${{ hashFiles('Cargo.*', '.cargo/config.toml', 'store/member/rocksdb/build.rs', 'tests/peers/*/*', 'tests/xtask/src/builds.rs', 'tests/xtask/src/conda.rs', 'tests/xtask/src/release.rs') }}

@@ -1,4 +1,4 @@
-//! `agent archive`: continuous backup into a volume or a bucket. The work is in `store/archive`.
+//! `agent archive`: continuous backup into a volume or a bucket. The work is in `store/tools/archive`.
 
 use std::path::{Path, PathBuf};
 

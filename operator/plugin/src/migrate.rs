@@ -1,4 +1,4 @@
-//! `kubectl mainstay migrate`: runs the commands of `store/migrate` on the user's machine. They reach the cluster through
+//! `kubectl mainstay migrate`: runs the commands of `store/tools/migrate` on the user's machine. They reach the cluster through
 //! port-forwards, and the source directly.
 
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Carries out a request of `mainstay-model` on a member, as `store/api` does.
+//! Carries out a request of `mainstay-model` on a member, as `store/member/api` does.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -68,7 +68,7 @@ pub fn is_served(outcome: &Outcome) -> bool {
     matches!(outcome, Outcome::Ok(_)) || *outcome == failed(ApplyError::NoSpace)
 }
 
-/// True for the outcomes that `store/api` turns into an error after which etcd's Go client sends the write again
+/// True for the outcomes that `store/member/api` turns into an error after which etcd's Go client sends the write again
 /// (`docs/internals/retries.md`).
 pub fn is_repeated(outcome: &Outcome) -> bool {
     [Refusal::NoLeader, Refusal::TryAnotherMember]

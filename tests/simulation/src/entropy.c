@@ -1,5 +1,5 @@
 // Replaces the function of the C library from which Rust takes the keys of its hasher. These keys decide the order of
-// hash maps, the choices of `tokio::select!`, and the random numbers of `store/raft`.
+// hash maps, the choices of `tokio::select!`, and the random numbers of `store/member/raft`.
 
 #include <string.h>
 #include <sys/types.h>

@@ -212,7 +212,8 @@ fn write_sboms(release: &Path) -> Result<()> {
     command.args(["--target", "all", "--spec-version", "1.5"]);
     command.args(["--override-filename", FILE]);
     let result = tasks::run_command(command.current_dir(&checkout));
-    for folder in ["store", "operator", "tests"] {
+    let groups = ["store/member", "store/tools", "store/common"];
+    for folder in groups.into_iter().chain(["store", "operator", "tests"]) {
         for package in fs::read_dir(checkout.join(folder))? {
             let sbom = package?.path().join(format!("{FILE}.json"));
             if !sbom.exists() {

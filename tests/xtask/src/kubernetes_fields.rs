@@ -1,4 +1,4 @@
-//! `cargo xtask kubernetes-fields`: generates the table with which `store/values` decodes objects. The `.proto` files of
+//! `cargo xtask kubernetes-fields`: generates the table with which `store/tools/values` decodes objects. The `.proto` files of
 //! Kubernetes have the types. Only the tags in its Go files say how a field looks in JSON.
 
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail};
 use xtask::{go, paths};
 
-const TABLE: &str = "store/values/src/kubernetes/fields.txt";
+const TABLE: &str = "store/tools/values/src/kubernetes/fields.txt";
 
 /// The line of each field, by the name of its struct and its number.
 type GoFields = BTreeMap<(String, String), String>;

@@ -36,7 +36,7 @@ pub fn read(path: &str) -> Result<String> {
 }
 
 /// The folder for RocksDB, built peers, tools, and the data of `cargo xtask up`: `$MAINSTAY_CACHE`, or
-/// `$HOME/.cache/mainstay`. `store/rocksdb/build.rs` uses the same folder.
+/// `$HOME/.cache/mainstay`. `store/member/rocksdb/build.rs` uses the same folder.
 pub fn cache() -> Result<PathBuf> {
     if let Some(folder) = env::var_os("MAINSTAY_CACHE") {
         return Ok(PathBuf::from(folder));

@@ -16,7 +16,7 @@ use mainstay_harness::{interrupt, process};
 
 /// If the output is not a terminal: how often the state of cargo's progress bar is printed.
 const INTERVAL: Duration = Duration::from_secs(20);
-/// Name prefix of the folder in which `store/rocksdb/build.rs` compiles RocksDB.
+/// Name prefix of the folder in which `store/member/rocksdb/build.rs` compiles RocksDB.
 const ROCKSDB_WORK_FOLDER: &str = "compiling-";
 
 /// Runs the command, which must be `cargo build`. It keeps RocksDB in `cache`.
@@ -127,7 +127,7 @@ fn rocksdb_parts(cache: &Path) -> Option<(usize, usize)> {
 }
 
 /// The message to print if the number of compiled parts of RocksDB has grown. This number can also fall, because
-/// `store/rocksdb/build.rs` deletes the parts at the end.
+/// `store/member/rocksdb/build.rs` deletes the parts at the end.
 fn rocksdb_message(before: Option<(usize, usize)>, now: Option<(usize, usize)>) -> Option<String> {
     let (compiled_before, _) = before.unwrap_or_default();
     let (compiled, total) = now?;

@@ -123,8 +123,12 @@ fn build(commit: &str, program: &str, source: &Path) -> Result<PathBuf> {
         manifest.replacen(&line, &format!("{line}+{commit}"), 1),
     )?;
     // The name of a compiled RocksDB depends on this script.
-    let script = "store/rocksdb/build.rs";
-    fs::write(source.join(script), paths::read(script)?)?;
+    let script = "store/member/rocksdb/build.rs";
+    let of_release = match source.join(script).exists() {
+        true => script,
+        false => "store/rocksdb/build.rs",
+    };
+    fs::write(source.join(of_release), paths::read(script)?)?;
     let folder = if program == "mainstay" {
         "store/server"
     } else {

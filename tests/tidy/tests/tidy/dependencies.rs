@@ -7,33 +7,36 @@ use mainstay_tidy::tree::{self, Source};
 
 /// For each crate of the store, the crates of the workspace that it may depend on.
 const STORE_CRATES: &[(&str, &str)] = &[
-    ("proto", ""),
-    ("intent", ""),
-    ("threads", ""),
-    ("transport", ""),
+    ("common/proto", ""),
+    ("common/intent", ""),
+    ("member/threads", ""),
+    ("common/transport", ""),
     // The client library uses only the network API, no code of the server.
     ("client", "proto transport"),
-    ("bbolt", ""),
-    ("bucket", "transport"),
-    ("connect", "bbolt client"),
-    ("values", "proto"),
-    ("doctor", "client transport values"),
-    ("archive", "bbolt bucket client connect intent proto values"),
-    ("migrate", "bbolt client connect proto"),
-    ("wal", ""),
-    ("rocksdb", ""),
-    ("mvcc", "proto rocksdb"),
-    ("lease", "mvcc proto"),
-    ("auth", "mvcc proto"),
-    ("watch", "mvcc proto threads"),
-    ("apply", "mvcc lease auth watch proto threads"),
-    ("snapshot", "apply bbolt mvcc lease auth proto"),
+    ("common/bbolt", ""),
+    ("tools/bucket", "transport"),
+    ("tools/connect", "bbolt client"),
+    ("tools/values", "proto"),
+    ("tools/doctor", "client transport values"),
     (
-        "raft",
+        "tools/archive",
+        "bbolt bucket client connect intent proto values",
+    ),
+    ("tools/migrate", "bbolt client connect proto"),
+    ("member/wal", ""),
+    ("member/rocksdb", ""),
+    ("member/mvcc", "proto rocksdb"),
+    ("member/lease", "mvcc proto"),
+    ("member/auth", "mvcc proto"),
+    ("member/watch", "mvcc proto threads"),
+    ("member/apply", "mvcc lease auth watch proto threads"),
+    ("member/snapshot", "apply bbolt mvcc lease auth proto"),
+    (
+        "member/raft",
         "transport wal apply mvcc lease auth watch proto threads",
     ),
     (
-        "api",
+        "member/api",
         "raft snapshot intent transport apply mvcc lease auth watch proto threads",
     ),
     (
@@ -123,7 +126,9 @@ fn operator_crates_depend_only_on_allowed_crates() -> Result<()> {
 #[test]
 fn every_store_crate_is_named_after_its_folder() -> Result<()> {
     for manifest in manifest::all()? {
-        if let Some(name) = manifest.folder.strip_prefix("store/") {
+        if manifest.folder.starts_with("store/")
+            && let Some((_, name)) = manifest.folder.rsplit_once('/')
+        {
             assert_eq!(manifest.name, format!("mainstay-{name}"));
         }
     }
@@ -154,7 +159,7 @@ fn the_planner_depends_on_no_io_crate() -> Result<()> {
 fn state_machine_and_log_depend_on_no_network_crate() -> Result<()> {
     let names = ["wal", "mvcc", "lease", "auth", "watch", "apply", "snapshot"];
     let network = ["tonic", "hyper", "http", "axum", "tower"];
-    forbid("store", &names, &network)
+    forbid("store/member", &names, &network)
 }
 
 /// Every `cargo xtask` command waits for the harness, and unit tests in `store/` use `tests/network`.
@@ -172,7 +177,7 @@ fn only_store_raft_depends_on_openraft() -> Result<()> {
         let mut dependencies = manifest.dependencies.iter();
         let uses_openraft = dependencies.any(|name| name.starts_with("openraft"));
         assert!(
-            !uses_openraft || manifest.folder == "store/raft",
+            !uses_openraft || manifest.folder == "store/member/raft",
             "{} must not depend on openraft",
             manifest.folder
         );
@@ -185,7 +190,7 @@ fn only_store_raft_depends_on_openraft() -> Result<()> {
 fn the_state_machine_depends_on_no_clock_or_random_crate() -> Result<()> {
     let names = ["mvcc", "lease", "auth", "apply"];
     let nondeterministic = ["rand", "fastrand", "getrandom", "chrono", "time", "uuid"];
-    forbid("store", &names, &nondeterministic)
+    forbid("store/member", &names, &nondeterministic)
 }
 
 #[test]

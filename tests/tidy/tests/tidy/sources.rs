@@ -66,10 +66,10 @@ fn is_in_store(path: &str) -> bool {
 #[test]
 fn only_api_and_client_use_grpc_codes_and_error_texts() -> Result<()> {
     let words = ["tonic::Code", "Code::", "tonic::Status", "\"etcdserver: "];
-    let allowed = ["store/api/", "store/client/"];
+    let allowed = ["store/member/api/", "store/client/"];
     forbid(
         &words,
-        "only store/api and store/client may use gRPC codes and etcd's error texts",
+        "only store/member/api and store/client may use gRPC codes and etcd's error texts",
         |path| is_in_store(path) && !allowed.iter().any(|folder| path.starts_with(folder)),
     )
 }
@@ -83,7 +83,7 @@ fn the_wire_layer_uses_no_service() -> Result<()> {
         "mainstay_raft",
     ];
     forbid(&words, "the wire layer is below the services", |path| {
-        path.starts_with("store/api/src/wire")
+        path.starts_with("store/member/api/src/wire")
     })
 }
 
@@ -102,10 +102,10 @@ fn the_state_machine_reads_no_clock_environment_or_random_number() -> Result<()>
         "the state machine must be deterministic: put times and ids into the log entry",
         |path| {
             let folders = [
-                "store/apply/src/",
-                "store/lease/src/",
-                "store/auth/src/",
-                "store/mvcc/src/",
+                "store/member/apply/src/",
+                "store/member/lease/src/",
+                "store/member/auth/src/",
+                "store/member/mvcc/src/",
             ];
             folders.iter().any(|folder| path.starts_with(folder))
         },
@@ -225,7 +225,7 @@ fn no_test_is_in_a_target_whose_tests_are_turned_off() -> Result<()> {
 
 #[test]
 fn the_options_of_an_open_rocksdb_never_change() -> Result<()> {
-    let reason = "it can lose a table; see store/mvcc/src/db/tuning.rs";
+    let reason = "it can lose a table; see store/member/mvcc/src/db/tuning.rs";
     forbid(&[".set_options(", ".set_options_cf("], reason, |path| {
         path.starts_with("store/")
     })
@@ -236,17 +236,21 @@ fn the_options_of_an_open_rocksdb_never_change() -> Result<()> {
 fn what_stores_share_is_a_fair_pool() -> Result<()> {
     let with_own_limit = [
         // Its queues are served in turn.
-        "store/api/src/logins/hashing_queues.rs",
+        "store/member/api/src/logins/hashing_queues.rs",
         // Only peers and the host use these.
-        "store/raft/src/corruption/hasher.rs",
-        "store/raft/src/handler/appends.rs",
-        "store/raft/src/handler/requests.rs",
+        "store/member/raft/src/corruption/hasher.rs",
+        "store/member/raft/src/handler/appends.rs",
+        "store/member/raft/src/handler/requests.rs",
         // A request has a permit of the pool for writes or for lease calls before it gets here.
-        "store/raft/src/requests/propose.rs",
-        "store/raft/src/start/consensus.rs",
-        "store/raft/src/storage/raft_budget.rs",
+        "store/member/raft/src/requests/propose.rs",
+        "store/member/raft/src/start/consensus.rs",
+        "store/member/raft/src/storage/raft_budget.rs",
     ];
-    let crates = ["store/api/src", "store/raft/src", "store/watch/src"];
+    let crates = [
+        "store/member/api/src",
+        "store/member/raft/src",
+        "store/member/watch/src",
+    ];
     forbid(&["Semaphore::"], "use mainstay_threads::FairPool", |path| {
         crates.iter().any(|it| path.starts_with(it))
             && !path.contains("/tests")

@@ -10,8 +10,8 @@ use crate::command;
 use crate::options::Options;
 use crate::snapshot::Product;
 
-const RSA: &str = include_str!("../../../../store/api/testdata/rsa.pem");
-const RSA_PUBLIC: &str = include_str!("../../../../store/api/testdata/rsa.pub.pem");
+const RSA: &str = include_str!("../../../../store/member/api/testdata/rsa.pem");
+const RSA_PUBLIC: &str = include_str!("../../../../store/member/api/testdata/rsa.pub.pem");
 
 /// Each server accepts tokens that the other signed, until users or roles change.
 pub async fn run(options: &Options) -> Result<()> {

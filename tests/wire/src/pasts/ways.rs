@@ -117,7 +117,7 @@ fn compare(expected: &[String], found: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// For `store/snapshot/tests/snapshot/pasts.rs`.
+/// For `store/member/snapshot/tests/snapshot/pasts.rs`.
 async fn freeze(member: &Member, members: &[String], folder: &Path) -> Result<()> {
     fs::create_dir_all(folder)?;
     fs::write(folder.join("members.txt"), members.join("\n"))?;

@@ -1,4 +1,4 @@
-//! `mainstay archive`: continuous backup into a directory or a bucket. The work is in `store/archive`.
+//! `mainstay archive`: continuous backup into a directory or a bucket. The work is in `store/tools/archive`.
 
 use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! `mainstay doctor`. The work is in `store/doctor`.
+//! `mainstay doctor`. The work is in `store/tools/doctor`.
 
 use std::fs::File;
 use std::io::{Write as _, stdout};

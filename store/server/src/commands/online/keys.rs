@@ -1,4 +1,4 @@
-//! `mainstay get`, `put`, `del`, `watch` and `history`. `store/values` has their output.
+//! `mainstay get`, `put`, `del`, `watch` and `history`. `store/tools/values` has their output.
 
 mod cluster;
 

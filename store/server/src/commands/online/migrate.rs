@@ -1,4 +1,4 @@
-//! `mainstay migrate`: the flags of a live migration. `store/migrate` does the work.
+//! `mainstay migrate`: the flags of a live migration. `store/tools/migrate` does the work.
 
 use std::path::PathBuf;
 

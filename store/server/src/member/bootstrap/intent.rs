@@ -1,4 +1,4 @@
-//! Reads the file with the membership intent (`store/intent`), and saves the incarnation of the member next to its data.
+//! Reads the file with the membership intent (`store/common/intent`), and saves the incarnation of the member next to its data.
 //! The incarnation is a number that grows each time the member starts again without its old data.
 //!
 //! If the intent does not match the data directory, the process keeps running but is not ready, and `/readyz`
