@@ -18,6 +18,33 @@ use crate::interrupt;
 /// The exit code if this machine can run none of the selected cases.
 pub const ALL_SKIPPED: u8 = 77;
 
+/// Former names of suites, each with its current name. The test programs and `cargo xtask test --only` accept both.
+const RENAMED: &[(&str, &str)] = &[
+    ("client", "mainstay-client"),
+    ("clients", "languages"),
+    ("diff", "random"),
+    ("go-client", "etcd-benchmark"),
+    ("habits", "client-expectations"),
+    ("installations", "drop-in"),
+    ("lawful", "within-limits"),
+    ("observe", "telemetry"),
+    ("on-call", "diagnostics"),
+    ("outcomes", "failed-calls"),
+    ("pasts", "old-data"),
+    ("rust-client", "etcd-client-crate"),
+    ("slips", "admin-mistakes"),
+];
+
+/// Replaces a former name of a suite in `filter`, which is `SUITE` or `SUITE::CASE`. `suites` lists the existing names.
+pub fn with_current_name(filter: &str, suites: &[&str]) -> String {
+    let (suite, case) = filter.split_at(filter.find("::").unwrap_or(filter.len()));
+    let mut renamed = RENAMED.iter();
+    match renamed.find(|(former, current)| *former == suite && suites.contains(current)) {
+        Some((_, current)) => format!("{current}{case}"),
+        None => filter.to_owned(),
+    }
+}
+
 /// A group of test cases. `F` has the flags of the command line. `P` has the programs and settings that
 /// the cases use.
 pub struct Suite<F, P> {
@@ -125,6 +152,10 @@ fn run_selected<F: Args, P: Send + Sync + 'static>(
     } = line;
     // Each case starts several servers, and some cases measure time.
     test.test_threads = Some(1);
+    let names = Vec::from_iter(suites.iter().map(|suite| suite.name));
+    for filter in test.filter.iter_mut().chain(&mut test.skip) {
+        *filter = with_current_name(filter, &names);
+    }
     if test.filter.is_none() && !test.list && !older_releases {
         print_suites(suites);
         return Ok(ExitCode::FAILURE);
@@ -221,7 +252,7 @@ fn print_suites<F, P>(suites: &[Suite<F, P>]) {
         "`cargo xtask test --all` runs all of them. `--list` lists the tests. The suites are:"
     );
     for suite in suites {
-        println!("  {:<14} {}", suite.name, suite.about);
+        println!("  {:<20} {}", suite.name, suite.about);
     }
 }
 
@@ -251,6 +282,22 @@ mod tests {
             |_, _| Ok(()),
         );
         outcome.is_ok_and(|code| code == ExitCode::SUCCESS)
+    }
+
+    #[test]
+    fn a_former_name_selects_the_renamed_suite_of_this_program() {
+        for (filter, expected) in [
+            ("slips", "admin-mistakes"),
+            ("slips::restore::alone", "admin-mistakes::restore::alone"),
+            ("admin-mistakes", "admin-mistakes"),
+            ("tls::slips", "tls::slips"),
+            ("slipstream", "slipstream"),
+            // Its new name belongs to another program.
+            ("client", "client"),
+        ] {
+            let suites = ["admin-mistakes", "tls"];
+            assert_eq!(with_current_name(filter, &suites), expected);
+        }
     }
 
     #[test]

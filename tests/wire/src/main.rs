@@ -1,4 +1,4 @@
-//! `mainstay-wire`: compares Mainstay with etcd. The cases are in the library.
+//! `mainstay-wire`: tests the server from the outside. The cases are in the library.
 
 use std::process::ExitCode;
 

@@ -11,8 +11,8 @@ use anyhow::{Result, ensure};
 use mainstay_harness::manual::blocks;
 use xtask::{paths, release};
 
-use crate::case::{Case, case};
-use crate::options::{Flags, Options};
+use crate::support::case::{Case, case};
+use crate::support::options::{Flags, Options};
 use machines::Machines;
 
 const ARCHIVE_SETTINGS: &str = "ARCHIVE=archive CERTS=certs/clients/root\n";

@@ -14,8 +14,8 @@ use mainstay_harness::command;
 use tempfile::TempDir;
 use xtask::server;
 
-use crate::command::ETCDCTL_TIMEOUTS;
-use crate::options::Options;
+use crate::support::command::ETCDCTL_TIMEOUTS;
+use crate::support::options::Options;
 
 const CARGO: &str = include_str!("cargo.sh");
 /// Keeps the network until its input is closed.

@@ -9,8 +9,8 @@ use xtask::{paths, tasks};
 
 use super::computer::{self, Computer};
 use super::examples::{README_PROGRAMS, follow_texts};
-use crate::case::Case;
-use crate::options::{Flags, Options};
+use crate::support::case::Case;
+use crate::support::options::{Flags, Options};
 
 const PAGE: &str = "docs/controller.md";
 

@@ -9,8 +9,8 @@ use xtask::paths;
 
 use super::computer::{self, Computer};
 use super::terminal::Terminal;
-use crate::case::Case;
-use crate::options::Options;
+use crate::support::case::Case;
+use crate::support::options::Options;
 
 const FOLDER: &str = "docs/use";
 /// This page starts the cluster for the other ones.

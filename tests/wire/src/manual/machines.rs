@@ -12,8 +12,8 @@ use mainstay_harness::process;
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use crate::command;
-use crate::options::Options;
+use crate::support::command;
+use crate::support::options::Options;
 
 const SYSTEMCTL: &str = include_str!("systemctl.sh");
 const SCRIPT_LIMIT: Duration = Duration::from_secs(120);

@@ -8,7 +8,7 @@ use mainstay_harness::command;
 use xtask::{go, paths, peers, tasks};
 
 pub fn run() -> Result<()> {
-    ["bench/go", "chaos/go", "wire/lawful"]
+    ["bench/go", "chaos/go", "wire/within_limits"]
         .into_iter()
         .try_for_each(check)
 }

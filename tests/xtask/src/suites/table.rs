@@ -70,14 +70,14 @@ pub const SUITES: &[Suite] = &[
     demanding(Ci, "planted", 25, 100, "mainstay-chaos planted").after("etcd").root_part("power cuts").with(&[Mkfs]),
     suite(Full, "simulation", 20, 100, "mainstay-simulation stories && mainstay-simulation search --seeds 25 --jobs 1")
         .long("mainstay-simulation stories && mainstay-simulation search --new --seeds 5000 && mainstay-simulation-planted planted"),
-    suite(Full, "client", 15, 45, "mainstay-wire client --seeds 1 --skip etcd --skip reflector --skip fleet")
-        .long("mainstay-wire client --long --seeds 3")
+    suite(Full, "mainstay-client", 15, 45, "mainstay-wire mainstay-client --seeds 1 --skip etcd --skip reflector --skip fleet")
+        .long("mainstay-wire mainstay-client --long --seeds 3")
         .after("etcd")
         .long_after("api-server")
         .root_part("disconnected members")
         .with(&[Ip]),
-    suite(Full, "installations", 20, 60, "mainstay-wire installations::etcd")
-        .long("mainstay-wire installations --long")
+    suite(Full, "drop-in", 20, 60, "mainstay-wire drop-in::etcd")
+        .long("mainstay-wire drop-in --long")
         .after("etcd")
         .long_after("other-clients")
         .root_part("volumes of other owners, full disks")
@@ -103,39 +103,39 @@ pub const SUITES: &[Suite] = &[
         .long_with(&[Micromamba]),
     suite(Full, "migrate", 20, 70, "mainstay-wire migrate").long("mainstay-wire migrate --long").after("etcd api-server"),
     // The first run also builds three older versions of etcd. In seed 85, each member has its own hash of a password.
-    suite(Full, "pasts", 40, 60, "mainstay-wire pasts --seeds 6 && mainstay-wire pasts --seed 85")
-        .long("mainstay-wire pasts --seeds 100").after("etcd").with(&[Micromamba]),
-    demanding(Full, "on-call", 30, 100, "mainstay-wire on-call").long("mainstay-wire on-call --long")
+    suite(Full, "old-data", 40, 60, "mainstay-wire old-data --seeds 6 && mainstay-wire old-data --seed 85")
+        .long("mainstay-wire old-data --seeds 100").after("etcd").with(&[Micromamba]),
+    demanding(Full, "diagnostics", 30, 100, "mainstay-wire diagnostics").long("mainstay-wire diagnostics --long")
         .after("etcd api-server").root_part("the doctor").with(&[Ip, Strace]),
-    suite(Full, "slips", 10, 40, "mainstay-wire slips").after("etcd old-servers"),
+    suite(Full, "admin-mistakes", 10, 40, "mainstay-wire admin-mistakes").after("etcd old-servers"),
     suite(Ci, "member", 15, 50, "mainstay-wire member").long("mainstay-wire member --long").after("etcd")
         .root_part("SRV records, cut links").with(&[Ip]),
     demanding(Ci, "auth", 15, 50, "mainstay-wire auth")
         .long("mainstay-wire auth --long --timed && mainstay-wire auth --tls --timed")
         .after("etcd"),
     suite(Ci, "json", 7, 40, "mainstay-wire json && mainstay-wire json --tls").after("etcd"),
-    suite(All, "clients", 5, 60, "mainstay-wire clients --plain && mainstay-wire clients").after("etcd other-clients"),
+    suite(All, "languages", 5, 60, "mainstay-wire languages --plain && mainstay-wire languages").after("etcd other-clients"),
     suite(Ci, "apiserver", 10, 80, "mainstay-wire apiserver --tls --objects 1000")
         .long("mainstay-wire apiserver && mainstay-wire apiserver --tls")
         .after("etcd api-server"),
     suite(Full, "stores", 15, 80, "mainstay-wire stores --seeds 2").long("mainstay-wire stores --seeds 30").after("etcd api-server old-servers"),
-    suite(Full, "lawful", 15, 80, "mainstay-wire lawful --seeds 2").long("mainstay-wire lawful --long").after("etcd api-server"),
-    suite(Ci, "diff", 15, 50, "mainstay-wire diff --seeds 8")
-        .long("mainstay-wire diff --seeds 100 && mainstay-wire diff --tls --seeds 20 --start-seed 101")
+    suite(Full, "within-limits", 15, 80, "mainstay-wire within-limits --seeds 2").long("mainstay-wire within-limits --long").after("etcd api-server"),
+    suite(Ci, "random", 15, 50, "mainstay-wire random --seeds 8")
+        .long("mainstay-wire random --seeds 100 && mainstay-wire random --tls --seeds 20 --start-seed 101")
         .after("etcd"),
     suite(Ci, "etcdctl", 5, 40, "mainstay-wire etcdctl").long("mainstay-wire etcdctl --long").after("etcd"),
-    suite(Ci, "outcomes", 7, 25, "mainstay-wire outcomes").after("etcd"),
-    suite(Ci, "habits", 5, 40, "mainstay-wire habits").after("etcd"),
+    suite(Ci, "failed-calls", 7, 25, "mainstay-wire failed-calls").after("etcd"),
+    suite(Ci, "client-expectations", 5, 40, "mainstay-wire client-expectations").after("etcd"),
     suite(Ci, "http", 5, 30, "mainstay-wire http").after("etcd"),
     demanding(Ci, "bootstrap", 5, 30, "mainstay-chaos bootstrap").long("mainstay-chaos bootstrap --timed"),
     suite(Ci, "disk-full", 8, 100, "mainstay-chaos disk-full").requires(Root).with(&[Mkfs]),
-    suite(All, "go-client", 4, 100, "mainstay-wire go-client").after("etcd"),
+    suite(All, "etcd-benchmark", 4, 100, "mainstay-wire etcd-benchmark").after("etcd"),
     suite(Full, "installed", 30, 60, "xtask installed").long("xtask installed --from-git").with(installed::TOOLS),
     suite(Ci, "tls", 5, 40, "mainstay-wire tls").after("etcd"),
     suite(Ci, "malformed", 5, 40, "mainstay-chaos malformed"),
     suite(Ci, "lock", 7, 40, "mainstay-wire lock").long("mainstay-wire lock && mainstay-wire lock --tls").after("etcd"),
-    suite(All, "observe", 4, 20, "mainstay-wire observe").after("etcd"),
-    suite(All, "rust-client", 3, 20, "mainstay-wire rust-client").after("etcd"),
+    suite(All, "telemetry", 4, 20, "mainstay-wire telemetry").after("etcd"),
+    suite(All, "etcd-client-crate", 3, 20, "mainstay-wire etcd-client-crate").after("etcd"),
 
     demanding(Ci, "chaos", 10, 90, "mainstay-chaos run --seconds 45")
         .long("mainstay-chaos run --seconds 300 --timed && mainstay-chaos run --seconds 120 --members 5 --timed")

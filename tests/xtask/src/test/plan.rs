@@ -1,6 +1,7 @@
 //! Chooses the suites of a run.
 
 use anyhow::Result;
+use mainstay_harness::suite::with_current_name;
 use xtask::release::{self, RELEASES};
 use xtask::tools::Tool;
 use xtask::{setup, tasks};
@@ -33,8 +34,9 @@ fn forms(tier: Tier) -> impl DoubleEndedIterator<Item = Suite> {
 /// The suites in `only`, or all suites of the tier if `only` is empty.
 pub fn choose(tier: Tier, only: &[String]) -> Result<Vec<Suite>> {
     let names: Vec<&str> = SUITES.iter().map(|suite| suite.name).collect();
-    tasks::check_names("suite", only, &names)?;
-    let is_chosen = |suite: &Suite| match only {
+    let only = Vec::from_iter(only.iter().map(|name| with_current_name(name, &names)));
+    tasks::check_names("suite", &only, &names)?;
+    let is_chosen = |suite: &Suite| match only.as_slice() {
         [] => suite.tier <= tier,
         _ => only.iter().any(|name| name == suite.name),
     };
@@ -98,9 +100,10 @@ mod tests {
     fn programs_are_built_before_the_first_suite_that_runs_them() {
         for (only, expected) in [
             ("fmt,clippy", "fmt,clippy"),
-            ("fmt,diff,http", "fmt,quick-programs,etcd,diff,http"),
+            ("fmt,random,http", "fmt,quick-programs,etcd,random,http"),
+            ("diff", "quick-programs,etcd,random"),
             ("planted", "quick-programs,etcd,planted"),
-            ("quick-programs,diff", "quick-programs,etcd,diff"),
+            ("quick-programs,random", "quick-programs,etcd,random"),
             ("leaders", "core-programs,leaders"),
             ("unit", "build,unit"),
             ("installed", "programs,installed"),
@@ -182,7 +185,7 @@ mod tests {
     #[test]
     fn only_the_long_forms_install_the_clients_of_other_languages() {
         assert!(!names(&plan(Tier::Full, "", |_| true)).contains("other-clients"));
-        assert!(names(&plan(Tier::All, "installations", |_| true)).contains("other-clients"));
+        assert!(names(&plan(Tier::All, "drop-in", |_| true)).contains("other-clients"));
     }
 
     #[test]

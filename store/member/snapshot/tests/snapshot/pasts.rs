@@ -1,4 +1,4 @@
-//! Directories of real etcd members, from `mainstay-wire pasts --freeze`. Each name has the last version and the seed, and
+//! Directories of real etcd members, from `mainstay-wire old-data --freeze`. Each name has the last version and the seed, and
 //! `members.txt` has what `etcdctl member list` printed.
 
 use std::fs::{self, File};

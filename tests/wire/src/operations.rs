@@ -1,0 +1,9 @@
+//! Suites for the work of an administrator.
+
+pub mod admin_mistakes;
+pub mod archive;
+pub mod diagnostics;
+pub mod member;
+pub mod snapshot;
+pub mod stores;
+pub mod telemetry;

@@ -1,0 +1,180 @@
+//! The ways out of a damaged log and of a full volume.
+
+use std::time::Duration;
+use std::{fs, io};
+
+use anyhow::{Context, Result, ensure};
+use etcd_client::{AlarmAction, AlarmType, Client, DeleteOptions, GetOptions};
+use mainstay_harness::process::wait_async;
+use rand::rngs::StdRng;
+use rand::{RngCore, SeedableRng};
+use tokio::time::sleep;
+
+use crate::support::cluster::{Cluster, Plan};
+use crate::support::disk::Disk;
+use crate::support::options::Options;
+
+const WAIT: Duration = Duration::from_secs(120);
+
+async fn restart(cluster: &mut Cluster) -> Result<Client> {
+    cluster.kill_all()?;
+    cluster.start_all().await?;
+    Ok(Client::connect([cluster.members[0].client_url()], None).await?)
+}
+
+pub async fn damaged_log(options: &Options) -> Result<()> {
+    let mut cluster = Cluster::new(&Plan::new(options.subject(), "subject", 1))?;
+    let mut client = restart(&mut cluster).await?;
+    for number in 0..20 {
+        client.put(format!("key-{number}"), "value", None).await?;
+    }
+    cluster.kill_all()?;
+    let member = &mut cluster.members[0];
+    for file in member.data().join("member/wal").read_dir()? {
+        let path = file?.path();
+        let mut bytes = fs::read(&path)?;
+        if let Some(at) = bytes
+            .windows(6)
+            .take(1 << 20)
+            .position(|text| text == b"key-12")
+        {
+            bytes[at] ^= 1;
+            fs::write(path, bytes)?;
+        }
+    }
+    member.start()?;
+    ensure!(!member.wait_exit(WAIT, sleep).await?.success());
+    member.set_flags(["--force-new-cluster".to_owned()]);
+    restart(&mut cluster).await?;
+    let log = cluster.members[0].log_since_start()?;
+    ensure!(
+        log.contains("are lost") && log.contains("damaged-1"),
+        "{log}"
+    );
+    cluster.members[0].drop_flag("--force-new-cluster");
+    let keys = restart(&mut cluster)
+        .await?
+        .get("key", Some(GetOptions::new().with_prefix()))
+        .await?;
+    ensure!(keys.count() == 12, "{} keys are left", keys.count());
+    ensure!(
+        keys.header().context("no header")?.revision() > 21,
+        "revisions are used twice"
+    );
+    Ok(())
+}
+
+pub async fn forced_after_loss(options: &Options) -> Result<()> {
+    let mut cluster = Cluster::start(&Plan::new(options.subject(), "subject", 3)).await?;
+    let mut client = Client::connect([cluster.members[1].client_url()], None).await?;
+    cluster.members[0].terminate()?;
+    cluster.members[0].wait_exit(WAIT, sleep).await?;
+    let mut written = client.put("key", "value", None).await?;
+    let member = &mut cluster.members[0];
+    let log = member.data().join("member/wal");
+    member.set_flags(["--force-new-cluster".to_owned()]);
+    // First with its log, then without.
+    for _ in 0..2 {
+        member.start()?;
+        ensure!(!member.wait_exit(WAIT, sleep).await?.success());
+        ensure!(
+            member
+                .log_since_start()?
+                .contains("has entries that this one lacks")
+        );
+        fs::remove_dir_all(&log)?;
+    }
+    ensure!(client.get("key", None).await?.count() == 1);
+
+    cluster.kill_all()?;
+    cluster.members.truncate(1);
+    for _ in 0..2 {
+        let before = written.header().context("no header")?.revision();
+        written = restart(&mut cluster)
+            .await?
+            .put("key", "value", None)
+            .await?;
+        ensure!(
+            written.header().context("no header")?.revision() > before,
+            "revision {before} is used twice"
+        );
+        cluster.kill_all()?;
+        fs::remove_dir_all(&log)?;
+    }
+    Ok(())
+}
+
+/// Only a fifth of the data is deleted.
+pub async fn full_volume(options: &Options) -> Result<()> {
+    let mut cluster = Cluster::new(&Plan::new(options.subject(), "subject", 1))?;
+    let disk = Disk::mount(&cluster.dir().join("volume"), 250 << 20)?;
+    cluster.members[0].set_data(&disk.path().join("data"));
+    let mut client = restart(&mut cluster).await?;
+    let mut value = vec![0; 500_000];
+    StdRng::seed_from_u64(1).fill_bytes(&mut value);
+    for number in 0.. {
+        if let Err(error) = client
+            .put(format!("{}/{number}", number % 5), &*value, None)
+            .await
+        {
+            ensure!(
+                number > 80 && error.to_string().contains("space exceeded"),
+                "put {number}: {error}"
+            );
+            break;
+        }
+    }
+    let mut client = restart(&mut cluster).await?;
+    ensure!(
+        client
+            .alarm(AlarmAction::Get, AlarmType::None, None)
+            .await?
+            .alarms()
+            .is_empty()
+    );
+    let deleted = client
+        .delete("0/", Some(DeleteOptions::new().with_prefix()))
+        .await?;
+    client
+        .compact(deleted.header().context("no header")?.revision(), None)
+        .await?;
+    for _ in 0..10 {
+        wait_async("a put succeeds", WAIT, sleep, async || {
+            Ok(client.put("again", &*value, None).await.is_ok())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+pub async fn filled_by_another_program(options: &Options) -> Result<()> {
+    let mut cluster = Cluster::new(&Plan::new(options.subject(), "subject", 1))?;
+    let disk = Disk::mount(&cluster.dir().join("volume"), 120 << 20)?;
+    cluster.members[0].set_data(&disk.path().join("data"));
+    let mut client = restart(&mut cluster).await?;
+    client.put("key", "value", None).await?;
+    let mut other = fs::File::create(disk.path().join("other"))?;
+    wait_async(
+        "the status shows the full volume",
+        WAIT,
+        sleep,
+        async || {
+            ensure!(io::copy(&mut io::repeat(0), &mut other).is_err());
+            Ok(client.status().await?.errors().concat().contains("volume"))
+        },
+    )
+    .await?;
+    ensure!(io::copy(&mut io::repeat(0), &mut other).is_err());
+    let mut client = restart(&mut cluster).await?;
+    // More than a small segment holds.
+    for _ in 0..45 {
+        client.delete([1; 100_000], None).await?;
+    }
+    ensure!(client.delete("key", None).await?.deleted() == 1);
+    other.set_len(0)?;
+    wait_async("a put succeeds", WAIT, sleep, async || {
+        Ok(client.put("key", [0; 2000], None).await.is_ok())
+    })
+    .await?;
+    Ok(())
+}
