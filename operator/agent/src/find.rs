@@ -1,5 +1,6 @@
 //! Looks for the file of a MainstayBackup that was deleted and applied again. `agent check` tests that a known file exists.
 
+use std::fmt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
@@ -8,8 +9,23 @@ use clap::Args;
 use super::destination::Destination;
 use super::{FileName, Outcome, SnapshotLocation, read, report_failure};
 
-/// The start of the error if the destination can be read, but does not have the file.
-pub const NOT_FOUND: &str = "the destination has no file";
+/// The destination can be read, but does not have the file that this text describes.
+#[derive(Debug)]
+pub struct NotFound(pub String);
+
+impl NotFound {
+    /// The exit code of the agent after this error.
+    pub const EXIT_CODE: u8 = 3;
+}
+
+impl fmt::Display for NotFound {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Operators of earlier releases search for this text.
+        write!(f, "the destination has no file {}", self.0)
+    }
+}
+
+impl std::error::Error for NotFound {}
 
 #[derive(Debug, Args)]
 pub struct Arguments {
@@ -25,7 +41,7 @@ pub async fn check(arguments: &Arguments) -> Result<()> {
     let checked = async {
         ensure!(
             arguments.location.open()?.has(name).await?,
-            "{NOT_FOUND} {name}"
+            NotFound(name.clone())
         );
         Ok(())
     };

@@ -22,7 +22,7 @@ use tokio::io::AsyncWriteExt;
 pub use backup::StoredSnapshot;
 use destination::Destination;
 pub use file_name::FileName;
-pub use find::NOT_FOUND;
+pub use find::NotFound;
 use mainstay_bucket::Bucket;
 pub use mainstay_connect::namespace::VARIABLE as NAMESPACE_VARIABLE;
 

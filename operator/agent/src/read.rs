@@ -7,7 +7,7 @@ use clap::Args;
 
 use super::backup::{StoredSnapshot, verify_snapshot};
 use super::destination::Destination;
-use super::{NOT_FOUND, Outcome, SnapshotLocation, find, write_outcome};
+use super::{NotFound, Outcome, SnapshotLocation, find, write_outcome};
 
 #[derive(Debug, Args)]
 pub struct Arguments {
@@ -32,7 +32,8 @@ async fn read(arguments: &Arguments) -> Result<Outcome> {
     let (destination, name) = (arguments.location.open()?, &arguments.location.name);
     if arguments.reuse {
         let earlier = find::read_earlier(&destination, name, &arguments.file).await?;
-        return earlier.with_context(|| format!("{NOT_FOUND} of an earlier backup with this name"));
+        let missing = NotFound("of an earlier backup with this name".to_owned());
+        return Ok(earlier.ok_or(missing)?);
     }
     let stored = read_back(&destination, name, &arguments.file).await?;
     Ok(Outcome::new(name.clone(), stored))

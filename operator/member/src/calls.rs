@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use mainstay_client::Client;
+use mainstay_client::EtcdError;
 use mainstay_client::access::Access;
+use mainstay_client::access::Refusal;
 use mainstay_client::cluster::{Cluster, Member as MemberEntry, MemberList};
 use mainstay_client::maintenance::{Alarm, Snapshot, Status, Usage, UsageOptions};
 
@@ -21,12 +23,6 @@ const LONG_TIMEOUT: Duration = Duration::from_secs(120);
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 
 const ROOT: &str = "root";
-
-/// Part of the error text if a learner cannot be promoted because it has not caught up.
-pub const NOT_IN_SYNC: &str = "which is in sync with leader";
-
-/// Part of the error text if a membership change is refused because members have not been connected for long enough.
-pub const UNHEALTHY_CLUSTER: &str = "unhealthy cluster";
 
 /// A connection to one member. Each call has one attempt, because the next reconcile tries again.
 #[derive(Clone, Debug)]
@@ -82,17 +78,14 @@ impl Member {
 
     /// Makes a learner a voter. Also succeeds if the member is a voter already.
     pub async fn promote(&self, id: u64) -> Result<(), Error> {
-        match self.with_host(self.cluster().promote(id).await) {
-            // The error text with `NOT_IN_SYNC` also contains the text of the next arm.
-            Err(error) if error.contains(NOT_IN_SYNC) => Err(error),
-            outcome => was_already_done(outcome, "can only promote a learner member").map(drop),
-        }
+        let promoted = self.with_host(self.cluster().promote(id).await);
+        was_already_done(promoted, |error| error.is(EtcdError::MemberNotLearner)).map(drop)
     }
 
     /// Removes a member. Also succeeds if the member was removed before.
     pub async fn remove(&self, id: u64) -> Result<(), Error> {
         let removed = self.with_host(self.cluster().remove(id).await);
-        was_already_done(removed, "member not found").map(drop)
+        was_already_done(removed, |error| error.is(EtcdError::MemberNotFound)).map(drop)
     }
 
     /// Transfers the leadership to another member. Only the leader accepts this call.
@@ -120,7 +113,7 @@ impl Member {
     pub async fn compact(&self, revision: i64) -> Result<(), Error> {
         let maintenance = self.client.maintenance().within(LONG_TIMEOUT);
         let compacted = self.with_host(maintenance.compact(revision).await);
-        was_already_done(compacted, "has been compacted").map(drop)
+        was_already_done(compacted, |error| error.is(EtcdError::Compacted)).map(drop)
     }
 
     /// Streams a snapshot in etcd's file format.
@@ -150,11 +143,11 @@ impl Member {
     pub async fn enable_auth(&self, password: &str) -> Result<(), Error> {
         let access = self.access();
         let added = self.with_host(access.add_user(ROOT, password).await);
-        if was_already_done(added, "user name already exists")? {
+        if was_already_done(added, |error| error.is_refusal(Refusal::UserExists))? {
             self.set_root_password(password).await?;
         }
         let added = self.with_host(access.add_role(ROOT).await);
-        was_already_done(added, "role name already exists")?;
+        was_already_done(added, |error| error.is_refusal(Refusal::RoleExists))?;
         self.with_host(access.grant_role(ROOT, ROOT).await)?;
         self.with_host(access.enable().await)
     }
@@ -190,12 +183,15 @@ impl Member {
     }
 }
 
-/// Treats an error that contains `error_text` as success, because an earlier attempt did the work. Returns true for such an
+/// Treats an error that `is_repeated` accepts as success, because an earlier attempt did the work. Returns true for such an
 /// error.
-fn was_already_done(outcome: Result<(), Error>, error_text: &str) -> Result<bool, Error> {
+fn was_already_done(
+    outcome: Result<(), Error>,
+    is_repeated: fn(&Error) -> bool,
+) -> Result<bool, Error> {
     match outcome {
         Ok(()) => Ok(false),
-        Err(error) if error.contains(error_text) => Ok(true),
+        Err(error) if is_repeated(&error) => Ok(true),
         Err(error) => Err(error),
     }
 }

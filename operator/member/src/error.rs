@@ -1,5 +1,8 @@
 //! The errors of calls to a member.
 
+use mainstay_client::EtcdError;
+use mainstay_client::access::Refusal;
+
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("invalid credentials: {0}")]
@@ -27,8 +30,13 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether a call failed with an error that contains `text`.
-    pub fn contains(&self, text: &str) -> bool {
-        matches!(self, Error::Call { error, .. } if error.to_string().contains(text))
+    /// Whether the member has responded with this error.
+    pub fn is(&self, expected: EtcdError) -> bool {
+        matches!(self, Error::Call { error, .. } if error.is(expected))
+    }
+
+    /// Whether the member has rejected a call about users or roles for this reason.
+    pub(crate) fn is_refusal(&self, expected: Refusal) -> bool {
+        matches!(self, Error::Call { error, .. } if error.refusal() == Some(expected))
     }
 }

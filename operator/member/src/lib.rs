@@ -10,7 +10,8 @@ pub mod member_info;
 pub mod metrics;
 pub mod probe_port;
 
-pub use calls::{Member, NOT_IN_SYNC, UNHEALTHY_CLUSTER};
+pub use calls::Member;
 pub use connect::{Address, Credentials};
 pub use error::Error;
+pub use mainstay_client::EtcdError;
 pub use mainstay_client::{cluster, maintenance};

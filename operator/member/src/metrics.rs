@@ -1,28 +1,16 @@
 //! Reads values that only the metrics of a member contain: the certificates in use, the compacted revision, the free
 //! disk space, the versions, and the state of a standby.
-//! The page `/metrics` has thousands of lines. The operator parses only the few that it needs.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use mainstay_client::metrics_page::{self, Sample};
+
 use crate::error::Error;
 use crate::probe_port;
 
-/// The start of a line in `/metrics`. There is one such line for each certificate in use.
-const CERTIFICATE: &str = "mainstay_tls_certificate_expiry_timestamp_seconds{";
-
-/// The last compacted revision.
-const COMPACTED: &str = "etcd_debugging_mvcc_compact_revision ";
-
-const DISK_SIZE: &str = "mainstay_disk_size_bytes ";
-const DISK_FREE: &str = "mainstay_disk_free_bytes ";
-const VOLUME_FULL: &str = "mainstay_volume_full ";
-
-const RELEASE: &str = "mainstay_build_info{version=\"";
-const FORMAT: &str = "mainstay_format_in_use ";
-
-const STANDBY_REVISION: &str = "mainstay_standby_revision{store=\"default\"} ";
-const STANDBY_LAG: &str = "mainstay_standby_lag_seconds{store=\"default\"} ";
+/// Has one sample for each certificate in use.
+const CERTIFICATE: &str = "mainstay_tls_certificate_expiry_timestamp_seconds";
 
 /// The values that the operator uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,6 +20,8 @@ pub struct Metrics {
     pub compacted: i64,
     /// `None` if the member does not report it.
     pub disk: Option<Disk>,
+    /// Whether the index of keys is above its limit. `None` for a release that does not report it.
+    pub is_index_full: Option<bool>,
     /// The version of Mainstay.
     pub release: Option<String>,
     /// The format that the member's data has. Version 0.1 does not report it.
@@ -73,48 +63,41 @@ pub async fn read(socket: SocketAddr) -> Result<Metrics, Error> {
     Ok(parse(&String::from_utf8_lossy(&body)))
 }
 
-fn parse(metrics: &str) -> Metrics {
-    let rows = metrics
-        .lines()
-        .filter_map(|line| line.strip_prefix(CERTIFICATE));
-    let labels = rows.filter_map(|row| Some(row.split_once('}')?.0));
+fn parse(page: &str) -> Metrics {
+    let page = metrics_page::Metrics::new(page.to_owned());
+    let of_default_store = |name: &str| {
+        let found = page.all(name).find(|it| it.label("store") == "default");
+        found.map(|sample| sample.value)
+    };
     let disk = || {
         Some(Disk {
-            size: gauge(metrics, DISK_SIZE)? as u64,
-            free: match gauge(metrics, VOLUME_FULL) {
+            size: page.get("mainstay_disk_size_bytes")? as u64,
+            free: match page.get("mainstay_volume_full") {
                 Some(1.0) => 0,
-                _ => gauge(metrics, DISK_FREE)? as u64,
+                _ => page.get("mainstay_disk_free_bytes")? as u64,
             },
         })
     };
-    let release = metrics
-        .lines()
-        .find_map(|line| line.strip_prefix(RELEASE)?.split('"').next());
+    let build = page.all("mainstay_build_info").next();
+    let compacted = page.get("etcd_debugging_mvcc_compact_revision");
     Metrics {
-        certificates: labels.filter_map(parse_certificate).collect(),
-        compacted: gauge(metrics, COMPACTED).map_or(0, |value| value as i64),
+        certificates: page
+            .all(CERTIFICATE)
+            .filter_map(parse_certificate)
+            .collect(),
+        compacted: compacted.map_or(0, |value| value as i64),
         disk: disk(),
-        release: release.map(str::to_owned),
-        format: gauge(metrics, FORMAT).map(|value| value as u32),
-        standby_revision: gauge(metrics, STANDBY_REVISION).map(|value| value as i64),
-        standby_lag_seconds: gauge(metrics, STANDBY_LAG).map(|value| value as u64),
+        is_index_full: page.get("mainstay_index_full").map(|value| value > 0.0),
+        release: build.map(|build| build.label("version").to_owned()),
+        format: page.get("mainstay_format_in_use").map(|value| value as u32),
+        standby_revision: of_default_store("mainstay_standby_revision").map(|value| value as i64),
+        standby_lag_seconds: of_default_store("mainstay_standby_lag_seconds")
+            .map(|value| value as u64),
     }
 }
 
-/// Reads the value of a gauge. Prometheus metrics can contain large numbers as floats, such as `1e9`.
-fn gauge(metrics: &str, name: &str) -> Option<f64> {
-    let value = metrics.lines().find_map(|line| line.strip_prefix(name))?;
-    value.trim().parse().ok()
-}
-
-fn parse_certificate(labels: &str) -> Option<LoadedCertificate> {
-    let value = |name: &str| {
-        let mut pairs = labels.split(',');
-        pairs.find_map(|pair| {
-            let value = pair.strip_prefix(name)?.strip_prefix("=\"")?;
-            Some(value.trim_end_matches('"').to_owned())
-        })
-    };
+fn parse_certificate(sample: Sample<'_>) -> Option<LoadedCertificate> {
+    let value = |name: &str| Some(sample.label(name).to_owned()).filter(|it| !it.is_empty());
     Some(LoadedCertificate {
         side: value("side")?,
         role: value("role")?,
@@ -161,6 +144,17 @@ mod tests {
         };
         assert_eq!(of("default"), (Some(7), Some(2)));
         assert_eq!(of("default.a"), (None, None));
+    }
+
+    #[test]
+    fn an_old_release_does_not_say_whether_its_index_is_full() {
+        let pages = [
+            "mainstay_index_full 1",
+            "mainstay_index_full 0",
+            "mainstay_index_bytes 9",
+        ];
+        let found = pages.map(|page| parse(page).is_index_full);
+        assert_eq!(found, [Some(true), Some(false), None]);
     }
 
     #[test]

@@ -1,13 +1,19 @@
 //! The state of one cluster, as `operator/observe` has read it. The responses of the members are from this reconcile. But the
 //! status of a Kubernetes object may be outdated, because other controllers write it.
 
+mod probe;
+mod tls;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
-use mainstay_intent::reason::{self, Cause};
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::{MainstayClusterSpec, MainstayClusterStatus};
 
+pub use self::probe::{DataIdentity, Disk, LogEnd, NO_SPACE, Probe};
+pub use self::tls::{
+    Authority, CaCertificate, Certificate, Leaf, LoadedCertificate, Plane, TlsView,
+};
 use crate::record::Record;
 use crate::step::{ObjectGroup, Part};
 
@@ -280,215 +286,6 @@ pub struct Alarm {
 pub enum AlarmKind {
     NoSpace,
     Corrupt,
-}
-
-/// The responses of a pod at `/member` and `/readyz`.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Probe {
-    /// The pod that answered.
-    pub pod_uid: String,
-    pub id: u64,
-    /// `leader`, `follower`, `learner` or `none`.
-    pub role: String,
-    pub term: u64,
-    pub ready: bool,
-    /// The reason that `/readyz` gives for not being ready.
-    pub reason: Option<String>,
-    /// What that reason means for the operator.
-    pub code: Option<Cause>,
-    /// The last entry in the log on its disk. Only members with the intent `hold` report it.
-    pub log: Option<LogEnd>,
-    /// The size of its disk, if it reports one.
-    pub disk: Option<Disk>,
-    /// The cluster and incarnation of the data on its volume. `None` if there is no data.
-    pub data: Option<DataIdentity>,
-}
-
-/// The file system with the data of a member, in bytes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Disk {
-    pub size: u64,
-    pub free: u64,
-}
-
-impl Disk {
-    /// Whether the free space is less than `size / parts`.
-    pub fn is_nearly_full(&self, parts: u64) -> bool {
-        self.free < self.size / parts
-    }
-}
-
-/// The cluster and the incarnation to which the data on a volume belongs.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DataIdentity {
-    pub cluster: u64,
-    /// The incarnation of the member that wrote the data.
-    pub incarnation: u64,
-}
-
-/// The last entry of a log. Ordered as in Raft: by term, then by index.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LogEnd {
-    pub term: u64,
-    pub index: u64,
-}
-
-/// The text of the error ENOSPC, as processes report it.
-pub const NO_SPACE: &str = "No space left on device";
-
-impl Probe {
-    /// The fields that come from `/readyz`. `body` is its response if the member is not ready.
-    pub fn of_readiness(body: Option<&str>) -> Probe {
-        Probe {
-            ready: body.is_none(),
-            reason: body.map(|body| reason::without_code(body).to_owned()),
-            code: body.and_then(Cause::of_response),
-            ..Probe::default()
-        }
-    }
-
-    /// The member does not join the cluster because its intent is `hold`.
-    pub fn is_held(&self) -> bool {
-        self.has_code(Cause::Held)
-    }
-
-    /// The data directory is empty or incomplete, but the cluster already knows this member.
-    pub fn has_lost_its_data(&self) -> bool {
-        self.has_code(Cause::DataLost)
-    }
-
-    /// The data belongs to a member that was removed from the cluster.
-    pub fn was_removed(&self) -> bool {
-        self.has_code(Cause::Removed)
-    }
-
-    /// The data directory is empty, and the member tries to join a cluster. If it was a voter before, it has lost its
-    /// data.
-    pub fn looks_for_a_cluster(&self) -> bool {
-        self.has_code(Cause::NoClusterFound) || self.has_code(Cause::MembersDiffer)
-    }
-
-    /// The snapshot that the member should restore is missing or damaged, or the server is too old for this restore.
-    pub fn cannot_restore(&self) -> bool {
-        self.has_code(Cause::CannotRestore) || self.knows_no_standbys()
-    }
-
-    /// The server refuses its intent. Only old releases do that, so the text cannot change.
-    pub fn knows_no_standbys(&self) -> bool {
-        let reason = self.reason.as_deref();
-        reason.is_some_and(|reason| reason.contains("unknown field `standby`"))
-    }
-
-    /// The volume is too small to hold both the snapshot file and the restored data.
-    pub fn lacks_space_to_restore(&self) -> bool {
-        let reason = self.reason.as_deref();
-        self.cannot_restore() && reason.is_some_and(|reason| reason.contains(NO_SPACE))
-    }
-
-    fn has_code(&self, code: Cause) -> bool {
-        !self.ready && self.code == Some(code)
-    }
-}
-
-/// The connections for which a CA issues certificates. Each plane has its own CA.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
-)]
-#[serde(rename_all = "lowercase")]
-pub enum Plane {
-    /// Clients to members.
-    Client,
-    /// Members to each other.
-    Peer,
-}
-
-impl Plane {
-    pub const ALL: [Plane; 2] = [Plane::Client, Plane::Peer];
-}
-
-/// A leaf certificate. Each one is in its own Secret, with its key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Leaf {
-    /// `<cluster>-server-tls`: members use it for connections from clients.
-    Server,
-    /// `<cluster>-peer-tls`: members use it for connections with each other.
-    Peer,
-    /// `<cluster>-client-tls`: for users and their programs.
-    Client,
-    /// `<cluster>-operator-tls`: the operator uses it as a client.
-    Operator,
-}
-
-impl Leaf {
-    pub const ALL: [Leaf; 4] = [Leaf::Server, Leaf::Peer, Leaf::Client, Leaf::Operator];
-
-    pub fn plane(self) -> Plane {
-        match self {
-            Leaf::Peer => Plane::Peer,
-            Leaf::Server | Leaf::Client | Leaf::Operator => Plane::Client,
-        }
-    }
-
-    /// Whether members load this certificate. The other certificates are for clients.
-    pub fn is_loaded_by_members(self) -> bool {
-        matches!(self, Leaf::Server | Leaf::Peer)
-    }
-}
-
-/// The certificates in Secrets, and those that the members have loaded. Fingerprints are SHA-256 in lower-case
-/// hexadecimal.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct TlsView {
-    /// What is missing in Secrets that users or cert-manager must fill. Shown to users.
-    pub missing: Option<String>,
-    pub cas: BTreeMap<Plane, Authority>,
-    /// Planes whose Secrets belong to something else. The operator does not write to these Secrets.
-    pub foreign: BTreeSet<Plane>,
-    /// The certificates that members, clients and the operator use.
-    pub leaves: BTreeMap<Leaf, Certificate>,
-    /// The certificates that cert-manager or users have issued. They are in separate Secrets, from which the operator copies
-    /// them into the Secrets of `leaves`.
-    pub issued: BTreeMap<Leaf, Certificate>,
-    /// The certificates that members have loaded, by ordinal and plane. Pods that did not answer are missing.
-    pub loaded: BTreeMap<u32, BTreeMap<Plane, LoadedCertificate>>,
-}
-
-/// The content of a CA Secret.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Authority {
-    /// The CA that signs now (`tls.crt`).
-    pub signing: CaCertificate,
-    /// The next CA (`next.crt`). Only present during a rotation.
-    pub next: Option<CaCertificate>,
-    /// Fingerprints of the CAs in `ca.crt`. Each leaf Secret gets a copy of this bundle.
-    pub bundle: BTreeSet<String>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct CaCertificate {
-    pub fingerprint: String,
-    pub not_after: Timestamp,
-}
-
-/// The content of a leaf Secret.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Certificate {
-    pub fingerprint: String,
-    /// Fingerprint of the CA that signed it, directly or through intermediate CAs. Empty if that CA is not in
-    /// the bundle.
-    pub issuer: String,
-    pub not_after: Timestamp,
-    /// Fingerprints of the CAs in its `ca.crt`.
-    pub bundle: BTreeSet<String>,
-    /// Whether it lacks names that it must have.
-    pub missing_names: bool,
-}
-
-/// The certificate and the CAs that a member has loaded for one plane.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct LoadedCertificate {
-    pub fingerprint: String,
-    pub bundle: BTreeSet<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

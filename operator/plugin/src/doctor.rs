@@ -70,12 +70,11 @@ fn diagnose_from_plan(observed: &Observed, plan: &Plan) -> Diagnosis {
     let mut problems: Vec<_> = findings
         .map(|finding| (finding.reason.to_string(), finding.message))
         .collect();
-    // A condition repeats a finding if it has the same reason, or if its message contains the message of the finding.
+    // The condition `Degraded` joins the messages of all findings, and has the reason of the first one.
     let is_new = |known: &[(String, String)], (reason, message): &(String, String)| {
-        let is_mentioned =
-            |(_, known_message): &(String, String)| message.contains(known_message.as_str());
-        !known.iter().any(is_mentioned)
-            && !known.iter().any(|(known_reason, _)| known_reason == reason)
+        !known
+            .iter()
+            .any(|known| known.0 == *reason || known.1 == *message)
     };
     for problem in problems_in(&plan.status) {
         if is_new(&problems, &problem) {

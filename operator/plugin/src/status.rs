@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use kube::ResourceExt;
+use mainstay_client::text::table;
 use mainstay_operator_api::MainstayCluster;
 use mainstay_operator_api::quantity::Bytes;
 
@@ -42,10 +43,11 @@ fn text(cluster: &MainstayCluster) -> String {
         [
             "MEMBER", "ID", "ROLE", "READY", "PHASE", "VERSION", "LAG", "DB SIZE", "UPDATED",
         ]
-        .map(str::to_owned),
+        .map(str::to_owned)
+        .to_vec(),
     ];
     for member in status.members {
-        rows.push([
+        rows.push(vec![
             member.name,
             member.id.unwrap_or_default(),
             member.role.unwrap_or_default(),
@@ -60,7 +62,7 @@ fn text(cluster: &MainstayCluster) -> String {
             yes_or_no(member.updated),
         ]);
     }
-    lines.extend(table(&rows));
+    lines.push(table(&rows, &[]));
     lines.push(String::new());
     for condition in status.conditions {
         let kind = format!("{}:", condition.type_);
@@ -79,31 +81,9 @@ fn yes_or_no(value: bool) -> String {
     if value { "yes" } else { "no" }.to_owned()
 }
 
-/// Formats rows in aligned columns.
-fn table<const N: usize>(rows: &[[String; N]]) -> Vec<String> {
-    let mut widths = [0; N];
-    for row in rows {
-        for (width, cell) in widths.iter_mut().zip(row) {
-            *width = (*width).max(cell.len());
-        }
-    }
-    let line = |row: &[String; N]| {
-        let cells = row.iter().zip(widths);
-        let cells = cells.map(|(cell, width)| format!("{cell:<width$}"));
-        cells.collect::<Vec<_>>().join("  ")
-    };
-    rows.iter().map(line).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn columns_are_aligned() {
-        let rows = [["A", "B"], ["long", "x"]].map(|row| row.map(str::to_owned));
-        assert_eq!(table(&rows), ["A     B", "long  x"]);
-    }
 
     #[test]
     fn a_cluster_without_status_is_shown_as_not_processed_yet() {

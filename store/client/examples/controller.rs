@@ -17,9 +17,8 @@ impl Resource for Name {
 }
 
 async fn greet(name: Arc<Object<Name>>, names: Arc<Resources<Name>>) -> Result<Action, Error> {
-    names
-        .update_status(&name, format!("hello, {}", name.spec.0))
-        .await?;
+    let greeting = format!("hello, {}", name.spec.0);
+    names.update_status(&name, greeting).await?;
     Ok(Action::AwaitChange)
 }
 

@@ -47,11 +47,14 @@ mod endpoint;
 mod environment;
 mod error;
 mod error_class;
+mod etcd_error;
 mod fence;
 mod keys;
 pub mod kv;
 mod lease;
 pub mod maintenance;
+#[doc(hidden)]
+pub mod metrics_page;
 #[doc(hidden)]
 pub mod migration;
 mod outage;
@@ -60,6 +63,8 @@ pub mod reach;
 pub mod reflector;
 pub mod resource;
 pub mod stores;
+#[doc(hidden)]
+pub mod text;
 mod tls;
 mod token;
 pub mod watch;
@@ -68,6 +73,8 @@ pub use client::{Builder, Client};
 #[allow(deprecated)]
 pub use compat::contend;
 pub use error::Error;
+#[doc(hidden)]
+pub use etcd_error::EtcdError;
 pub use lease::{Lease, LeaseInfo};
 pub use mainstay_proto::etcdserverpb::compare::CompareResult;
 pub use mainstay_proto::etcdserverpb::range_request::{SortOrder, SortTarget};

@@ -27,11 +27,11 @@ use crate::calls::CallKind;
 use crate::client::Client;
 use crate::error::Error;
 
+#[doc(hidden)]
+pub use crate::text::size;
 pub use mainstay_proto::admin::{Load, LoadRow};
 pub use responses::{Alarm, AlarmKind, Hash, Status};
 pub use snapshot::Snapshot;
-#[doc(hidden)]
-pub use usage::size;
 pub use usage::{PrefixUsage, StoreUsage, Usage, UsageOptions};
 
 /// Use [`Client::maintenance`] to create one.

@@ -16,9 +16,12 @@ const HELLO: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
-    /// Of the name, the route or the port.
+    /// Of the name or the route.
     #[error("{0}")]
     NoConnection(String),
+    /// The machine has answered that no process listens on the port.
+    #[error("{0}")]
+    NotListening(String),
     #[error("the port takes connections, but does not answer")]
     Silent,
     #[error("the connection was closed without an answer; is this the port for clients?")]
@@ -40,14 +43,17 @@ pub enum Obstacle {
 impl Obstacle {
     /// Whether its machine has answered, so that the network is not the cause.
     pub fn is_near(&self) -> bool {
-        !matches!(self, Obstacle::NoConnection(reason) if !reason.contains("refused"))
+        !matches!(self, Obstacle::NoConnection(_))
     }
 
     /// Whether a restart of the member cannot be the cause.
     pub fn is_lasting(&self) -> bool {
         !matches!(
             self,
-            Obstacle::NoConnection(_) | Obstacle::Silent | Obstacle::Closed
+            Obstacle::NoConnection(_)
+                | Obstacle::NotListening(_)
+                | Obstacle::Silent
+                | Obstacle::Closed
         )
     }
 }
@@ -95,6 +101,9 @@ async fn attempt(
     let dialled = timeout_at(deadline, dialler.dial_socket(address)).await;
     let (socket, name) = match dialled.unwrap_or_else(|elapsed| Err(elapsed.into())) {
         Ok(dialled) => dialled,
+        Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
+            return Ok(Err(Obstacle::NotListening(root_cause(&error))));
+        }
         Err(error) => return Ok(Err(Obstacle::NoConnection(root_cause(&error)))),
     };
     let talk = async {

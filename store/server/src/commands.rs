@@ -141,7 +141,7 @@ pub fn run_if_requested() -> Option<i32> {
 fn fail(error: &anyhow::Error, code: i32) -> i32 {
     eprintln!(
         "Error: {}",
-        mainstay_values::text::line(format!("{error:#}").replace('\n', " "))
+        mainstay_client::text::line(format!("{error:#}").replace('\n', " "))
     );
     code
 }

@@ -26,6 +26,11 @@ const PERMISSIONS: u32 = 0o777;
 pub const MEMBER: &str = "member";
 pub const WAL: &str = "wal";
 pub const STORE: &str = "store";
+
+/// Why a directory with the mark of a forced removal is kept, and what to do with it.
+pub const SPLIT_OFF: &str = "another member was forced to continue alone, and may lack writes of this one; \
+    save them with `mainstay snapshot save FILE --data-dir DIR`, then delete this data to join again";
+
 /// File in `MEMBER`: see [`mainstay_wal::MarkOptions`].
 pub const LOG_MARK: &str = "log-mark";
 

@@ -16,6 +16,7 @@ mod error;
 mod gates;
 mod go;
 pub mod help;
+mod log;
 pub mod memory;
 pub mod memory_limit;
 #[cfg(test)]

@@ -117,7 +117,7 @@ pub fn restore_resource(server: &Kubernetes) -> Result<()> {
         }
         let (code, text, phase) = match has_file {
             true => (0, "", "Complete"),
-            false => (1, "the destination has no file x", "Failed"),
+            false => (3, "in other words: the file is gone", "Failed"),
         };
         world.end_pod(&check, code, text)?;
         world.wait_deleted(&format!("job/{check}"))?;
@@ -145,6 +145,7 @@ pub fn apply_from_git(server: &Kubernetes) -> Result<()> {
         "{status}"
     );
     world.apply(&backup("new", "files"))?;
+    // An agent of an earlier release has no exit code for a missing file.
     world.end_pod(
         "new-find",
         1,

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
 /// A tracked text file.
 #[derive(Clone, Debug)]
@@ -25,6 +25,18 @@ pub fn root() -> Result<PathBuf> {
         .nth(2)
         .context("the package is not inside a checkout")?;
     Ok(root.to_path_buf())
+}
+
+/// A rule about a file or folder that has moved would check nothing.
+///
+/// # Errors
+/// If `path`, which is relative to the root of the checkout, does not exist.
+pub fn ensure_exists(path: &str) -> Result<()> {
+    ensure!(
+        root()?.join(path).exists(),
+        "{path} does not exist: update the rule that names it"
+    );
+    Ok(())
 }
 
 /// Every tracked file whose path ends in `ending`, except those deleted from the work tree. In a source archive,

@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::Secret;
 use mainstay_operator_api::cluster::AuthSpec;
 use mainstay_operator_member::maintenance;
-use mainstay_operator_member::{Member, NOT_IN_SYNC, UNHEALTHY_CLUSTER};
+use mainstay_operator_member::{EtcdError, Member};
 use mainstay_operator_plan::observed::{Alarm, AlarmKind};
 
 use super::Executor;
@@ -18,7 +18,7 @@ impl Executor<'_> {
     /// If the learner has not caught up yet, the next reconcile tries again.
     pub(super) async fn promote(&self, id: u64) -> Result<(), Error> {
         match self.any_member()?.promote(id).await {
-            Err(error) if error.contains(NOT_IN_SYNC) => {
+            Err(error) if error.is(EtcdError::LearnerNotReady) => {
                 tracing::debug!(
                     member = format!("{id:x}"),
                     "the learner has not caught up yet"
@@ -36,7 +36,7 @@ impl Executor<'_> {
     pub(super) async fn move_leader(&self, from: u64, to: u64) -> Result<(), Error> {
         match self.member_by_id(from)?.move_leader(to).await {
             // The leader has changed since the step was planned.
-            Err(error) if error.contains("not leader") => {
+            Err(error) if error.is(EtcdError::NotLeader) => {
                 Err(Error::Changed("the leader".to_owned()))
             }
             other => Ok(other?),
@@ -116,7 +116,7 @@ impl Executor<'_> {
 /// for this rejection, so that the next reconcile tries again.
 fn map_unhealthy_error(outcome: Result<(), mainstay_operator_member::Error>) -> Result<(), Error> {
     match outcome {
-        Err(error) if error.contains(UNHEALTHY_CLUSTER) => Err(Error::Changed(
+        Err(error) if error.is(EtcdError::Unhealthy) => Err(Error::Changed(
             "the state of the members' connections".to_owned(),
         )),
         other => Ok(other?),

@@ -4,7 +4,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod};
 use kube::ResourceExt;
 
-use mainstay_operator_agent::Outcome;
+use mainstay_operator_agent::{NotFound, Outcome};
 
 use super::job::VERIFY;
 use super::pod::AGENT;
@@ -72,6 +72,18 @@ pub fn agent_outcome(pod: &Pod) -> Option<Outcome> {
     serde_json::from_str(ended(agent)?.message.as_ref()?).ok()
 }
 
+/// Whether the agent has read the destination, and has not found the file.
+pub fn lacks_file(pod: &Pod) -> bool {
+    let agent = containers(pod).find(|container| container.name == AGENT);
+    agent
+        .and_then(ended)
+        .is_some_and(|ended| match ended.exit_code {
+            // Agents of earlier releases have no other code.
+            1 => (ended.message.iter()).any(|text| text.starts_with("the destination has no file")),
+            code => code == i32::from(NotFound::EXIT_CODE),
+        })
+}
+
 /// Why a pod failed: the message of the first failed container.
 pub fn failure_reason(pod: &Pod) -> Option<String> {
     let status = pod.status.as_ref()?;
@@ -133,7 +145,7 @@ fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
     lists.flatten().flatten()
 }
 
-/// Parses the output of `mainstay snapshot restore`.
+/// Parses the output of `mainstay snapshot restore`. The job runs the cluster's image, which may be of any release.
 pub fn restore_result(log: &str) -> Option<RestoreResult> {
     let line = log.lines().find(|line| line.starts_with("restored "))?;
     let words: Vec<&str> = line.split_whitespace().collect();

@@ -20,8 +20,13 @@ pub enum Progress<T> {
     /// Contains the reason if the pod cannot start.
     Running(Option<String>),
     Complete(T),
-    /// Contains the reason.
-    Failed(String),
+    Failed(Failure),
+}
+
+pub struct Failure {
+    pub reason: String,
+    /// See [`outcome::lacks_file`].
+    pub lacks_file: bool,
 }
 
 /// The result of a successful job: the size and checksum of the stored file, and the result of restoring the file.
@@ -129,11 +134,15 @@ async fn follow_pods(
     }
     let failed = condition(job, "Failed");
     if failed.is_some() || pods.last().is_some_and(outcome::has_failed_beside_sidecar) {
-        let last_pod_error = pods.iter().filter_map(outcome::failure_reason).next_back();
+        let failed_pod = pods
+            .iter()
+            .rfind(|pod| outcome::failure_reason(pod).is_some());
+        let last_pod_error = failed_pod.and_then(outcome::failure_reason);
         // If the job took too long, Kubernetes has deleted its pods.
         let reason = last_pod_error.or_else(|| failed?.message.clone());
         let reason = reason.unwrap_or_else(|| "no reason is given".to_owned());
-        return Ok(Progress::Failed(reason));
+        let lacks_file = failed_pod.is_some_and(outcome::lacks_file);
+        return Ok(Progress::Failed(Failure { reason, lacks_file }));
     }
     Ok(Progress::Running(match pods.last() {
         None => {
@@ -152,7 +161,7 @@ pub async fn follow_agent(
     Ok(match follow_pods(context, namespace, job).await? {
         Progress::Running(reason) => Progress::Running(reason),
         Progress::Complete(_) => Progress::Complete(()),
-        Progress::Failed(reason) => Progress::Failed(reason),
+        Progress::Failed(failure) => Progress::Failed(failure),
     })
 }
 
@@ -164,13 +173,14 @@ pub async fn follow(
 ) -> Result<Progress<RestoredSnapshot>, Error> {
     let pod = match follow_pods(context, namespace, job).await? {
         Progress::Running(reason) => return Ok(Progress::Running(reason)),
-        Progress::Failed(reason) => return Ok(Progress::Failed(reason)),
+        Progress::Failed(failure) => return Ok(Progress::Failed(failure)),
         Progress::Complete(pod) => pod,
     };
     let Some((outcome, pod)) = pod.as_ref().and_then(outcome::agent_outcome).zip(pod) else {
-        return Ok(Progress::Failed(
-            "the pod with the result of the job no longer exists".to_owned(),
-        ));
+        return Ok(Progress::Failed(Failure {
+            reason: "the pod with the result of the job no longer exists".to_owned(),
+            lacks_file: false,
+        }));
     };
     let params = LogParams {
         container: Some(job::VERIFY.to_owned()),
@@ -247,7 +257,7 @@ mod tests {
             pod("a", "2026-01-01T00:01:00Z", "new", "damaged"),
             pod("b", "2026-01-01T00:00:00Z", "old", "out of memory"),
         ];
-        let Progress::Failed(reason) = progress("Failed", pods).await else {
+        let Progress::Failed(Failure { reason, .. }) = progress("Failed", pods).await else {
             panic!("expected Progress::Failed");
         };
         assert_eq!(reason, "verify ended with exit code 1: damaged");

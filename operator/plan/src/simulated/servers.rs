@@ -52,7 +52,7 @@ impl World {
             removed: data.removed,
         }));
         match (decision, data) {
-            (Decision::Wait(reason), _) => Err(reason),
+            (Decision::Wait(reason), _) => Err(reason.text),
             (Decision::StartOver, _) => {
                 self.set_data(ordinal, None);
                 Err("the data of a former member was moved to another directory".to_owned())

@@ -9,6 +9,7 @@ use tonic::Code;
 
 use super::Get;
 use crate::error::Error;
+use crate::etcd_error::EtcdError;
 
 /// The default page size.
 const KEYS_PER_PAGE: i64 = 1000;
@@ -72,14 +73,11 @@ impl Pages {
     pub async fn next(&mut self) -> Result<Option<Vec<KeyValue>>, Error> {
         loop {
             match self.read().await {
+                // tonic gives this code to a response that is larger than the limit.
                 Err(Error::Refused {
                     code: Code::OutOfRange,
-                    message,
                     ..
-                }) if self.size > 1
-                    && self.bytes_max < usize::MAX
-                    && message.contains("too large") =>
-                {
+                }) if self.size > 1 && self.bytes_max < usize::MAX => {
                     self.resize(self.size as usize / 8)
                 }
                 page => return page,
@@ -96,11 +94,7 @@ impl Pages {
             page.client.max_response_bytes = page.client.max_response_bytes.min(self.bytes_max);
         }
         let found = match page.await {
-            Err(Error::Refused {
-                code: Code::OutOfRange,
-                message,
-                ..
-            }) if message.contains("compacted") => {
+            Err(error) if error.is(EtcdError::Compacted) => {
                 return Err(Error::Compacted {
                     revision: self.revision.saturating_add(1),
                 });

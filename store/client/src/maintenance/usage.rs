@@ -1,6 +1,6 @@
 //! Which prefixes fill a store, and which get its writes. Only Mainstay has this call.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,10 +11,14 @@ use super::Maintenance;
 use crate::calls::CallKind;
 use crate::error::Error;
 use crate::stores::Store;
+use crate::text::Align::{self, Left, Right};
+use crate::text::{line, size, table};
 
-/// The width of a bar in characters.
 const SHOWN_STORES_MAX: usize = 20;
+/// The width of a bar in characters.
 const BAR_WIDTH: usize = 12;
+/// The columns of both tables: three numbers, a bar, and the rate of writes.
+const ALIGNS: &[Align] = &[Right, Right, Right, Left, Right];
 
 /// What [`Maintenance::usage`] reports. Start with `UsageOptions::default()`.
 #[derive(Clone, Debug)]
@@ -124,7 +128,7 @@ impl Maintenance {
 impl PrefixUsage {
     fn of(node: admin::PrefixUsage) -> PrefixUsage {
         PrefixUsage {
-            prefix: escape(&node.prefix),
+            prefix: line(&node.prefix),
             keys: node.keys,
             bytes: node.bytes,
             history_revisions: node.history_revisions,
@@ -151,12 +155,7 @@ impl PrefixUsage {
         rest
     }
 
-    fn write_rows(
-        &self,
-        f: &mut fmt::Formatter<'_>,
-        root: &PrefixUsage,
-        level: usize,
-    ) -> fmt::Result {
+    fn add_rows(&self, rows: &mut Vec<Vec<String>>, root: &PrefixUsage, level: usize) {
         let total = root.bytes as f64 + root.history_bytes as f64;
         let sizes = bar(&[
             (self.bytes as f64 / total, '█'),
@@ -168,17 +167,21 @@ impl PrefixUsage {
         } else {
             &self.prefix
         };
-        let (keys, bytes, history) = (self.keys, size(self.bytes), size(self.history_bytes));
-        let (rate, indent) = (self.writes_per_second, "  ".repeat(level));
-        writeln!(
-            f,
-            "{keys:>9} {bytes:>10} {history:>10} {sizes} {rate:>9.1} {writes} {indent}{name}"
-        )?;
+        rows.push(vec![
+            self.keys.to_string(),
+            size(self.bytes),
+            size(self.history_bytes),
+            sizes,
+            format!("{:.1}", self.writes_per_second),
+            writes,
+            "  ".repeat(level) + name,
+        ]);
         let others = self.others();
         let has_others =
             !self.children.is_empty() && (others.bytes > 0 || others.history_bytes > 0);
-        let mut rows = self.children.iter().chain(has_others.then_some(&others));
-        rows.try_for_each(|row| row.write_rows(f, root, level + 1))
+        for child in self.children.iter().chain(has_others.then_some(&others)) {
+            child.add_rows(rows, root, level + 1);
+        }
     }
 }
 
@@ -189,25 +192,19 @@ impl fmt::Display for Usage {
             Some(quota) => writeln!(f, " of a quota of {}", size(quota))?,
             None => writeln!(f, ", no quota")?,
         }
-        let (keys, bytes, history, rate, bar) = ("KEYS", "SIZE", "HISTORY", "WRITES/S", "");
-        writeln!(
-            f,
-            "{keys:>9} {bytes:>10} {history:>10} {bar:BAR_WIDTH$} {rate:>9} {bar:BAR_WIDTH$} PREFIX"
-        )?;
-        self.root.write_rows(f, &self.root, 0)?;
+        let mut rows = vec![titles("HISTORY", "PREFIX")];
+        self.root.add_rows(&mut rows, &self.root, 0);
+        f.write_str(&table(&rows, ALIGNS))?;
         self.write_stores(f)
     }
 }
 
 impl Usage {
     fn write_stores(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if !self.stores.is_empty() {
-            let (keys, bytes, quota, rate, bar) = ("KEYS", "SIZE", "QUOTA", "WRITES/S", "");
-            writeln!(
-                f,
-                "\n{keys:>9} {bytes:>10} {quota:>10} {bar:BAR_WIDTH$} {rate:>9} {bar:BAR_WIDTH$} STORE"
-            )?;
+        if self.stores.is_empty() {
+            return Ok(());
         }
+        writeln!(f)?;
         let all_writes: f64 = self
             .stores
             .iter()
@@ -227,25 +224,26 @@ impl Usage {
                 self.stores.len()
             )?;
         }
-        for StoreUsage {
-            store,
-            revisions_per_second: rate,
-        } in shown
-        {
-            let sizes = bar(&[(store.bytes as f64 / self.store_bytes as f64, '█')]);
-            let (writes, bytes) = (
-                bar(&[(rate / all_writes, '█')]),
+        let mut rows = vec![titles("QUOTA", "STORE")];
+        for usage in shown {
+            let (store, rate) = (&usage.store, usage.revisions_per_second);
+            rows.push(vec![
+                store.keys.to_string(),
                 size(store.bytes.unsigned_abs()),
-            );
-            let quota = u64::try_from(store.settings.quota_bytes).map_or("none".to_owned(), size);
-            let (keys, name) = (store.keys, escape(store.settings.name.as_bytes()));
-            writeln!(
-                f,
-                "{keys:>9} {bytes:>10} {quota:>10} {sizes} {rate:>9.1} {writes} {name}"
-            )?;
+                u64::try_from(store.settings.quota_bytes).map_or("none".to_owned(), size),
+                bar(&[(store.bytes as f64 / self.store_bytes as f64, '█')]),
+                format!("{rate:.1}"),
+                bar(&[(rate / all_writes, '█')]),
+                line(&store.settings.name),
+            ]);
         }
-        Ok(())
+        f.write_str(&table(&rows, ALIGNS))
     }
+}
+
+fn titles(third: &str, last: &str) -> Vec<String> {
+    let titles = ["KEYS", "SIZE", third, "", "WRITES/S", "", last];
+    titles.map(str::to_owned).to_vec()
 }
 
 /// Each part has its share of the width, and its character.
@@ -260,29 +258,6 @@ fn bar(parts: &[(f64, char)]) -> String {
     }
     cells.resize(BAR_WIDTH, ' ');
     cells.into_iter().collect()
-}
-
-pub fn size(bytes: u64) -> String {
-    let units = [(40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")];
-    match units.iter().find(|(bits, _)| bytes >> bits > 0) {
-        Some((bits, unit)) => format!("{:.1} {unit}", bytes as f64 / (1_u64 << bits) as f64),
-        None => format!("{bytes} B"),
-    }
-}
-
-/// Keys come from users, so they must not control the terminal.
-fn escape(key: &[u8]) -> String {
-    let mut text = String::new();
-    for chunk in key.utf8_chunks() {
-        for character in chunk.valid().chars() {
-            match character {
-                '"' | '\'' => text.push(character),
-                _ => text.extend(character.escape_debug()),
-            }
-        }
-        let _ = write!(text, "{}", chunk.invalid().escape_ascii());
-    }
-    text
 }
 
 #[cfg(test)]
@@ -308,10 +283,10 @@ mod tests {
             root: PrefixUsage::of(node(b"", 6144, 6144, vec![child])),
         };
         let expected = r"revision 7: 12.0 KiB of a quota of 2.0 GiB
-     KEYS       SIZE    HISTORY               WRITES/S              PREFIX
-        6    6.0 KiB    6.0 KiB ██████░░░░░░       0.0              (all keys)
-        3    3.0 KiB    6.0 KiB ███░░░░░░          0.0                /ä\u{1b}[2J\n\xff/
-        3    3.0 KiB        0 B ███                0.0                (others)
+KEYS     SIZE  HISTORY                WRITES/S                PREFIX
+   6  6.0 KiB  6.0 KiB  ██████░░░░░░       0.0                (all keys)
+   3  3.0 KiB  6.0 KiB  ███░░░░░░          0.0                  /ä\u{1b}[2J\n\xff/
+   3  3.0 KiB      0 B  ███                0.0                  (others)
 ";
         assert_eq!(usage.to_string(), expected);
     }

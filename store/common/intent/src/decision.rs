@@ -2,13 +2,14 @@
 
 use std::cmp::Ordering::{Equal, Greater, Less};
 
-use crate::{Intent, Mode, reason};
+use crate::reason::{self, Cause, Reason};
+use crate::{Intent, Mode};
 
 /// What the process must do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
     /// Report this reason, and do not run.
-    Wait(String),
+    Wait(Reason),
     FormCluster,
     /// Restore the snapshot into the empty directory, then decide again.
     Restore,
@@ -33,21 +34,23 @@ impl Intent {
     /// Decides what to do. `saved` is `None` if the directory is empty.
     pub fn decide(&self, saved: Option<SavedData>) -> Decision {
         match (self.mode, saved) {
-            (Mode::Hold, _) => Decision::Wait(reason::HELD.to_owned()),
+            (Mode::Hold, _) => Decision::Wait(Cause::Held.with_text(reason::HELD)),
             (_, Some(saved)) => self.decide_with_data(saved),
             (Mode::Bootstrap, None) => Decision::FormCluster,
             (Mode::Restore, None) => Decision::Restore,
             (Mode::Join, None) => Decision::Join,
             (Mode::ForceNew, None) => Decision::Wait(
-                "the mode of the intent is forceNew, but there is no data".to_owned(),
+                "the mode of the intent is forceNew, but there is no data"
+                    .to_owned()
+                    .into(),
             ),
         }
     }
 
     /// Decides what to do with data of this incarnation that cannot be used. `reason` says why.
-    pub fn decide_after_loss(&self, incarnation: u64, reason: String) -> Decision {
+    pub fn decide_after_loss(&self, incarnation: u64, reason: Reason) -> Decision {
         match self.mode {
-            Mode::Hold => Decision::Wait(reason::HELD.to_owned()),
+            Mode::Hold => Decision::Wait(Cause::Held.with_text(reason::HELD)),
             Mode::Join if self.incarnation > incarnation => Decision::StartOver,
             _ => Decision::Wait(reason),
         }
@@ -63,17 +66,17 @@ impl Intent {
             ),
             (Greater, Mode::Join, _) => return Decision::StartOver,
             (_, _, Some(mismatch)) => mismatch,
-            _ if saved.removed => format!(
+            _ if saved.removed => return Decision::Wait(Cause::Removed.with_text(format!(
                 "{}; to start over, write an intent with mode join and an incarnation above {in_data}",
                 reason::REMOVED
-            ),
+            ))),
             (Equal, _, _) => return Decision::Start,
             (Greater, Mode::ForceNew, _) => return Decision::ForceNew,
             (Greater, _, _) => format!(
                 "the intent is to form a new cluster, but there is data of incarnation {in_data}"
             ),
         };
-        Decision::Wait(reason)
+        Decision::Wait(reason.into())
     }
 
     /// Returns an error message if the intent has a cluster id that differs from the given one.
@@ -118,7 +121,7 @@ mod tests {
 
     #[test]
     fn a_held_member_does_not_start_with_or_without_data() {
-        let held = Decision::Wait(reason::HELD.to_owned());
+        let held = Decision::Wait(Cause::Held.with_text(reason::HELD));
         assert_eq!(decide(Mode::Hold, 1, None), held);
         assert_eq!(decide(Mode::Hold, 2, saved(7, false)), held);
     }
@@ -138,7 +141,7 @@ mod tests {
         }
         let foreign = decide(Mode::Join, 2, saved(8, false));
         let reason = "the intent is for cluster 7, but the actual cluster is 8";
-        assert_eq!(foreign, Decision::Wait(reason.to_owned()));
+        assert_eq!(foreign, Decision::Wait(reason.to_owned().into()));
     }
 
     #[test]

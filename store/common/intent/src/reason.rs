@@ -37,9 +37,30 @@ const CODES: [(Cause, &str, &str); 6] = [
     (Cause::CannotRestore, "CannotRestore", CANNOT_RESTORE),
 ];
 
+/// Why a member is not ready.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reason {
+    pub text: String,
+    /// `None` if the operator has no rule for this reason.
+    pub cause: Option<Cause>,
+}
+
+impl From<String> for Reason {
+    fn from(text: String) -> Reason {
+        Reason { text, cause: None }
+    }
+}
+
 impl Cause {
+    pub fn with_text(self, text: impl ToString) -> Reason {
+        Reason {
+            text: text.to_string(),
+            cause: Some(self),
+        }
+    }
+
     /// The code of a reason that contains one of the texts.
-    pub fn of_text(reason: &str) -> Option<Cause> {
+    fn of_text(reason: &str) -> Option<Cause> {
         let found = CODES.iter().find(|(.., text)| reason.contains(text));
         found.map(|(code, ..)| *code)
     }

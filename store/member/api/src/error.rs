@@ -10,194 +10,204 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
 macro_rules! errors {
-    ($($name:ident => $code:ident, $text:literal;)*) => {
+    (
+        etcd { $($name:ident => $code:ident, $text:literal;)* }
+        own { $($own:ident => $own_code:ident, $own_text:literal;)* }
+    ) => {
         /// An error of etcd's API.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Error {
             $(#[doc = $text] $name,)*
+            $(#[doc = $own_text] $own,)*
         }
 
         impl Error {
             /// All errors, for tests.
-            pub const ALL: &[Error] = &[$(Error::$name,)*];
+            pub const ALL: &[Error] = &[$(Error::$name,)* $(Error::$own,)*];
 
             /// The gRPC code.
             pub fn code(self) -> Code {
-                match self { $(Error::$name => Code::$code,)* }
+                match self { $(Error::$name => Code::$code,)* $(Error::$own => Code::$own_code,)* }
             }
 
             /// The [code](error_code) of our own errors is their name, so that must not change.
-            fn name(self) -> &'static str {
-                match self { $(Error::$name => stringify!($name),)* }
+            fn own_code(self) -> Option<&'static str> {
+                match self { $(Error::$own => Some(stringify!($own)),)* _ => None }
             }
 
             /// The full text that clients receive.
             pub fn text(self) -> &'static str {
-                match self { $(Error::$name => $text,)* }
+                match self { $(Error::$name => $text,)* $(Error::$own => $own_text,)* }
             }
         }
     };
 }
 
 errors! {
-    EmptyKey => InvalidArgument, "etcdserver: key is not provided";
-    KeyNotFound => InvalidArgument, "etcdserver: key not found";
-    ValueProvided => InvalidArgument, "etcdserver: value is provided";
-    LeaseProvided => InvalidArgument, "etcdserver: lease is provided";
-    TooManyOps => InvalidArgument, "etcdserver: too many operations in txn request";
-    DuplicateKey => InvalidArgument, "etcdserver: duplicate key given in txn request";
-    InvalidClientApiVersion => InvalidArgument, "etcdserver: invalid client api version";
-    InvalidSortOption => InvalidArgument, "etcdserver: invalid sort option";
-    MemberBadUrls => InvalidArgument, "etcdserver: given member URLs are invalid";
-    RequestTooLarge => InvalidArgument, "etcdserver: request is too large";
-    WrongDowngradeFormat => InvalidArgument,
-        "etcdserver: wrong downgrade target version format";
-    InvalidDowngradeTarget => InvalidArgument, "etcdserver: invalid downgrade target version";
-    UserEmpty => InvalidArgument, "etcdserver: user name is empty";
-    RoleEmpty => InvalidArgument, "etcdserver: role name is empty";
-    PermissionNotGiven => InvalidArgument, "etcdserver: permission not given";
-    InvalidAuthMgmt => InvalidArgument, "etcdserver: invalid auth management";
-    AuthOldRevision => InvalidArgument, "etcdserver: revision of auth store is old";
-    AuthFailed => InvalidArgument,
-        "etcdserver: authentication failed, invalid user ID or password";
-    Compacted => OutOfRange, "etcdserver: mvcc: required revision has been compacted";
-    FutureRevision => OutOfRange, "etcdserver: mvcc: required revision is a future revision";
-    LeaseTtlTooLarge => OutOfRange, "etcdserver: too large lease TTL";
-    NoSpace => ResourceExhausted, "etcdserver: mvcc: database space exceeded";
-    TooManyRequests => ResourceExhausted, "etcdserver: too many requests";
-    LeaseNotFound => NotFound, "etcdserver: requested lease not found";
-    MemberNotFound => NotFound, "etcdserver: member not found";
-    MemberExists => FailedPrecondition, "etcdserver: member ID already exist";
-    PeerUrlExists => FailedPrecondition, "etcdserver: Peer URLs already exists";
-    MemberNotLearner => FailedPrecondition, "etcdserver: can only promote a learner member";
-    LearnerNotReady => FailedPrecondition,
-        "etcdserver: can only promote a learner member which is in sync with leader";
-    TooManyLearners => FailedPrecondition, "etcdserver: too many learner members in cluster";
-    // etcd's own table of errors has the code FailedPrecondition for this text, but etcd sends Unknown.
-    NotEnoughStarted => Unknown,
-        "etcdserver: re-configuration failed due to not enough started members";
-    LeaseExists => FailedPrecondition, "etcdserver: lease already exists";
-    RootUserNotExist => FailedPrecondition, "etcdserver: root user does not exist";
-    RootRoleNotExist => FailedPrecondition, "etcdserver: root user does not have root role";
-    UserAlreadyExist => FailedPrecondition, "etcdserver: user name already exists";
-    UserNotFound => FailedPrecondition, "etcdserver: user name not found";
-    RoleAlreadyExist => FailedPrecondition, "etcdserver: role name already exists";
-    RoleNotFound => FailedPrecondition, "etcdserver: role name not found";
-    RoleNotGranted => FailedPrecondition, "etcdserver: role is not granted to the user";
-    PermissionNotGranted => FailedPrecondition,
-        "etcdserver: permission is not granted to the role";
-    AuthNotEnabled => FailedPrecondition, "etcdserver: authentication is not enabled";
-    NotLeader => FailedPrecondition, "etcdserver: not leader";
-    NotSupportedForLearner => FailedPrecondition, "etcdserver: rpc not supported for learner";
-    BadLeaderTransferee => FailedPrecondition, "etcdserver: bad leader transferee";
-    ClusterVersionUnavailable => FailedPrecondition,
-        "etcdserver: cluster version not found during downgrade";
-    DowngradeInProcess => FailedPrecondition,
-        "etcdserver: cluster has a downgrade job in progress";
-    PermissionDenied => PermissionDenied, "etcdserver: permission denied";
-    InvalidAuthToken => Unauthenticated, "etcdserver: invalid auth token";
-    NoLeader => Unavailable, "etcdserver: no leader";
-    LeaderChanged => Unavailable, "etcdserver: leader changed";
-    Stopped => Unavailable, "etcdserver: server stopped";
-    Timeout => Unavailable, "etcdserver: request timed out";
-    TimeoutLeaderFail => Unavailable,
-        "etcdserver: request timed out, possibly due to previous leader failure";
-    TimeoutConnectionLost => Unavailable,
-        "etcdserver: request timed out, possibly due to connection lost";
-    TimeoutWaitApplied => Unavailable,
-        "etcdserver: request timed out, waiting for the applied index took too long";
-    Unhealthy => Unavailable, "etcdserver: unhealthy cluster";
-    Corrupt => DataLoss, "etcdserver: corrupt cluster";
-    WatchCanceled => Cancelled, "etcdserver: watch canceled";
-    // These errors come from Go's package `context`, so they have no prefix.
-    DeadlineExceeded => DeadlineExceeded, "context deadline exceeded";
-    ContextCanceled => Cancelled, "context canceled";
-    TimeoutLeaderTransfer => Unknown,
-        "etcdserver: request timed out, leader transfer took too long";
-    UnknownMethod => Unknown, "etcdserver: unknown method";
-    SessionExpired => Unknown, "mutex: session is expired";
-    LeaderNotGiven => Unknown, "\"leader\" field must be provided";
-    ElectionNotLeader => Unknown, "election: not leader";
-    ElectionNoLeader => Unknown, "election: no leader";
-    StreamSort => Unimplemented, "RangeStream does not support custom sort orders";
-    StreamFilter => Unimplemented, "RangeStream does not support revision filters";
-    // Authentication errors without a gRPC code in etcd.
-    NoPasswordUser => Unknown,
-        "auth: authentication failed, password was given for no password user";
-    VerifyOnly => Unknown, "auth: token signing attempted with verify-only key";
-    PasswordTooLongForBcrypt => Unknown, "bcrypt: password length exceeds 72 bytes";
-    // Not in etcd, which hashes all passwords with bcrypt.
-    NameTooLong => InvalidArgument, "mainstay: the name is longer than 32768 bytes";
-    PasswordTooLong => InvalidArgument, "mainstay: password is longer than 512 bytes";
-    // Not in etcd, which crashes on such a request. See `docs/reference/differences-from-etcd.md`.
-    UnknownAlarmAction => InvalidArgument, "etcdserver: unknown alarm action";
-    // Not in etcd, which has no limit for alarms.
-    TooManyAlarms => ResourceExhausted, "mainstay: too many alarms";
-    // Not in etcd, which waits for the client for ever.
-    BackupStalled => Aborted, "mainstay: the client has stopped reading the backup";
-    // Not in etcd, which runs out of memory.
-    ResponseTooLarge => ResourceExhausted, "mainstay: the response is too large; ask for fewer keys at a time";
-    // These follow a write that may have been applied; see `outcome.rs`.
-    OutcomeUnknown => Unknown, "mainstay: the call has failed, but its write may have been applied";
-    ResponseLost => Unknown, "mainstay: the write has succeeded, but its response is too large";
-    ResponseTooCostly => Unknown, "mainstay: the write has succeeded, but its ranges visit more than its store allows";
-    ResponseTooLate => Unknown, "mainstay: the write has succeeded, but its response was not read in time";
-    TxnTooLarge => ResourceExhausted,
-        "mainstay: the txn deletes or rewrites more than fits into the memory of this member; split it, or delete outside a txn";
-    // Not in etcd, which has no such call.
-    InvalidUsageRequest => InvalidArgument,
-        "mainstay: usage needs a separator of one byte, a depth of at most 16, a share from 0.1 to 100 percent and a sample of at most a minute";
-    InvalidTopRequest => InvalidArgument, "mainstay: top needs a depth of at most 16 and a sample of at most a minute";
-    StampMissing => InvalidArgument, "mainstay: the request has no stamp";
-    // Not in etcd, which has one store.
-    InvalidStoreName => InvalidArgument,
-        "mainstay: the name of a store has up to 128 lower-case letters, digits, dashes and dots, like a DNS name, and is not default";
-    InvalidStoreClient => InvalidArgument,
-        "mainstay: a store has up to 32 clients, each with a name of 1 to 256 bytes of text that is not root";
-    StoreExists => AlreadyExists, "mainstay: a store with this name exists";
-    StoreClientExists => AlreadyExists,
-        "mainstay: a name cannot be the client of two stores, or a client of a store and a user of the default store";
-    StoreNotFound => NotFound, "mainstay: store not found";
-    TooManyStores => ResourceExhausted, "mainstay: a cluster has at most 2000 stores";
-    StoresNeedAuth => FailedPrecondition,
-        "mainstay: a cluster with stores needs authentication in its default store";
-    StoreChanged => FailedPrecondition, "mainstay: the store was changed, restored or deleted in the meantime";
-    StoreDeleted => Unavailable, "mainstay: the store was deleted or restored";
-    StoreMemoryExceeded => ResourceExhausted,
-        "mainstay: the keys, leases and users of the store exceed its memory; delete keys and compact";
-    TooMuchWork => ResourceExhausted,
-        "mainstay: the request visits more keys or values than its store allows; split it, or ask for more memory";
-    TooManyCalls => ResourceExhausted, "mainstay: the store has too many open calls or watches on this member";
-    TooManyStreams => Unavailable, "mainstay: the memory of this member allows no more streams";
-    ListStalled => Unavailable, "mainstay: the client has stopped reading the response";
-    PasswordTooCostly => InvalidArgument, "mainstay: the hash of the password costs more than a store may use";
-    AlarmOfCluster => PermissionDenied, "mainstay: this alarm is of the cluster, and only its administrator can disarm it";
-    NotInOtherStore => InvalidArgument, "mainstay: this call does not accept the header mainstay-store";
-    RevisionMustRise => InvalidArgument, "mainstay: a backup that replaces a store cannot keep its revision";
-    // After these two texts, etcd's Go client repeats even a write, at its next endpoint.
-    Standby => Unavailable, "there is no connection available";
-    TryAnotherMember => Unavailable, "there is no address available";
-    StandbyDiverged => FailedPrecondition, "mainstay: the events do not continue the history of the standby";
-    OtherStore => FailedPrecondition, "mainstay: another store has this name now";
-    StoreSwitching => FailedPrecondition, "mainstay: the store is in a switch; end that with `migrate switch`, `cancel` or `open`, or see `store delete --help`";
-    InvalidStandbyState => InvalidArgument, "mainstay: the state of a standby needs a new version, and a phase that can follow its present one";
-    NoRefill => FailedPrecondition, "mainstay: only a standby outside a switch can be filled anew, and the default store only without other stores";
-    MemberTooOld => FailedPrecondition, "mainstay: a member needs a newer release";
-    MemberSilent => FailedPrecondition, "mainstay: a member does not say which formats it knows";
-    DamagedBackup => InvalidArgument, "mainstay: the leases, users or alarms of the backup are damaged";
-    NoSpaceForBackup => ResourceExhausted, "mainstay: the disk of this member has no space for the backup";
-    // Not in etcd: a failure or a bug of this member. The log has the cause.
-    Internal => Internal, "mainstay: internal error, see the log of this member";
+    etcd {
+        EmptyKey => InvalidArgument, "etcdserver: key is not provided";
+        KeyNotFound => InvalidArgument, "etcdserver: key not found";
+        ValueProvided => InvalidArgument, "etcdserver: value is provided";
+        LeaseProvided => InvalidArgument, "etcdserver: lease is provided";
+        TooManyOps => InvalidArgument, "etcdserver: too many operations in txn request";
+        DuplicateKey => InvalidArgument, "etcdserver: duplicate key given in txn request";
+        InvalidClientApiVersion => InvalidArgument, "etcdserver: invalid client api version";
+        InvalidSortOption => InvalidArgument, "etcdserver: invalid sort option";
+        MemberBadUrls => InvalidArgument, "etcdserver: given member URLs are invalid";
+        RequestTooLarge => InvalidArgument, "etcdserver: request is too large";
+        WrongDowngradeFormat => InvalidArgument,
+            "etcdserver: wrong downgrade target version format";
+        InvalidDowngradeTarget => InvalidArgument, "etcdserver: invalid downgrade target version";
+        UserEmpty => InvalidArgument, "etcdserver: user name is empty";
+        RoleEmpty => InvalidArgument, "etcdserver: role name is empty";
+        PermissionNotGiven => InvalidArgument, "etcdserver: permission not given";
+        InvalidAuthMgmt => InvalidArgument, "etcdserver: invalid auth management";
+        AuthOldRevision => InvalidArgument, "etcdserver: revision of auth store is old";
+        AuthFailed => InvalidArgument,
+            "etcdserver: authentication failed, invalid user ID or password";
+        Compacted => OutOfRange, "etcdserver: mvcc: required revision has been compacted";
+        FutureRevision => OutOfRange, "etcdserver: mvcc: required revision is a future revision";
+        LeaseTtlTooLarge => OutOfRange, "etcdserver: too large lease TTL";
+        NoSpace => ResourceExhausted, "etcdserver: mvcc: database space exceeded";
+        TooManyRequests => ResourceExhausted, "etcdserver: too many requests";
+        LeaseNotFound => NotFound, "etcdserver: requested lease not found";
+        MemberNotFound => NotFound, "etcdserver: member not found";
+        MemberExists => FailedPrecondition, "etcdserver: member ID already exist";
+        PeerUrlExists => FailedPrecondition, "etcdserver: Peer URLs already exists";
+        MemberNotLearner => FailedPrecondition, "etcdserver: can only promote a learner member";
+        LearnerNotReady => FailedPrecondition,
+            "etcdserver: can only promote a learner member which is in sync with leader";
+        TooManyLearners => FailedPrecondition, "etcdserver: too many learner members in cluster";
+        // etcd's own table of errors has the code FailedPrecondition for this text, but etcd sends Unknown.
+        NotEnoughStarted => Unknown,
+            "etcdserver: re-configuration failed due to not enough started members";
+        LeaseExists => FailedPrecondition, "etcdserver: lease already exists";
+        RootUserNotExist => FailedPrecondition, "etcdserver: root user does not exist";
+        RootRoleNotExist => FailedPrecondition, "etcdserver: root user does not have root role";
+        UserAlreadyExist => FailedPrecondition, "etcdserver: user name already exists";
+        UserNotFound => FailedPrecondition, "etcdserver: user name not found";
+        RoleAlreadyExist => FailedPrecondition, "etcdserver: role name already exists";
+        RoleNotFound => FailedPrecondition, "etcdserver: role name not found";
+        RoleNotGranted => FailedPrecondition, "etcdserver: role is not granted to the user";
+        PermissionNotGranted => FailedPrecondition,
+            "etcdserver: permission is not granted to the role";
+        AuthNotEnabled => FailedPrecondition, "etcdserver: authentication is not enabled";
+        NotLeader => FailedPrecondition, "etcdserver: not leader";
+        NotSupportedForLearner => FailedPrecondition, "etcdserver: rpc not supported for learner";
+        BadLeaderTransferee => FailedPrecondition, "etcdserver: bad leader transferee";
+        ClusterVersionUnavailable => FailedPrecondition,
+            "etcdserver: cluster version not found during downgrade";
+        DowngradeInProcess => FailedPrecondition,
+            "etcdserver: cluster has a downgrade job in progress";
+        PermissionDenied => PermissionDenied, "etcdserver: permission denied";
+        InvalidAuthToken => Unauthenticated, "etcdserver: invalid auth token";
+        NoLeader => Unavailable, "etcdserver: no leader";
+        LeaderChanged => Unavailable, "etcdserver: leader changed";
+        Stopped => Unavailable, "etcdserver: server stopped";
+        Timeout => Unavailable, "etcdserver: request timed out";
+        TimeoutLeaderFail => Unavailable,
+            "etcdserver: request timed out, possibly due to previous leader failure";
+        TimeoutConnectionLost => Unavailable,
+            "etcdserver: request timed out, possibly due to connection lost";
+        TimeoutWaitApplied => Unavailable,
+            "etcdserver: request timed out, waiting for the applied index took too long";
+        Unhealthy => Unavailable, "etcdserver: unhealthy cluster";
+        Corrupt => DataLoss, "etcdserver: corrupt cluster";
+        WatchCanceled => Cancelled, "etcdserver: watch canceled";
+        // These errors come from Go's package `context`, so they have no prefix.
+        DeadlineExceeded => DeadlineExceeded, "context deadline exceeded";
+        ContextCanceled => Cancelled, "context canceled";
+        TimeoutLeaderTransfer => Unknown,
+            "etcdserver: request timed out, leader transfer took too long";
+        UnknownMethod => Unknown, "etcdserver: unknown method";
+        SessionExpired => Unknown, "mutex: session is expired";
+        LeaderNotGiven => Unknown, "\"leader\" field must be provided";
+        ElectionNotLeader => Unknown, "election: not leader";
+        ElectionNoLeader => Unknown, "election: no leader";
+        StreamSort => Unimplemented, "RangeStream does not support custom sort orders";
+        StreamFilter => Unimplemented, "RangeStream does not support revision filters";
+        // Authentication errors without a gRPC code in etcd.
+        NoPasswordUser => Unknown,
+            "auth: authentication failed, password was given for no password user";
+        VerifyOnly => Unknown, "auth: token signing attempted with verify-only key";
+        PasswordTooLongForBcrypt => Unknown, "bcrypt: password length exceeds 72 bytes";
+        // Not in etcd, which crashes on such a request. See `docs/reference/differences-from-etcd.md`.
+        UnknownAlarmAction => InvalidArgument, "etcdserver: unknown alarm action";
+        // After these two texts, etcd's Go client repeats even a write, at its next endpoint.
+        Standby => Unavailable, "there is no connection available";
+        TryAnotherMember => Unavailable, "there is no address available";
+    }
+    own {
+        // Not in etcd, which hashes all passwords with bcrypt. Released client libraries search for the second text.
+        NameTooLong => InvalidArgument, "mainstay: the name is longer than 32768 bytes";
+        PasswordTooLong => InvalidArgument, "mainstay: password is longer than 512 bytes";
+        // Not in etcd, which has no limit for alarms.
+        TooManyAlarms => ResourceExhausted, "mainstay: too many alarms";
+        // Not in etcd, which waits for the client for ever.
+        BackupStalled => Aborted, "mainstay: the client has stopped reading the backup";
+        RequestStalled => DeadlineExceeded, "mainstay: the request was not completed in time";
+        // Not in etcd, which runs out of memory.
+        RequestMemoryExceeded => ResourceExhausted, "mainstay: requests use too much memory";
+        ResponseTooLarge => ResourceExhausted, "mainstay: the response is too large; ask for fewer keys at a time";
+        // These follow a write that may have been applied; see `outcome.rs`.
+        OutcomeUnknown => Unknown, "mainstay: the call has failed, but its write may have been applied";
+        ResponseLost => Unknown, "mainstay: the write has succeeded, but its response is too large";
+        ResponseTooCostly => Unknown, "mainstay: the write has succeeded, but its ranges visit more than its store allows";
+        ResponseTooLate => Unknown, "mainstay: the write has succeeded, but its response was not read in time";
+        TxnTooLarge => ResourceExhausted,
+            "mainstay: the txn deletes or rewrites more than fits into the memory of this member; split it, or delete outside a txn";
+        // Not in etcd, which has no such call.
+        InvalidUsageRequest => InvalidArgument,
+            "mainstay: usage needs a separator of one byte, a depth of at most 16, a share from 0.1 to 100 percent and a sample of at most a minute";
+        InvalidTopRequest => InvalidArgument, "mainstay: top needs a depth of at most 16 and a sample of at most a minute";
+        StampMissing => InvalidArgument, "mainstay: the request has no stamp";
+        // Not in etcd, which has one store.
+        InvalidStoreName => InvalidArgument,
+            "mainstay: the name of a store has up to 128 lower-case letters, digits, dashes and dots, like a DNS name, and is not default";
+        InvalidStoreClient => InvalidArgument,
+            "mainstay: a store has up to 32 clients, each with a name of 1 to 256 bytes of text that is not root";
+        StoreExists => AlreadyExists, "mainstay: a store with this name exists";
+        StoreClientExists => AlreadyExists,
+            "mainstay: a name cannot be the client of two stores, or a client of a store and a user of the default store";
+        StoreNotFound => NotFound, "mainstay: store not found";
+        TooManyStores => ResourceExhausted, "mainstay: a cluster has at most 2000 stores";
+        StoresNeedAuth => FailedPrecondition,
+            "mainstay: a cluster with stores needs authentication in its default store";
+        StoreChanged => FailedPrecondition, "mainstay: the store was changed, restored or deleted in the meantime";
+        StoreDeleted => Unavailable, "mainstay: the store was deleted or restored";
+        StoreMemoryExceeded => ResourceExhausted,
+            "mainstay: the keys, leases and users of the store exceed its memory; delete keys and compact";
+        TooMuchWork => ResourceExhausted,
+            "mainstay: the request visits more keys or values than its store allows; split it, or ask for more memory";
+        TooManyCalls => ResourceExhausted, "mainstay: the store has too many open calls or watches on this member";
+        TooManyStreams => Unavailable, "mainstay: the memory of this member allows no more streams";
+        ListStalled => Unavailable, "mainstay: the client has stopped reading the response";
+        PasswordTooCostly => InvalidArgument, "mainstay: the hash of the password costs more than a store may use";
+        AlarmOfCluster => PermissionDenied, "mainstay: this alarm is of the cluster, and only its administrator can disarm it";
+        NotInOtherStore => InvalidArgument, "mainstay: this call does not accept the header mainstay-store";
+        RevisionMustRise => InvalidArgument, "mainstay: a backup that replaces a store cannot keep its revision";
+        StandbyDiverged => FailedPrecondition, "mainstay: the events do not continue the history of the standby";
+        OtherStore => FailedPrecondition, "mainstay: another store has this name now";
+        StoreSwitching => FailedPrecondition, "mainstay: the store is in a switch; end that with `migrate switch`, `cancel` or `open`, or see `store delete --help`";
+        InvalidStandbyState => InvalidArgument, "mainstay: the state of a standby needs a new version, and a phase that can follow its present one";
+        NoRefill => FailedPrecondition, "mainstay: only a standby outside a switch can be filled anew, and the default store only without other stores";
+        MemberTooOld => FailedPrecondition, "mainstay: a member needs a newer release";
+        MemberSilent => FailedPrecondition, "mainstay: a member does not say which formats it knows";
+        DamagedBackup => InvalidArgument, "mainstay: the leases, users or alarms of the backup are damaged";
+        NoSpaceForBackup => ResourceExhausted, "mainstay: the disk of this member has no space for the backup";
+        // Not in etcd: a failure or a bug of this member. The log has the cause.
+        Internal => Internal, "mainstay: internal error, see the log of this member";
+    }
 }
 
 impl Error {
     /// This error with a text that has its details.
     pub fn with_text(self, text: impl Into<String>) -> Status {
         let mut status = Status::new(self.code(), text);
-        if self.text().starts_with("mainstay:") {
+        if let Some(code) = self.own_code() {
             status
                 .metadata_mut()
-                .insert(error_code::KEY, MetadataValue::from_static(self.name()));
+                .insert(error_code::KEY, MetadataValue::from_static(code));
         }
         status
     }

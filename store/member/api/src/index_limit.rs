@@ -15,7 +15,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The sizing table gives the index this part of the memory. The cache pays for what it needs beyond that.
 const PLANNED_DIVISOR: usize = 5;
 
-/// Says how large the index is, if it is above its limit. The operator knows the beginning of this text.
+/// Says how large the index is, if it is above its limit. Operators of 0.3.0 search for the beginning of this text.
 pub fn excess(context: &Context) -> Option<String> {
     let (limit, bytes) = (
         context.index_bytes_max?,

@@ -6,8 +6,7 @@ use anyhow::Result;
 use mainstay_apply::RemovedBy;
 use mainstay_raft::identity;
 
-pub const SPLIT_OFF: &str = "another member was forced to continue alone, and may lack writes of this one; \
-    save them with `mainstay snapshot save FILE --data-dir DIR`, then delete this data to join again";
+use crate::data_dir::SPLIT_OFF;
 
 pub fn save(dir: &Path, member: u64, by: RemovedBy) -> Result<()> {
     if by == RemovedBy::Force {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use mainstay_api::{NotReady, RefusalCounters, Start};
+use mainstay_intent::reason::Reason;
 use mainstay_intent::{Intent, Mode};
 use mainstay_raft::{
     Dialler, FirstData, Identity, Node, REMOVAL_SHUTDOWN_DELAY, Removal, StartError, identity,
@@ -35,7 +36,7 @@ pub enum StopReason {
     /// The member was removed from its cluster.
     Removed,
     /// The member could not form or join a cluster, or the intent names another cluster. Contains the reason.
-    Refused(String),
+    Refused(Reason),
     /// The membership intent changed.
     IntentChanged,
 }
@@ -114,12 +115,12 @@ pub async fn run(
             return Ok(StopReason::Removed);
         }
         Err(LocalMemberError::Refused(error)) => {
-            return Ok(StopReason::Refused(error.to_string()));
+            return Ok(StopReason::Refused(intent::refused_join(&error)));
         }
         Err(LocalMemberError::Other(error)) => return Err(error),
     };
     if let Some(reason) = check_cluster_id(watched_intent, &dir, &local_member)? {
-        return Ok(StopReason::Refused(reason));
+        return Ok(StopReason::Refused(reason.into()));
     }
     let removal = Removal::default();
     let identity = local_member.identity;
@@ -330,7 +331,7 @@ impl RunningMember<'_> {
         tokio::select! {
             started = starting => match started {
                 Ok(node) => Ok(Ok(node)),
-                Err(StartError::Bootstrap(error)) => Ok(Err(StopReason::Refused(error.to_string()))),
+                Err(StartError::Bootstrap(error)) => Ok(Err(StopReason::Refused(intent::refused_bootstrap(&error)))),
                 Err(error) => Err(error.into()),
             },
             () = serve_not_ready(listeners, self.watched_intent, Start::BeforeRaft, "the member is waiting for the others to form a cluster") => {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use mainstay_api::{InactiveMember, NotReady, Start};
-use mainstay_intent::reason::Cause;
+use mainstay_intent::reason::{Cause, Reason};
 use mainstay_intent::{Decision, Intent, Mode, SavedData};
 use mainstay_raft::{DataError, identity};
 use mainstay_transport::Side;
@@ -49,7 +49,7 @@ pub async fn run(settings: Settings, log: &logging::Guard) -> Result<()> {
     match running::run(&settings, dir, &tls, &mut signals, None).await? {
         // A removed member exits with code 0, as in etcd.
         StopReason::Signal | StopReason::Removed | StopReason::IntentChanged => Ok(()),
-        StopReason::Refused(reason) => bail!(reason),
+        StopReason::Refused(reason) => bail!(reason.text),
     }
 }
 
@@ -107,12 +107,12 @@ async fn follow_intent(
         let conditions = restoration::Conditions::read(&settings.data_dir, parsed.as_ref().ok());
         let mut decision = match &parsed {
             Ok(intent) => check_data_directory(&settings, tls, intent).await?,
-            Err(reason) => Decision::Wait(reason.clone()),
+            Err(reason) => Decision::Wait(reason.clone().into()),
         };
         if let (Ok(intent), Decision::Restore) = (&parsed, &decision) {
             let restored = tokio::select! {
                 restored = restoration::run(&settings, intent) => restored,
-                () = serve_not_ready(&settings, tls, "a snapshot is being restored") => continue,
+                () = serve_not_ready(&settings, tls, "a snapshot is being restored".to_owned().into()) => continue,
                 signal = signals.recv() => return log_shutdown(signal),
             };
             match restored {
@@ -125,9 +125,9 @@ async fn follow_intent(
                 continue;
             };
             tokio::select! {
-                () = serve_not_ready(&settings, tls, &reason) => {}
+                () = serve_not_ready(&settings, tls, reason.clone()) => {}
                 () = wait_for_changed_intent(file, &parsed) => {}
-                () = sleep(DATA_RETRY_INTERVAL), if Cause::of_text(&reason) == Some(Cause::DataLost) => {}
+                () = sleep(DATA_RETRY_INTERVAL), if reason.cause == Some(Cause::DataLost) => {}
                 () = restoration::wait_until_retry_may_succeed(&settings.data_dir, parsed.as_ref().ok(), conditions) => {}
                 signal = signals.recv() => return log_shutdown(signal),
             }
@@ -161,7 +161,7 @@ async fn follow_intent(
             StopReason::Signal => return Ok(()),
             StopReason::Removed | StopReason::IntentChanged => {}
             StopReason::Refused(reason) => tokio::select! {
-                () = serve_not_ready(&settings, tls, &reason) => {}
+                () = serve_not_ready(&settings, tls, reason.clone()) => {}
                 () = wait_for_changed_intent(file, &parsed) => {}
                 () = sleep(retry_interval) => {}
                 signal = signals.recv() => return log_shutdown(signal),
@@ -176,7 +176,7 @@ async fn follow_intent(
 fn refusal_of_data(error: anyhow::Error) -> Result<StopReason> {
     match error.downcast_ref() {
         Some(DataError::Lost(..)) => Ok(StopReason::Refused(intent::data_lost(error))),
-        Some(DataError::Newer(_)) => Ok(StopReason::Refused(error.to_string())),
+        Some(DataError::Newer(_)) => Ok(StopReason::Refused(error.to_string().into())),
         _ => Err(error),
     }
 }
@@ -219,7 +219,7 @@ async fn check_data_directory(
 fn prepare_and_decide(settings: &Settings, intent: &Intent) -> Result<Decision> {
     let member = settings.data_dir.join(MEMBER);
     if let Some(reason) = member_list_mismatch(settings, intent) {
-        return Ok(Decision::Wait(reason));
+        return Ok(Decision::Wait(reason.into()));
     }
     if let Some(reason) = intent::lost_identity(&member)
         && let Ok(incarnation) = intent::incarnation(&member)
@@ -229,12 +229,12 @@ fn prepare_and_decide(settings: &Settings, intent: &Intent) -> Result<Decision> 
     let prepared = new_dir::remove_incomplete(&settings.data_dir)
         .and_then(|()| takeover::prepare(settings, intent.mode == Mode::Join));
     if let Err(error) = prepared {
-        return Ok(Decision::Wait(format!("{error:#}")));
+        return Ok(Decision::Wait(format!("{error:#}").into()));
     }
     let saved = identity::load(&member)?;
     let incarnation = match intent::incarnation(&member) {
         Ok(incarnation) => incarnation,
-        Err(reason) => return Ok(Decision::Wait(reason)),
+        Err(reason) => return Ok(Decision::Wait(reason.into())),
     };
     Ok(intent.decide(saved.map(|saved| SavedData {
         cluster_id: saved.identity.cluster,
@@ -283,20 +283,18 @@ fn start_over(settings: &Settings) -> Result<()> {
 }
 
 /// Answers requests on the client ports with "not ready" and this reason. Never returns.
-async fn serve_not_ready(settings: &Settings, tls: &TlsConfigs, reason: &str) {
+async fn serve_not_ready(settings: &Settings, tls: &TlsConfigs, reason: Reason) {
     let listeners = bind_with_retries(settings, tls).await;
     let listeners = listeners.all();
     // Report `reason` only together with the description of the member's data. If the reason is "the intent is to hold"
     // and the description is missing, the operator concludes that the member's volume is empty.
     let probes = not_ready::serve(&listeners, NotReady::new("the member is reading its log"));
     let member = not_ready::during_step(inactive_member(settings), probes).await;
-    let code = Cause::of_text(reason).map(Cause::name);
-    let reason = reason.to_owned();
     not_ready::serve(
         &listeners,
         NotReady {
-            reason,
-            code,
+            reason: reason.text,
+            code: reason.cause.map(Cause::name),
             member,
             start: None,
         },

@@ -173,7 +173,7 @@ impl Search {
                 ));
                 member.status.as_ref().map(|status| Samples {
                     first: Metrics::default(),
-                    last: Metrics::of_status(status),
+                    last: metrics::of_status(status),
                 })
             }
         };

@@ -144,7 +144,7 @@ impl Facts {
                 Some(false)
             }
             _ if !self.witnesses(id, true).is_empty() => None,
-            Some(ref obstacle @ Obstacle::NoConnection(_)) if obstacle.is_near() => Some(false),
+            Some(Obstacle::NotListening(_)) => Some(false),
             _ => (!self.witnesses(id, false).is_empty()).then_some(false),
         }
     }

@@ -1,10 +1,11 @@
-//! The page `/metrics` of a member, and what has changed between two of them.
+//! The metrics that the rules read, and what has changed between two pages `/metrics` of a member.
 
 use std::time::Duration;
 
 use mainstay_client::maintenance::Status;
+use mainstay_client::metrics_page::ID;
+pub use mainstay_client::metrics_page::{Metrics, Sample};
 
-pub const ID: &str = "etcd_server_id";
 pub const HAS_LEADER: &str = "etcd_server_has_leader";
 pub const IS_LEADER: &str = "etcd_server_is_leader";
 pub const IS_LEARNER: &str = "etcd_server_is_learner";
@@ -14,78 +15,20 @@ pub const QUOTA: &str = "etcd_server_quota_backend_bytes";
 pub const ALARMS: &str = "etcd_debugging_server_alarms";
 pub const STARTED: &str = "process_start_time_seconds";
 
-#[derive(Clone, Debug, Default)]
-pub struct Metrics(String);
-
-#[derive(Clone, Copy)]
-pub struct Sample<'a> {
-    labels: &'a str,
-    pub value: f64,
-}
-
-impl<'a> Sample<'a> {
-    /// Empty if there is none. The labels that the rules read have no commas or quotes.
-    pub fn label(&self, name: &str) -> &'a str {
-        let mut pairs = self.labels.split(['{', ',', '}']);
-        pairs
-            .find_map(|pair| {
-                pair.strip_prefix(name)?
-                    .strip_prefix("=\"")?
-                    .strip_suffix('"')
-            })
-            .unwrap_or_default()
+/// For a member whose port for clients has no metrics.
+pub(crate) fn of_status(status: &Status) -> Metrics {
+    let mut page = format!("{ID}{{server_id=\"{:x}\"}} 1\n", status.member_id);
+    for (name, value) in [
+        (HAS_LEADER, i64::from(status.leader != 0)),
+        (IS_LEADER, i64::from(status.leader == status.member_id)),
+        (IS_LEARNER, i64::from(status.is_learner)),
+        (APPLIED, status.raft_applied_index.cast_signed()),
+        (SIZE, status.db_size),
+        (QUOTA, status.db_size_quota),
+    ] {
+        page += &format!("{name} {value}\n");
     }
-
-    pub fn id(&self, label: &str) -> Option<u64> {
-        u64::from_str_radix(self.label(label), 16).ok()
-    }
-}
-
-impl Metrics {
-    pub fn new(page: String) -> Metrics {
-        Metrics(page)
-    }
-
-    /// For a member whose port for clients has no metrics.
-    pub(crate) fn of_status(status: &Status) -> Metrics {
-        let mut page = format!("{ID}{{server_id=\"{:x}\"}} 1\n", status.member_id);
-        for (name, value) in [
-            (HAS_LEADER, i64::from(status.leader != 0)),
-            (IS_LEADER, i64::from(status.leader == status.member_id)),
-            (IS_LEARNER, i64::from(status.is_learner)),
-            (APPLIED, status.raft_applied_index.cast_signed()),
-            (SIZE, status.db_size),
-            (QUOTA, status.db_size_quota),
-        ] {
-            page += &format!("{name} {value}\n");
-        }
-        Metrics(page)
-    }
-
-    pub fn page(&self) -> &str {
-        &self.0
-    }
-
-    pub(crate) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = Sample<'a>> {
-        self.0.lines().filter_map(move |line| {
-            let (labels, value) = line
-                .strip_prefix(name)
-                .filter(|rest| rest.starts_with([' ', '{']))?
-                .rsplit_once(' ')?;
-            Some(Sample {
-                labels,
-                value: value.parse().ok().filter(|value: &f64| value.is_finite())?,
-            })
-        })
-    }
-
-    pub(crate) fn get(&self, name: &str) -> Option<f64> {
-        self.all(name).next().map(|sample| sample.value)
-    }
-
-    pub fn member_id(&self) -> Option<u64> {
-        self.all(ID).next()?.id("server_id")
-    }
+    Metrics::new(page)
 }
 
 #[derive(Clone, Debug)]

@@ -8,7 +8,7 @@ mod tests;
 
 use std::time::SystemTime;
 
-use mainstay_values::text;
+use mainstay_client::text;
 use serde::Serialize;
 
 use crate::facts::Facts;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::SystemTime;
 
-use mainstay_values::text;
+use mainstay_client::text;
 use serde::Serialize;
 
 use crate::facts::{Facts, Member};
@@ -223,9 +223,8 @@ impl fmt::Display for Diagnosis {
                     .cloned()
                     .collect()
             });
-            f.write_str(&text::table(&Vec::from_iter(
-                [head].into_iter().chain(rows),
-            )))?;
+            let rows = Vec::from_iter([head].into_iter().chain(rows));
+            f.write_str(&text::table(&rows, &[]))?;
         }
         if self
             .members

@@ -9,9 +9,9 @@ mod load;
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use indicatif::HumanBytes;
 use mainstay_client::maintenance::AlarmKind;
 use mainstay_client::migration as calls;
+use mainstay_client::text;
 use mainstay_proto::admin::{CheckRequest, CheckResponse, DescribeRequest, standby_state::Phase};
 
 pub use self::accepted::Accepted;
@@ -36,8 +36,8 @@ pub struct Findings<'a> {
     notes: BTreeSet<String>,
 }
 
-fn size(bytes: i64) -> HumanBytes {
-    HumanBytes(bytes.max(0).unsigned_abs())
+fn size(bytes: i64) -> String {
+    text::size(bytes.max(0).unsigned_abs())
 }
 
 impl<'a> Findings<'a> {

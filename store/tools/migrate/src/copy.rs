@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
-use indicatif::HumanBytes;
 use mainstay_bbolt::{Db, schema, trailer};
 use mainstay_client::stores::{RestoreOptions, StoreSettings};
+use mainstay_client::text::size;
 use mainstay_proto::admin::{LargestKey, Users};
 use mainstay_proto::authpb::{Role, User};
 use mainstay_proto::mvccpb::KeyValue;
@@ -36,11 +36,7 @@ fn progress(work: &'static str) -> impl FnMut(u64, u64) {
     move |done, total| {
         if said_at.elapsed() >= PROGRESS_INTERVAL {
             said_at = Instant::now();
-            say(format_args!(
-                "{work}: {} of {}",
-                HumanBytes(done),
-                HumanBytes(total)
-            ));
+            say(format_args!("{work}: {} of {}", size(done), size(total)));
         }
     }
 }

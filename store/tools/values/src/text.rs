@@ -1,33 +1,12 @@
-//! Text of users that cannot control a terminal, and tables.
+//! Values and JSON as text that cannot control a terminal.
 
 use std::fmt::Write as _;
 
+use mainstay_client::text::escape;
+pub use mainstay_client::text::{is_control, line};
+
 const HEX_BYTES_MAX: usize = 256 << 10;
 const HEX_LINE_BYTES: usize = 16;
-
-/// Also the characters that break a line, or turn the direction of writing.
-pub(crate) fn is_control(character: char) -> bool {
-    character.is_control()
-        || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}')
-}
-
-fn escape(bytes: &[u8], kept: &[char]) -> String {
-    let mut text = String::with_capacity(bytes.len());
-    for chunk in bytes.utf8_chunks() {
-        for character in chunk.valid().chars() {
-            match is_control(character) && !kept.contains(&character) {
-                true => text.extend(character.escape_default()),
-                false => text.push(character),
-            }
-        }
-        text.extend(chunk.invalid().escape_ascii().map(char::from));
-    }
-    text
-}
-
-pub fn line(bytes: impl AsRef<[u8]>) -> String {
-    escape(bytes.as_ref(), &[])
-}
 
 /// Whole lines. A value that is not UTF-8 becomes hexadecimal.
 pub fn block(value: &[u8]) -> String {
@@ -68,30 +47,8 @@ pub fn safe_json(json: &str) -> String {
     text
 }
 
-/// The last cell of a row does not widen its column.
-pub fn table(rows: &[Vec<String>]) -> String {
-    let width = |column: usize| {
-        rows.iter()
-            .filter_map(|row| Some(row.split_last()?.1.get(column)?.chars().count()))
-            .max()
-    };
-    let widths = Vec::from_iter((0..).map_while(width).chain([0]));
-    let join = |row: &Vec<String>| {
-        let cells = row
-            .iter()
-            .zip(&widths)
-            .map(|(cell, width)| format!("{cell:width$}  "));
-        String::from_iter(cells).trim_end().to_owned() + "\n"
-    };
-    rows.iter().map(join).collect()
-}
-
 #[test]
 fn control_characters_stay_text() {
-    assert_eq!(
-        line(b"a\x1b[2J\n\xff\xc2\x9b\xc3\xa4"),
-        r"a\u{1b}[2J\n\xff\u{9b}ä"
-    );
     assert_eq!(
         block("a\r\n\tb\u{202e}\n".as_bytes()),
         "a\\r\n\tb\\u{202e}\n"

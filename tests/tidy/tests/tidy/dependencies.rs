@@ -1,9 +1,30 @@
-//! Dependencies point one way: server -> api -> raft -> wal; server -> apply -> mvcc, lease, auth;
-//! watch -> mvcc (ARCHITECTURE.md, invariants).
+//! Dependencies point one way, between the groups of crates and inside each group (ARCHITECTURE.md, "Crates").
+
+use std::path::Path;
 
 use anyhow::{Context, Result};
 use mainstay_tidy::manifest::{self, Manifest};
 use mainstay_tidy::tree::{self, Source};
+
+/// For each group of crates, the other groups that it may use.
+const GROUPS: &[(&str, &[&str])] = &[
+    (
+        "store/server",
+        &[
+            "store/member",
+            "store/tools",
+            "store/client",
+            "store/common",
+        ],
+    ),
+    ("store/member", &["store/common"]),
+    ("store/tools", &["store/client", "store/common"]),
+    // The client library uses only the network API.
+    ("store/client", &["store/common"]),
+    ("store/common", &[]),
+    // So the operator needs no RocksDB.
+    ("operator", &["store/tools", "store/client", "store/common"]),
+];
 
 /// For each crate of the store, the crates of the workspace that it may depend on.
 const STORE_CRATES: &[(&str, &str)] = &[
@@ -11,13 +32,12 @@ const STORE_CRATES: &[(&str, &str)] = &[
     ("common/intent", ""),
     ("member/threads", ""),
     ("common/transport", ""),
-    // The client library uses only the network API, no code of the server.
     ("client", "proto transport"),
     ("common/bbolt", ""),
     ("tools/bucket", "transport"),
     ("tools/connect", "bbolt client"),
-    ("tools/values", "proto"),
-    ("tools/doctor", "client transport values"),
+    ("tools/values", "client proto"),
+    ("tools/doctor", "client transport"),
     (
         "tools/archive",
         "bbolt bucket client connect intent proto values",
@@ -65,26 +85,37 @@ const OPERATOR_CRATES: &[(&str, &str)] = &[
         "operator-agent operator-observe operator-act operator-plan operator-api operator-member",
     ),
 ];
-/// The crates of the store that the operator may use. None of them needs RocksDB.
-const STORE_CRATES_OF_OPERATOR: &str =
-    "proto transport client intent bbolt bucket connect archive migrate doctor";
 
 fn find<'a>(manifests: &'a [Manifest], folder: &str) -> Result<&'a Manifest> {
     let found = manifests.iter().find(|manifest| manifest.folder == folder);
     found.with_context(|| format!("{folder} does not exist: update the rules in this test"))
 }
 
-/// Checks that every crate in `folder` has a rule. A crate may depend only on the workspace crates that its rule
-/// or `always_allowed` lists. Both lists are crate names separated by spaces.
-fn check_rules(folder: &str, rules: &[(&str, &str)], always_allowed: &str) -> Result<()> {
+/// The group of the crate in `folder`, with the other groups that it may use.
+fn group(folder: &str) -> Option<&'static (&'static str, &'static [&'static str])> {
+    let mut groups = GROUPS.iter();
+    groups.find(|(group, _)| Path::new(folder).starts_with(group))
+}
+
+/// Checks that every crate in `folder` has a rule. Of the crates in `folder`, it may depend only on those that its
+/// rule lists, separated by spaces.
+fn check_rules(folder: &str, rules: &[(&str, &str)]) -> Result<()> {
     let manifests = manifest::all()?;
+    let is_in_folder = |name: &String| {
+        let mut inside = manifests
+            .iter()
+            .filter(|it| Path::new(&it.folder).starts_with(folder));
+        inside.any(|manifest| manifest.name == *name)
+    };
     for (name, allowed) in rules {
         let manifest = find(&manifests, &format!("{folder}/{name}"))?;
-        for dependency in &manifest.dependencies {
-            let Some(used) = dependency.strip_prefix("mainstay-") else {
-                continue;
-            };
-            let mut allowed = allowed.split(' ').chain(always_allowed.split(' '));
+        for dependency in manifest
+            .dependencies
+            .iter()
+            .filter(|name| is_in_folder(name))
+        {
+            let used = dependency.trim_start_matches("mainstay-");
+            let mut allowed = allowed.split(' ');
             assert!(
                 allowed.any(|allowed| allowed == used),
                 "{folder}/{name} must not depend on {dependency}"
@@ -114,13 +145,41 @@ fn forbid(folder: &str, names: &[&str], forbidden: &[&str]) -> Result<()> {
 }
 
 #[test]
+fn a_group_uses_only_the_groups_below_it() -> Result<()> {
+    let manifests = manifest::all()?;
+    for (folder, _) in GROUPS {
+        tree::ensure_exists(&format!("{folder}/README.md"))?;
+    }
+    for user in manifests
+        .iter()
+        .filter(|it| !it.folder.starts_with("tests/"))
+    {
+        let (own, allowed) =
+            group(&user.folder).with_context(|| format!("{} is in no group", user.folder))?;
+        for used in manifests
+            .iter()
+            .filter(|it| user.dependencies.contains(&it.name))
+        {
+            let is_allowed = group(&used.folder)
+                .is_some_and(|(other, _)| other == own || allowed.contains(other));
+            assert!(
+                is_allowed,
+                "{} must not depend on {}",
+                user.folder, used.folder
+            );
+        }
+    }
+    Ok(())
+}
+
+#[test]
 fn store_crates_depend_only_on_allowed_crates() -> Result<()> {
-    check_rules("store", STORE_CRATES, "")
+    check_rules("store", STORE_CRATES)
 }
 
 #[test]
 fn operator_crates_depend_only_on_allowed_crates() -> Result<()> {
-    check_rules("operator", OPERATOR_CRATES, STORE_CRATES_OF_OPERATOR)
+    check_rules("operator", OPERATOR_CRATES)
 }
 
 #[test]
@@ -173,6 +232,7 @@ fn shared_test_crates_depend_on_no_crate_of_the_workspace() -> Result<()> {
 
 #[test]
 fn only_store_raft_depends_on_openraft() -> Result<()> {
+    tree::ensure_exists("store/member/raft")?;
     for manifest in manifest::all()? {
         let mut dependencies = manifest.dependencies.iter();
         let uses_openraft = dependencies.any(|name| name.starts_with("openraft"));

@@ -12,9 +12,15 @@ fn find(path: &str, text: &str, is_match: impl Fn(&str) -> bool) -> Vec<String> 
         .collect()
 }
 
-/// Searches for the words in Rust files. `applies_to` selects the files by their paths. If there are matches, fails
-/// and lists them all. Comments and unit tests are not searched.
-fn forbid(words: &[&str], why: &str, applies_to: impl Fn(&str) -> bool) -> Result<()> {
+/// Searches for the words in the Rust sources below `folders`, but not in the files and folders `except`. If there are
+/// matches, fails and lists them all. Comments and tests are not searched.
+fn forbid(words: &[&str], why: &str, folders: &[&str], except: &[&str]) -> Result<()> {
+    for path in folders.iter().chain(except) {
+        tree::ensure_exists(path)?;
+    }
+    let is_below = |path: &str, list: &[&str]| list.iter().any(|it| path.starts_with(it));
+    let applies_to =
+        |path: &str| is_below(path, folders) && !is_below(path, except) && !path.contains("/tests");
     let is_match = |line: &str| {
         !line.trim_start().starts_with("//") && words.iter().any(|word| line.contains(word))
     };
@@ -59,18 +65,22 @@ fn code_after_a_unit_test_is_checked() {
     assert_eq!(without_unit_tests(text), "\n\nb;\n\n\n\n\nd;\n");
 }
 
-fn is_in_store(path: &str) -> bool {
-    path.starts_with("store/") && path.contains("/src/")
+#[test]
+fn a_rule_about_a_missing_folder_fails() {
+    assert!(forbid(&["no such word"], "", &["store/client"], &[]).is_ok());
+    assert!(forbid(&["no such word"], "", &["store/moved"], &[]).is_err());
+    assert!(forbid(&["no such word"], "", &["store"], &["store/moved.rs"]).is_err());
 }
 
 #[test]
 fn only_api_and_client_use_grpc_codes_and_error_texts() -> Result<()> {
     let words = ["tonic::Code", "Code::", "tonic::Status", "\"etcdserver: "];
-    let allowed = ["store/member/api/", "store/client/"];
+    let why = "only store/member/api and store/client may use gRPC codes and etcd's error texts";
     forbid(
         &words,
-        "only store/member/api and store/client may use gRPC codes and etcd's error texts",
-        |path| is_in_store(path) && !allowed.iter().any(|folder| path.starts_with(folder)),
+        why,
+        &["store", "operator"],
+        &["store/member/api", "store/client"],
     )
 }
 
@@ -82,9 +92,16 @@ fn the_wire_layer_uses_no_service() -> Result<()> {
         "crate::dispatch",
         "mainstay_raft",
     ];
-    forbid(&words, "the wire layer is below the services", |path| {
-        path.starts_with("store/member/api/src/wire")
-    })
+    let why = "the wire layer is below the services";
+    forbid(&words, why, &["store/member/api/src/wire"], &[])
+}
+
+#[test]
+fn the_member_and_the_commands_do_not_use_each_other() -> Result<()> {
+    let why = "move what both need into a module below them";
+    let member = ["store/server/src/member"];
+    forbid(&["crate::commands"], why, &member, &[])?;
+    forbid(&["crate::member"], why, &["store/server/src/commands"], &[])
 }
 
 #[test]
@@ -97,19 +114,14 @@ fn the_state_machine_reads_no_clock_environment_or_random_number() -> Result<()>
         "rand::",
         "thread_rng",
     ];
-    forbid(
-        &words,
-        "the state machine must be deterministic: put times and ids into the log entry",
-        |path| {
-            let folders = [
-                "store/member/apply/src/",
-                "store/member/lease/src/",
-                "store/member/auth/src/",
-                "store/member/mvcc/src/",
-            ];
-            folders.iter().any(|folder| path.starts_with(folder))
-        },
-    )
+    let why = "the state machine must be deterministic: put times and ids into the log entry";
+    let folders = [
+        "store/member/apply/src",
+        "store/member/lease/src",
+        "store/member/auth/src",
+        "store/member/mvcc/src",
+    ];
+    forbid(&words, why, &folders, &[])
 }
 
 #[test]
@@ -226,9 +238,12 @@ fn no_test_is_in_a_target_whose_tests_are_turned_off() -> Result<()> {
 #[test]
 fn the_options_of_an_open_rocksdb_never_change() -> Result<()> {
     let reason = "it can lose a table; see store/member/mvcc/src/db/tuning.rs";
-    forbid(&[".set_options(", ".set_options_cf("], reason, |path| {
-        path.starts_with("store/")
-    })
+    forbid(
+        &[".set_options(", ".set_options_cf("],
+        reason,
+        &["store"],
+        &[],
+    )
 }
 
 /// One store could take all permits of a plain semaphore.
@@ -251,9 +266,10 @@ fn what_stores_share_is_a_fair_pool() -> Result<()> {
         "store/member/raft/src",
         "store/member/watch/src",
     ];
-    forbid(&["Semaphore::"], "use mainstay_threads::FairPool", |path| {
-        crates.iter().any(|it| path.starts_with(it))
-            && !path.contains("/tests")
-            && !with_own_limit.contains(&path)
-    })
+    forbid(
+        &["Semaphore::"],
+        "use mainstay_threads::FairPool",
+        &crates,
+        &with_own_limit,
+    )
 }

@@ -7,7 +7,7 @@ use mainstay_operator_api::backup::BackupPhase;
 
 use super::{BackupReconciler, FINALIZER, RETRY_INTERVAL, Requeue};
 use crate::backups::error::Error;
-use crate::backups::progress::{self, Progress};
+use crate::backups::progress::{self, Failure, Progress};
 use crate::backups::{file, job};
 
 impl BackupReconciler<'_> {
@@ -78,8 +78,10 @@ impl BackupReconciler<'_> {
                 progress::delete_if_outdated(&self.api(), &job, &wanted().await?).await?;
                 self.report(reason).await
             }
-            Progress::Failed(reason) if !self.has_file() => self.keep_file(&reason).await,
-            Progress::Failed(reason) => {
+            Progress::Failed(Failure { reason, .. }) if !self.has_file() => {
+                self.keep_file(&reason).await
+            }
+            Progress::Failed(Failure { reason, .. }) => {
                 let requeue_after = self.report(reason).await?;
                 // The next reconcile creates another job.
                 self.delete_job(&job).await.map(|()| requeue_after)

@@ -8,7 +8,7 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use kube::api::{Patch, PatchParams};
-use mainstay_operator_agent::{FileName, NOT_FOUND};
+use mainstay_operator_agent::FileName;
 use mainstay_operator_api::backup::{BackupPhase, MainstayBackupStatus};
 use mainstay_operator_api::{MainstayBackup, MainstayCluster};
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ use serde_json::json;
 use super::{BackupReconciler, RETRY_INTERVAL, Requeue};
 use crate::backups::error::Error;
 use crate::backups::labels::SCHEDULE;
-use crate::backups::progress::{self, Progress};
+use crate::backups::progress::{self, Failure, Progress};
 use crate::backups::{file, job, verifier};
 
 /// The annotation with a [`Memory`] as JSON.
@@ -108,7 +108,7 @@ impl BackupReconciler<'_> {
         };
         status.message = match progress::follow_agent(self.context, self.namespace, &job).await? {
             Progress::Complete(()) => None,
-            Progress::Failed(reason) if reason.contains(NOT_FOUND) => {
+            Progress::Failed(failure) if failure.lacks_file => {
                 // Without a path, nothing erases the file if it appears later.
                 let path = status.path.take().unwrap_or_default();
                 status.phase = Some(BackupPhase::Failed);
@@ -123,7 +123,7 @@ impl BackupReconciler<'_> {
                     .report(format!("the check of the file waits: {reason}"))
                     .await;
             }
-            Progress::Failed(reason) => {
+            Progress::Failed(Failure { reason, .. }) => {
                 self.repeat_later(&job).await?;
                 return self
                     .report(format!("the check of the file has failed: {reason}"))
@@ -156,7 +156,7 @@ impl BackupReconciler<'_> {
             Progress::Complete(found) => {
                 self.complete(status, found).await.map(|_| Search::Recorded)
             }
-            Progress::Failed(reason) if reason.contains(NOT_FOUND) => {
+            Progress::Failed(failure) if failure.lacks_file => {
                 status.searched_at = Some(Time(Timestamp::now()));
                 self.write_status(status).await?;
                 self.delete_job(&job).await.map(|()| Search::Recorded)
@@ -168,7 +168,7 @@ impl BackupReconciler<'_> {
                     "the search for an earlier file waits: {reason}"
                 )))
             }
-            Progress::Failed(reason) => {
+            Progress::Failed(Failure { reason, .. }) => {
                 self.repeat_later(&job).await?;
                 Ok(Search::Waiting(format!(
                     "the search for an earlier file has failed: {reason}"

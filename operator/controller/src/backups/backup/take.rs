@@ -12,7 +12,7 @@ use super::recall::Search;
 use super::{BackupReconciler, RETRY_INTERVAL, Requeue};
 use crate::backups::error::Error;
 use crate::backups::job::{self, Source};
-use crate::backups::progress::{self, Progress, RestoredSnapshot};
+use crate::backups::progress::{self, Failure, Progress, RestoredSnapshot};
 use crate::backups::{file, verifier};
 
 impl BackupReconciler<'_> {
@@ -90,7 +90,7 @@ impl BackupReconciler<'_> {
                 Ok(Some(RETRY_INTERVAL))
             }
             Progress::Complete(found) => self.complete(status, found).await,
-            Progress::Failed(reason) => {
+            Progress::Failed(Failure { reason, .. }) => {
                 (status.phase, status.message) = (Some(BackupPhase::Failed), Some(reason));
                 self.finish(status).await
             }

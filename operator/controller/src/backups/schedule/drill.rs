@@ -17,7 +17,7 @@ use super::retention::in_phase;
 use super::{RETRY_INTERVAL, time_until};
 use crate::backups::error::Error;
 use crate::backups::pod::AgentPod;
-use crate::backups::progress::{self, Progress, RestoredSnapshot};
+use crate::backups::progress::{self, Failure, Progress, RestoredSnapshot};
 use crate::backups::{job, verifier};
 use crate::reconciler::condition;
 use crate::reconciler::context::Context;
@@ -184,7 +184,7 @@ impl Drills<'_> {
                 });
             }
             Progress::Complete(found) => Ok(found),
-            Progress::Failed(reason) => Err(reason),
+            Progress::Failed(Failure { reason, .. }) => Err(reason),
         };
         let Some(backup) = self
             .existing

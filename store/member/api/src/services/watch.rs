@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use mainstay_proto::error_code;
 use mainstay_proto::etcdserverpb::{WatchRequest, watch_request::RequestUnion};
 use mainstay_watch::{CancelReasons, StreamControl};
 use tokio::time::{Instant, sleep};
@@ -127,9 +128,9 @@ pub fn final_status(status: Status) -> Status {
     match status.code() {
         // The client has disconnected, so this error of etcd only appears in the metrics.
         Code::Cancelled => Error::WatchCanceled.into(),
-        // Our own limits pass. A request that is too long has the text of gRPC.
+        // Our own limits pass. A request that is too long has no code of ours, because it would fail again.
         Code::ResourceExhausted | Code::DeadlineExceeded
-            if status.message().starts_with("mainstay:") =>
+            if status.metadata().contains_key(error_code::KEY) =>
         {
             Status::unavailable(status.message())
         }
@@ -153,6 +154,22 @@ mod tests {
             reasons.compacted,
             "etcdserver: mvcc: required revision has been compacted"
         );
+    }
+
+    #[test]
+    fn the_code_of_a_passing_limit_lets_the_client_resume_whatever_the_text_says() {
+        for error in [
+            Error::RequestMemoryExceeded,
+            Error::RequestStalled,
+            Error::TooManyCalls,
+        ] {
+            let status = final_status(error.with_text("in other words"));
+            assert_eq!(status.code(), Code::Unavailable, "{error:?}");
+        }
+        let too_long = final_status(Status::resource_exhausted(
+            "mainstay: the request is larger",
+        ));
+        assert_eq!(too_long.code(), Code::ResourceExhausted);
     }
 
     #[test]

@@ -7,12 +7,14 @@
 
 mod count;
 mod fetch;
+mod hit;
 
 use std::{cell::Cell, ops::ControlFlow};
 
 use bytes::Bytes;
 use mainstay_proto::mvccpb::KeyValue;
 
+pub(crate) use self::hit::Hit;
 use crate::{
     error::Error,
     format::{record::Record, revision::Revision},
@@ -22,7 +24,7 @@ use crate::{
         pending::{Pending, PendingWrite},
     },
     store::Store,
-    work::{self, KEY_MEMORY, ReadMemory, Uncounted},
+    work::{self, ReadMemory, Uncounted},
 };
 
 /// Maximum number of keys that are read each time the index lock is taken.
@@ -63,16 +65,6 @@ impl ReadRevision {
         let upto = Revision::last_of(main);
         ReadRevision { current, upto }
     }
-}
-
-/// A key that exists at the revision of the read.
-#[derive(Debug, Clone)]
-pub(crate) struct Hit {
-    pub key: Bytes,
-    /// Its state at that revision.
-    pub latest: Latest,
-    /// The value, if it was read together with the state.
-    value: Option<Bytes>,
 }
 
 /// A key found in the index. An older record of it may have to be read.
@@ -477,49 +469,4 @@ fn merge(hits: Vec<Hit>, writes: Vec<&PendingWrite>) -> Vec<Hit> {
     }
     merged.extend(hits);
     merged
-}
-
-impl Latest {
-    /// What a client gets for a request with `keys_only`. It has the lease, as in etcd 3.6; etcd 3.7 has lost it
-    /// (<https://github.com/etcd-io/etcd/issues/22209>). A put also learns from it which lease the key leaves.
-    pub fn keys_only_kv(&self, key: Bytes) -> KeyValue {
-        KeyValue {
-            key,
-            create_revision: self.create,
-            mod_revision: self.main,
-            version: self.version,
-            value: Bytes::new(),
-            lease: self.lease,
-        }
-    }
-}
-
-impl Hit {
-    pub fn memory(&self) -> usize {
-        KEY_MEMORY + self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
-    }
-
-    /// Drops a value that was read with the state. The key is copied, because it shares that memory.
-    pub fn without_value(self) -> Hit {
-        match self.value {
-            None => self,
-            Some(_) => Hit {
-                key: Bytes::copy_from_slice(&self.key),
-                latest: self.latest,
-                value: None,
-            },
-        }
-    }
-
-    fn into_kv(mut self) -> KeyValue {
-        KeyValue {
-            value: self.value.take().unwrap_or_default(),
-            ..self.latest.keys_only_kv(self.key)
-        }
-    }
-
-    pub fn into_keys_only_kv(self) -> KeyValue {
-        let hit = self.without_value();
-        hit.latest.keys_only_kv(hit.key)
-    }
 }

@@ -92,6 +92,7 @@ fn end_of_checksum(mut file: &File) -> Result<u32> {
 
 /// Prints what was imported.
 pub fn report(dir: &NewDir, imported: &ImportSummary) {
+    // Released operators read the numbers from these two lines.
     println!(
         "restored {} keys and {} leases at revision {} into {} as member {:x} of cluster {:x}",
         imported.keys,

@@ -9,9 +9,9 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::{Args, ValueEnum};
 use futures::future::join_all;
 use mainstay_client::Builder;
-use mainstay_client::maintenance::{Load, LoadRow, size};
+use mainstay_client::maintenance::{Load, LoadRow};
+use mainstay_client::text::{self, size};
 use mainstay_connect::Server;
-use mainstay_values::text;
 use serde_json::json;
 
 #[derive(Debug, Args)]
@@ -217,5 +217,5 @@ fn table(rows: &[LoadRow], seconds: u64) -> String {
         ];
         lines.push(names.into_iter().chain(cells).skip(skipped).collect());
     }
-    text::table(&lines)
+    text::table(&lines, &[])
 }

@@ -45,7 +45,7 @@ pub async fn run(config: Config, start_empty: bool) -> Result<()> {
         Content::Removed => bail!(
             "this member was removed from the cluster; scale the StatefulSet down, or delete the claim and the pod to join again"
         ),
-        Content::SplitOff => bail!(crate::member::removed::SPLIT_OFF),
+        Content::SplitOff => bail!(crate::data_dir::SPLIT_OFF),
         Content::Empty => pod.volume().clear()?,
     }
     eprintln!(

@@ -9,8 +9,9 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use mainstay_intent::{Intent, reason};
-use mainstay_raft::{IdentityError, identity};
+use mainstay_intent::Intent;
+use mainstay_intent::reason::{self, Cause, Reason};
+use mainstay_raft::{BootstrapError, IdentityError, JoinError, identity};
 
 use crate::data_dir::{LOG_MARK, STORE};
 use crate::flags::cluster::{self, Members};
@@ -49,16 +50,34 @@ pub fn incarnation(member_dir: &Path) -> Result<u64, String> {
 }
 
 /// The reason that a member reports if it has lost a part of its data. It contains the text that
-/// operators without [`reason::Cause`] search for.
-pub fn data_lost(details: impl std::fmt::Display) -> String {
-    format!(
+/// operators without [`Cause`] search for.
+pub fn data_lost(details: impl std::fmt::Display) -> Reason {
+    Cause::DataLost.with_text(format!(
         "this member has {} or incomplete: {details}",
         reason::DATA_LOST
-    )
+    ))
+}
+
+/// The reason that a member reports if its cluster does not let it join.
+pub fn refused_join(error: &JoinError) -> Reason {
+    match error {
+        JoinError::Unreachable(_) => Cause::NoClusterFound.with_text(error),
+        JoinError::Mismatch { .. } => Cause::MembersDiffer.with_text(error),
+        JoinError::AlreadyBootstrapped { .. } => Cause::DataLost.with_text(error),
+        JoinError::NotListed(_) => error.to_string().into(),
+    }
+}
+
+/// The reason that a member reports if it cannot form its cluster.
+pub fn refused_bootstrap(error: &BootstrapError) -> Reason {
+    match error {
+        BootstrapError::AlreadyBootstrapped { .. } => Cause::DataLost.with_text(error),
+        BootstrapError::OtherData { .. } | BootstrapError::Raft(_) => error.to_string().into(),
+    }
 }
 
 /// Returns the reason if a member has run in this directory with an intent, and has lost its identity.
-pub fn lost_identity(member_dir: &Path) -> Option<String> {
+pub fn lost_identity(member_dir: &Path) -> Option<Reason> {
     let has = |name| member_dir.join(name).exists();
     let has_store = member_dir
         .join(STORE)
@@ -96,8 +115,6 @@ pub fn rename_old_data(dir: &Path, incarnation: u64) -> std::io::Result<PathBuf>
 
 #[cfg(test)]
 mod tests {
-    use mainstay_raft::{BootstrapError, JoinError};
-
     use super::*;
 
     #[test]
@@ -127,7 +144,7 @@ mod tests {
         for (error, text) in [
             (unreachable.to_string(), reason::NO_CLUSTER_FOUND),
             (mismatch.to_string(), reason::MEMBERS_DIFFER),
-            (data_lost("no log"), reason::DATA_LOST),
+            (data_lost("no log").text, reason::DATA_LOST),
             (join_error.to_string(), reason::DATA_LOST),
             (bootstrap_error.to_string(), reason::DATA_LOST),
         ] {

@@ -10,6 +10,7 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, bail};
+use mainstay_intent::reason::{Cause, Reason};
 use mainstay_intent::{Intent, reason};
 use mainstay_snapshot::trailer;
 use rustix::fs::statvfs;
@@ -23,9 +24,9 @@ use crate::data_dir::parent;
 use crate::settings::Settings;
 
 /// Restores the snapshot. The error is the reason why the member is not ready.
-pub async fn run(settings: &Settings, intent: &Intent) -> Result<(), String> {
+pub async fn run(settings: &Settings, intent: &Intent) -> Result<(), Reason> {
     let Some(path) = intent.snapshot.clone() else {
-        return Err("the intent has no snapshot".to_owned());
+        return Err("the intent has no snapshot".to_owned().into());
     };
     let (settings, intent, snapshot) = (settings.clone(), intent.clone(), path.clone());
     let restored = spawn_blocking(move || restore(settings, &intent, &snapshot)).await;
@@ -37,7 +38,7 @@ pub async fn run(settings: &Settings, intent: &Intent) -> Result<(), String> {
             reason,
             "waiting for another snapshot, a larger volume or another intent"
         );
-        reason
+        Cause::CannotRestore.with_text(reason)
     })
 }
 

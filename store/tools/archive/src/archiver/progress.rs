@@ -75,6 +75,7 @@ pub struct Progress {
 impl Progress {
     /// Whether writes may exist that only the archiver's memory has.
     pub fn has_unsaved_writes(&self) -> bool {
+        // Only archivers of format 1 have this task, so its text cannot change.
         let of_store = self
             .errors
             .get(&Task::OtherStores)

@@ -27,7 +27,7 @@ pub fn check(facts: &Facts, found: &mut Findings) {
                 format!("{url} takes connections, but does not answer."),
             ),
             // Otherwise it is probably the URL of a member that has a finding of its own.
-            Some(Obstacle::NoConnection(reason))
+            Some(Obstacle::NoConnection(reason) | Obstacle::NotListening(reason))
                 if has_leader(facts)
                     && facts
                         .members

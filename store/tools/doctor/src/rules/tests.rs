@@ -137,16 +137,20 @@ fn no_advice_destroys_what_may_be_sound() {
     let both = format!("{alarm}\n{}", alarm.replace("CORRUPT", "NOSPACE"));
     assert_eq!(kinds(&cluster(&both)), [Kind::Fenced]);
     assert_eq!(kinds(&cluster(&both.replace('9', "2"))), [Kind::Corrupt]);
-    for (reason, kind) in [
-        ("no route", Kind::Minority),
-        ("Connection refused", Kind::NoLeader),
+    for (obstacle, kind) in [
+        (Obstacle::NoConnection("no route".into()), Kind::Minority),
+        (
+            Obstacle::NoConnection("the name server has refused".into()),
+            Kind::Minority,
+        ),
+        (Obstacle::NotListening(String::new()), Kind::NoLeader),
     ] {
         let mut facts = cluster("etcd_server_has_leader 0");
         for id in [1, 3] {
             facts.members.insert(
                 id,
                 Member {
-                    obstacle: Some(Obstacle::NoConnection(reason.into())),
+                    obstacle: Some(obstacle.clone()),
                     ..Member::default()
                 },
             );

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use mainstay_client::metrics_page::Metrics;
 use tokio::time::{Instant, sleep};
 
 use crate::etcd::Members;
@@ -19,10 +20,10 @@ pub struct Load {
 impl Load {
     /// The error is the reason.
     pub async fn measure(members: &Members) -> Result<Load, String> {
-        let before = members.pages("/metrics").await?;
+        let before = pages(members).await?;
         let began = Instant::now();
         sleep(SAMPLE_TIME).await;
-        let after = members.pages("/metrics").await?;
+        let after = pages(members).await?;
         let seconds = began.elapsed().as_secs_f64();
         let mut load = Load::default();
         for (before, after) in before.iter().zip(&after) {
@@ -42,14 +43,16 @@ impl Load {
     }
 }
 
+async fn pages(members: &Members) -> Result<Vec<Metrics>, String> {
+    let pages = members.pages("/metrics").await?;
+    Ok(pages.into_iter().map(Metrics::new).collect())
+}
+
 /// The sum over all labels of a metric.
-fn sum(page: &str, name: &str) -> Result<f64, String> {
-    let series = page
-        .lines()
-        .filter_map(|line| line.strip_prefix(name))
-        .filter(|rest| rest.starts_with([' ', '{']));
-    let values = series.filter_map(|rest| rest.rsplit(' ').next()?.parse::<f64>().ok());
-    values
+fn sum(page: &Metrics, name: &str) -> Result<f64, String> {
+    let samples = page.all(name);
+    samples
+        .map(|sample| sample.value)
         .reduce(|sum, value| sum + value)
         .ok_or_else(|| format!("it has no {name}"))
 }

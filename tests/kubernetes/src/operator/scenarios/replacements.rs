@@ -3,7 +3,6 @@
 
 use anyhow::Result;
 use mainstay_harness::process::wait_until;
-use mainstay_operator_member::UNHEALTHY_CLUSTER;
 use mainstay_proto::etcdserverpb::alarm_request::AlarmAction;
 use mainstay_proto::etcdserverpb::{AlarmRequest, AlarmType};
 use serde_json::json;
@@ -35,7 +34,7 @@ pub fn run(kubectl: &Kubectl) -> Result<()> {
 fn remove(etcdctl: &Etcdctl, id: &str) -> Result<()> {
     let try_remove = || match etcdctl.run(&["member", "remove", id]) {
         Ok(_) => Ok(true),
-        Err(error) if format!("{error:#}").contains(UNHEALTHY_CLUSTER) => Ok(false),
+        Err(error) if format!("{error:#}").contains("unhealthy cluster") => Ok(false),
         Err(error) => Err(error),
     };
     wait_until("etcdctl can remove the member", LIMIT, try_remove).map(drop)

@@ -21,7 +21,7 @@ pub async fn manage(options: &Options) -> Result<()> {
     expect_content(&hosting.root, "k=root").await?;
     let list = hosting.store("list").await?;
     ensure!(
-        list.lines().count() == 3 && list.contains("512.00 MiB"),
+        list.lines().count() == 3 && list.contains("512.0 MiB"),
         "{list}"
     );
     let usage = command::output(&mut hosting.command("usage --seconds=0")?).await?;

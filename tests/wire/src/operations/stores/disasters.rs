@@ -29,7 +29,7 @@ pub async fn restored_cluster(options: &Options) -> Result<()> {
         hosting
             .store("restore a all.db --replace --quota=2GiB")
             .await?
-            .contains("2.00 GiB")
+            .contains("2.0 GiB")
     );
     for clients in ["--no-clients", "--client=successor"] {
         hosting.store(&format!("update a {clients}")).await?;

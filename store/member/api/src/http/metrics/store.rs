@@ -72,6 +72,11 @@ fn index(context: &Context, text: &mut MetricsText) {
         "Above this memory of the index of keys, the member raises NOSPACE. 0 if there is no limit.",
     )
     .value(context.index_bytes_max.unwrap_or(0));
+    text.gauge(
+        "mainstay_index_full",
+        "1 while the index of keys needs more memory than its limit allows.",
+    )
+    .value(u64::from(crate::index_limit::excess(context).is_some()));
 }
 
 /// Writes nothing if the size of the file system cannot be read.

@@ -2,7 +2,9 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use tonic::{Code, Status};
+use tonic::Status;
+
+use crate::error::Error;
 
 #[derive(Debug)]
 pub struct Pool {
@@ -66,6 +68,6 @@ pub struct LimitExceeded {
 
 impl From<LimitExceeded> for Status {
     fn from(exceeded: LimitExceeded) -> Status {
-        Status::new(Code::ResourceExhausted, exceeded.to_string())
+        Error::RequestMemoryExceeded.with_text(exceeded.to_string())
     }
 }

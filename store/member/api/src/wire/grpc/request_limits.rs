@@ -175,7 +175,6 @@ impl RequestLimits {
         });
         std::task::ready!(timeout.as_mut().poll(cx));
         self.count_refusal(names::STALLED_REQUEST);
-        let text = "mainstay: the request was not completed in time";
-        Poll::Ready(Status::new(Code::DeadlineExceeded, text))
+        Poll::Ready(crate::error::Error::RequestStalled.into())
     }
 }

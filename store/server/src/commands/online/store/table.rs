@@ -1,18 +1,18 @@
 //! The table of stores.
 
-use indicatif::HumanBytes;
 use mainstay_client::stores::Store;
+use mainstay_client::text::{self, Align};
 
 struct Column {
     title: &'static str,
-    is_number: bool,
+    align: Align,
     cell: fn(&Store) -> String,
 }
 
 const fn number(title: &'static str, cell: fn(&Store) -> String) -> Column {
     Column {
         title,
-        is_number: true,
+        align: Align::Right,
         cell,
     }
 }
@@ -20,7 +20,7 @@ const fn number(title: &'static str, cell: fn(&Store) -> String) -> Column {
 const fn text(title: &'static str, cell: fn(&Store) -> String) -> Column {
     Column {
         title,
-        is_number: false,
+        align: Align::Left,
         cell,
     }
 }
@@ -46,7 +46,7 @@ const WIDE: [Column; 6] = [
 const LAST: Column = text("CLIENTS", clients);
 
 fn size(bytes: i64) -> String {
-    u64::try_from(bytes).map_or("none".to_owned(), |bytes| HumanBytes(bytes).to_string())
+    u64::try_from(bytes).map_or("none".to_owned(), text::size)
 }
 
 fn count(limit: i64) -> String {
@@ -87,28 +87,11 @@ fn clients(store: &Store) -> String {
 }
 
 pub fn table(stores: &[Store], is_wide: bool) -> String {
-    let mut lines = vec![String::new(); 1 + stores.len()];
-    for column in FIRST
-        .iter()
-        .chain(WIDE.iter().filter(|_| is_wide))
-        .chain([&LAST])
-    {
-        let cells = Vec::from_iter(
-            [column.title.to_owned()]
-                .into_iter()
-                .chain(stores.iter().map(column.cell)),
-        );
-        let width = cells.iter().map(String::len).max().unwrap_or(0);
-        for (line, cell) in lines.iter_mut().zip(cells) {
-            *line += &if column.is_number {
-                format!("{cell:>width$}  ")
-            } else {
-                format!("{cell:<width$}  ")
-            };
-        }
-    }
-    lines
-        .iter()
-        .map(|line| line.trim_end().to_owned() + "\n")
-        .collect()
+    let wide = WIDE.iter().filter(|_| is_wide);
+    let columns = Vec::from_iter(FIRST.iter().chain(wide).chain([&LAST]));
+    let titles = Vec::from_iter(columns.iter().map(|column| column.title.to_owned()));
+    let row = |store| Vec::from_iter(columns.iter().map(|column| (column.cell)(store)));
+    let rows = Vec::from_iter([titles].into_iter().chain(stores.iter().map(row)));
+    let aligns = Vec::from_iter(columns.iter().map(|column| column.align));
+    text::table(&rows, &aligns)
 }
