@@ -19,6 +19,16 @@ pub fn blocks(page: &str, language: &str) -> Vec<String> {
     blocks
 }
 
+/// The section of a page with this heading of the second level. Empty lines replace what precedes it, so that its lines
+/// keep their numbers.
+pub fn section(page: &str, heading: &str) -> anyhow::Result<String> {
+    let Some((before, rest)) = page.split_once(&format!("\n## {heading}\n")) else {
+        anyhow::bail!("the page has no section {heading:?}");
+    };
+    let body = rest.split_once("\n## ").map_or(rest, |(body, _)| body);
+    Ok("\n".repeat(before.matches('\n').count() + 2) + body)
+}
+
 #[cfg(test)]
 mod tests {
     #[test]

@@ -10,8 +10,7 @@ use anyhow::{Context, Result, bail};
 use mainstay_harness::background::Background;
 use mainstay_harness::cluster::{Cluster, ClusterConfig};
 use mainstay_harness::{command, interrupt, process};
-use xtask::tools::{self, Tool};
-use xtask::{paths, peers, server, setup};
+use xtask::{paths, server, setup, tools};
 
 /// The members must serve clients within this time.
 const START_LIMIT: Duration = Duration::from_secs(120);
@@ -22,15 +21,14 @@ const REPLICAS: [&str; 2] = ["one", "two"];
 
 pub fn run(workers: usize) -> Result<()> {
     interrupt::listen()?;
-    setup::install_missing(&[tools::SERVER, &[Tool::Go]].concat())?;
-    let etcdctl = peers::ensure(peers::ETCD)?.join("etcdctl");
-    let program = server::dev_build()?;
-    let fleet = server::test_program("mainstay-fleet")?;
+    setup::install_missing(tools::SERVER)?;
+    let program = server::quick_build()?;
+    let fleet = server::quick_program("mainstay-fleet")?;
 
     let folder = paths::cache()?.join("demo");
     let _ = fs::remove_dir_all(&folder);
     let mut cluster = Cluster::start(&ClusterConfig {
-        program,
+        program: program.clone(),
         folder: folder.clone(),
         ports: ClusterConfig::default_ports(3),
         token: "mainstay-demo".to_owned(),
@@ -46,10 +44,10 @@ pub fn run(workers: usize) -> Result<()> {
         let log = folder.join(format!("controller-{name}.log"));
         controllers.push(Background::start(&mut controller, &log)?);
     }
-    let etcdctl = format!("{} --endpoints {endpoints}", etcdctl.display());
     let spec = format!(r#"{{"workers":{workers},"job":"paint"}}"#);
-    put_first_key(&etcdctl, &spec)?;
-    print_example_commands(&etcdctl, &controllers, &cluster);
+    let mut put = Command::new(&program);
+    command::output(put.args(["put", "fleet/kinds/blue", &spec, "--endpoints", &endpoints]))?;
+    print_example_commands(&program, &controllers, &cluster);
     let result = show_table(&fleet, &endpoints);
     println!("\nstopping the controllers, the workers and the members");
     for controller in &mut controllers {
@@ -83,16 +81,7 @@ fn show_table(fleet: &Path, endpoints: &str) -> Result<()> {
     table.wait().map(drop).context("cannot stop the table")
 }
 
-/// Writes the first key with etcdctl, to show that users need no special client.
-fn put_first_key(etcdctl: &str, value: &str) -> Result<()> {
-    let mut arguments = etcdctl.split(' ');
-    let program = arguments.next().context("no etcdctl")?;
-    let mut put = Command::new(program);
-    put.args(arguments).args(["put", "fleet/kinds/blue", value]);
-    command::output(&mut put).map(drop)
-}
-
-fn print_example_commands(etcdctl: &str, controllers: &[Background], cluster: &Cluster) {
+fn print_example_commands(program: &Path, controllers: &[Background], cluster: &Cluster) {
     println!("\nthe controller runs the workers that the keys under fleet/kinds/ describe");
     println!("to try in another terminal:");
     for line in [
@@ -101,7 +90,7 @@ fn print_example_commands(etcdctl: &str, controllers: &[Background], cluster: &C
         r#"put fleet/kinds/green '{"workers":2}'"#,
         "del fleet/kinds/green",
     ] {
-        println!("  {etcdctl} {line}");
+        println!("  {} {line}", program.display());
     }
     println!("  kill -9 <the pid of a worker in the table>");
     for (name, controller) in REPLICAS.iter().zip(controllers) {

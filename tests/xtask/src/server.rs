@@ -35,10 +35,17 @@ pub fn quick_build() -> Result<PathBuf> {
 
 /// Builds a test program of the workspace, unless [it is given](paths::given_programs), and returns its path.
 pub fn test_program(name: &str) -> Result<PathBuf> {
+    program(name, builds::optimised)
+}
+
+/// Like [`test_program`], with the [quick build](builds::quick).
+pub fn quick_program(name: &str) -> Result<PathBuf> {
+    program(name, builds::quick)
+}
+
+fn program(name: &str, build: fn(&str) -> Result<Command>) -> Result<PathBuf> {
     if paths::given_programs().is_none() {
-        run(builds::optimised(&format!(
-            "build --workspace --bin {name}"
-        ))?)?;
+        run(build(&format!("build --workspace --bin {name}"))?)?;
     }
     paths::debug_program(name)
 }

@@ -6,6 +6,7 @@
 //! | a block `text` after it | expects this output. One command must fail for each line that begins with `Error:`, and no other |
 //! | a block `sh terminal=2` | starts it in that terminal, after Ctrl-C for the previous command there |
 //! | a block `text terminal=2` | waits until that terminal has printed this since the last such block |
+//! | `<!-- terminal 2 prints TEXT -->` | waits until that terminal has printed this line, among others |
 //! | `<!-- Ctrl-C in terminal 2 -->` | presses Ctrl-C, and waits until the command has ended |
 
 use anyhow::{Result, bail};
@@ -41,6 +42,12 @@ pub fn steps(page: &str) -> Result<Vec<(usize, Step)>> {
             let terminal = rest.trim_end_matches(" -->").to_owned();
             steps.push((number, Step::CtrlC { terminal }));
         }
+        if let Some(rest) = line.strip_prefix("<!-- terminal ")
+            && let Some((terminal, text)) = rest.trim_end_matches(" -->").split_once(" prints ")
+        {
+            let (terminal, shown) = (terminal.to_owned(), format!("{ANY}\n{text}\n{ANY}\n"));
+            steps.push((number, Step::Expect { terminal, shown }));
+        }
         let Some(info) = line.trim_start().strip_prefix("```") else {
             continue;
         };
@@ -66,7 +73,7 @@ pub fn steps(page: &str) -> Result<Vec<(usize, Step)>> {
                 }
                 _ => bail!("the output in line {number} follows no command"),
             },
-            None if info == "mermaid" => continue,
+            None if ["mermaid", "rust"].contains(&info) => continue,
             _ => bail!("line {number}: the test cannot run a block `{info}`"),
         };
         steps.push((number, step));

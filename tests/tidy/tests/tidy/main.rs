@@ -3,4 +3,5 @@
 mod addresses;
 mod dependencies;
 mod links;
+mod readme;
 mod sources;

@@ -93,6 +93,7 @@ fn install(options: &Options, programs: &[&str], dir: &Path) -> Result<()> {
     fs::create_dir(&built)?;
     for (name, program) in [
         ("xtask", server::test_program("xtask")?),
+        ("mainstay-fleet", server::test_program("mainstay-fleet")?),
         ("mainstay", options.subject().to_owned()),
         ("etcdctl", options.program("etcdctl")?),
     ] {

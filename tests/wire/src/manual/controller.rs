@@ -8,7 +8,7 @@ use mainstay_harness::manual::blocks;
 use xtask::{paths, tasks};
 
 use super::computer::{self, Computer};
-use super::examples::{README_PROGRAMS, follow_texts};
+use super::examples::{README_PROGRAMS, STORE, follow_texts, readme};
 use crate::support::case::Case;
 use crate::support::options::{Flags, Options};
 
@@ -42,11 +42,5 @@ fn follow(options: &Options) -> Result<()> {
     let computer = Computer::new(options, &[README_PROGRAMS, &["tail", "tr"]].concat())?;
     computer.set_crate(&target.join("debug/sites"))?;
     let with_line_numbers = "\n".repeat(making.lines().count()) + running;
-    follow_texts(
-        &computer,
-        &[
-            ("README.md", paths::read("README.md")?),
-            (PAGE, with_line_numbers),
-        ],
-    )
+    follow_texts(&computer, &[readme(STORE)?, (PAGE, with_line_numbers)])
 }

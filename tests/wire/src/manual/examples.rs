@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use anyhow::{Context, Result, bail, ensure};
+use mainstay_harness::manual::section;
 use mainstay_harness::manual::shown::{Step, steps};
 use xtask::paths;
 
@@ -20,14 +21,33 @@ pub const README_PROGRAMS: &[&str] = &["c++", "make", "curl"];
 /// What the overview names too, and the standard tools that the examples use.
 const MORE_PROGRAMS: &[&str] = &["etcdctl", "jq", "base64", "cut", "echo", "sh"];
 
-/// One case for the README, and one for each page with examples.
+/// The section of the README that starts a cluster. Other pages continue with that cluster.
+pub const STORE: &str = "Run the store";
+const CONTROLLER: &str = "Write a controller";
+
+/// A section of the README, as a page for [`follow_texts`].
+pub fn readme(heading: &str) -> Result<(&'static str, String)> {
+    Ok(("README.md", section(&paths::read("README.md")?, heading)?))
+}
+
+/// Cases for the README, and one for each page with examples.
 pub fn cases() -> Vec<Case> {
     let mut cases = vec![
-        Case::new("the README", |options| {
-            follow(options, README_PROGRAMS, &["README.md"])
+        Case::new("the README: the store", |options| {
+            follow_texts(&Computer::new(options, README_PROGRAMS)?, &[readme(STORE)?])
+        }),
+        Case::new("the README: the demo", |options| {
+            follow_texts(
+                &Computer::new(options, README_PROGRAMS)?,
+                &[readme(CONTROLLER)?],
+            )
         }),
         Case::new("docs/read.md", |options| {
-            follow(options, README_PROGRAMS, &["README.md", "docs/read.md"])
+            let pages = [
+                readme(STORE)?,
+                ("docs/read.md", paths::read("docs/read.md")?),
+            ];
+            follow_texts(&Computer::new(options, README_PROGRAMS)?, &pages)
         }),
     ];
     match pages_with_examples() {

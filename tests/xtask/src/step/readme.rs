@@ -3,6 +3,7 @@
 //! The members have other ports and an empty cache, so a cluster of the user can go on running. The suite `manual`
 //! follows the README with the ports as they stand there, for which it needs a network namespace.
 
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 use std::{env, fs};
@@ -10,10 +11,12 @@ use std::{env, fs};
 use anyhow::{Context, Result, ensure};
 use mainstay_harness::background::Background;
 use mainstay_harness::manual::shown::{self, Step};
-use mainstay_harness::{command, ports, process};
+use mainstay_harness::{command, manual, ports, process};
 use xtask::paths;
 
 const ADDRESS: &str = "127.0.0.1:2379";
+/// The terminal in which the README watches keys.
+const WATCH: &str = "watch";
 const LIMIT: Duration = Duration::from_secs(150);
 
 pub fn run() -> Result<()> {
@@ -35,29 +38,36 @@ pub fn run() -> Result<()> {
     Ok(())
 }
 
-fn follow(up: &mut Background, port: u16, cache: &std::path::Path) -> Result<()> {
+fn follow(up: &mut Background, port: u16, cache: &Path) -> Result<()> {
+    let address = format!("127.0.0.1:{port}");
+    let shell = |script: &str| {
+        let script = script.replace(ADDRESS, &address);
+        let mut shell = Command::new("sh");
+        shell.args(["-ec", &script.replace("$HOME/.cache/mainstay", "$CACHE")]);
+        shell.env("CACHE", cache).env("no_proxy", "*");
+        shell.env("ETCDCTL_ENDPOINTS", &address);
+        shell
+    };
     let mut requests = 0;
-    for (line, step) in shown::steps(&paths::read("README.md")?)? {
+    let mut watch = None;
+    let section = manual::section(&paths::read("README.md")?, "Run the store")?;
+    for (line, step) in shown::steps(&section)? {
         match step {
-            Step::Expect { shown, .. } => {
+            Step::Start { terminal, script } if terminal == WATCH => {
+                // With `exec`, dropping `watch` ends the command itself.
+                let mut command = shell(&script.replace("\nmainstay ", "\nexec mainstay "));
+                watch = Some(Background::start(&mut command, &cache.join(WATCH))?);
+            }
+            Step::Expect { terminal, shown } => {
+                let process = watch.as_mut().filter(|_| terminal == WATCH).unwrap_or(up);
                 process::wait_until(&format!("the output of README.md:{line}"), LIMIT, || {
-                    up.check_running()?;
-                    Ok(shown::matches(&shown, &up.log_tail()))
+                    process.check_running()?;
+                    Ok(shown::matches(&shown, &process.log_tail()))
                 })?;
             }
             Step::Run { script, shown } if script.contains(ADDRESS) => {
                 requests += script.matches(ADDRESS).count();
-                let address = format!("127.0.0.1:{port}");
-                let script = script
-                    .replace(ADDRESS, &address)
-                    .replace("$HOME/.cache/mainstay", "$CACHE");
-                let output = command::output(
-                    Command::new("sh")
-                        .args(["-ec", &script])
-                        .env("CACHE", cache)
-                        .env("ETCDCTL_ENDPOINTS", address)
-                        .env("no_proxy", "*"),
-                )?;
+                let output = command::output(&mut shell(&script))?;
                 let shown = shown.unwrap_or_default();
                 ensure!(
                     shown::matches(&shown, &output),
@@ -68,6 +78,7 @@ fn follow(up: &mut Background, port: u16, cache: &std::path::Path) -> Result<()>
         }
     }
     ensure!(requests > 0, "the README sends no request to {ADDRESS}");
+    ensure!(watch.is_some(), "the README starts no watch");
     println!("requests: {requests} passed, 0 failed");
     Ok(())
 }
