@@ -74,7 +74,13 @@ fn a_rule_about_a_missing_folder_fails() {
 
 #[test]
 fn only_api_and_client_use_grpc_codes_and_error_texts() -> Result<()> {
-    let words = ["tonic::Code", "Code::", "tonic::Status", "\"etcdserver: "];
+    let words = [
+        "tonic::Code",
+        " Code::",
+        "(Code::",
+        "tonic::Status",
+        "\"etcdserver: ",
+    ];
     let why = "only store/member/api and store/client may use gRPC codes and etcd's error texts";
     forbid(
         &words,
