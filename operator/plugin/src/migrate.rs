@@ -121,7 +121,8 @@ async fn back(target: &migrate::Target, file: &Path) -> Result<()> {
     let shown = file.display();
     let new = NewFile::create(file).with_context(|| format!("cannot write {shown}"))?;
     migrate::back(target, async |snapshot| {
-        save(snapshot, new.file(), |_, _| {}).await.map(drop)
+        save(snapshot, new.file(), |_, _| {}).await?;
+        Ok(new.file().metadata()?.len())
     })
     .await?;
     new.rename().with_context(|| {

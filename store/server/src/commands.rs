@@ -169,7 +169,7 @@ mod tests {
         assert_eq!(cluster.name, "default");
         assert_eq!(cluster.initial_cluster, "default=http://localhost:2380");
         assert_eq!(cluster.initial_cluster_token, "etcd-cluster");
-        assert!(!arguments.skip_hash_check && arguments.bump_revision == 0);
+        assert!(!arguments.skip_hash_check && arguments.raise.bump_revision == 0);
         assert!(CommandLine::try_parse_from(["mainstay", "snapshot", "restore"]).is_err());
         assert!(
             CommandLine::try_parse_from(["mainstay", "snapshot", "save", "x", "--nope"]).is_err()

@@ -31,6 +31,7 @@ pub const STORE: &str = "store";
 pub const SPLIT_OFF: &str = "another member was forced to continue alone, and may lack writes of this one; \
     save them with `mainstay snapshot save FILE --data-dir DIR`, then delete this data to join again";
 
+const LOCK: &str = "lock";
 /// File in `MEMBER`: see [`mainstay_wal::MarkOptions`].
 pub const LOG_MARK: &str = "log-mark";
 
@@ -78,7 +79,7 @@ impl DataDir {
         let member = data_dir.join(MEMBER);
         create_private(data_dir)?;
         create_private(&member)?;
-        let lock = lock(data_dir, &member.join("lock"))?;
+        let lock = lock(data_dir, &member.join(LOCK))?;
         let wal = wal_dir.map_or_else(|| member.join(WAL), Path::to_path_buf);
         check_log_dir(&member, &wal)?;
         Ok(DataDir {
@@ -90,6 +91,22 @@ impl DataDir {
             member,
             _lock: lock,
         })
+    }
+
+    /// Deletes the member's directory if it contains nothing but the lock.
+    pub fn remove_if_empty(self) -> io::Result<()> {
+        let is_empty = |dir: &Path| {
+            dir.read_dir()
+                .is_ok_and(|mut entries| entries.next().is_none())
+        };
+        if !self.has_wal_flag && is_empty(&self.wal) {
+            fs::remove_dir(&self.wal)?;
+        }
+        if self.member.read_dir()?.count() == 1 && !self.member.is_symlink() {
+            fs::remove_file(self.member.join(LOCK))?;
+            fs::remove_dir(&self.member)?;
+        }
+        Ok(())
     }
 
     /// Creates the missing directories and removes temporary files. Call this only after the data was

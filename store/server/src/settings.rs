@@ -45,6 +45,8 @@ pub struct Settings {
     pub force_new_cluster: bool,
     /// If the data directory contains the data of a stopped etcd member, import that data.
     pub import_etcd_data: bool,
+    /// Do not start if the data directory contains neither the data of etcd nor our own.
+    pub require_etcd_data: bool,
     /// File with the membership intent, in which an operator says what this member must do.
     pub intent_file: Option<PathBuf>,
     pub heartbeat: Duration,

@@ -147,6 +147,11 @@ pub const SUITES: &[Suite] = &[
         cases: operations::admin_mistakes::cases,
     },
     Suite {
+        name: "histories",
+        about: "members are wiped, forced, restored, copied and rehearsed: one history serves, and watchers miss nothing",
+        cases: operations::histories::cases,
+    },
+    Suite {
         name: "manual",
         about: "the commands of the manual: three members with TLS, upgrade, restore, migration",
         cases: manual::cases,

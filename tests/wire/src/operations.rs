@@ -3,6 +3,7 @@
 pub mod admin_mistakes;
 pub mod archive;
 pub mod diagnostics;
+pub mod histories;
 pub mod member;
 pub mod snapshot;
 pub mod stores;

@@ -101,6 +101,23 @@ impl AppliedState {
         self.0.tables.read().attributes.get(&member).cloned()
     }
 
+    /// The [marks](crate::founding_mark) of this cluster's founding that this member has applied.
+    pub fn founding_marks(&self) -> Vec<u64> {
+        let tables = self.0.tables.read();
+        let marks = tables
+            .attributes
+            .iter()
+            .filter(|(_, it)| it.is_founding_mark());
+        marks.map(|(mark, _)| *mark).collect()
+    }
+
+    /// Whether `member` is in the applied membership, or was removed from it.
+    pub fn has_had(&self, member: u64) -> bool {
+        let tables = self.0.tables.read();
+        tables.membership.nodes.iter().any(|node| node.id == member)
+            || tables.removed_ids.contains_key(&member)
+    }
+
     /// The replicated cluster version; `None` before the first one is set.
     pub fn cluster_version(&self) -> Option<String> {
         self.0.tables.read().cluster_version.clone()

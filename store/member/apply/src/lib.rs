@@ -27,6 +27,7 @@ mod entry;
 mod error;
 mod estimate;
 mod former;
+mod founding;
 #[cfg(test)]
 mod interleavings;
 mod lease;
@@ -65,6 +66,7 @@ pub use entry::{
 pub use error::{ApplyError, Error};
 pub use estimate::{Shape, may_write_much};
 pub use former::FormerStore;
+pub use founding::founding_mark;
 pub use lease::EndedLease;
 pub use long_delete::{LONG_DELETE_KEYS, long_delete_keys};
 pub use outcome::{Outcome, Reply};

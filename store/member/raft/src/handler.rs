@@ -190,9 +190,11 @@ impl Handler {
     /// that the list contains a member that was added a moment ago.
     pub async fn members(&self, cluster: u64) -> peer::MembersResponse {
         let limit = self.peers.pace().stretch(CATCH_UP_TIMEOUT);
+        let mut has_quorum = false;
         let catch_up = async {
             let index = self.read_index.index(Instant::now() + limit).await;
             if let Ok(index) = index {
+                has_quorum = true;
                 self.applied_state.wait_applied(index).await;
             }
         };
@@ -215,6 +217,7 @@ impl Handler {
             applied_index,
             first_data: self.peers.dialler().first_data.mark(),
             last_log: last_log.as_ref().map(codec::encode_log_id),
+            has_quorum,
         }
     }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use mainstay_apply::{AppliedState, Outcome};
+use mainstay_apply::{AppliedState, Outcome, founding_mark};
 use mainstay_auth::Caller;
 use mainstay_lease::Leases;
 use mainstay_mvcc::DEFAULT_STORE;
@@ -31,6 +31,7 @@ use crate::membership::change::MembershipChanger;
 use crate::membership::rules::MembershipChange;
 use crate::peer::peers::Peers;
 use crate::process::planted::PlantedFault;
+use crate::process::random;
 use crate::process::removal::Removal;
 use crate::process::tasks::Tasks;
 use crate::requests::lease::{LeaseCalls, LeaseError};
@@ -263,14 +264,32 @@ impl Node {
         &self.0.corruption
     }
 
-    /// Publishes this member's name and client URLs to the cluster. Retries until the entry has
-    /// been applied.
+    /// Publishes this member's name and client URLs to the cluster. Returns when this member has applied that entry, and a
+    /// mark of the cluster's founding. So no client is served before the mark exists.
     pub async fn publish(&self, name: String, client_urls: Vec<String>) {
-        let publish = entry::Publish {
-            member: self.0.own_id,
+        // Until it has a mark, a founder refuses the members that have seen it start. So its name must come later.
+        if self.0.peers.dialler().first_data.is_founding() {
+            self.ensure_founding_mark().await;
+        }
+        let member = self.0.own_id;
+        self.commit(entry::Publish {
+            member,
             name,
             client_urls,
-        };
+        })
+        .await;
+        // Any other member knows only now whether the cluster has a mark.
+        self.ensure_founding_mark().await;
+    }
+
+    async fn ensure_founding_mark(&self) {
+        if self.0.applied_state.founding_marks().is_empty() {
+            self.commit(founding_mark(random::number())).await;
+        }
+    }
+
+    /// Retries until the entry has been applied.
+    async fn commit(&self, publish: entry::Publish) {
         let (mut attempts, election_timeout) = (FuturesUnordered::new(), self.0.election_timeout);
         loop {
             let deadline = Instant::now() + election_timeout * PUBLISH_ATTEMPT_TIMEOUTS;

@@ -9,6 +9,7 @@ pub mod frame;
 pub mod fuzzing;
 pub mod handshake;
 pub mod links;
+pub mod own_place;
 pub mod pace;
 pub mod peers;
 pub mod protocol;

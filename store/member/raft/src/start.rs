@@ -17,7 +17,6 @@ use tokio_util::sync::CancellationToken;
 
 use self::bootstrap::{Bootstrap, BootstrapError, BootstrapState};
 use self::consensus::Consensus;
-use self::stored_data::loss;
 use crate::handler::listen::{PeerListener, accept, accept_simulated};
 use crate::handler::serve::PeerServer;
 use crate::handler::spares::keep_spares;
@@ -122,31 +121,18 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
     } else if !is_just_restored {
         first_data.take_part().map_err(StartError::FirstData)?;
     }
-    let last_term = state
-        .last
-        .filter(|_| settings.force_new_cluster)
-        .map_or(0, |last| last.term)
-        .max(applied.term());
-    if last_term > 0 {
-        let raised = stored_data::raise_vote(&parts.wal, last_term, identity.member).await;
+    // Without data, `--force-new-cluster` has no effect and the member starts normally, as in etcd.
+    let raise_index = match settings.force_new_cluster && has_data {
+        true => force_new::continue_alone(&settings, &parts)
+            .await
+            .map_err(StartError::ForceNew)?,
+        false => None,
+    };
+    if applied.term() > 0 {
+        let raised = stored_data::raise_vote(&parts.wal, applied.term(), identity.member).await;
         raised.map_err(StartError::Log)?;
     }
-    // Without data, `--force-new-cluster` has no effect and the member starts normally, as in etcd.
-    let is_forced = settings.force_new_cluster && has_data;
-    let has_lost_entries = is_forced && loss::is_unfinished(&settings.store.dir);
-    if is_forced {
-        let force = async {
-            force_new::ensure_nobody_has_more(&parts.wal, applied, &settings, &parts.dialler)
-                .await?;
-            force_new::remove_other_members(&parts.wal, applied, identity.member).await?;
-            if has_lost_entries {
-                force_new::raise_revisions(&parts.wal, applied, &parts.applied_state).await?;
-            }
-            Ok(())
-        };
-        force.await.map_err(StartError::ForceNew)?;
-    }
-    let log_end = parts.wal.state().last.map_or(0, |last| last.index);
+    let is_claimed = has_cluster && first_data.is_claimed();
     let listeners = std::mem::take(&mut parts.peer_listeners);
     let observer = parts.observer.clone();
     let simulated_network = parts.dialler.simulated.clone();
@@ -159,7 +145,7 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
     let tasks = Tasks::default();
     let handler = consensus.handler(
         bootstrap_state.clone(),
-        has_cluster && !is_just_restored,
+        has_cluster && !is_just_restored && !is_claimed,
         &tasks,
     );
     let handler = Arc::new(handler);
@@ -177,7 +163,8 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
             move || Some(applied_state.store()),
             observer,
         ),
-        last_caller: Default::default(),
+        founds_alone: !has_cluster && settings.initial.members.len() == 1,
+        last_stranger: Default::default(),
         alone_since: force_new::alone_since(&consensus.raft, identity.member).await,
         stop: stop.clone(),
     });
@@ -204,6 +191,10 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
             bootstrap.confirm_restore(&server, settings.joined).await;
             first_data.take_part().map_err(StartError::FirstData)?;
             bootstrap.enable_raft();
+        } else if is_claimed {
+            bootstrap.wait_for_silence(&server).await;
+            first_data.note_claim(None).map_err(StartError::FirstData)?;
+            bootstrap.enable_raft();
         }
         Ok::<(), StartError>(())
     };
@@ -217,11 +208,9 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
         elect.map_err(|error| StartError::Raft(error.to_string()))?;
     }
     let node = consensus.into_node(&settings, tasks, stop);
-    if has_lost_entries {
-        let flushed = force_new::flush_when_applied(&node, log_end).await;
-        flushed
-            .and_then(|()| loss::finish(&settings.store.dir))
-            .map_err(StartError::ForceNew)?;
+    if let Some(index) = raise_index {
+        let finished = force_new::finish(&node, index, &settings.store.dir).await;
+        finished.map_err(StartError::ForceNew)?;
     }
     Ok(node)
 }

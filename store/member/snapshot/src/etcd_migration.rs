@@ -37,6 +37,8 @@ pub struct EtcdMigration {
     pub commit: u64,
     /// The members at the end of its log.
     pub members: Vec<Member>,
+    /// `etcdutl` has restored the directory, and no etcd has used it since.
+    pub is_just_restored: bool,
     /// The names and the removed ids for the store. After a restore there are none: only a member that has run has a name.
     rows: Option<Members>,
 }
@@ -69,6 +71,7 @@ impl EtcdMigration {
         let membership =
             (!applied_members.is_empty()).then(|| (files.applied, applied_members.encode()));
         Ok(EtcdMigration {
+            is_just_restored: files.are_just_restored(),
             member: tail.member,
             cluster: tail.cluster,
             applied: AppliedPosition {

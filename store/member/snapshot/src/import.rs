@@ -42,6 +42,8 @@ pub struct ImportSummary {
     pub state_digest: Digest,
     /// 0 without authentication.
     pub auth_revision: u64,
+    /// About data that could not be imported as it was.
+    pub warnings: Vec<String>,
 }
 
 /// How a restored cluster differs from its backup.
@@ -294,6 +296,12 @@ pub(crate) fn load(
         for number in [id.to_be_bytes(), imported.revision.to_be_bytes()] {
             stores_hash = crc32c::crc32c_append(stores_hash, &number);
         }
+        default.warnings.extend(
+            imported
+                .warnings
+                .iter()
+                .map(|warning| format!("store {name}: {warning}")),
+        );
         default.digest.add(name.as_bytes());
         default.digest.add(&imported.digest.0.to_be_bytes());
         if imported.is_standby {

@@ -51,4 +51,5 @@ pub use options::{
 };
 pub use recovery::CheckedLog;
 pub use salvage::Salvage;
+pub use segment::remove_files;
 pub use wal::Wal;

@@ -115,6 +115,23 @@ pub(crate) struct Segment {
     pub header: SegmentHeader,
 }
 
+/// Deletes the files of the log in `dir`, which must be closed. Other files stay.
+///
+/// # Errors
+/// If a system call fails. A missing directory is no error.
+pub fn remove_files(dir: &Path) -> std::io::Result<()> {
+    if !dir.try_exists()? {
+        return Ok(());
+    }
+    for entry in dir.read_dir()? {
+        let name = entry?.file_name();
+        if name == crate::ID_FILE || name.to_str().and_then(FileName::parse).is_some() {
+            std::fs::remove_file(dir.join(name))?;
+        }
+    }
+    Ok(())
+}
+
 /// The name of a file in the log directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FileName {

@@ -5,6 +5,7 @@ pub mod documents;
 pub mod import;
 pub mod inspect;
 mod new_cluster;
+pub mod raise;
 mod replay;
 pub mod restore;
 pub mod status;

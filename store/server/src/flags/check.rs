@@ -68,7 +68,8 @@ pub fn settings(mut values: Values) -> Result<Settings, FlagError> {
         join,
         discovery: discovery::read(&values, has_data)?,
         force_new_cluster: values.boolean("force-new-cluster"),
-        import_etcd_data: values.boolean("import-etcd-data"),
+        import_etcd_data: values.boolean("import-etcd-data") || values.boolean("require-etcd-data"),
+        require_etcd_data: values.boolean("require-etcd-data"),
         intent_file: Some(values.text("membership-intent-file"))
             .filter(|file| !file.is_empty())
             .map(PathBuf::from),

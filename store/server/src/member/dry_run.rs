@@ -127,7 +127,7 @@ fn check_data(settings: &Settings) -> Result<Option<EtcdMigration>> {
         Data::None => println!("{dir}: there is NO data here, so the member would be new"),
         Data::OfEtcd => {
             let etcd = rehearsal::rehearse(settings).context("--import-etcd-data")?;
-            takeover::check_not_forced(settings, etcd.as_ref())?;
+            takeover::check_members(settings, etcd.as_ref())?;
             println!("{dir}: the data of etcd would be imported");
             for member in etcd.iter().flat_map(|etcd| &etcd.members) {
                 let role = if member.is_learner {

@@ -14,8 +14,8 @@ use mainstay_raft::{
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::bootstrap::intent;
 use super::bootstrap::local_member::{self, ActiveMember, LocalMember, LocalMemberError};
+use super::bootstrap::{first_start, force_once, intent};
 use super::components::{self, Components, PeerWiring};
 use super::listeners::{ClientListeners, Connections};
 use super::threads::Threads;
@@ -234,16 +234,25 @@ impl RunningMember<'_> {
             raft_parts,
         } = components;
         let starting = self.threads.start_raft(raft_settings, raft_parts);
-        let node = match self
+        let started = self
             .wait_for_raft(starting, &listeners, removal, signals)
-            .await?
-        {
-            Ok(node) => node,
-            Err(stop_reason) => {
+            .await;
+        let node = match started {
+            Ok(Ok(node)) => node,
+            Ok(Err(stop_reason)) => {
                 wal.close();
                 return Ok(stop_reason);
             }
+            Err(error) => {
+                // Raft may still run, and must not vote while a failed first start is undone.
+                wal.close();
+                return Err(error);
+            }
         };
+        first_start::end(self.dir)?;
+        if self.settings.force_new_cluster && self.watched_intent.is_none() {
+            force_once::record(&self.dir.member);
+        }
         let incarnation = self
             .watched_intent
             .map(|watched| watched.intent.incarnation);

@@ -13,7 +13,7 @@ use mainstay_transport::Side;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::bootstrap::{intent, restoration, takeover};
+use super::bootstrap::{first_start, force_once, intent, restoration, takeover};
 use super::listeners::{ClientListeners, bind_each};
 use super::not_ready;
 use super::running::{self, StopReason, WatchedIntent};
@@ -42,15 +42,49 @@ pub async fn run(settings: Settings, log: &logging::Guard) -> Result<()> {
         let tls = tls::open(&settings)?;
         return follow_intent(settings, &file, &tls, &mut signals, log).await;
     }
+    let had_data_dir = settings.data_dir.exists();
     // Signals are handled after the import.
     import_etcd_data(&settings).await?;
     let dir = DataDir::open(&settings.data_dir, settings.wal_dir.as_deref())?;
+    let outcome = follow_flags(settings.clone(), dir, &mut signals).await;
+    if outcome.is_err()
+        && let Err(error) = undo_first_start(&settings, had_data_dir)
+    {
+        tracing::warn!(
+            error = format!("{error:#}"),
+            "cannot clean up after the failed start"
+        );
+    }
+    outcome
+}
+
+async fn follow_flags(
+    mut settings: Settings,
+    dir: DataDir,
+    signals: &mut ShutdownSignals,
+) -> Result<()> {
+    // While no cluster exists, the flags may be corrected. Missing flags would name only this member.
+    if settings.initial_cluster.len() > 1 {
+        first_start::undo(&dir)?;
+    }
+    settings.force_new_cluster = force_once::is_due(&dir.member, settings.force_new_cluster)?;
     let tls = tls::open(&settings)?;
-    match running::run(&settings, dir, &tls, &mut signals, None).await? {
+    match running::run(&settings, dir, &tls, signals, None).await? {
         // A removed member exits with code 0, as in etcd.
         StopReason::Signal | StopReason::Removed | StopReason::IntentChanged => Ok(()),
         StopReason::Refused(reason) => bail!(reason.text),
     }
+}
+
+/// Changes nothing in the directory of a member that has taken part in a cluster.
+fn undo_first_start(settings: &Settings, had_data_dir: bool) -> Result<()> {
+    let dir = DataDir::open(&settings.data_dir, settings.wal_dir.as_deref())?;
+    first_start::undo(&dir)?;
+    dir.remove_if_empty()?;
+    if !had_data_dir && settings.data_dir.read_dir()?.next().is_none() {
+        std::fs::remove_dir(&settings.data_dir)?;
+    }
+    Ok(())
 }
 
 /// Answers probes meanwhile, because an import can take long.

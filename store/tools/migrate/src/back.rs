@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use mainstay_client::maintenance::Snapshot;
 use mainstay_client::migration as calls;
+use mainstay_client::text::size;
 use mainstay_proto::admin::{ExportClosedRequest, SetStandbyRequest, standby_state::Phase};
 use mainstay_proto::phases::Step;
 use tokio::time::sleep;
@@ -18,11 +19,13 @@ use crate::store::{DEFAULT, Store, View, next};
 
 /// `migrate run` tells the lag once a second.
 const FOLLOWED_LAG: Duration = Duration::from_secs(4);
+const ETCD_DEFAULT_QUOTA: u64 = 2 << 30;
 const NOT_RAISED: &str = "the opening has not reported success; see `migrate status`. Members of 0.2 cannot raise the revision: upgrade them, or add --keep-revision and restart all clients";
 const MAY_BE_CLOSED: &str = "the store may be closed; run `migrate back` again, or `migrate open`";
 
-/// Closes the store, and passes its backup for etcd to `save`. If `save` fails, it must leave no file.
-pub async fn back(target: &Target, save: impl AsyncFnOnce(Snapshot) -> Result<()>) -> Result<()> {
+/// Closes the store, and passes its backup for etcd to `save`. `save` returns the size of the file. If it fails, it must
+/// leave no file.
+pub async fn back(target: &Target, save: impl AsyncFnOnce(Snapshot) -> Result<u64>) -> Result<()> {
     let store = target.get().await?;
 
     let view = store.view().await?;
@@ -62,10 +65,15 @@ pub async fn back(target: &Target, save: impl AsyncFnOnce(Snapshot) -> Result<()
         save(calls::export_closed(&store.client, request, BACKUP_SILENCE).await?).await
     };
     match signals.beside(export).await {
-        Ok(()) => ensure!(
-            store.view().await.context(MAY_BE_CLOSED)?.state == closed,
-            "another command has changed the store meanwhile; see `migrate status`"
-        ),
+        Ok(bytes) => {
+            ensure!(
+                store.view().await.context(MAY_BE_CLOSED)?.state == closed,
+                "another command has changed the store meanwhile; see `migrate status`"
+            );
+            quota_warning(bytes, view.store.settings.map_or(0, |it| it.quota_bytes))
+                .into_iter()
+                .for_each(say);
+        }
         // etcd may run with the file of an earlier command.
         Err(error) if view.state.is_standby() => return Err(error.context(MAY_BE_CLOSED)),
         Err(error) => {
@@ -77,6 +85,20 @@ pub async fn back(target: &Target, save: impl AsyncFnOnce(Snapshot) -> Result<()
         }
     }
     Ok(())
+}
+
+/// etcd counts its whole file for the quota, which can be twice of what Mainstay counts. The user may give etcd the same
+/// `quota`, or none.
+fn quota_warning(file_bytes: u64, quota: i64) -> Option<String> {
+    let given = u64::try_from(quota).ok().filter(|quota| *quota > 0);
+    let smallest = given.unwrap_or(u64::MAX).min(ETCD_DEFAULT_QUOTA);
+    (file_bytes > smallest / 5 * 4).then(|| {
+        format!(
+            "warning: etcd counts the whole file, {}, for its quota, and refuses writes above it. Start etcd with --quota-backend-bytes={}",
+            size(file_bytes),
+            file_bytes.saturating_mul(2)
+        )
+    })
 }
 
 #[derive(Clone, Copy, Debug, Args)]
@@ -175,4 +197,22 @@ pub async fn delete(target: &Target, during_switch: bool) -> Result<()> {
         store.step(state, Step::Release).await?;
     }
     Ok(store.client.stores().delete_standby(&store.name).await?)
+}
+
+#[test]
+fn a_file_near_the_quota_of_the_store_or_of_etcd_gets_a_warning() {
+    for (file, quota, warns) in [
+        (11 << 20, 8 << 20, true),
+        (7 << 20, 8 << 20, true),
+        (4 << 20, 8 << 20, false),
+        (3 << 30, 8 << 30, true),
+        (3 << 30, -1, true),
+        (1 << 30, -1, false),
+    ] {
+        assert_eq!(
+            quota_warning(file, quota).is_some(),
+            warns,
+            "{file} {quota}"
+        );
+    }
 }

@@ -53,7 +53,7 @@ const STORE_CRATES: &[(&str, &str)] = &[
     ("member/snapshot", "apply bbolt mvcc lease auth proto"),
     (
         "member/raft",
-        "transport wal apply mvcc lease auth watch proto threads",
+        "intent transport wal apply mvcc lease auth watch proto threads",
     ),
     (
         "member/api",

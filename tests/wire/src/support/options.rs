@@ -101,6 +101,7 @@ impl Options {
             None if needs(&[
                 "apiserver",
                 "within-limits",
+                "histories",
                 "migrate",
                 "diagnostics",
                 "stores",

@@ -107,6 +107,8 @@ pub const SUITES: &[Suite] = &[
         .long("mainstay-wire old-data --seeds 100").after("etcd").with(&[Micromamba]),
     demanding(Full, "diagnostics", 30, 100, "mainstay-wire diagnostics").long("mainstay-wire diagnostics --long")
         .after("etcd api-server").root_part("the doctor").with(&[Ip, Strace]),
+    suite(Ci, "histories", 15, 50, "mainstay-wire histories --seeds 3").long("mainstay-wire histories --seeds 200")
+        .after("etcd api-server").root_part("a full volume"),
     suite(Full, "admin-mistakes", 10, 40, "mainstay-wire admin-mistakes").after("etcd old-servers"),
     suite(Ci, "member", 15, 50, "mainstay-wire member").long("mainstay-wire member --long").after("etcd")
         .root_part("SRV records, cut links").with(&[Ip]),

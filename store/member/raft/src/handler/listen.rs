@@ -9,7 +9,7 @@ use mainstay_transport::{
 };
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 
-use super::serve::{LastCaller, Origin, PeerServer, serve};
+use super::serve::{Origin, PeerServer, Stranger, serve};
 use crate::member_lists::list_members;
 use crate::peer::connection::Connection;
 use crate::peer::simulated::SimulatedNetwork;
@@ -149,7 +149,7 @@ async fn answer_client(
             .await?;
     }
     if start.starts_with(GET_RAFT) {
-        *server.last_caller.lock() = Some(LastCaller::Etcd);
+        *server.last_stranger.lock() = Some(Stranger::Etcd);
     }
     if start == GET_MEMBERS {
         Socket::send_json(reader, writer, &members_page(server)).await?;

@@ -21,6 +21,7 @@ use crate::membership::own_urls::DEFAULT_URL;
 use crate::membership::same_urls::same_urls;
 use crate::peer::connection::Connection;
 use crate::peer::dial::Target;
+use crate::peer::first_data::ADVICE;
 use crate::peer::frame::{
     ConnectionKind, MessageKind, Preamble, put_frame, read_frame, read_preamble, send,
     write_preamble,
@@ -41,20 +42,50 @@ pub struct PeerServer {
     pub advertised_urls: Vec<String>,
     pub handler: Arc<Handler>,
     pub snapshots: Arc<receive::Receiver>,
-    /// Who has last connected, also from another cluster.
-    pub last_caller: Mutex<Option<LastCaller>>,
+    /// This member founds a cluster of one.
+    pub founds_alone: bool,
+    pub last_stranger: Mutex<Option<Stranger>>,
     /// The entry that makes this member the only voter. If it was forced, the old cluster may have another entry with its id, and
     /// would append to it. So no peer is heard until it is applied.
     pub alone_since: Option<u64>,
     pub stop: CancellationToken,
 }
 
-pub enum LastCaller {
-    Mainstay { member: u64, cluster: u64 },
+/// A process that connects as a member of this cluster, but is none.
+pub enum Stranger {
+    Mainstay { member: u64 },
     Etcd,
 }
 
 impl PeerServer {
+    /// The only voter knows every member that its cluster has had. So any other caller has another
+    /// history: this member was emptied, restored or copied back, and its old cluster still counts on it.
+    fn is_stranger(&self, caller: u64) -> bool {
+        let members = &self.handler.changer.members;
+        let is_alone = members.is_only_voter() || (self.founds_alone && !members.is_known());
+        is_alone && members.peer(caller).is_none() && !self.handler.applied_state.has_had(caller)
+    }
+
+    /// Clients of the old cluster come to this member too, so it must not serve them.
+    fn yield_to(&self, member: u64) {
+        // Otherwise the start is waiting for the strangers to fall silent.
+        if !self.founds_alone && !self.handler.is_raft_enabled() {
+            return;
+        }
+        if let Err(error) = self
+            .handler
+            .peers
+            .dialler()
+            .first_data
+            .note_claim(Some(member))
+        {
+            tracing::warn!(%error, "cannot record that the next start must wait");
+        }
+        self.handler
+            .tasks
+            .report_failure(claimed_by(&format!("member {member:x}")));
+    }
+
     /// Exchanges the first frames of a spare connection.
     pub async fn introduce(&self, connection: &mut Connection) -> Option<peer::SpareOffer> {
         let last_log = self.handler.raft.data_metrics().borrow_watched().last_log;
@@ -71,6 +102,15 @@ impl PeerServer {
         let frame = timeout(limit, read_frame(&mut connection.reader)).await;
         peer::SpareOffer::decode(frame.ok()?.ok()??.payload).ok()
     }
+}
+
+/// Why the only member of a cluster does not serve.
+pub fn claimed_by(stranger: &str) -> String {
+    format!(
+        "this member is alone in its cluster, but {stranger} counts it as a member of a cluster with other data, so this member \
+         stays out while that one runs. Its data directory was emptied, restored alone, or is an old copy. If this member has the right \
+         data, stop the members of the old cluster. {ADVICE}"
+    )
 }
 
 /// Where a connection comes from.
@@ -161,13 +201,21 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
         let _ = writer.shutdown().await;
         return;
     }
+    let dialler = server.handler.peers.dialler();
+    if preamble.to == server.own_id {
+        dialler.own_place.confirm();
+    }
     if preamble.kind == ConnectionKind::MemberList {
         return serve_member_list(server, connection).await;
     }
-    *server.last_caller.lock() = Some(LastCaller::Mainstay {
-        member: preamble.from,
-        cluster: preamble.cluster,
-    });
+    let member = preamble.from;
+    if server.is_stranger(member) {
+        *server.last_stranger.lock() = Some(Stranger::Mainstay { member });
+        // A member of another cluster may only have an outdated address, so it must not stop one that serves.
+        if preamble.cluster == server.cluster {
+            return server.yield_to(member);
+        }
+    }
     if preamble.cluster != server.cluster || preamble.to != server.own_id {
         tracing::warn!(
             from,
@@ -179,9 +227,14 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
     }
     *version = response.version;
     let handler = &server.handler;
-    let first_data = &handler.peers.dialler().first_data;
     let limit = handler.peers.pace().stretch(PREAMBLE_TIMEOUT);
-    let exchanged = timeout(limit, first_data.exchange(&mut connection, preamble.from)).await;
+    let exchanged = timeout(
+        limit,
+        dialler
+            .first_data
+            .exchange(&mut connection, preamble.from, false),
+    )
+    .await;
     if !matches!(exchanged, Ok(Ok(()))) {
         tracing::debug!(from, ?exchanged, "refused a peer connection");
         return;

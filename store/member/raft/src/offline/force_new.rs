@@ -1,45 +1,72 @@
 //! Implements `--force-new-cluster`: the last member of a cluster that lost its quorum continues
 //! alone, with its data.
 //!
-//! Before raft starts, this module appends one entry to the log: a membership with only this
-//! member. Raft uses the last membership in its log, so the member elects itself and commits its
-//! log. Applying the new entry permanently removes the other members.
+//! Before raft starts, this module appends a membership with only this member to the log. Raft uses the last membership in
+//! its log, so the member elects itself and commits its log. Applying the new entry permanently removes the other members.
+//! They may have had later writes, so a second entry raises the revisions.
+
+mod others;
 
 use std::io;
-use std::time::Duration;
+use std::path::Path;
+use std::time::SystemTime;
 
-use futures::future::join_all;
 use mainstay_apply::{AppliedPosition, AppliedState};
 use mainstay_auth::Caller;
+use mainstay_intent::revision_after_restore;
 use mainstay_proto::entry::{RaiseRevisions, StoreChange, command::Body, store_change::Change};
 use mainstay_proto::peer;
 use mainstay_threads::Work;
 use mainstay_wal::{Entry, EntryId, Wal};
 use prost::Message;
 use tokio::sync::oneshot;
-use tokio::time::timeout;
 
 use crate::codec::{KIND_COMMAND, KIND_MEMBERSHIP};
-use crate::membership::own_urls::DEFAULT_URL;
 use crate::node::Node;
-use crate::peer::handshake::{Dialler, fetch_members};
-use crate::start::Settings;
+use crate::start::stored_data::{loss, raise_vote};
+use crate::start::{Parts, Settings};
 use crate::storage::state_machine::{Raft, read_state};
 
 /// Bytes of log entries to read at a time.
 const READ_BYTES_MAX: usize = 4 << 20;
-/// More revisions than a log can have.
-const RAISE: i64 = 1_000_000_000;
-/// Longer than a member without a leader takes to answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Makes this member the only one. If that may drop acknowledged writes, returns the index of the entry that raises the
+/// revisions; pass it to [`finish`].
+pub async fn continue_alone(settings: &Settings, parts: &Parts) -> io::Result<Option<u64>> {
+    let (wal, applied, own_id) = (
+        &parts.wal,
+        parts.applier.applied(),
+        settings.identity.member,
+    );
+    let last = last_entry(wal, applied)?;
+    let membership = last_membership(wal, applied, last.index)?;
+    let own = own_node(&membership, own_id)?;
+    others::ensure_lost(&membership, own, last, settings, &parts.dialler).await?;
+    let mut voters = membership.configs.iter().flat_map(|voters| &voters.ids);
+    if voters.any(|id| *id != own_id) {
+        loss::begin(&settings.store.dir).map_err(io::Error::other)?;
+    }
+    raise_vote(wal, last.term, own_id).await?;
+    remove_other_members(wal, applied, own_id).await?;
+    // The check of the data has begun a loss too, if the log was damaged or missing.
+    match loss::is_unfinished(&settings.store.dir) {
+        true => raise_revisions(wal, applied, &parts.applied_state)
+            .await
+            .map(Some),
+        false => Ok(None),
+    }
+}
+
+fn own_node(membership: &peer::Membership, own_id: u64) -> io::Result<&peer::Node> {
+    let node = membership.nodes.iter().find(|node| node.id == own_id);
+    node.ok_or_else(|| {
+        io::Error::other("the data belongs to a cluster that does not contain this member")
+    })
+}
 
 /// Appends a membership with only the member `own_id` and returns once it is on disk. Does nothing if
 /// the member is already alone.
-pub async fn remove_other_members(
-    wal: &Wal,
-    applied: &AppliedPosition,
-    own_id: u64,
-) -> io::Result<()> {
+async fn remove_other_members(wal: &Wal, applied: &AppliedPosition, own_id: u64) -> io::Result<()> {
     let last = last_entry(wal, applied)?;
     // A store from a backup or a snapshot has no log. The log then starts after the last entry that
     // the store contains.
@@ -51,12 +78,7 @@ pub async fn remove_other_members(
         wait_until_durable(|done| wal.purge(last, done)).await?;
     }
     let membership = last_membership(wal, applied, last.index)?;
-    let node = membership.nodes.iter().find(|node| node.id == own_id);
-    let Some(node) = node else {
-        return Err(io::Error::other(
-            "the data belongs to a cluster that does not contain this member",
-        ));
-    };
+    let node = own_node(&membership, own_id)?;
     let only_this_member = peer::Membership {
         configs: vec![peer::Voters { ids: vec![own_id] }],
         nodes: vec![node.clone()],
@@ -81,42 +103,39 @@ pub async fn remove_other_members(
 }
 
 /// Clients may have seen the revisions of lost entries. This makes their watches fail as compacted, so that they read anew.
-pub async fn raise_revisions(
+async fn raise_revisions(
     wal: &Wal,
     applied: &AppliedPosition,
     state: &AppliedState,
-) -> io::Result<()> {
+) -> io::Result<u64> {
     let tenants = state.tenants();
-    let revisions = tenants
-        .all()
-        .map(|tenant| (tenant.id, tenant.store().revision()));
-    let (stores, revisions) = revisions.unzip();
+    let highest = tenants.all().map(|tenant| tenant.store().revision()).max();
+    // A fixed increase would not do: another copy of this data may have been forced before.
+    let revision = revision_after_restore(highest.unwrap_or(0), SystemTime::now());
     let change = Change::RaiseRevisions(RaiseRevisions {
-        by: RAISE,
-        stores,
-        revisions,
+        by: revision,
+        ..RaiseRevisions::default()
     });
     let body = Body::StoreChange(StoreChange {
         change: Some(change),
     });
     let last = last_entry(wal, applied)?;
+    let index = last.index + 1;
     let entry = Entry {
-        id: EntryId {
-            index: last.index + 1,
-            ..last
-        },
+        id: EntryId { index, ..last },
         kind: KIND_COMMAND,
         payload: mainstay_apply::encode(0, 0, Caller::Member, -1, body)
             .map_err(io::Error::other)?,
     };
     tracing::warn!(
-        "raising the revision by {RAISE} and compacting there, because writes may be lost"
+        "raising the revision to {revision} and compacting there, because writes may be lost"
     );
-    wait_until_durable(|done| wal.append(vec![entry], done)).await
+    wait_until_durable(|done| wal.append(vec![entry], done)).await?;
+    Ok(index)
 }
 
-/// The next raise begins at the revision of the flushed store.
-pub async fn flush_when_applied(node: &Node, index: u64) -> io::Result<()> {
+/// Waits until the entry at `index` is applied and flushed. From then on, the member may start without force.
+pub async fn finish(node: &Node, index: u64, store_dir: &Path) -> io::Result<()> {
     let state = &node.0.applied_state;
     tokio::select! {
         () = state.wait_applied(index) => {}
@@ -124,50 +143,10 @@ pub async fn flush_when_applied(node: &Node, index: u64) -> io::Result<()> {
     }
     let store = state.store();
     let flushed = Work::Write.spawn(move || store.flush()).await;
-    flushed.map_err(io::Error::other)?.map_err(io::Error::other)
-}
-
-/// Refuses to remove a running member with a later log. A copy at another address removes nobody, because nobody connects to it.
-pub async fn ensure_nobody_has_more(
-    wal: &Wal,
-    applied: &AppliedPosition,
-    settings: &Settings,
-    dialler: &Dialler,
-) -> io::Result<()> {
-    let last = last_entry(wal, applied)?;
-    let nodes = last_membership(wal, applied, last.index)?.nodes;
-    let own = settings.identity;
-    let is_listed =
-        |url: &String| url == DEFAULT_URL || nodes.iter().any(|node| node.peer_urls.contains(url));
-    if !settings.advertised_urls.iter().any(is_listed) {
-        return Ok(());
-    }
-    let urls = nodes
-        .iter()
-        .filter(|node| node.id != own.member)
-        .flat_map(|node| &node.peer_urls);
-    let answers = urls.map(|url| async move {
-        let answer = timeout(
-            dialler.pace.stretch(ANSWER_TIMEOUT),
-            fetch_members(dialler, url),
-        )
-        .await
-        .ok()?
-        .ok()?;
-        let end = answer
-            .last_log
-            .map_or((last.term, answer.applied_index), |end| {
-                (end.term, end.index)
-            });
-        (answer.cluster == own.cluster && end > (last.term, last.index)).then_some(url)
-    });
-    match join_all(answers).await.into_iter().flatten().next() {
-        None => Ok(()),
-        Some(url) => Err(io::Error::other(format!(
-            "the member at {url} runs, and has entries that this one lacks. If there is a quorum, start this member without the flag, or replace it. \
-             Otherwise stop all members, and force the one with the longest log"
-        ))),
-    }
+    flushed
+        .map_err(io::Error::other)?
+        .map_err(io::Error::other)?;
+    loss::finish(store_dir)
 }
 
 /// The index of the newest membership, if `own_id` is its only voter.

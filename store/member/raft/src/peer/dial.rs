@@ -151,6 +151,7 @@ async fn try_routes(
     kind: ConnectionKind,
     url_error: &mut Option<io::Error>,
 ) -> Option<(Connection, Route)> {
+    target.dialler.own_place.wait_until_confirmed().await;
     let offer = Preamble {
         version: PROTOCOLS.newest,
         kind,
@@ -195,7 +196,7 @@ async fn dial_url(target: &Target, url: &str, offer: Preamble) -> io::Result<Con
     target
         .dialler
         .first_data
-        .exchange(&mut connection, target.to)
+        .exchange(&mut connection, target.to, true)
         .await?;
     connection.close_with(close);
     Ok(connection)
@@ -208,7 +209,7 @@ async fn use_spare(target: &Target, spare: Connection, offer: Preamble) -> io::R
     target
         .dialler
         .first_data
-        .exchange(&mut connection, target.to)
+        .exchange(&mut connection, target.to, true)
         .await?;
     Ok(connection)
 }

@@ -1,8 +1,9 @@
 //! Members work together only if they began with the same data.
 //!
-//! Raft compares logs, but not the data below them. A cluster id depends only on URLs and token, so a restored member can
-//! have the id of a cluster with other data. Therefore each member has a *mark* of the data with which its cluster began,
-//! and shows it on each connection. A member without a mark, from 0.2 or earlier, fits to all.
+//! Raft compares logs, but not the data below them. A cluster id depends only on URLs and token, so a restored member, or one
+//! that has founded its cluster again, can have the id of a cluster with other data. Therefore each connection compares a
+//! *mark* of the data with which the cluster began, and the [marks of its founding](mainstay_apply::founding_mark). A
+//! missing mark fits to all.
 
 mod imports;
 mod restores;
@@ -28,7 +29,9 @@ use super::protocol::FIRST_DATA;
 use crate::process::small_file;
 
 /// In the member's directory.
-const MARK_FILE: &str = "first-data";
+pub const MARK_FILE: &str = "first-data";
+/// Exists from the call of a stranger until no stranger calls any more. See [`FirstData::note_claim`].
+pub const CLAIM_FILE: &str = "claimed";
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 pub const ADVICE: &str = "A restore makes a new cluster, so all members need the same backup and the same --bump-revision. To \
@@ -49,6 +52,12 @@ struct State {
     dir: Option<PathBuf>,
     mark: Option<u64>,
     inherits: bool,
+    /// `None` before the store is open.
+    applied: Option<AppliedState>,
+    /// This process has begun without data, to found its cluster.
+    is_founder: bool,
+    /// A member has said that it remembers this founder.
+    is_remembered: bool,
     restores: Restores,
     imports: Imports,
     /// The members that have shown another mark, and when that was logged.
@@ -80,12 +89,47 @@ impl FirstData {
     }
 
     pub(crate) fn open_store(&self, state: &AppliedState) -> io::Result<()> {
-        self.0.lock().imports.open_store(state)
+        let mut own = self.0.lock();
+        own.applied = Some(state.clone());
+        own.imports.open_store(state)
     }
 
     /// For a founder of a new cluster.
     pub(crate) fn begin_empty(&self) -> io::Result<()> {
-        self.0.lock().set_mark(Some(EMPTY))
+        let mut state = self.0.lock();
+        state.is_founder = true;
+        state.set_mark(Some(EMPTY))
+    }
+
+    /// Whether this member has begun without data, and its founding has no mark yet.
+    pub(crate) fn is_founding(&self) -> bool {
+        let state = self.0.lock();
+        state.is_founder && state.founding_marks().is_empty()
+    }
+
+    /// Whether another member has seen this founder start before, so that its data was lost.
+    pub(crate) fn is_remembered(&self) -> bool {
+        self.0.lock().is_remembered
+    }
+
+    /// Records whether members of another history count this one among their cluster. While they do, a start waits.
+    pub(crate) fn note_claim(&self, by: Option<u64>) -> io::Result<()> {
+        let path = self.0.lock().dir.as_ref().map(|dir| dir.join(CLAIM_FILE));
+        path.map_or(Ok(()), |path| small_file::set_number(&path, by))
+    }
+
+    pub(crate) fn is_claimed(&self) -> bool {
+        let state = self.0.lock();
+        state
+            .dir
+            .as_ref()
+            .is_some_and(|dir| dir.join(CLAIM_FILE).exists())
+    }
+
+    /// Whether the directory was restored as a cluster of one, and has not taken part in it yet.
+    pub fn is_restored_alone(&self) -> bool {
+        // A restore leaves one entry for each member.
+        self.is_just_restored(1)
     }
 
     /// For a member that joins. It takes the mark of the first member that knows it, before it takes any data.
@@ -125,11 +169,13 @@ impl FirstData {
             .is_none_or(|(own, other)| own == other))
     }
 
-    /// Both sides call this after the preambles. After an error the connection must not be used.
+    /// Both sides call this after the preambles. After an error the connection must not be used. The other side is
+    /// remembered only if it `is_at_its_url`, because any copy of a member can connect to this one.
     pub(crate) async fn exchange(
         &self,
         connection: &mut Connection,
         member: u64,
+        is_at_its_url: bool,
     ) -> io::Result<()> {
         let own = self.0.lock().introduction(member);
         if connection.version < FIRST_DATA {
@@ -142,12 +188,21 @@ impl FirstData {
             .await?
             .ok_or(io::ErrorKind::UnexpectedEof)?;
         let other = peer::FirstData::decode(frame.payload)?;
-        let state = self.0.lock().imports.state.clone();
+        let state = self.0.lock().applied.clone();
         let reason = if !self.fits(other.mark)? {
             format!(
                 "member {member:x} began {}, but this member began {}",
                 describe(other.mark),
                 describe(self.mark())
+            )
+        } else if are_different_foundings(&own.founding_marks, &other.founding_marks) {
+            format!(
+                "member {member:x} and this member belong to two different foundings of this cluster"
+            )
+        } else if other.remembers_receiver && self.is_founding() {
+            self.0.lock().is_remembered = true;
+            format!(
+                "this member has begun without data, but member {member:x} has seen it start before"
             )
         } else if is_another(own.expected_restore, other.restore) {
             format!(
@@ -163,7 +218,9 @@ impl FirstData {
         {
             reason
         } else {
-            self.0.lock().accept(member, &other);
+            if is_at_its_url {
+                self.0.lock().accept(member, &other);
+            }
             return Ok(());
         };
         let strangers = &mut self.0.lock().strangers;
@@ -195,7 +252,19 @@ impl State {
             restore: self.restores.own,
             expected_restore: self.restores.expected(member),
             import: self.imports.own.clone(),
+            founding_marks: self.founding_marks(),
+            remembers_receiver: self
+                .applied
+                .as_ref()
+                .is_some_and(|it| it.attributes(member).is_some()),
         }
+    }
+
+    fn founding_marks(&self) -> Vec<u64> {
+        self.applied
+            .as_ref()
+            .map(AppliedState::founding_marks)
+            .unwrap_or_default()
     }
 
     fn accept(&mut self, member: u64, other: &peer::FirstData) {
@@ -215,6 +284,10 @@ impl State {
             tracing::warn!(%error, "cannot save what tells a later restore of member {member:x}");
         }
     }
+}
+
+fn are_different_foundings(own: &[u64], other: &[u64]) -> bool {
+    !own.is_empty() && !other.is_empty() && !own.iter().any(|mark| other.contains(mark))
 }
 
 fn describe(mark: Option<u64>) -> String {
@@ -242,6 +315,20 @@ mod tests {
                 assert!(member.fits(None).unwrap());
                 assert_eq!(member.mark(), first);
             }
+        }
+    }
+
+    #[test]
+    fn foundings_differ_only_if_both_have_marks_and_share_none() {
+        assert!(are_different_foundings(&[1], &[2]));
+        assert!(are_different_foundings(&[1, 3], &[2, 4]));
+        for (own, other) in [
+            (&[][..], &[1][..]),
+            (&[1], &[]),
+            (&[], &[]),
+            (&[1], &[2, 1]),
+        ] {
+            assert!(!are_different_foundings(own, other), "{own:?} {other:?}");
         }
     }
 

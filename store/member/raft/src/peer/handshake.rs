@@ -16,6 +16,7 @@ use prost::Message;
 use super::connection::Connection;
 use super::first_data::FirstData;
 use super::frame::{self, ConnectionKind, MessageKind, Preamble};
+use super::own_place::OwnPlace;
 use super::pace::Pace;
 use super::protocol::{PROTOCOLS, Protocols};
 use super::simulated::SimulatedNetwork;
@@ -29,6 +30,7 @@ pub struct Dialler {
     pub resolver: Resolver,
     pub tls: Option<Tls>,
     pub first_data: FirstData,
+    pub(crate) own_place: OwnPlace,
     pub(crate) pace: Pace,
     /// Replaces the sockets of this member, also those that it accepts.
     pub simulated: Option<Arc<dyn SimulatedNetwork>>,
@@ -40,6 +42,7 @@ impl Dialler {
             resolver,
             tls,
             first_data: FirstData::default(),
+            own_place: OwnPlace::default(),
             pace: Pace::new(election_timeout),
             simulated: None,
         }
@@ -105,12 +108,21 @@ pub(super) fn uses_tls(url: &str) -> bool {
 
 /// Asks the member at `url` for its cluster id and its member list.
 pub async fn fetch_members(dialler: &Dialler, url: &str) -> io::Result<peer::MembersResponse> {
+    fetch_members_of(dialler, url, 0).await
+}
+
+/// Like [`fetch_members`], and tells the process at `url` that this is the URL of member `to`.
+pub(crate) async fn fetch_members_of(
+    dialler: &Dialler,
+    url: &str,
+    to: u64,
+) -> io::Result<peer::MembersResponse> {
     let offer = Preamble {
         version: PROTOCOLS.newest,
         kind: ConnectionKind::MemberList,
         cluster: 0,
         from: 0,
-        to: 0,
+        to,
     };
     let (connection, _) = negotiate(dialler, url, offer, PROTOCOLS).await?;
     let Connection {

@@ -38,7 +38,7 @@ const ROUNDS_PER_LOG: u32 = 25;
 
 /// The member keeps waiting, because the other cluster may be about to stop.
 const OTHER_CLUSTER: &str = "this member has no data, and other members of --initial-cluster belong \
-    to another cluster. Stop this member and delete its data directory. To form a new cluster, give all \
+    to another cluster. Stop this member, and correct its flags. To form a new cluster, give all \
     members the same --initial-cluster and --initial-cluster-token. To join the running cluster, \
     remove this member from it, add it again, and start it with --initial-cluster-state=existing";
 
@@ -114,16 +114,14 @@ impl Bootstrap {
         let mut rounds = 0_u32;
         loop {
             let responses = self.probe(&members).await;
-            let mut members_without_cluster = 1;
-            let mut cluster_exists = false;
-            for response in responses.iter().flatten() {
-                if response.formed && response.bootstrapped {
-                    let member = self.identity.member;
-                    return Err(BootstrapError::AlreadyBootstrapped { member });
-                }
-                cluster_exists |= response.formed;
-                members_without_cluster += usize::from(!response.formed);
+            let responses = Vec::from_iter(responses.into_iter().flatten());
+            let is_remembered = responses.iter().any(|it| it.formed && it.bootstrapped);
+            if is_remembered || self.peers.dialler().first_data.is_remembered() {
+                let member = self.identity.member;
+                return Err(BootstrapError::AlreadyBootstrapped { member });
             }
+            let cluster_exists = responses.iter().any(|it| it.formed);
+            let members_without_cluster = 1 + responses.len();
             if cluster_exists {
                 tracing::info!("the cluster exists already; waiting for its leader");
                 self.enable_raft();

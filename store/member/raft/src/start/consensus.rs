@@ -27,7 +27,7 @@ use crate::membership::connectivity::{self, Connectivity};
 use crate::membership::identity::Identity;
 use crate::membership::joining;
 use crate::membership::newer_list::NewerList;
-use crate::membership::own_urls::warn_if_unlisted;
+use crate::membership::own_urls::{confirm_place, warn_if_unlisted};
 use crate::node::{Inner, Node};
 use crate::peer::peers::Peers;
 use crate::process::removal::Removal;
@@ -237,6 +237,13 @@ impl Consensus {
             self.leadership.clone(),
             self.peers.dialler().resolver.clone(),
         );
+        let confirm_place = confirm_place(
+            settings.identity,
+            settings.advertised_urls.clone(),
+            self.members.clone(),
+            self.peers.dialler().clone(),
+        );
+        tasks.spawn_until_done("confirm the place of this process", confirm_place);
         tasks.spawn("compare the peer URLs", check_urls);
         let fetch_list = list
             .clone()

@@ -17,6 +17,9 @@ use prost::Message;
 
 use crate::membership::versions::newer_entry;
 use crate::offline::force_new::wait_until_durable;
+use crate::peer::first_data::{CLAIM_FILE, MARK_FILE};
+use crate::process::small_file;
+use crate::storage::volume::START_FILE;
 
 /// Why a member does not start with its data. The files are unchanged.
 #[derive(Debug, thiserror::Error)]
@@ -108,6 +111,13 @@ pub fn check_data(log: mainstay_wal::Options, store: &Path) -> Result<CheckedLog
         tracing::warn!(%store, "the store is missing; rebuilding it from the log, which has every entry");
     }
     Ok(log)
+}
+
+/// Deletes the small files that a founder writes into the member's directory before it takes part in a cluster.
+pub fn remove_first_files(member: &Path) -> io::Result<()> {
+    [MARK_FILE, CLAIM_FILE, START_FILE]
+        .iter()
+        .try_for_each(|name| small_file::set_number(&member.join(name), None))
 }
 
 /// Reads the log. The inner error is for an entry that this release cannot apply.

@@ -15,8 +15,8 @@ use mainstay_threads::Work;
 use mainstay_wal::Wal;
 use tokio::time::sleep;
 
-pub use self::space::release_start_space;
-use self::space::{RESERVE_MIN, SCARCE_BYTES, Space, free_bytes, hold_start_space};
+use self::space::{RESERVE_MIN, SCARCE_BYTES, Space, hold_start_space, reserve};
+pub use self::space::{START_FILE, free_bytes, release_start_space, room_for_writes};
 use crate::health::Room;
 use crate::leadership::{Leadership, quorum_of_each};
 
@@ -113,7 +113,7 @@ impl Volume {
         let of_store = Space {
             free,
             unflushed: bytes.saturating_sub(store.table_bytes()),
-            reserve: RESERVE_MIN + bytes.min(mainstay_mvcc::MERGE_BYTES_MAX),
+            reserve: reserve(bytes),
             added: bytes - self.smallest_store,
         };
         let of_log = free_bytes(self.wal.dir()).map_or(Room::Plenty, |free| {

@@ -36,6 +36,7 @@ pub(super) struct Filled {
     pub loader: Loader,
     finished_compaction: i64,
     leases: usize,
+    pub warnings: Vec<String>,
     pub has_auth: bool,
     pub is_standby: bool,
     pub digest: Digest,
@@ -74,7 +75,7 @@ impl Filled {
         let auth_revision = if has_auth { auth.revision } else { 0 };
         let mut state_digest = Digest(auth_revision);
         auth.into_store(&mut loader)?;
-        let leases = import_leases(scan, buckets, &mut loader, &mut digest)?;
+        let mut leases = import_leases(scan, buckets, &mut loader, &mut digest)?;
         let keys = find_bucket(buckets, schema::KEY)?;
         let had_marker = import_keys(
             scan,
@@ -84,14 +85,7 @@ impl Filled {
             progress,
         )?;
         state_digest.add(&loader.revision().to_be_bytes());
-        for (id, key) in loader.leased_keys() {
-            if !leases.contains(&id) {
-                let key = key.escape_ascii();
-                return Err(Error::Unsupported(format!(
-                    "key {key} has lease {id:x}, which the file does not contain"
-                )));
-            }
-        }
+        let warnings = add_missing_leases(&mut loader, &mut leases)?;
         let mut is_standby = as_standby;
         for_each_row(scan, buckets, schema::STANDBY, |_, value| {
             is_standby |= Revision::read(value)?.main == loader.revision();
@@ -105,6 +99,7 @@ impl Filled {
             loader,
             finished_compaction: meta.finished_compaction,
             leases: leases.len(),
+            warnings,
             has_auth,
             is_standby,
             digest,
@@ -131,6 +126,7 @@ impl Filled {
             compact_revision: loaded.compact_revision,
             keys: loaded.keys - u64::from(self.has_new_marker),
             leases: self.leases,
+            warnings: self.warnings,
             is_standby: self.is_standby,
             ..ImportSummary::default()
         })
@@ -172,6 +168,29 @@ fn import_leases(
         Ok(loader.put_meta(&key, &value)?)
     })?;
     Ok(ids)
+}
+
+/// Some versions of etcd could lose a lease but not its keys (<https://github.com/etcd-io/etcd/issues/12651>), which then stay
+/// for ever. Our store needs a lease for each such key, so it gets one that never expires. Returns a warning about that.
+fn add_missing_leases(
+    loader: &mut Loader,
+    leases: &mut HashSet<i64>,
+) -> Result<Vec<String>, Error> {
+    let mut missing = loader.leased_keys();
+    missing.retain(|(id, _)| leases.insert(*id));
+    for (id, _) in &missing {
+        let (key, value) = lease_row::encode(*id, TTL_MAX_SECONDS);
+        loader.put_meta(&key, &value)?;
+    }
+    let warning = missing.first().map(|(id, key)| {
+        format!(
+            "keys are attached to leases that the data does not contain ({} in all), so these keys never expire, as in etcd. For example, \
+             key {} has lease {id:x}. `etcdctl lease revoke {id:x}` deletes the keys of that lease",
+            missing.len(),
+            key.escape_ascii()
+        )
+    });
+    Ok(Vec::from_iter(warning))
 }
 
 /// Returns whether an earlier restore has raised the revision.

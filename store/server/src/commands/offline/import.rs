@@ -9,12 +9,13 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use mainstay_apply::{AppliedPosition, CommittedEntry, EntryPayload, encode};
-use mainstay_mvcc::{Options, Store};
+use mainstay_mvcc::{Format, Options, Store};
 use mainstay_snapshot::{Digest, Error, EtcdFiles, LogEntry, v2_warning};
 use rustix::fs::{FlockOperation, flock};
 
 use super::new_cluster::NewCluster;
-use super::replay::{self, NO_QUOTA};
+use super::raise::Raise;
+use super::replay::{self, NO_QUOTA, note_uncommitted};
 use super::restore::report;
 use crate::commands::backup_file::open;
 use crate::flags::memory::offline_store;
@@ -31,11 +32,18 @@ pub struct Arguments {
     /// The stopped member's log directory, if it is not in its data directory.
     #[arg(long)]
     from_wal_dir: Option<PathBuf>,
+    /// Leaves out the log entries that the member has not recorded as committed. After a crash, these
+    /// can be writes that a client was told are done.
+    #[arg(long)]
+    committed_only: bool,
     #[command(flatten)]
     cluster: NewCluster,
+    #[command(flatten)]
+    raise: Raise,
 }
 
 pub fn run(arguments: &Arguments) -> Result<()> {
+    arguments.raise.check()?;
     let member_dir = arguments.from_data_dir.join("member");
     let path = member_dir.join("snap/db");
     if member_dir.join("snap").is_file() {
@@ -57,15 +65,12 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     if let Some(warning) = warning {
         eprintln!("warning: {warning}");
     }
-    let entries = committed_entries(&files)?;
+    let entries = kept_entries(&files, arguments.committed_only)?;
     let dir = arguments.cluster.begin()?;
     let options = offline_store(dir.store());
-    let start_position = match entries.is_empty() {
-        true => dir.applied.clone(),
-        false => AppliedPosition {
-            log: Some(files.applied),
-            membership: None,
-        },
+    let start_position = AppliedPosition {
+        log: Some(files.applied),
+        membership: None,
     };
     let mut imported = progress::import(
         files.database.try_clone()?,
@@ -74,40 +79,46 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         mainstay_snapshot::Restoration::default(),
     )
     .with_context(path_for_error)?;
+    let store = apply(&options, entries, &mut imported.digest)?;
     if !entries.is_empty() {
-        let store = apply(&options, entries, &mut imported.digest)?;
         println!("applied {} entries of the log", entries.len());
-        imported.revision = store.revision();
         imported.keys = u64::try_from(store.stats().keys).unwrap_or(0);
-        drop(store);
-        mark_initial(&options, &dir.applied)?;
     }
+    drop(store);
+    imported.revision = mark_initial(&options, &dir.applied, arguments.raise.bump_revision)?;
+    if arguments.raise.mark_compacted {
+        imported.digest.add(&imported.revision.to_be_bytes());
+    }
+    let (term, index) = entries
+        .last()
+        .map_or((files.applied.term, files.applied.index), |last| {
+            (last.term, last.index)
+        });
     report(&dir, &imported);
+    println!(
+        "the source has log index {index} of term {term}; of several members, import the one with the highest term, and then the highest index"
+    );
+    arguments.raise.note_if_missing(imported.revision);
     dir.finish(imported.digest)
 }
 
-/// The committed entries. In a cluster with one voter, all entries are committed. In other clusters, the import ignores
-/// the entries after the member's commit index. They may be committed too, so it prints a warning.
-fn committed_entries(files: &EtcdFiles) -> Result<&[LogEntry]> {
+/// A member learns that an entry is committed only after a client may have learnt it. So all entries are kept by default.
+fn kept_entries(files: &EtcdFiles, committed_only: bool) -> Result<&[LogEntry]> {
     let tail = &files.tail;
-    match files.is_only_voter() {
-        Ok(true) => return Ok(&tail.entries),
-        Ok(false) | Err(Error::UnknownMembers(_)) => {}
+    // In a cluster with one voter, all entries are committed.
+    let count = match files.is_only_voter() {
+        Ok(true) => tail.entries.len(),
+        Ok(false) | Err(Error::UnknownMembers(_)) => tail
+            .entries
+            .partition_point(|entry| entry.index <= tail.commit),
         Err(error) => return Err(error.into()),
+    };
+    let (committed, later) = tail.entries.split_at(count);
+    if committed_only {
+        return Ok(committed);
     }
-    let count = tail
-        .entries
-        .partition_point(|entry| entry.index <= tail.commit);
-    let (committed, ignored) = tail.entries.split_at(count);
-    if !ignored.is_empty() {
-        eprintln!(
-            "warning: {} entries after index {} are ignored: this member does not know whether \
-             they are committed; import from the member with the longest log",
-            ignored.len(),
-            tail.commit
-        );
-    }
-    Ok(committed)
+    note_uncommitted("import", later.len() as u64);
+    Ok(&tail.entries)
 }
 
 /// Applies the entries to the imported store, then flushes and returns the store.
@@ -142,11 +153,19 @@ fn convert(entry: &LogEntry) -> Result<CommittedEntry> {
 }
 
 /// Marks the store as the initial data of its new cluster: replaces the applied position from etcd's log with
-/// `applied`, the position at which the new cluster starts.
-fn mark_initial(options: &Options, applied: &AppliedPosition) -> Result<()> {
+/// `applied`, the position at which the new cluster starts. Raises the revision by `bump`, and returns it.
+fn mark_initial(options: &Options, applied: &AppliedPosition, bump: u64) -> Result<i64> {
     let (store, mut writer) = Store::open(options.clone())?;
-    writer.begin().commit(applied.encode())?;
-    Ok(store.flush()?)
+    let revision = store.revision().checked_add_unsigned(bump);
+    let revision = revision.with_context(|| format!("the revision cannot be raised by {bump}"))?;
+    let mut batch = writer.begin();
+    if bump > 0 {
+        batch.raise_format(Format::Refills);
+        batch.raise_revision(revision)?;
+    }
+    batch.commit(applied.encode())?;
+    store.flush()?;
+    Ok(revision)
 }
 
 /// Locks the database file. Fails if etcd is running, because etcd holds a lock on this file.

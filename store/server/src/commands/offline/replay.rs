@@ -20,3 +20,13 @@ pub fn open(options: &Options) -> Result<(Store, Applier)> {
     let applier = Applier::open(apply_options, store.clone(), writer, Waiters::default())?;
     Ok((store, applier))
 }
+
+/// Says that the `result` of a command contains this many entries beyond the recorded commit index.
+pub fn note_uncommitted(result: &str, entries: u64) {
+    if entries > 0 {
+        eprintln!(
+            "note: the {result} includes {entries} log entries that this member has not recorded as \
+             committed, so that no acknowledged write is missing; --committed-only leaves them out"
+        );
+    }
+}

@@ -5,12 +5,13 @@ use std::io::{Read, Seek, SeekFrom};
 use std::path::PathBuf;
 use std::time::SystemTime;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 use clap::Args;
 use mainstay_intent::revision_after_restore;
 use mainstay_snapshot::ImportSummary;
 
 use super::new_cluster::NewCluster;
+use super::raise::Raise;
 use crate::commands::backup_file::open;
 use crate::data_dir::new_dir::NewDir;
 use crate::progress;
@@ -24,12 +25,8 @@ pub struct Arguments {
     /// Accepts a file without a checksum at its end, such as a copy of etcd's database file.
     #[arg(long)]
     pub skip_hash_check: bool,
-    /// Increases the latest revision by this number.
-    #[arg(long, default_value_t = 0)]
-    pub bump_revision: u64,
-    /// Marks everything before the increased revision as compacted; requires --bump-revision.
-    #[arg(long)]
-    mark_compacted: bool,
+    #[command(flatten)]
+    pub raise: Raise,
     /// With --bump-revision, raises each other store to at least this revision. All members need the same number.
     #[arg(long, value_name = "REVISION", requires = "mark_compacted")]
     raise_stores_to: Option<i64>,
@@ -39,11 +36,7 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments) -> Result<()> {
-    if (arguments.bump_revision > 0) != arguments.mark_compacted {
-        // This is the error text of etcdutl. The text says `--revision-bump`, although etcdutl also
-        // calls the flag `--bump-revision`.
-        bail!("--mark-compacted required if --revision-bump > 0");
-    }
+    arguments.raise.check()?;
     let file = open(&arguments.file)?;
     if !arguments.skip_hash_check {
         progress::verify(&file).with_context(|| arguments.file.display().to_string())?;
@@ -59,7 +52,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         true => dir.import_standby(file.try_clone()?),
         false => dir.import_with_stores(
             file.try_clone()?,
-            arguments.bump_revision,
+            arguments.raise.bump_revision,
             stores_min.unwrap_or(0),
         ),
     };
@@ -73,7 +66,10 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         dir.add_to_cluster_id(end_of_checksum(&file)? | 1);
     }
     report(&dir, &imported);
-    if imported.stores > 0 && arguments.mark_compacted && stores_min.is_none() {
+    if !imported.is_standby {
+        arguments.raise.note_if_missing(imported.revision);
+    }
+    if imported.stores > 0 && arguments.raise.mark_compacted && stores_min.is_none() {
         eprintln!(
             "warning: a store that `store restore` has filled since this backup now has a lower revision than its clients \
              know; if there is one, delete the new directory, and restore all members with one number: \
@@ -92,6 +88,9 @@ fn end_of_checksum(mut file: &File) -> Result<u32> {
 
 /// Prints what was imported.
 pub fn report(dir: &NewDir, imported: &ImportSummary) {
+    for warning in &imported.warnings {
+        eprintln!("warning: {warning}");
+    }
     // Released operators read the numbers from these two lines.
     println!(
         "restored {} keys and {} leases at revision {} into {} as member {:x} of cluster {:x}",

@@ -100,17 +100,13 @@ impl Stopped {
         file.sync_all()?;
         drop(step);
         // A single voter has committed every entry that is on its disk.
-        if last > committed && origin(file)?.voters > 1 {
-            eprintln!(
-                "note: the backup includes {} log entries that this member has not recorded as \
-                 committed, so that no acknowledged write is missing; --committed-only leaves them out",
-                last - committed
-            );
+        if origin(file)?.voters > 1 {
+            replay::note_uncommitted("backup", last.saturating_sub(committed));
         }
         let (revision, applied) = (store.revision(), applier.applied());
         let (index, term) = (applied.index(), applied.term());
         match applier.applied_state().tenants().others().count() {
-            0 => println!("Revision {revision}, log index {index}"),
+            0 => println!("Revision {revision}, log index {index} of term {term}"),
             // The revision of the default store does not show which member has the newest data.
             others => println!(
                 "Log index {index} of term {term}, with the default store and {others} more"

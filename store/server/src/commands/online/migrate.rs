@@ -139,7 +139,8 @@ async fn call(action: Action) -> Result<()> {
         Action::Back { file, target } => {
             let backup = NewBackup::create(&file)?;
             migrate::back(&target.connect().await?, async |snapshot| {
-                receive(snapshot, backup.file()).await.map(drop)
+                receive(snapshot, backup.file()).await?;
+                Ok(backup.file().metadata()?.len())
             })
             .await?;
             backup.finish("")

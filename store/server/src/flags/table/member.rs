@@ -17,6 +17,8 @@ pub const MEMBER: &[Flag] = &[
     flag("import-etcd-data", "false", Bool, "",
         "Takes over the data directory of a stopped etcd member, and keeps the files of etcd. Not \
          in etcd."),
+    flag("require-etcd-data", "false", Bool, "",
+        "Like `--import-etcd-data`, but refuses to start if the data directory is empty. Not in etcd."),
     flag("membership-intent-file", "", Text, "FILE",
         "A JSON file in which an operator says whether this member forms, joins or restores a \
          cluster. Not in etcd."),
@@ -107,7 +109,7 @@ pub const STORAGE: &[Flag] = &[
 pub const UNSAFE: &[Flag] = &[
     flag("force-new-cluster", "false", Bool, "",
         "Continues with the data of this member as a cluster of one. Removes all other members, \
-         and loses the writes that only they have."),
+         loses the writes that only they have, and raises the revision. Takes effect once."),
     flag("unsafe-no-fsync", "false", Bool, "",
         "Does not sync the log to disk. A power cut then loses acknowledged writes."),
 ];

@@ -7,14 +7,14 @@ use std::io::ErrorKind;
 use anyhow::{Context as _, Result};
 use mainstay_raft::{Dialler, Identity, InitialCluster, JoinError, Peer, identity, join};
 
-use super::discovery;
+use super::{discovery, first_start};
 use crate::data_dir::DataDir;
 use crate::flags::cluster::{self, Members};
 use crate::settings::{Discovery, Settings};
 
 /// File in the member's directory with the initial cluster: one line with the members, then the token. A member
-/// that has not formed its cluster yet continues with this list, even if the flags have changed, as in etcd.
-const INITIAL_CLUSTER: &str = "initial-cluster";
+/// that has not formed its cluster yet continues with this list, as in etcd, unless the flags name several members.
+pub const INITIAL_CLUSTER: &str = "initial-cluster";
 
 /// The member in the data directory.
 pub enum LocalMember {
@@ -86,6 +86,10 @@ pub async fn determine(
             identity.context("initial cluster")?
         }
     };
+    // A registry of members remembers this identity, and with an intent the operator decides.
+    if is_from_flags && use_saved_list && !joined {
+        first_start::begin(dir)?;
+    }
     if use_saved_list {
         save_initial(dir, &initial)?;
     }

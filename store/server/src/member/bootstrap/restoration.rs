@@ -60,6 +60,10 @@ fn restore(mut settings: Settings, intent: &Intent, snapshot: &Path) -> Result<(
     };
     intent::save_incarnation(&dir.member(), intent.incarnation)?;
     dir.finish(imported.digest)?;
+    imported
+        .warnings
+        .iter()
+        .for_each(|warning| tracing::warn!("{warning}"));
     tracing::info!(
         keys = imported.keys,
         leases = imported.leases,

@@ -14,6 +14,7 @@
 
 mod log_dir;
 pub mod rehearsal;
+mod room;
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
@@ -21,7 +22,7 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use mainstay_raft::{FirstData, Identity, ImportedLog, identity};
+use mainstay_raft::{FirstData, Identity, ImportedLog, RESTORE_ADVICE, identity};
 use mainstay_snapshot::{EtcdFiles, EtcdMigration, v2_warning};
 use mainstay_wal::Wal;
 use rustix::fs::{
@@ -32,7 +33,7 @@ use self::log_dir::Log;
 use crate::data_dir::foreign_data::{
     self, ETCD_DB, ETCD_SNAP, ForeignData, is_etcd_segment, is_own_segment,
 };
-use crate::data_dir::{MEMBER, MODE, STORE, etcd_guard, parent, sync, sync_parent};
+use crate::data_dir::{LOG_MARK, MEMBER, MODE, STORE, WAL, etcd_guard, parent, sync, sync_parent};
 use crate::flags::memory::offline_store;
 use crate::settings::Settings;
 
@@ -71,9 +72,20 @@ pub fn find_data(settings: &Settings, joins: bool) -> Result<Data> {
     let dirs = Dirs::of(settings)?;
     if identity::load(&dirs.member)?.is_some() {
         etcd_guard::check(&dirs.member, wal_dir)?;
+        // Earlier releases may have used the directory without removing the marks of its restore.
+        let has_run = [LOG_MARK, WAL]
+            .iter()
+            .any(|name| dirs.member.join(name).exists());
+        if !has_run && FirstData::load(&dirs.member)?.is_restored_alone() {
+            check_flags_fit_one_member(settings)?;
+        }
         return Ok(Data::Own);
     }
     match foreign_data::find(dir, wal_dir, joins) {
+        None if settings.require_etcd_data => bail!(
+            "--require-etcd-data: {} contains no data; correct --data-dir. If this member is new, or replaces a lost one, remove the flag",
+            dir.display()
+        ),
         None => Ok(Data::None),
         Some(ForeignData::Etcd { .. }) if settings.import_etcd_data => {
             dirs.check_not_mounted().context("--import-etcd-data")?;
@@ -84,6 +96,20 @@ pub fn find_data(settings: &Settings, joins: bool) -> Result<Data> {
     }
 }
 
+/// If each machine is restored without its cluster's flags, each serves a cluster of its own at the URLs of the old one.
+fn check_flags_fit_one_member(settings: &Settings) -> Result<()> {
+    let named = settings.initial_cluster.len();
+    // A forced start and an intent say that the member is meant to be alone.
+    ensure!(
+        named == 1 || settings.force_new_cluster || settings.intent_file.is_some(),
+        "{} was restored as a cluster of one, but --initial-cluster names {named} members. Move the directory away, and restore it with \
+         this member's --name, --initial-cluster and --initial-advertise-peer-urls. For a cluster of one, name only this member in \
+         --initial-cluster. {RESTORE_ADVICE}",
+        settings.data_dir.display()
+    );
+    Ok(())
+}
+
 struct Dirs {
     data: PathBuf,
     member: PathBuf,
@@ -91,12 +117,16 @@ struct Dirs {
     log: Log,
 }
 
-/// The flag is often left over from a recovery. Each member would then become a cluster of its own.
-pub fn check_not_forced(settings: &Settings, etcd: Option<&EtcdMigration>) -> Result<()> {
+/// Refuses an import after which each member would serve a cluster of its own. `etcd` is `None` if it could not be read.
+pub fn check_members(settings: &Settings, etcd: Option<&EtcdMigration>) -> Result<()> {
+    // The flag is often left over from a recovery.
     if settings.force_new_cluster && etcd.is_none_or(|etcd| etcd.members.len() > 1) {
         bail!(
             "with --force-new-cluster, this member would drop the others and serve alone; remove that flag. If they are lost, import without it, and add it for the next start"
         );
+    }
+    if etcd.is_some_and(|etcd| etcd.is_just_restored && etcd.members.len() == 1) {
+        check_flags_fit_one_member(settings)?;
     }
     Ok(())
 }
@@ -174,17 +204,30 @@ impl Dirs {
         Ok(())
     }
 
+    /// After a failure, the directories are as before.
     fn import(&self, settings: &Settings) -> Result<()> {
-        let path = self.database();
-        let database = open_locked(&path)?;
-        let path_for_error = || path.display().to_string();
+        let database = open_locked(&self.database())?;
         self.remove_incomplete_import()?;
+        if let Err(error) = self.build(&database, settings) {
+            if let Err(left) = self.remove_incomplete_import() {
+                tracing::warn!(
+                    error = format!("{left:#}"),
+                    "cannot remove the files of the failed import"
+                );
+            }
+            return Err(error);
+        }
+        self.swap_directories()?;
+        self.finish()
+    }
+
+    /// Fills the new directory.
+    fn build(&self, database: &File, settings: &Settings) -> Result<()> {
+        let path_for_error = || self.database().display().to_string();
         let etcd_log = self.log.dir(&self.member);
         tracing::info!(database = path_for_error(), "importing the data of etcd");
-        let (files, migration) = self
-            .read(&database, settings)
-            .with_context(path_for_error)?;
-        check_not_forced(settings, Some(&migration))?;
+        let (files, migration) = self.read(database, settings).with_context(path_for_error)?;
+        check_members(settings, Some(&migration))?;
         if let Some(warning) = v2_warning(&self.member.join(ETCD_SNAP), &etcd_log) {
             tracing::warn!("{warning}");
         }
@@ -195,7 +238,12 @@ impl Dirs {
         fs::set_permissions(&store, fs::Permissions::from_mode(MODE))
             .with_context(path_for_error)?;
         self.write_log(&migration)?;
-        match files.are_just_restored() {
+        room::check_after_import(&store)?;
+        imported
+            .warnings
+            .iter()
+            .for_each(|warning| tracing::warn!("{warning}"));
+        match migration.is_just_restored {
             true => {
                 FirstData::save_restored(&self.importing, imported.digest.0, files.applied.index)?
             }
@@ -214,8 +262,6 @@ impl Dirs {
         for dir in [&store, &self.importing] {
             sync(dir)?;
         }
-        self.swap_directories()?;
-        self.finish()?;
         tracing::info!(
             member = format!("{:x}", migration.member),
             cluster = format!("{:x}", migration.cluster),
@@ -263,9 +309,7 @@ impl Dirs {
     /// Removes the files of an interrupted import.
     fn remove_incomplete_import(&self) -> Result<()> {
         if let Log::Outside(dir) = &self.log {
-            for path in files(dir, is_own_segment)? {
-                fs::remove_file(&path).with_context(|| path.display().to_string())?;
-            }
+            mainstay_wal::remove_files(dir).with_context(|| dir.display().to_string())?;
             sync(dir)?;
         }
         match fs::remove_dir_all(&self.importing) {
@@ -296,6 +340,7 @@ impl Dirs {
             commit: migration.commit,
         };
         let written = log.write(&wal).context("raft log");
+        let written = written.and_then(|()| Ok(mainstay_raft::make_room_for_start(&wal)?));
         wal.close();
         written?;
         sync(&dir)

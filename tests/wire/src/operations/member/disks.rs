@@ -77,11 +77,7 @@ pub async fn forced_after_loss(options: &Options) -> Result<()> {
     for _ in 0..2 {
         member.start()?;
         ensure!(!member.wait_exit(WAIT, sleep).await?.success());
-        ensure!(
-            member
-                .log_since_start()?
-                .contains("has entries that this one lacks")
-        );
+        ensure!(member.log_since_start()?.contains("have a quorum"));
         fs::remove_dir_all(&log)?;
     }
     ensure!(client.get("key", None).await?.count() == 1);
@@ -98,7 +94,11 @@ pub async fn forced_after_loss(options: &Options) -> Result<()> {
             written.header().context("no header")?.revision() > before,
             "revision {before} is used twice"
         );
+        // A start without the flag lets it take effect again.
+        cluster.members[0].drop_flag("--force-new-cluster");
+        restart(&mut cluster).await?;
         cluster.kill_all()?;
+        cluster.members[0].set_flags(["--force-new-cluster".to_owned()]);
         fs::remove_dir_all(&log)?;
     }
     Ok(())

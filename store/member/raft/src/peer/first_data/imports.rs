@@ -20,7 +20,6 @@ const WAY_OUT: &str = "Either may be right, and each still has the files of etcd
 pub struct Imports {
     path: PathBuf,
     pub own: Option<Import>,
-    pub state: Option<AppliedState>,
     /// Of the voters that this process has met.
     last_indices: BTreeMap<u64, u64>,
 }
@@ -49,7 +48,6 @@ impl Imports {
         let Some(own) = &mut self.own else {
             return Ok(());
         };
-        self.state = Some(state.clone());
         if own.sample.is_some() || state.applied_index() > own.applied {
             return Ok(());
         }

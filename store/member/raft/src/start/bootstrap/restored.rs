@@ -6,7 +6,7 @@ use mainstay_proto::peer;
 use tokio::time::sleep;
 
 use super::{Bootstrap, ROUND_PAUSE, ROUNDS_PER_LOG};
-use crate::handler::serve::{LastCaller, PeerServer};
+use crate::handler::serve::{PeerServer, Stranger, claimed_by};
 use crate::member_lists::list_members;
 use crate::peer::first_data::ADVICE;
 use crate::peer::protocol::FIRST_DATA;
@@ -48,31 +48,26 @@ impl Bootstrap {
                 None if responses.len() >= members.len() / 2 => return,
                 _ if round > 0 => {}
                 None => tracing::info!("waiting for a majority of the restored cluster"),
-                Some(witness) => log_restored_alone(&format!("member {:x}", witness.member)),
+                Some(witness) => tracing::error!(
+                    "this member was restored, but member {:x} was not, so this one stays out while that one runs. {ADVICE}",
+                    witness.member
+                ),
             }
             sleep(ROUND_PAUSE).await;
         }
     }
 
-    /// A member that was restored as a cluster of one has nobody to ask, but its old cluster keeps connecting to it. Another
-    /// cluster id means a new beginning, unless the flags of this start still name other members.
-    async fn wait_for_silence(&self, server: &PeerServer) {
-        let take_caller = || match server.last_caller.lock().take()? {
-            LastCaller::Mainstay { member, cluster } => (cluster == self.identity.cluster
-                || self.initial.members.len() > 1)
-                .then(|| format!("member {member:x}")),
-            LastCaller::Etcd => Some("an etcd that connects to it".to_owned()),
-        };
+    /// The only member of a cluster has nobody to ask, but its old cluster keeps connecting to it.
+    pub async fn wait_for_silence(&self, server: &PeerServer) {
+        let take_stranger = || server.last_stranger.lock().take();
         sleep(self.peers.pace().stretch(FIRST_SILENCE)).await;
-        while let Some(caller) = take_caller() {
-            log_restored_alone(&caller);
+        while let Some(stranger) = take_stranger() {
+            let stranger = match stranger {
+                Stranger::Mainstay { member } => format!("member {member:x}"),
+                Stranger::Etcd => "an etcd that connects to it".to_owned(),
+            };
+            tracing::error!("{}", claimed_by(&stranger));
             sleep(ROUND_PAUSE * ROUNDS_PER_LOG).await;
         }
     }
-}
-
-fn log_restored_alone(other: &str) {
-    tracing::error!(
-        "this member was restored, but {other} was not, so this one stays out while that one runs. {ADVICE}"
-    );
 }

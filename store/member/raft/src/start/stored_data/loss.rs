@@ -1,4 +1,4 @@
-//! A forced start that gives up entries. The member must never vote in its old cluster again. So from the first change until it
+//! A forced start that gives up entries: its own, or those of other voters. The member must never vote in its old cluster again. So from the first change until it
 //! is durably alone, a file beside the store refuses each ordinary start.
 
 use std::io;
@@ -17,7 +17,7 @@ pub fn is_unfinished(store: &Path) -> bool {
     store.with_file_name(FILE).exists()
 }
 
-pub(super) fn begin(store: &Path) -> Result<(), DataError> {
+pub fn begin(store: &Path) -> Result<(), DataError> {
     small_file::write(&store.with_file_name(FILE), "")
         .map_err(|error| DataError::Unreadable(error.to_string()))
 }

@@ -19,7 +19,7 @@ pub const SCARCE_BYTES: u64 = 2 * SEGMENT_BYTES;
 /// With this much, it may grow again.
 const PLENTY_BYTES: u64 = 5 * SEGMENT_BYTES;
 /// Beside the store. It holds the space for a new `MANIFEST` of RocksDB, and for a small segment.
-const START_FILE: &str = "reserve";
+pub const START_FILE: &str = "reserve";
 const START_BYTES: u64 = 12 * MIB;
 
 /// In bytes.
@@ -53,6 +53,16 @@ impl Space {
             _ => Room::NoneForFlush,
         }
     }
+}
+
+/// The free space below which a member whose store has this size refuses writes.
+pub fn reserve(store_bytes: u64) -> u64 {
+    RESERVE_MIN + store_bytes.min(mainstay_mvcc::MERGE_BYTES_MAX)
+}
+
+/// The free space that a new directory with a store of this size needs, so that its member starts and accepts writes.
+pub fn room_for_writes(store_bytes: u64) -> u64 {
+    reserve(store_bytes) + START_BYTES + SMALL_WRITES_BYTES
 }
 
 /// `None` if the file system does not tell. Some report a size of 0.

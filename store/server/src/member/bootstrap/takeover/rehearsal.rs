@@ -6,11 +6,10 @@ use std::time::SystemTime;
 
 use anyhow::{Context as _, Result};
 use mainstay_apply::DEFAULT_STORE_NAME;
-use mainstay_raft::FileSystem;
 use mainstay_snapshot::{Error, EtcdMigration, RowsOf, import_rows, v2_warning};
 use rustix::fs::{Access, access};
 
-use super::{Dirs, ETCD_SNAP, files, is_etcd_segment, parent};
+use super::{Dirs, ETCD_SNAP, files, is_etcd_segment, parent, room};
 use crate::settings::Settings;
 
 const ATTEMPTS: usize = 3;
@@ -22,13 +21,8 @@ pub fn rehearse(settings: &Settings) -> Result<Option<EtcdMigration>> {
         .with_context(|| dirs.cannot_replace_message())?;
     let path = dirs.database();
     let database = File::open(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    let free = FileSystem::of(&dirs.member)?.free;
-    let needed = database.metadata()?.len();
-    if free < needed {
-        eprintln!(
-            "warning: the import may need {needed} bytes beside {}, but only {free} are free",
-            dirs.member.display()
-        );
+    if let Some(warning) = room::warning(&dirs.member, database.metadata()?.len()) {
+        eprintln!("warning: {warning}");
     }
     let Some((files, migration)) =
         beside_etcd(&dirs, Part::Log, || dirs.read(&database, settings))?
@@ -42,7 +36,7 @@ pub fn rehearse(settings: &Settings) -> Result<Option<EtcdMigration>> {
         source: DEFAULT_STORE_NAME.to_owned(),
         ..RowsOf::default()
     };
-    beside_etcd(&dirs, Part::Keys, || {
+    let imported = beside_etcd(&dirs, Part::Keys, || {
         import_rows(
             files.database.try_clone()?,
             &store,
@@ -51,6 +45,9 @@ pub fn rehearse(settings: &Settings) -> Result<Option<EtcdMigration>> {
             |_| Ok(()),
         )
     })?;
+    for warning in imported.iter().flat_map(|imported| &imported.warnings) {
+        eprintln!("warning: {warning}");
+    }
     Ok(Some(migration))
 }
 

@@ -1,0 +1,49 @@
+//! `--force-new-cluster` takes effect only once, however long it stays in the configuration.
+//!
+//! A file records that a start with the flag has succeeded. A start without the flag deletes it, so the flag works again in
+//! the next disaster. With an intent file, the incarnation tells one recovery from the next instead.
+
+use std::fs::{self, File};
+use std::io::ErrorKind;
+use std::path::Path;
+
+use anyhow::{Context as _, Result};
+
+use crate::data_dir::sync;
+
+const FILE: &str = "forced";
+
+/// Whether this start is forced. `member` is the member's directory.
+pub fn is_due(member: &Path, has_flag: bool) -> Result<bool> {
+    let path = member.join(FILE);
+    if !has_flag {
+        return match fs::remove_file(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+            removed => {
+                removed.with_context(|| format!("cannot remove {}", path.display()))?;
+                sync(member).map(|()| false)
+            }
+        };
+    }
+    let has_forced = path
+        .try_exists()
+        .with_context(|| path.display().to_string())?;
+    if has_forced {
+        tracing::warn!(
+            "--force-new-cluster is ignored, because this member has already started with it. Remove the flag. To force again, delete {}",
+            path.display()
+        );
+    }
+    Ok(!has_forced)
+}
+
+/// A failure is only logged, because a member must be able to start on a full disk.
+pub fn record(member: &Path) {
+    let created = File::create(member.join(FILE)).map_err(anyhow::Error::new);
+    if let Err(error) = created.and_then(|_| sync(member)) {
+        tracing::warn!(
+            error = format!("{error:#}"),
+            "the next start may be forced too; remove --force-new-cluster"
+        );
+    }
+}

@@ -1,0 +1,121 @@
+//! No member silently starts, joins or rewinds a history.
+//!
+//! A seeded search does what administrators do after a disaster (`acts`). After each act, the members that serve must have one
+//! history, and a watcher must have missed nothing without an error (`judge`). Then the manual's way out must work (`world`).
+
+mod acts;
+mod imports;
+mod judge;
+mod kubernetes;
+mod starts;
+mod world;
+
+use anyhow::{Context, Result};
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+
+use self::acts::{Act, Others};
+use self::world::{Beginning, World};
+use crate::support::case::{Case, case};
+use crate::support::options::{Flags, Options};
+
+const ACTS_PER_SEED: usize = 3;
+
+pub fn cases(flags: &Flags) -> Vec<Case> {
+    let wipe = |machines: &[usize], others| Act::Wipe {
+        machines: machines.to_vec(),
+        others,
+    };
+    let force = |others, keeps_flag| Act::Force {
+        machine: 0,
+        others,
+        lags: others == Others::Off,
+        keeps_flag,
+    };
+    let rehearse = |is_forced| Act::Rehearse {
+        machines: vec![0, 1],
+        is_forced,
+    };
+    let restore = Act::Restore {
+        machines: vec![0],
+        has_flags: false,
+        others: Others::Running,
+    };
+    let stories = [
+        (
+            "the first member is wiped",
+            Beginning::Grown,
+            vec![wipe(&[0], Others::Off), wipe(&[0], Others::Running)],
+        ),
+        (
+            "the first member is restored without flags",
+            Beginning::Grown,
+            vec![restore],
+        ),
+        (
+            "a majority founds its cluster again",
+            Beginning::Listed,
+            vec![wipe(&[0, 1], Others::Off)],
+        ),
+        (
+            "a forced start beside a quorum",
+            Beginning::Listed,
+            vec![force(Others::Running, false)],
+        ),
+        (
+            "a forced survivor lags, and keeps the flag",
+            Beginning::Listed,
+            vec![force(Others::Off, true), Act::Restart],
+        ),
+        (
+            "rehearsals run beside production",
+            Beginning::Listed,
+            vec![rehearse(false), rehearse(true)],
+        ),
+    ];
+    let story = |(name, beginning, acts): (&str, Beginning, Vec<Act>)| {
+        case(name, async move |options: &Options| {
+            play(options, beginning, acts).await
+        })
+    };
+    let seed = |seed: u64| {
+        case(
+            format!("search::seed {seed}"),
+            async move |options: &Options| {
+                let mut random = StdRng::seed_from_u64(seed);
+                let beginning = Beginning::draw(&mut random);
+                let acts = Vec::from_iter((0..ACTS_PER_SEED).map(|_| Act::draw(&mut random)));
+                play(options, beginning, acts).await
+            },
+        )
+    };
+    let mut cases = Vec::from(stories.map(story));
+    cases.extend(starts::cases());
+    cases.extend(imports::cases());
+    cases.push(case(
+        "kube-apiserver runs through a forced start",
+        kubernetes::forced_start,
+    ));
+    cases.extend(flags.seeds().map(seed));
+    cases
+}
+
+async fn play(options: &Options, beginning: Beginning, acts: Vec<Act>) -> Result<()> {
+    let mut world = World::begin(options, beginning).await?;
+    for (done, act) in acts.iter().enumerate() {
+        let outcome = async {
+            let left = act.perform(&mut world).await?;
+            world.judge(left.may_found).await?;
+            world.take_way_out(&left).await.context("the way out")
+        };
+        let outcome = outcome.await;
+        outcome.with_context(|| {
+            format!(
+                "{}after {beginning:?} and {:?}",
+                world.logs(),
+                &acts[..=done]
+            )
+        })?;
+    }
+    Ok(())
+}
