@@ -215,6 +215,7 @@ const RELEASES: [(&str, Step); release::RELEASES.len()] = [
     (release::RELEASES[1], releases::check::<1>),
     (release::RELEASES[2], releases::check::<2>),
     (release::RELEASES[3], releases::check::<3>),
+    (release::RELEASES[4], releases::check::<4>),
 ];
 
 /// The cases of the suite `platforms`.

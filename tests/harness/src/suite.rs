@@ -94,7 +94,7 @@ impl<P> Case<P> {
         }
     }
 
-    /// The case runs a server from before the previous release, whose build takes long. So only `--older-releases`
+    /// The case runs a server from before the last two releases, whose build takes long. So only `--older-releases`
     /// selects it.
     #[must_use]
     pub fn of_older_release(mut self) -> Case<P> {
@@ -118,7 +118,7 @@ impl<P> Case<P> {
 struct CommandLine<F: Args> {
     #[command(flatten)]
     test: Arguments,
-    /// Select the cases that run a server from before the previous release, instead of the others
+    /// Select the cases that run a server from before the last two releases, instead of the others
     #[arg(long)]
     older_releases: bool,
     #[command(flatten)]

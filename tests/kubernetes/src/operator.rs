@@ -106,7 +106,7 @@ pub fn run(
         for (commit, name) in [
             (release::BEFORE_STANDBYS, "mainstay"),
             (release::BEFORE_STANDBYS, "mainstay-operator"),
-            (release::PREVIOUS, "mainstay"),
+            (release::BEFORE_MARKS, "mainstay"),
         ] {
             let program = release::program(commit, name)?;
             images.push(

@@ -147,7 +147,7 @@ async fn lose_all(
 
 async fn migrate(options: &Options) -> Result<()> {
     let machines = Machines::new(options, "http", options.subject())?;
-    let [check_flags, save, stop_etcd, start, check, go_back] = page("migrate-from-etcd")?;
+    let [check_flags, save, stop_etcd, start, check, restore, go_back] = page("migrate-from-etcd")?;
     let wait = "until etcdctl endpoint health --cluster; do sleep 1; done >&2\n";
     machines
         .run_on_all("systemctl start --no-block etcd")
@@ -182,5 +182,10 @@ async fn migrate(options: &Options) -> Result<()> {
     machines.run_on_all(&go_back).await?;
     let greeting = format!("{wait}etcdctl get greeting --print-value-only");
     ensure!(machines.run(0, &greeting).await? == "hello\n");
+    machines.run_on_all("systemctl stop etcd").await?;
+    machines.run_on_all(&restore).await?;
+    ensure!(machines.run(0, &greeting).await? == "hello\n");
+    let old_revision = machines.run(0, "etcdctl get greeting --rev 2").await;
+    ensure!(old_revision.is_err(), "the way back has not compacted");
     Ok(())
 }

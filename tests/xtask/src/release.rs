@@ -12,11 +12,21 @@ use mainstay_harness::suite::Case;
 use crate::{builds, paths, progress};
 
 /// The commits of all releases, the oldest first.
-pub const RELEASES: [&str; 4] = ["1f09a4c6", BEFORE_STORES, BEFORE_STANDBYS, "97f8afc5"];
+pub const RELEASES: [&str; 5] = [
+    "1f09a4c6",
+    BEFORE_STORES,
+    BEFORE_STANDBYS,
+    BEFORE_MARKS,
+    "e7019a42",
+];
 /// The last release that knows only format 1.
 pub const BEFORE_STORES: &str = "2bc161a1";
 /// The last release without format 3, and with version 1 of archives and of the peer protocol.
 pub const BEFORE_STANDBYS: &str = "6f1d977b";
+/// The last release without format 4, and without the marks of a cluster's first data.
+pub const BEFORE_MARKS: &str = "97f8afc5";
+/// The releases whose servers `cargo xtask test --full` runs.
+pub const RECENT: [&str; 2] = [BEFORE_MARKS, PREVIOUS];
 /// The commit of the previous release.
 pub const PREVIOUS: &str = RELEASES[RELEASES.len() - 1];
 /// What a test lacks if a release is not [available](is_available).
@@ -25,7 +35,7 @@ pub const NEED: &str = "git history";
 /// Marks a case that runs the server of this commit.
 pub fn with_server<P>(commit: &str, case: Case<P>) -> Case<P> {
     let case = case.needs(NEED, is_available(commit));
-    if commit == PREVIOUS {
+    if RECENT.contains(&commit) {
         case
     } else {
         case.of_older_release()

@@ -45,7 +45,7 @@ pub fn run(task: &Task) -> Result<()> {
             tasks::run_command(&mut builds::quick("test --locked --workspace --doc")?)
         }
         Task::Readme => readme::run(),
-        Task::OldServer => build_servers(&[release::PREVIOUS]),
+        Task::OldServer => build_servers(&release::RECENT),
         Task::OlderServers => build_servers(&[release::BEFORE_STORES, release::BEFORE_STANDBYS]),
         Task::Clippy => {
             // The features are those of a release. With this profile, the build scripts optimise no RocksDB.

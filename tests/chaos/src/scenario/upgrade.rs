@@ -44,6 +44,11 @@ pub fn cases(_: &Flags) -> Vec<Case> {
         ),
         (
             "rolling upgrade with a store and the way back",
+            release::BEFORE_MARKS,
+            Some("a"),
+        ),
+        (
+            "rolling upgrade from the previous release and the way back",
             release::PREVIOUS,
             Some("a"),
         ),

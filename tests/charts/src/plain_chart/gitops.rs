@@ -43,9 +43,9 @@ fn check(user: &User<'_>) -> Result<()> {
     create_restricted_namespace(user.server, user.namespace)?;
     check_missing_job(user)?;
     check_upgrade(user, "same", &chart()?)?;
-    if release::is_available(release::PREVIOUS) {
+    if release::is_available(release::BEFORE_MARKS) {
         let old = tempfile::tempdir()?;
-        release::extract(release::PREVIOUS, &["charts/mainstay"], old.path())?;
+        release::extract(release::BEFORE_MARKS, &["charts/mainstay"], old.path())?;
         check_upgrade(
             user,
             "old",

@@ -199,7 +199,8 @@ impl Story {
 
     fn go_back(&self) -> Result<()> {
         let url = format!("https://{}:2380", self.options.ip_families.node());
-        let variables = format!("NAME={NAME} PEER_URL={url} MEMBERS={NAME}={url}\n");
+        let variables =
+            format!("NAME={NAME} PEER_URL={url} MEMBERS={NAME}={url} BUMP=31760000000000\n");
         self.shell(&(variables + &self.page.way_back))?;
         self.check_serves(&self.etcd_image, "--name")
     }

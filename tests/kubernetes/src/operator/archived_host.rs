@@ -218,7 +218,10 @@ pub fn upgrade(kubectl: &Kubectl, new: &Release) -> Result<()> {
     phases.push(("new operator", mark(&host, "new operator")?));
 
     // The operator changes a cluster by one minor version at a time.
-    for next in [&xtask::release::version(xtask::release::PREVIOUS)?, version] {
+    for next in [
+        &xtask::release::version(xtask::release::BEFORE_MARKS)?,
+        version,
+    ] {
         host.patch(&json!({"version": next}))?;
         host.wait_ready(3)?;
     }

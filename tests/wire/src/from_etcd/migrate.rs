@@ -83,7 +83,7 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         ),
         case("a store is filled anew", refills::store),
         release::with_server(
-            release::PREVIOUS,
+            release::BEFORE_MARKS,
             case(
                 "a standby of the previous release",
                 refills::of_previous_release,

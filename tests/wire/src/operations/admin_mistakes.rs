@@ -40,7 +40,7 @@ pub fn cases(_: &Flags) -> Vec<Case> {
             before_import::forced_start,
         ),
         one_is_off(Beginning::SameBackup),
-        release::with_server(release::PREVIOUS, one_is_off(Beginning::EarlierRelease)),
+        release::with_server(release::BEFORE_MARKS, one_is_off(Beginning::EarlierRelease)),
         case(
             "the founder of a grown cluster is restored alone",
             async |options: &Options| {
@@ -67,7 +67,7 @@ pub fn cases(_: &Flags) -> Vec<Case> {
         alone(Beginning::Empty),
         alone(Beginning::SameBackup),
         alone(Beginning::Etcd),
-        release::with_server(release::PREVIOUS, alone(Beginning::EarlierRelease)),
+        release::with_server(release::BEFORE_MARKS, alone(Beginning::EarlierRelease)),
         case(
             "one member is left out, or gets another backup or revision",
             restores::one_differs,
@@ -81,7 +81,7 @@ pub fn cases(_: &Flags) -> Vec<Case> {
             restores::joiner,
         ),
         release::with_server(
-            release::PREVIOUS,
+            release::BEFORE_MARKS,
             case(
                 "different tools restore the same data",
                 restores::mixed_tools,

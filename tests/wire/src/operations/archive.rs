@@ -12,7 +12,7 @@ mod sources;
 mod tenants;
 
 use anyhow::{Result, ensure};
-use xtask::release::{self, BEFORE_STANDBYS, PREVIOUS};
+use xtask::release::{self, BEFORE_MARKS, BEFORE_STANDBYS};
 
 use crate::operations::snapshot::Product;
 use crate::support::case::{Case, case};
@@ -66,7 +66,11 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         case("a long way behind etcd", sources::catch_up),
     ];
     for (name, commit) in [
-        ("an archive of the previous release goes on", PREVIOUS),
+        ("an archive of 0.2 goes on", BEFORE_MARKS),
+        (
+            "an archive of the previous release goes on",
+            release::PREVIOUS,
+        ),
         ("an archive of format 1 goes on", BEFORE_STANDBYS),
     ] {
         let steps = async move |options: &Options| sources::upgrade(options, commit).await;

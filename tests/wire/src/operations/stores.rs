@@ -71,7 +71,7 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         async move |options: &Options| search::run(options, seed).await,
     ));
     for (name, commit) in [
-        ("members of the previous release", release::PREVIOUS),
+        ("members of 0.2", release::BEFORE_MARKS),
         ("members with peer protocol 1", release::BEFORE_STANDBYS),
     ] {
         let steps = async move |options: &Options| mixed::run(options, commit, seed).await;

@@ -150,7 +150,7 @@ pub async fn users(options: &Options, etcd: &Path) -> Result<()> {
 
 /// That release restores, follows, and leaves a fence. This one switches, before and after an upgrade of the member.
 pub async fn of_previous_release(options: &Options) -> Result<()> {
-    let program = release::server(release::PREVIOUS)?;
+    let program = release::server(release::BEFORE_MARKS)?;
     let previous = program.display();
     for at_switch in [&program, options.subject()] {
         let mut scene = Scene::of_cluster(options, &options.peers, 1).await?;

@@ -159,7 +159,7 @@ async fn begin(options: &Options, beginning: Beginning) -> Result<(Scene<'_>, Pa
     let program = match beginning {
         Beginning::Empty | Beginning::SameBackup => options.subject.clone(),
         Beginning::Etcd => options.etcd(),
-        Beginning::EarlierRelease => release::server(release::PREVIOUS)?,
+        Beginning::EarlierRelease => release::server(release::BEFORE_MARKS)?,
     };
     let mut scene = Scene::start(options, &program).await?;
     let file = scene.save("old").await?;
@@ -385,7 +385,7 @@ pub async fn joiner(options: &Options) -> Result<()> {
 
 /// Each member gets the backup that it has saved itself as an etcd, so the files differ.
 pub async fn mixed_tools(options: &Options) -> Result<()> {
-    let earlier = release::server(release::PREVIOUS)?;
+    let earlier = release::server(release::BEFORE_MARKS)?;
     let etcdutl = options.program("etcdutl")?;
     let mut scene = Scene::start(options, &options.etcd()).await?;
     for line in [

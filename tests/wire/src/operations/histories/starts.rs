@@ -6,6 +6,7 @@ use anyhow::{Context, Result, ensure};
 use mainstay_harness::member::Member;
 use tokio::process::Command;
 use tokio::time::sleep;
+use xtask::release;
 
 use super::judge::{self, call, eventually};
 use super::world::{FORCE, WAIT};
@@ -16,6 +17,13 @@ use crate::support::options::Options;
 
 pub fn cases() -> Vec<Case> {
     vec![
+        release::with_server(
+            release::PREVIOUS,
+            case(
+                "a cluster of the previous release gets a mark, and can go back",
+                upgraded,
+            ),
+        ),
         case(
             "a member that was restored alone needs the flags of one member",
             restored_alone,
@@ -222,5 +230,41 @@ async fn forced_once(options: &Options) -> Result<()> {
             "revision {revision}, {members} members"
         );
     }
+    Ok(())
+}
+
+/// The member that stays on the previous release must store the mark too, or it would propose another one later.
+async fn upgraded(options: &Options) -> Result<()> {
+    let previous = release::server(release::PREVIOUS)?;
+    let mut cluster = Cluster::start(&Plan::new(&previous, "previous", 3)).await?;
+    for (at, program) in [
+        (0, options.subject()),
+        (0, &previous),
+        (1, options.subject()),
+        (2, options.subject()),
+    ] {
+        cluster.members[at].kill()?;
+        cluster.members[at].program = program.to_owned();
+        cluster.start_all().await?;
+        judge::put(&cluster.members[at], "old").await?;
+    }
+    cluster.kill_all()?;
+    let [old, founders @ ..] = &mut cluster.members[..] else {
+        anyhow::bail!("no members");
+    };
+    for founder in &mut *founders {
+        fs::remove_dir_all(founder.data())?;
+        founder.start()?;
+    }
+    judge::put(&founders[0], "new").await?;
+    old.program.clone_from(&options.subject);
+    old.start()?;
+    eventually(async || {
+        old.log_since_start()?
+            .find("two different foundings")
+            .context("no refusal")
+    })
+    .await?;
+    ensure!(judge::list(old, 0).await.is_err(), "the old member serves");
     Ok(())
 }
