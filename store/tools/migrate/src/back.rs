@@ -50,6 +50,10 @@ pub async fn back(target: &Target, save: impl AsyncFnOnce(Snapshot) -> Result<u6
         view.store.alarms
     );
     calls::check(&store.client, &Default::default()).await?;
+    let quota = match &view.store.settings {
+        Some(settings) if settings.quota_bytes > 0 => settings.quota_bytes,
+        _ => store.client.maintenance().status().await?.db_size_quota,
+    };
 
     let mut signals = Signals::catch()?;
     let closed = store
@@ -70,9 +74,7 @@ pub async fn back(target: &Target, save: impl AsyncFnOnce(Snapshot) -> Result<u6
                 store.view().await.context(MAY_BE_CLOSED)?.state == closed,
                 "another command has changed the store meanwhile; see `migrate status`"
             );
-            quota_warning(bytes, view.store.settings.map_or(0, |it| it.quota_bytes))
-                .into_iter()
-                .for_each(say);
+            quota_warning(bytes, quota).into_iter().for_each(say);
         }
         // etcd may run with the file of an earlier command.
         Err(error) if view.state.is_standby() => return Err(error.context(MAY_BE_CLOSED)),

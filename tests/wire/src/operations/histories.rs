@@ -36,9 +36,9 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         machines: vec![0, 1],
         is_forced,
     };
-    let restore = Act::Restore {
-        machines: vec![0],
-        has_flags: false,
+    let restore = |machines: &[usize], has_flags| Act::Restore {
+        machines: machines.to_vec(),
+        has_flags,
         others: Others::Running,
     };
     let stories = [
@@ -50,7 +50,12 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         (
             "the first member is restored without flags",
             Beginning::Grown,
-            vec![restore],
+            vec![restore(&[0], false)],
+        ),
+        (
+            "a member of the old cluster has removed a restored id",
+            Beginning::Listed,
+            vec![wipe(&[1], Others::Running), restore(&[0, 1], true)],
         ),
         (
             "a majority founds its cluster again",

@@ -190,6 +190,14 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
     if write_preamble(writer, &response).await.is_err() || is_too_old {
         return;
     }
+    *version = response.version;
+    let dialler = server.handler.peers.dialler();
+    let compare_histories = async |connection: &mut Connection| {
+        let exchange = dialler
+            .first_data
+            .exchange(connection, preamble.from, false);
+        timeout(dialler.pace.stretch(PREAMBLE_TIMEOUT), exchange).await
+    };
     if removed_by.is_some() {
         let member = format!("{:x}", preamble.from);
         tracing::info!(
@@ -197,11 +205,11 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
             member,
             "refused a member that was removed from the cluster"
         );
-        // The other side reads the preamble and closes the connection.
-        let _ = writer.shutdown().await;
+        // The other side decides whether the removal belongs to its history, and closes the connection.
+        let _ = compare_histories(&mut connection).await;
+        let _ = connection.writer.shutdown().await;
         return;
     }
-    let dialler = server.handler.peers.dialler();
     if preamble.to == server.own_id {
         dialler.own_place.confirm();
     }
@@ -225,16 +233,8 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
         );
         return;
     }
-    *version = response.version;
     let handler = &server.handler;
-    let limit = handler.peers.pace().stretch(PREAMBLE_TIMEOUT);
-    let exchanged = timeout(
-        limit,
-        dialler
-            .first_data
-            .exchange(&mut connection, preamble.from, false),
-    )
-    .await;
+    let exchanged = compare_histories(&mut connection).await;
     if !matches!(exchanged, Ok(Ok(()))) {
         tracing::debug!(from, ?exchanged, "refused a peer connection");
         return;

@@ -192,12 +192,7 @@ async fn try_routes(
 async fn dial_url(target: &Target, url: &str, offer: Preamble) -> io::Result<Connection> {
     let close = target.urls.0.lock().close.clone();
     let (mut connection, response) = negotiate(&target.dialler, url, offer, PROTOCOLS).await?;
-    check_member(target, url, &response)?;
-    target
-        .dialler
-        .first_data
-        .exchange(&mut connection, target.to, true)
-        .await?;
+    check_member(target, url, &response, &mut connection).await?;
     connection.close_with(close);
     Ok(connection)
 }
@@ -205,16 +200,18 @@ async fn dial_url(target: &Target, url: &str, offer: Preamble) -> io::Result<Con
 async fn use_spare(target: &Target, spare: Connection, offer: Preamble) -> io::Result<Connection> {
     let peer = "the other side of a spare connection";
     let (mut connection, response) = exchange_preambles(spare, peer, &offer, PROTOCOLS).await?;
-    check_member(target, peer, &response)?;
-    target
-        .dialler
-        .first_data
-        .exchange(&mut connection, target.to, true)
-        .await?;
+    check_member(target, peer, &response, &mut connection).await?;
     Ok(connection)
 }
 
-fn check_member(target: &Target, url: &str, response: &Preamble) -> io::Result<()> {
+/// Succeeds if the other side is the expected member, and has the same history.
+async fn check_member(
+    target: &Target,
+    url: &str,
+    response: &Preamble,
+    connection: &mut Connection,
+) -> io::Result<()> {
+    let first_data = &target.dialler.first_data;
     let removed_by = match response.kind {
         ConnectionKind::Removed => Some(RemovedBy::Quorum),
         ConnectionKind::SplitOff => Some(RemovedBy::Force),
@@ -223,6 +220,13 @@ fn check_member(target: &Target, url: &str, response: &Preamble) -> io::Result<(
     if let Some(by) = removed_by
         && response.cluster == target.cluster
     {
+        // A restore or a second founding uses the first ids again, so a removal counts only within one history.
+        // Members of 0.3.0 and earlier close the connection instead of showing theirs.
+        if let Err(error) = first_data.exchange(connection, response.from, false).await
+            && error.kind() == io::ErrorKind::InvalidData
+        {
+            return Err(error);
+        }
         target.removal.record(by);
         return Err(io::Error::other(
             "this member has been permanently removed from the cluster",
@@ -239,7 +243,7 @@ fn check_member(target: &Target, url: &str, response: &Preamble) -> io::Result<(
             ),
         ));
     }
-    Ok(())
+    first_data.exchange(connection, target.to, true).await
 }
 
 #[cfg(test)]
