@@ -93,13 +93,13 @@ impl DataDir {
         })
     }
 
-    /// Deletes the member's directory if it contains nothing but the lock.
+    /// Deletes the member's directory if it contains nothing but the lock and an empty folder for the log.
     pub fn remove_if_empty(self) -> io::Result<()> {
         let is_empty = |dir: &Path| {
             dir.read_dir()
                 .is_ok_and(|mut entries| entries.next().is_none())
         };
-        if !self.has_wal_flag && is_empty(&self.wal) {
+        if !self.has_wal_flag && is_empty(&self.wal) && self.member.read_dir()?.count() == 2 {
             fs::remove_dir(&self.wal)?;
         }
         if self.member.read_dir()?.count() == 1 && !self.member.is_symlink() {

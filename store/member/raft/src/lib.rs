@@ -76,7 +76,7 @@ pub use requests::write_error::{Doubt, Refusal, WriteError};
 pub use start::bootstrap::BootstrapError;
 pub use start::join::{JoinError, join};
 pub use start::stored_data::loss::is_unfinished as is_being_forced;
-pub use start::stored_data::{DataError, check_data, remove_first_files};
+pub use start::stored_data::{DataError, check_data, is_unused, remove_first_files};
 pub use start::{Parts, Settings, StartError, start};
 pub use storage::log_compaction::Limits as LogCompactionLimits;
 pub use storage::volume::{free_bytes, make_room_for_start, release_start_space, room_for_writes};

@@ -7,6 +7,7 @@ mod acts;
 mod imports;
 mod judge;
 mod kubernetes;
+mod recoveries;
 mod starts;
 mod world;
 
@@ -96,6 +97,7 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
     };
     let mut cases = Vec::from(stories.map(story));
     cases.extend(starts::cases());
+    cases.extend(recoveries::cases());
     cases.extend(imports::cases());
     cases.push(case(
         "kube-apiserver runs through a forced start",

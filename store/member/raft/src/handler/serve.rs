@@ -66,12 +66,20 @@ impl PeerServer {
         is_alone && members.peer(caller).is_none() && !self.handler.applied_state.has_had(caller)
     }
 
+    /// A member that has just begun without data yields to any stranger. A member with data may be the result of a recovery,
+    /// so it yields only to a leader, whose cluster serves too. Only a leader sends entries or snapshots.
+    fn must_yield(&self, stranger: &Preamble) -> bool {
+        let leads = matches!(
+            stranger.kind,
+            ConnectionKind::Append | ConnectionKind::Snapshot
+        );
+        // A member of another cluster may only have an outdated address. Without raft, the start waits for silence.
+        stranger.cluster == self.cluster
+            && (self.founds_alone || (leads && self.handler.is_raft_enabled()))
+    }
+
     /// Clients of the old cluster come to this member too, so it must not serve them.
     fn yield_to(&self, member: u64) {
-        // Otherwise the start is waiting for the strangers to fall silent.
-        if !self.founds_alone && !self.handler.is_raft_enabled() {
-            return;
-        }
         if let Err(error) = self
             .handler
             .peers
@@ -217,14 +225,14 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
         return serve_member_list(server, connection).await;
     }
     let member = preamble.from;
-    if server.is_stranger(member) {
+    let is_stranger = server.is_stranger(member);
+    if is_stranger {
         *server.last_stranger.lock() = Some(Stranger::Mainstay { member });
-        // A member of another cluster may only have an outdated address, so it must not stop one that serves.
-        if preamble.cluster == server.cluster {
+        if server.must_yield(&preamble) {
             return server.yield_to(member);
         }
     }
-    if preamble.cluster != server.cluster || preamble.to != server.own_id {
+    if is_stranger || preamble.cluster != server.cluster || preamble.to != server.own_id {
         tracing::warn!(
             from,
             cluster = format!("{:x}", preamble.cluster),

@@ -41,7 +41,10 @@ pub async fn continue_alone(settings: &Settings, parts: &Parts) -> io::Result<Op
     let last = last_entry(wal, applied)?;
     let membership = last_membership(wal, applied, last.index)?;
     let own = own_node(&membership, own_id)?;
-    others::ensure_lost(&membership, own, last, settings, &parts.dialler).await?;
+    let place = others::ensure_lost(&membership, own, last, settings, &parts.dialler).await?;
+    if place == others::Place::Copy {
+        parts.dialler.first_data.begin_as_copy()?;
+    }
     let mut voters = membership.configs.iter().flat_map(|voters| &voters.ids);
     if voters.any(|id| *id != own_id) {
         loss::begin(&settings.store.dir).map_err(io::Error::other)?;

@@ -26,7 +26,7 @@ use self::restores::{NOT_RESTORED, Restores, is_another};
 use super::connection::Connection;
 use super::frame::{MessageKind, put_frame, read_frame, send};
 use super::protocol::FIRST_DATA;
-use crate::process::small_file;
+use crate::process::{random, small_file};
 
 /// In the member's directory.
 pub const MARK_FILE: &str = "first-data";
@@ -38,7 +38,7 @@ pub const ADVICE: &str = "A restore makes a new cluster, so all members need the
     repair one member of a running cluster, replace it: stop it, run `etcdctl member remove` and `etcdctl member add` at \
     another member, move its data directory away, and start it with --initial-cluster-state=existing";
 
-/// Any other number is the digest of restored data.
+/// Any other number is the digest of restored data, or the random mark of a forced copy.
 const EMPTY: u64 = 0;
 const RAN_AS_ETCD: u64 = 1;
 
@@ -99,6 +99,12 @@ impl FirstData {
         let mut state = self.0.lock();
         state.is_founder = true;
         state.set_mark(Some(EMPTY))
+    }
+
+    /// For a copy that is forced beside its original. Members that join it find the URLs of the original's cluster in its log.
+    pub(crate) fn begin_as_copy(&self) -> io::Result<()> {
+        let mark = random::number().max(RAN_AS_ETCD + 1);
+        self.0.lock().set_mark(Some(mark))
     }
 
     /// Whether this member has begun without data, and its founding has no mark yet.

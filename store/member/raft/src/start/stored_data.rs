@@ -113,6 +113,15 @@ pub fn check_data(log: mainstay_wal::Options, store: &Path) -> Result<CheckedLog
     Ok(log)
 }
 
+/// Whether the log and the store are sound, and have neither a vote nor an entry.
+pub fn is_unused(log: mainstay_wal::Options, store: &Path) -> bool {
+    let has_applied = |checked: mainstay_mvcc::CheckedStore| {
+        !AppliedPosition::decode(checked.applied.as_deref()).is_ok_and(|it| it.log.is_none())
+    };
+    mainstay_mvcc::check(store).is_ok_and(|checked| !checked.is_some_and(has_applied))
+        && check_data(log, store).is_ok_and(|log| !log.has_vote() && log.last().is_none())
+}
+
 /// Deletes the small files that a founder writes into the member's directory before it takes part in a cluster.
 pub fn remove_first_files(member: &Path) -> io::Result<()> {
     [MARK_FILE, CLAIM_FILE, START_FILE]

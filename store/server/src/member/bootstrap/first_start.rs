@@ -33,9 +33,8 @@ pub fn undo(dir: &DataDir) -> Result<()> {
     if !dir.member.join(FILE).exists() {
         return Ok(());
     }
-    // The file alone proves nothing: an earlier release may have used the directory since.
-    let checked = mainstay_raft::check_data(mainstay_wal::Options::new(&dir.wal), &dir.store);
-    if !checked.is_ok_and(|log| !log.has_vote() && log.last().is_none()) {
+    // The file alone proves nothing: an earlier release may have used the directory since, or somebody has copied data into it.
+    if !mainstay_raft::is_unused(mainstay_wal::Options::new(&dir.wal), &dir.store) {
         return end(dir);
     }
     // In this order, an interruption leaves a directory that passes the check above.

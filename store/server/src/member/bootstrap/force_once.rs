@@ -30,7 +30,8 @@ pub fn is_due(member: &Path, has_flag: bool) -> Result<bool> {
         .with_context(|| path.display().to_string())?;
     if has_forced {
         tracing::warn!(
-            "--force-new-cluster is ignored, because this member has already started with it. Remove the flag. To force again, delete {}",
+            "--force-new-cluster is ignored, because this member has already started with it. If this is a new recovery, delete {}, and \
+             start again. Otherwise remove the flag",
             path.display()
         );
     }

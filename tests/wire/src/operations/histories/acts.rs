@@ -1,10 +1,7 @@
 //! What an administrator may do to three machines, on purpose or by mistake.
 
-use std::fs;
-
 use anyhow::{Result, ensure};
 use mainstay_harness::member::Member;
-use mainstay_harness::ports::free_port;
 use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::process::Command;
@@ -237,20 +234,7 @@ async fn rehearse(world: &mut World<'_>, machines: &[usize], is_forced: bool) ->
     world.kill(&ALL)?;
     let mut copies = Vec::new();
     for machine in machines {
-        let (original, ports) = (
-            &world.cluster.members[*machine],
-            (free_port()?, free_port()?),
-        );
-        let mut copy = Member::local(
-            &original.program,
-            format!("copy-{}", ports.0),
-            ports,
-            world.cluster.dir(),
-        );
-        copy_directory(&original.data(), &copy.data()).await?;
-        // If the original has kept the flag, its copy knows that the flag has taken effect.
-        fs::remove_file(copy.data().join("member/forced")).unwrap_or_default();
-        copy.set_cluster_flags(&format!("{}={}", copy.name, copy.peer_url()));
+        let mut copy = world.copy(*machine).await?;
         // A copy has as long a log as its original, so it would win the election.
         copy.set_flags(["--heartbeat-interval=20", "--election-timeout=100"].map(str::to_owned));
         copy.set_flags(is_forced.then(|| FORCE.to_owned()));

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use mainstay_harness::cluster::initial_cluster;
+use mainstay_harness::member::Member;
+use mainstay_harness::ports::free_port;
 use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::process::Command;
@@ -171,6 +173,28 @@ impl<'a> World<'a> {
         fs::remove_file(member.data().join("member/forced")).unwrap_or_default();
         member.set_flags([FORCE.to_owned()]);
         member.start()
+    }
+
+    /// A member with its own URLs and no data, which is not one of the three.
+    pub fn outsider(&self) -> Result<Member> {
+        let ports = (free_port()?, free_port()?);
+        let name = format!("outsider-{}", ports.0);
+        Ok(Member::local(
+            &self.cluster.members[0].program,
+            name,
+            ports,
+            self.cluster.dir(),
+        ))
+    }
+
+    /// A copy of a stopped member, with other URLs in its flags.
+    pub async fn copy(&self, machine: usize) -> Result<Member> {
+        let mut copy = self.outsider()?;
+        copy_directory(&self.cluster.members[machine].data(), &copy.data()).await?;
+        // If the original has kept the flag, its copy knows that the flag has taken effect.
+        fs::remove_file(copy.data().join("member/forced")).unwrap_or_default();
+        copy.set_cluster_flags(&format!("{}={}", copy.name, copy.peer_url()));
+        Ok(copy)
     }
 
     /// Kills the member, deletes its data, and gives it its usual flags.

@@ -153,6 +153,7 @@ fn a_member_tells_its_versions_and_does_not_store_a_newer_command() {
             None,
             std::time::Duration::from_secs(1),
         );
+        dialler.own_place.confirm();
         let peers =
             crate::peer::peers::Peers::new(dialler, node.cluster_id(), LEARNER, Removal::default());
         let own = Members::new(LEARNER, &node.0.raft).peer(node.member_id());

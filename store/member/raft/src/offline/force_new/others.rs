@@ -1,5 +1,6 @@
 //! Asks the other members before a forced start removes them.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use futures::future::join_all;
@@ -8,10 +9,18 @@ use mainstay_wal::EntryId;
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout};
 
+use crate::membership::identity::Identity;
 use crate::membership::own_urls::{ANSWER_TIMEOUT, DEFAULT_URL};
 use crate::membership::same_urls::same_urls;
 use crate::peer::handshake::{Dialler, fetch_members};
 use crate::start::Settings;
+
+/// Whether the other members reach this process at the member's URLs.
+#[derive(PartialEq)]
+pub enum Place {
+    Listed,
+    Copy,
+}
 
 /// Fails if the other members have a quorum, or if one of them runs and has a later log than `last`. A copy at another
 /// URL may always continue: it removes nobody, because nobody connects to it.
@@ -21,22 +30,55 @@ pub async fn ensure_lost(
     last: EntryId,
     settings: &Settings,
     dialler: &Dialler,
-) -> io::Result<()> {
-    let others = membership.nodes.iter().filter(|node| node.id != own.id);
-    let answers = join_all(others.map(async |node| {
-        let answers = join_all(node.peer_urls.iter().map(|url| ask(dialler, url))).await;
-        let mut lists = answers.into_iter().flatten().flatten();
-        // A member with an empty directory has no list.
-        let list = lists
-            .find(|list| list.cluster == settings.identity.cluster && !list.members.is_empty())?;
-        Some((node, list))
-    }));
-    let running = Vec::from_iter(answers.await.into_iter().flatten());
-    match objection(membership, &running, last) {
-        Some(objection) if !is_copy(own, settings, dialler).await => {
-            Err(io::Error::other(objection))
+) -> io::Result<Place> {
+    let running = running_members(membership, settings.identity, dialler).await;
+    let objection = objection(membership, &running, last);
+    let advertised = &settings.advertised_urls;
+    let is_advertised = same_urls(
+        advertised,
+        &own.peer_urls,
+        &dialler.resolver,
+        Instant::now(),
+    )
+    .await;
+    if objection.is_none() && is_advertised == Ok(true) {
+        return Ok(Place::Listed);
+    }
+    let has_other_urls = is_advertised == Ok(false) && advertised != &[DEFAULT_URL];
+    match (place(own, has_other_urls, dialler).await, objection) {
+        (Place::Listed, Some(objection)) => Err(io::Error::other(objection)),
+        (place, _) => Ok(place),
+    }
+}
+
+/// A silent member may hang, or may be forced at this moment too. So this member asks twice more for each silent one with a
+/// lower id. Of several forced members, the one with the lowest id then starts first, and the others see its quorum.
+async fn running_members<'a>(
+    membership: &'a Membership,
+    own: Identity,
+    dialler: &Dialler,
+) -> Vec<(&'a Node, MembersResponse)> {
+    let mut repeats = 0;
+    loop {
+        let others = membership.nodes.iter().filter(|node| node.id != own.member);
+        let urls = others.flat_map(|node| node.peer_urls.iter().map(move |url| (node, url)));
+        let asked = Vec::from_iter(urls).into_iter();
+        let answers =
+            join_all(asked.map(async |(node, url)| (node, ask(dialler, url).await))).await;
+        let silent = answers
+            .iter()
+            .filter(|(node, answer)| answer.is_err() && node.id < own.member);
+        if repeats >= 2 * BTreeSet::from_iter(silent.map(|(node, _)| node.id)).len() {
+            let lists = answers
+                .into_iter()
+                .filter_map(|(node, answer)| Some((node, answer.ok()??)));
+            // A member with an empty directory has no list.
+            return Vec::from_iter(
+                lists.filter(|(_, list)| list.cluster == own.cluster && !list.members.is_empty()),
+            );
         }
-        _ => Ok(()),
+        tracing::info!("some members do not answer; asking them again before the forced start");
+        repeats += 1;
     }
 }
 
@@ -51,8 +93,8 @@ fn objection(
         configs.any(|voters| voters.ids.iter().filter(is_running).count() > voters.ids.len() / 2);
     if are_majority || running.iter().any(|(_, list)| list.has_quorum) {
         return Some(
-            "the other members run and have a quorum, and this member would remove them. Start it without the flag, or replace it. \
-             To give up the cluster, first stop all members"
+            "the other members run and have a quorum, and this member would remove them. If they have the right data, start it \
+             without the flag. If only this member has the right data, first stop all other members"
                 .to_owned(),
         );
     }
@@ -71,24 +113,15 @@ fn objection(
     })
 }
 
-/// Whether the other members do not reach this process at the member's URLs.
-async fn is_copy(own: &Node, settings: &Settings, dialler: &Dialler) -> bool {
+async fn place(own: &Node, has_other_urls: bool, dialler: &Dialler) -> Place {
     let answers = join_all(own.peer_urls.iter().map(|url| ask(dialler, url))).await;
     // This process has opened its port, but does not answer yet.
-    if answers.iter().any(Result::is_err) {
-        return false;
+    let is_here = answers.iter().any(Result::is_err);
+    let is_elsewhere = has_other_urls || answers.iter().flatten().any(Option::is_some);
+    match is_elsewhere && !is_here {
+        true => Place::Copy,
+        false => Place::Listed,
     }
-    let advertised = &settings.advertised_urls;
-    let has_other_urls = advertised != &[DEFAULT_URL]
-        && same_urls(
-            advertised,
-            &own.peer_urls,
-            &dialler.resolver,
-            Instant::now(),
-        )
-        .await
-            == Ok(false);
-    has_other_urls || answers.iter().flatten().any(Option::is_some)
 }
 
 /// `None` if the connection fails.

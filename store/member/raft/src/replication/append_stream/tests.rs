@@ -21,12 +21,9 @@ fn append() -> AppendRequest {
 /// A follower that answers probes.
 fn follower() -> Follower {
     let resolver = mainstay_transport::Resolver::system().unwrap();
-    let peers = Peers::new(
-        Dialler::new(resolver, None, ELECTION_TIMEOUT),
-        1,
-        1,
-        Default::default(),
-    );
+    let dialler = Dialler::new(resolver, None, ELECTION_TIMEOUT);
+    dialler.own_place.confirm();
+    let peers = Peers::new(dialler, 1, 1, Default::default());
     peers
         .link(2)
         .record_ack(Instant::now() + Duration::from_secs(3600));
