@@ -43,7 +43,7 @@ pub struct Flags {
     /// Also fail if a failover, a response or the expiry of a lease is slow; needs an idle machine
     #[arg(long)]
     pub timed: bool,
-    /// How many schedules run; their seeds count up from --seed (half)
+    /// How many schedules run; their seeds count up from --seed (half, histories)
     #[arg(long, default_value_t = 3)]
     pub seeds: u64,
     /// How many clusters run at the same time (patterns, half, disks, files, names; at most 2 in migrate)

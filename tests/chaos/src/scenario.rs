@@ -8,6 +8,7 @@ pub mod disks;
 pub mod faults;
 pub mod files;
 pub mod half;
+pub mod histories;
 pub mod leaders;
 pub mod malformed;
 pub mod members;
@@ -130,6 +131,11 @@ pub const SUITES: &[Suite] = &[
         name: "members",
         about: "add, replace and remove members under load, and restart removed ones",
         cases: members::cases,
+    },
+    Suite {
+        name: "histories",
+        about: "members are wiped, forced, restored, copied and rehearsed: one history serves, and watchers miss nothing",
+        cases: histories::cases,
     },
     Suite {
         name: "upgrade",

@@ -148,7 +148,7 @@ pub const SUITES: &[Suite] = &[
     },
     Suite {
         name: "histories",
-        about: "members are wiped, forced, restored, copied and rehearsed: one history serves, and watchers miss nothing",
+        about: "first starts, forced starts and imports: what is refused, and what must still work",
         cases: operations::histories::cases,
     },
     Suite {

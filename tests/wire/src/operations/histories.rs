@@ -1,128 +1,24 @@
-//! No member silently starts, joins or rewinds a history.
-//!
-//! A seeded search does what administrators do after a disaster (`acts`). After each act, the members that serve must have one
-//! history, and a watcher must have missed nothing without an error (`judge`). Then the manual's way out must work (`world`).
+//! Starts and imports that are refused, each beside its lawful neighbour. `mainstay-chaos histories` searches for more.
 
-mod acts;
+mod calls;
 mod imports;
-mod judge;
 mod kubernetes;
-mod recoveries;
 mod starts;
-mod world;
 
-use anyhow::{Context, Result};
-use rand::SeedableRng;
-use rand::rngs::StdRng;
+use std::time::Duration;
 
-use self::acts::{Act, Others};
-use self::world::{Beginning, World};
 use crate::support::case::{Case, case};
-use crate::support::options::{Flags, Options};
+use crate::support::options::Flags;
 
-const ACTS_PER_SEED: usize = 3;
+const FORCE: &str = "--force-new-cluster";
+const WAIT: Duration = Duration::from_secs(60);
 
-pub fn cases(flags: &Flags) -> Vec<Case> {
-    let wipe = |machines: &[usize], others| Act::Wipe {
-        machines: machines.to_vec(),
-        others,
-    };
-    let force = |others, keeps_flag| Act::Force {
-        machine: 0,
-        others,
-        lags: others == Others::Off,
-        keeps_flag,
-    };
-    let rehearse = |is_forced| Act::Rehearse {
-        machines: vec![0, 1],
-        is_forced,
-    };
-    let restore = |machines: &[usize], has_flags| Act::Restore {
-        machines: machines.to_vec(),
-        has_flags,
-        others: Others::Running,
-    };
-    let stories = [
-        (
-            "the first member is wiped",
-            Beginning::Grown,
-            vec![wipe(&[0], Others::Off), wipe(&[0], Others::Running)],
-        ),
-        (
-            "the first member is restored without flags",
-            Beginning::Grown,
-            vec![restore(&[0], false)],
-        ),
-        (
-            "a member of the old cluster has removed a restored id",
-            Beginning::Listed,
-            vec![wipe(&[1], Others::Running), restore(&[0, 1], true)],
-        ),
-        (
-            "a majority founds its cluster again",
-            Beginning::Listed,
-            vec![wipe(&[0, 1], Others::Off)],
-        ),
-        (
-            "a forced start beside a quorum",
-            Beginning::Listed,
-            vec![force(Others::Running, false)],
-        ),
-        (
-            "a forced survivor lags, and keeps the flag",
-            Beginning::Listed,
-            vec![force(Others::Off, true), Act::Restart],
-        ),
-        (
-            "rehearsals run beside production",
-            Beginning::Listed,
-            vec![rehearse(false), rehearse(true)],
-        ),
-    ];
-    let story = |(name, beginning, acts): (&str, Beginning, Vec<Act>)| {
-        case(name, async move |options: &Options| {
-            play(options, beginning, acts).await
-        })
-    };
-    let seed = |seed: u64| {
-        case(
-            format!("search::seed {seed}"),
-            async move |options: &Options| {
-                let mut random = StdRng::seed_from_u64(seed);
-                let beginning = Beginning::draw(&mut random);
-                let acts = Vec::from_iter((0..ACTS_PER_SEED).map(|_| Act::draw(&mut random)));
-                play(options, beginning, acts).await
-            },
-        )
-    };
-    let mut cases = Vec::from(stories.map(story));
-    cases.extend(starts::cases());
-    cases.extend(recoveries::cases());
+pub fn cases(_: &Flags) -> Vec<Case> {
+    let mut cases = starts::cases();
     cases.extend(imports::cases());
     cases.push(case(
         "kube-apiserver runs through a forced start",
         kubernetes::forced_start,
     ));
-    cases.extend(flags.seeds().map(seed));
     cases
-}
-
-async fn play(options: &Options, beginning: Beginning, acts: Vec<Act>) -> Result<()> {
-    let mut world = World::begin(options, beginning).await?;
-    for (done, act) in acts.iter().enumerate() {
-        let outcome = async {
-            let left = act.perform(&mut world).await?;
-            world.judge(left.may_found).await?;
-            world.take_way_out(&left).await.context("the way out")
-        };
-        let outcome = outcome.await;
-        outcome.with_context(|| {
-            format!(
-                "{}after {beginning:?} and {:?}",
-                world.logs(),
-                &acts[..=done]
-            )
-        })?;
-    }
-    Ok(())
 }

@@ -57,6 +57,8 @@ pub const SUITES: &[Suite] = &[
     suite(Test, "stories", 30, 40, "mainstay-simulation stories").after("build"),
     suite(Test, "seeds", 15, 40, "mainstay-simulation search --seeds 3 --jobs 1").after("build"),
     suite(Test, "leaders", 10, 80, "mainstay-chaos leaders"),
+    suite(Test, "disasters", 10, 40, "mainstay-chaos histories::search --seed 2 --seeds 3")
+        .long("mainstay-chaos histories::search --seeds 200"),
     suite(Test, "frozen", 10, 60, "mainstay-chaos upgrade --skip rolling"),
     suite(Test, "readme", 5, 20, "xtask step readme"),
     suite(Ci, "tools", 15, 100, "xtask step run-tests tools").after("build-tools").with(&[Git]),
@@ -107,7 +109,7 @@ pub const SUITES: &[Suite] = &[
         .long("mainstay-wire old-data --seeds 100").after("etcd").with(&[Micromamba]),
     demanding(Full, "diagnostics", 30, 100, "mainstay-wire diagnostics").long("mainstay-wire diagnostics --long")
         .after("etcd api-server").root_part("the doctor").with(&[Ip, Strace]),
-    suite(Ci, "histories", 15, 50, "mainstay-wire histories --seeds 3").long("mainstay-wire histories --seeds 200")
+    suite(Ci, "histories", 15, 50, "mainstay-chaos histories --skip search && mainstay-wire histories")
         .after("etcd api-server").root_part("a full volume"),
     suite(Full, "admin-mistakes", 10, 40, "mainstay-wire admin-mistakes").after("etcd old-servers"),
     suite(Ci, "member", 15, 50, "mainstay-wire member").long("mainstay-wire member --long").after("etcd")

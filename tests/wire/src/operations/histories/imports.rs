@@ -1,6 +1,7 @@
 //! Imports and restores of etcd's data: what they keep, what they refuse, and what a failure leaves.
 
 use std::fs::{self, File};
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use mainstay_harness::member::Member;
@@ -8,9 +9,9 @@ use mainstay_harness::ports::free_port;
 use sha2::{Digest, Sha256};
 use tokio::process::Command;
 
-use super::judge::{self, call, eventually};
+use super::WAIT;
+use super::calls::{self, call, eventually};
 use super::starts::refused;
-use super::world::{WAIT, copy_directory};
 use crate::support::case::{Case, case};
 use crate::support::cluster::{Cluster, Plan};
 use crate::support::command;
@@ -44,7 +45,7 @@ fn become_subject(options: &Options, member: &mut Member) {
 async fn strict(options: &Options) -> Result<()> {
     let mut cluster = Cluster::start(&Plan::new(&options.etcd(), "etcd", 1)).await?;
     let member = &mut cluster.members[0];
-    judge::put(member, "kept").await?;
+    calls::put(member, "kept").await?;
     member.kill()?;
     become_subject(options, member);
     let data = member.data();
@@ -59,7 +60,7 @@ async fn strict(options: &Options) -> Result<()> {
     for _ in 0..2 {
         member.start()?;
         ensure!(
-            eventually(async || judge::list(member, 0).await)
+            eventually(async || calls::list(member, 0).await)
                 .await?
                 .contains_key("kept")
         );
@@ -114,7 +115,7 @@ async fn whole_log(options: &Options) -> Result<()> {
     let mut cluster = Cluster::start(&Plan::new(&options.etcd(), "etcd", 2)).await?;
     let mut acknowledged = 0;
     for number in 0..20 {
-        acknowledged = judge::put(&cluster.members[0], &format!("key-{number}")).await?;
+        acknowledged = calls::put(&cluster.members[0], &format!("key-{number}")).await?;
     }
     cluster.kill_all()?;
     let source = cluster.data_dir(1);
@@ -136,13 +137,13 @@ async fn whole_log(options: &Options) -> Result<()> {
         imported.start_all().await?;
         let member = &imported.members[0];
         ensure!(
-            eventually(async || judge::list(member, 0).await)
+            eventually(async || calls::list(member, 0).await)
                 .await?
                 .len()
                 == 20
         );
-        ensure!(judge::put(member, "next").await? > acknowledged + raised_by);
-        ensure!(judge::list(member, acknowledged).await.is_err() == (raised_by > 0));
+        ensure!(calls::put(member, "next").await? > acknowledged + raised_by);
+        ensure!(calls::list(member, acknowledged).await.is_err() == (raised_by > 0));
     }
     Ok(())
 }
@@ -191,13 +192,13 @@ async fn lost_lease(options: &Options) -> Result<()> {
     restored.start_all().await?;
     let member = &restored.members[0];
     ensure!(
-        eventually(async || judge::list(member, 0).await)
+        eventually(async || calls::list(member, 0).await)
             .await?
             .contains_key("orphan")
     );
     eventually(async || call(member, async |client| client.lease_revoke(6).await).await).await?;
     ensure!(
-        eventually(async || judge::list(member, 0).await)
+        eventually(async || calls::list(member, 0).await)
             .await?
             .is_empty()
     );
@@ -210,7 +211,7 @@ async fn no_room(options: &Options) -> Result<()> {
     let member = &mut cluster.members[0];
     member.set_data(&disk.path().join("data"));
     member.start()?;
-    judge::put(member, "kept").await?;
+    calls::put(member, "kept").await?;
     member.stop()?;
     become_subject(options, member);
     let free = || anyhow::Ok(rustix::fs::statvfs(disk.path()).map(|it| it.f_bavail * it.f_frsize)?);
@@ -246,4 +247,14 @@ async fn no_room(options: &Options) -> Result<()> {
     })
     .await?;
     member.kill()
+}
+
+async fn copy_directory(from: &Path, to: &Path) -> Result<()> {
+    command::output(
+        Command::new("cp")
+            .args(["-a", "--sparse=always", "-T"])
+            .args([from, to]),
+    )
+    .await
+    .map(drop)
 }

@@ -3,8 +3,8 @@
 use anyhow::{Result, ensure};
 use etcd_client::GetOptions;
 
-use super::judge::{call, eventually};
-use super::world::FORCE;
+use super::FORCE;
+use super::calls::{call, eventually};
 use crate::clients::apiserver::control_plane::ControlPlane;
 use crate::clients::apiserver::load::{self, Load, NAMESPACE};
 use crate::support::cluster::{Cluster, Plan};

@@ -8,8 +8,8 @@ use tokio::process::Command;
 use tokio::time::sleep;
 use xtask::release;
 
-use super::judge::{self, call, eventually};
-use super::world::{FORCE, WAIT};
+use super::calls::{self, call, eventually};
+use super::{FORCE, WAIT};
 use crate::support::case::{Case, case};
 use crate::support::cluster::{Cluster, Plan};
 use crate::support::command;
@@ -52,7 +52,7 @@ pub async fn refused(member: &mut Member) -> Result<String> {
 
 async fn restored_alone(options: &Options) -> Result<()> {
     let mut cluster = Cluster::start(&Plan::new(options.subject(), "subject", 3)).await?;
-    judge::put(&cluster.members[0], "kept").await?;
+    calls::put(&cluster.members[0], "kept").await?;
     cluster.kill_all()?;
     let file = cluster.dir().join("backup.db");
     let mut save = Command::new(options.subject());
@@ -103,7 +103,7 @@ async fn restored_alone(options: &Options) -> Result<()> {
     cluster.start_all().await?;
     for member in &cluster.members {
         ensure!(
-            eventually(async || judge::list(member, 0).await)
+            eventually(async || calls::list(member, 0).await)
                 .await?
                 .contains_key("kept")
         );
@@ -200,7 +200,7 @@ async fn forced_once(options: &Options) -> Result<()> {
         member.drop_flag(FORCE);
         member.set_flags(has_flag.then(|| FORCE.to_owned()));
         member.start()?;
-        let revision = judge::put(member, "key").await?;
+        let revision = calls::put(member, "key").await?;
         let listed =
             eventually(async || call(member, async |client| client.member_list().await).await)
                 .await?;
@@ -246,7 +246,7 @@ async fn upgraded(options: &Options) -> Result<()> {
         cluster.members[at].kill()?;
         cluster.members[at].program = program.to_owned();
         cluster.start_all().await?;
-        judge::put(&cluster.members[at], "old").await?;
+        calls::put(&cluster.members[at], "old").await?;
     }
     cluster.kill_all()?;
     let [old, founders @ ..] = &mut cluster.members[..] else {
@@ -256,7 +256,7 @@ async fn upgraded(options: &Options) -> Result<()> {
         fs::remove_dir_all(founder.data())?;
         founder.start()?;
     }
-    judge::put(&founders[0], "new").await?;
+    calls::put(&founders[0], "new").await?;
     old.program.clone_from(&options.subject);
     old.start()?;
     eventually(async || {
@@ -265,6 +265,6 @@ async fn upgraded(options: &Options) -> Result<()> {
             .context("no refusal")
     })
     .await?;
-    ensure!(judge::list(old, 0).await.is_err(), "the old member serves");
+    ensure!(calls::list(old, 0).await.is_err(), "the old member serves");
     Ok(())
 }

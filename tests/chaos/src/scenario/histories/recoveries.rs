@@ -2,17 +2,19 @@
 
 use std::fs;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use futures::future::join_all;
+use mainstay_harness::command;
 use mainstay_harness::member::Member;
-use tokio::process::Command;
+use mainstay_proto::etcdserverpb::MemberUpdateRequest;
 use tokio::time::sleep;
 
 use super::judge::{self, FIRST_KEY, REHEARSAL_KEY, call, eventually};
 use super::world::{ALL, Beginning, FORCE, WAIT, World};
-use crate::support::case::{Case, case};
-use crate::support::command;
-use crate::support::options::Options;
+use super::{Case, case};
+use crate::connection::Connection;
+use crate::convert;
+use crate::options::Options;
 
 pub fn cases() -> Vec<Case> {
     vec![
@@ -45,8 +47,8 @@ async fn old_members_return(options: &Options) -> Result<()> {
     let mut world = World::begin(options, Beginning::Grown).await?;
     world.kill(&ALL)?;
     world.empty(0)?;
-    let first = &world.cluster.members[0];
-    let mut restore: Command = world.restore_command();
+    let first = &world.members[0];
+    let mut restore = world.restore_command();
     restore
         .arg("--data-dir")
         .arg(first.data())
@@ -56,32 +58,24 @@ async fn old_members_return(options: &Options) -> Result<()> {
         first.name,
         first.peer_url()
     ));
-    command::output(restore.args(["--initial-advertise-peer-urls", &first.peer_url()])).await?;
+    command::output(restore.args(["--initial-advertise-peer-urls", &first.peer_url()]))?;
     world.start(&[0])?;
     world.write(0).await?;
 
     world.start(&[1])?;
-    wait_for_line(
-        &world.cluster.members[0],
-        "is meant for another cluster or member",
-    )
-    .await?;
+    wait_for_line(&world.members[0], "is meant for another cluster or member").await?;
     world.write(0).await?;
 
     world.start(&[2])?;
-    let status = world.cluster.members[0].wait_exit(WAIT, sleep).await?;
+    let status = world.members[0].wait_exit(WAIT, sleep).await?;
     ensure!(!status.success(), "{status}");
-    wait_for_line(
-        &world.cluster.members[0],
-        "this member is alone in its cluster",
-    )
-    .await
+    wait_for_line(&world.members[0], "this member is alone in its cluster").await
 }
 
 /// The third member hangs, so both ask for long enough to overlap. It must not prevent the recovery.
 async fn forced_at_once(options: &Options) -> Result<()> {
     let mut world = World::begin(options, Beginning::Listed).await?;
-    world.cluster.members[2].pause()?;
+    world.members[2].pause()?;
     world.kill(&[0, 1])?;
     world.start_forced(0)?;
     world.start_forced(1)?;
@@ -94,7 +88,7 @@ async fn forced_at_once(options: &Options) -> Result<()> {
         )
         .await
     };
-    let outcomes = join_all(world.cluster.members[..2].iter().map(serves)).await;
+    let outcomes = join_all(world.members[..2].iter().map(serves)).await;
     let outcomes: Vec<bool> = outcomes.into_iter().collect::<Result<_>>()?;
     let serving = outcomes.iter().filter(|serves| **serves).count();
     ensure!(serving == 1, "{serving} members serve\n{}", world.logs());
@@ -105,13 +99,15 @@ async fn forced_at_once(options: &Options) -> Result<()> {
 async fn growing_rehearsal(options: &Options) -> Result<()> {
     let mut world = World::begin(options, Beginning::Listed).await?;
     for _ in 0..400 {
-        let put = async |client: &mut etcd_client::Client| {
-            client.put("large", vec![b'v'; 8000], None).await
+        let put = async |to: Connection| {
+            to.kv()
+                .put(convert::put_bytes("large", vec![b'v'; 8000]))
+                .await
         };
-        eventually(async || call(&world.cluster.members[0], &put).await).await?;
+        eventually(async || call(&world.members[0], &put).await).await?;
     }
     world.kill(&[0])?;
-    let mut copy = world.copy(0).await?;
+    let mut copy = world.copy(0)?;
     world.start(&[0])?;
     world.write(0).await?;
     copy.set_flags([FORCE.to_owned()]);
@@ -119,12 +115,18 @@ async fn growing_rehearsal(options: &Options) -> Result<()> {
     judge::put(&copy, REHEARSAL_KEY).await?;
 
     let mut joiner = world.outsider()?;
-    let grow = async |client: &mut etcd_client::Client| {
-        let id = client.member_list().await?.members()[0].id();
-        client.member_update(id, [copy.peer_url()]).await?;
-        client.member_add([joiner.peer_url()], None).await
+    let grow = async || {
+        let id = judge::members(&copy).await?[0].id;
+        let request = MemberUpdateRequest {
+            id,
+            peer_ur_ls: vec![copy.peer_url()],
+        };
+        call(&copy, async |to| to.cluster().member_update(request).await).await?;
+        judge::add(&copy, joiner.peer_url()).await
     };
-    eventually(async || call(&copy, &grow).await).await?;
+    let listed = eventually(grow).await?;
+    let added = listed.iter().find(|member| member.name.is_empty());
+    let as_leader = format!("\"leader\":\"{:x}\"", added.context("no new member")?.id);
     joiner.set_cluster_flags(&format!(
         "{}={},{}={}",
         copy.name,
@@ -139,6 +141,11 @@ async fn growing_rehearsal(options: &Options) -> Result<()> {
     world.judge(false).await?;
     for machine in ALL {
         world.write(machine).await?;
+        let followed = world.members[machine].log_lines(|line| line.contains(&as_leader));
+        ensure!(
+            followed.is_empty(),
+            "production follows the rehearsal: {followed:?}"
+        );
     }
     Ok(())
 }
@@ -149,20 +156,20 @@ async fn moved_store(options: &Options) -> Result<()> {
     for machine in ALL {
         world.empty(machine)?;
         world.start(&[machine])?;
-        wait_for_line(&world.cluster.members[machine], "waiting for a majority").await?;
+        wait_for_line(&world.members[machine], "waiting for a majority").await?;
         world.kill(&[machine])?;
-        let data = world.cluster.members[machine].data();
+        let data = world.members[machine].data();
         let waiting = data.with_extension("waiting");
         fs::rename(&data, &waiting)?;
         let mut restore = world.restore_command();
-        world.cluster.fill(machine, &mut restore).await?;
+        world.fill(machine, &mut restore)?;
         fs::rename(
             waiting.join("member/first-start"),
             data.join("member/first-start"),
         )?;
     }
     world.start(&ALL)?;
-    let keys = eventually(async || judge::list(&world.cluster.members[0], 0).await).await?;
+    let keys = eventually(async || judge::list(&world.members[0], 0).await).await?;
     ensure!(keys.contains_key(FIRST_KEY), "{keys:?}");
     Ok(())
 }

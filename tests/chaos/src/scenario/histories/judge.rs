@@ -4,12 +4,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use etcd_client::{Client, GetOptions, WatchOptions};
 use futures::future::join_all;
 use mainstay_harness::member::Member;
+use mainstay_proto::etcdserverpb::{Member as Listed, MemberAddRequest, MemberListRequest};
+use mainstay_proto::mvccpb::KeyValue;
 use tokio::time::{Instant, sleep, timeout};
+use tonic::Status;
 
 use super::world::WAIT;
+use crate::connection::Connection;
+use crate::convert;
 
 /// Every history of the cluster begins with this key.
 pub const FIRST_KEY: &str = "first";
@@ -40,21 +44,34 @@ pub async fn eventually<T>(mut attempt: impl AsyncFnMut() -> Result<T>) -> Resul
 
 pub async fn call<T>(
     member: &Member,
-    call: impl AsyncFnOnce(&mut Client) -> Result<T, etcd_client::Error>,
+    call: impl AsyncFnOnce(Connection) -> Result<T, Status>,
 ) -> Result<T> {
-    let answer = async { call(&mut Client::connect([member.client_url()], None).await?).await };
-    let answer = timeout(CALL_LIMIT, answer)
-        .await
-        .map_err(anyhow::Error::new);
-    answer
-        .and_then(|it| Ok(it?))
-        .with_context(|| member.name.clone())
+    let answer = timeout(CALL_LIMIT, call(Connection::new(0, member.client_port)?)).await;
+    let answer = answer.map_err(anyhow::Error::new).and_then(|it| Ok(it?));
+    answer.with_context(|| member.name.clone())
+}
+
+pub async fn members(member: &Member) -> Result<Vec<Listed>> {
+    let request = MemberListRequest { linearizable: true };
+    let listed = call(member, async |to| to.cluster().member_list(request).await).await?;
+    Ok(listed.into_inner().members)
+}
+
+/// Adds a voter with this peer URL. Returns all members.
+pub async fn add(member: &Member, url: String) -> Result<Vec<Listed>> {
+    let request = MemberAddRequest {
+        peer_ur_ls: vec![url],
+        is_learner: false,
+    };
+    let added = call(member, async |to| to.cluster().member_add(request).await).await?;
+    Ok(added.into_inner().members)
 }
 
 /// Returns the revision of the write.
 pub async fn try_put(member: &Member, key: &str) -> Result<i64> {
-    let written = call(member, async |client| client.put(key, "value", None).await).await?;
-    Ok(written.header().context("no header")?.revision())
+    let request = convert::put(key, "value", 0, false);
+    let written = call(member, async |to| to.kv().put(request).await).await?;
+    Ok(written.into_inner().header.context("no header")?.revision)
 }
 
 pub async fn put(member: &Member, key: &str) -> Result<i64> {
@@ -63,13 +80,16 @@ pub async fn put(member: &Member, key: &str) -> Result<i64> {
 
 /// A linearizable read, at this revision unless it is 0.
 pub async fn list(member: &Member, revision: i64) -> Result<Keys> {
-    let all = GetOptions::new().with_all_keys().with_revision(revision);
-    let found = call(member, async |client| client.get("", Some(all)).await).await?;
-    let keys = found
-        .kvs()
-        .iter()
-        .map(|kv| Ok((kv.key_str()?.to_owned(), kv.mod_revision())));
-    keys.collect()
+    let all = convert::range("\0", "\0", revision, 0, false);
+    let found = call(member, async |to| to.kv().range(all).await).await?;
+    Ok(found.into_inner().kvs.iter().map(last_write).collect())
+}
+
+fn last_write(kv: &KeyValue) -> (String, i64) {
+    (
+        String::from_utf8_lossy(&kv.key).into_owned(),
+        kv.mod_revision,
+    )
 }
 
 impl Watcher {
@@ -82,19 +102,17 @@ impl Watcher {
             member.name,
             self.revision
         );
-        let from = WatchOptions::new()
-            .with_all_keys()
-            .with_start_revision(self.revision + 1);
-        let events = call(member, async |client| {
-            let (mut stream, mut keys) = (client.watch("", Some(from)).await?, self.keys.clone());
+        let events = call(member, async |to| {
+            let (mut stream, mut keys) =
+                (to.watch_all(self.revision + 1).await?, self.keys.clone());
             while let Some(response) = stream
                 .message()
                 .await?
-                .filter(|it| it.compact_revision() == 0)
+                .filter(|it| it.compact_revision == 0)
             {
-                for kv in response.events().iter().filter_map(|event| event.kv()) {
-                    keys.insert(kv.key_str()?.to_owned(), kv.mod_revision());
-                    if kv.mod_revision() == revision {
+                for kv in response.events.iter().filter_map(|event| event.kv.as_ref()) {
+                    keys.extend([last_write(kv)]);
+                    if kv.mod_revision == revision {
                         return Ok(Some(keys));
                     }
                 }
@@ -141,11 +159,8 @@ pub async fn one_history(
         !keys.contains_key(REHEARSAL_KEY),
         "a rehearsal has written to production"
     );
-    let listed = call(first, async |client| client.member_list().await).await?;
-    let urls = listed
-        .members()
-        .iter()
-        .flat_map(|member| member.client_urls());
+    let listed = self::members(first).await?;
+    let urls = listed.iter().flat_map(|member| &member.client_ur_ls);
     for url in urls {
         ensure!(
             members.iter().any(|member| member.client_url() == *url),

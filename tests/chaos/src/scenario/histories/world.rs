@@ -2,22 +2,22 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use mainstay_harness::cluster::initial_cluster;
+use mainstay_harness::cluster::{self, initial_cluster};
+use mainstay_harness::command;
 use mainstay_harness::member::Member;
 use mainstay_harness::ports::free_port;
+use mainstay_proto::etcdserverpb::MemberRemoveRequest;
 use rand::Rng;
 use rand::rngs::StdRng;
-use tokio::process::Command;
 use tokio::time::sleep;
 
 use super::acts::Left;
 use super::judge::{self, FIRST_KEY, Watcher, call, eventually};
-use crate::support::cluster::{Cluster, Plan};
-use crate::support::command;
-use crate::support::options::Options;
+use crate::options::Options;
 
 pub const ALL: [usize; 3] = [0, 1, 2];
 pub const FORCE: &str = "--force-new-cluster";
@@ -46,19 +46,18 @@ impl Beginning {
 
 pub struct World<'a> {
     options: &'a Options,
-    pub cluster: Cluster,
+    pub members: Vec<Member>,
     pub beginning: Beginning,
     watcher: Watcher,
     writes: u32,
 }
 
-pub async fn copy_directory(from: &Path, to: &Path) -> Result<()> {
+pub fn copy_directory(from: &Path, to: &Path) -> Result<()> {
     command::output(
         Command::new("cp")
             .args(["-a", "--sparse=always", "-T"])
             .args([from, to]),
     )
-    .await
     .map(drop)
 }
 
@@ -71,14 +70,22 @@ fn remove_directory(dir: &Path) -> Result<()> {
 
 impl<'a> World<'a> {
     pub async fn begin(options: &'a Options, beginning: Beginning) -> Result<World<'a>> {
-        let plan = Plan::new(options.subject(), "subject", 3)
-            .flag("--strict-reconfig-check=false")
-            .flag("--heartbeat-interval=50")
-            .flag("--election-timeout=500");
-        let cluster = Cluster::new(&plan)?;
+        let mut members =
+            cluster::new_members(&options.bin, &options.directory, ALL.len(), free_port)?;
+        cluster::form(&mut members);
+        for member in &mut members {
+            member.set_flags(
+                [
+                    "--strict-reconfig-check=false",
+                    "--heartbeat-interval=50",
+                    "--election-timeout=500",
+                ]
+                .map(str::to_owned),
+            );
+        }
         let mut world = World {
             options,
-            cluster,
+            members,
             beginning,
             watcher: Watcher::default(),
             writes: 0,
@@ -92,29 +99,29 @@ impl<'a> World<'a> {
             .iter()
             .try_for_each(|machine| world.empty(*machine))?;
         world.start(founders)?;
-        judge::put(&world.cluster.members[0], FIRST_KEY).await?;
+        judge::put(&world.members[0], FIRST_KEY).await?;
         world.save(founders).await?;
         for machine in &ALL[founders.len()..] {
             world.replace(*machine, 0).await?;
         }
         world.write(0).await?;
-        world.cluster.wait_ready().await?;
+        world.wait_ready().await?;
         Ok(world)
     }
 
     fn backup(&self) -> PathBuf {
-        self.cluster.dir().join("backup.db")
+        self.options.directory.join("backup.db")
     }
 
     pub fn old_copy(&self, machine: usize) -> PathBuf {
-        self.cluster.dir().join(format!("old-copy-{machine}"))
+        self.options.directory.join(format!("old-copy-{machine}"))
     }
 
     /// Saves a backup, and copies the directories of these machines, which form the cluster.
     async fn save(&mut self, machines: &[usize]) -> Result<()> {
         self.write(machines[0]).await?;
         self.kill(machines)?;
-        self.log_end(machines[0], &self.backup()).await?;
+        self.log_end(machines[0], &self.backup())?;
         for machine in ALL {
             let source = if machines.contains(&machine) {
                 machine
@@ -122,24 +129,16 @@ impl<'a> World<'a> {
                 machines[0]
             };
             remove_directory(&self.old_copy(machine))?;
-            copy_directory(
-                &self.cluster.members[source].data(),
-                &self.old_copy(machine),
-            )
-            .await?;
+            copy_directory(&self.members[source].data(), &self.old_copy(machine))?;
         }
         self.start(machines)
     }
 
     /// Saves a backup of a stopped member. Returns the term and the index that the command prints.
-    async fn log_end(&self, machine: usize, file: &Path) -> Result<(u64, u64)> {
-        let mut save = Command::new(self.options.subject());
+    fn log_end(&self, machine: usize, file: &Path) -> Result<(u64, u64)> {
+        let mut save = Command::new(&self.options.bin);
         save.args(["snapshot", "save"]).arg(file);
-        let output = command::output(
-            save.arg("--data-dir")
-                .arg(self.cluster.members[machine].data()),
-        )
-        .await?;
+        let output = command::output(save.arg("--data-dir").arg(self.members[machine].data()))?;
         let number = |word: &str| {
             output
                 .split_once(word)?
@@ -158,18 +157,18 @@ impl<'a> World<'a> {
     pub fn kill(&mut self, machines: &[usize]) -> Result<()> {
         machines
             .iter()
-            .try_for_each(|machine| self.cluster.members[*machine].kill())
+            .try_for_each(|machine| self.members[*machine].kill())
     }
 
     pub fn start(&mut self, machines: &[usize]) -> Result<()> {
         machines
             .iter()
-            .try_for_each(|machine| self.cluster.members[*machine].start())
+            .try_for_each(|machine| self.members[*machine].start())
     }
 
     /// Follows the warning about a flag that has taken effect before.
     pub fn start_forced(&mut self, machine: usize) -> Result<()> {
-        let member = &mut self.cluster.members[machine];
+        let member = &mut self.members[machine];
         fs::remove_file(member.data().join("member/forced")).unwrap_or_default();
         member.set_flags([FORCE.to_owned()]);
         member.start()
@@ -180,17 +179,17 @@ impl<'a> World<'a> {
         let ports = (free_port()?, free_port()?);
         let name = format!("outsider-{}", ports.0);
         Ok(Member::local(
-            &self.cluster.members[0].program,
+            &self.members[0].program,
             name,
             ports,
-            self.cluster.dir(),
+            &self.options.directory,
         ))
     }
 
     /// A copy of a stopped member, with other URLs in its flags.
-    pub async fn copy(&self, machine: usize) -> Result<Member> {
+    pub fn copy(&self, machine: usize) -> Result<Member> {
         let mut copy = self.outsider()?;
-        copy_directory(&self.cluster.members[machine].data(), &copy.data()).await?;
+        copy_directory(&self.members[machine].data(), &copy.data())?;
         // If the original has kept the flag, its copy knows that the flag has taken effect.
         fs::remove_file(copy.data().join("member/forced")).unwrap_or_default();
         copy.set_cluster_flags(&format!("{}={}", copy.name, copy.peer_url()));
@@ -200,14 +199,14 @@ impl<'a> World<'a> {
     /// Kills the member, deletes its data, and gives it its usual flags.
     pub fn empty(&mut self, machine: usize) -> Result<()> {
         self.kill(&[machine])?;
-        self.cluster.members[machine].drop_flag(FORCE);
+        self.members[machine].drop_flag(FORCE);
         self.set_usual_flags(machine);
-        remove_directory(&self.cluster.members[machine].data())
+        remove_directory(&self.members[machine].data())
     }
 
     fn set_usual_flags(&mut self, machine: usize) {
         let is_grown = self.beginning == Beginning::Grown;
-        let listed = initial_cluster(&self.cluster.members[..=if is_grown { machine } else { 2 }]);
+        let listed = initial_cluster(&self.members[..=if is_grown { machine } else { 2 }]);
         let state = if is_grown && machine > 0 {
             "existing"
         } else {
@@ -217,7 +216,7 @@ impl<'a> World<'a> {
             format!("--initial-cluster={listed}"),
             format!("--initial-cluster-state={state}"),
         ];
-        self.cluster.members[machine].set_flags(flags);
+        self.members[machine].set_flags(flags);
     }
 
     fn next_key(&mut self) -> String {
@@ -228,7 +227,7 @@ impl<'a> World<'a> {
     /// Writes at a member that must serve. The watcher sees the write.
     pub async fn write(&mut self, machine: usize) -> Result<()> {
         let key = self.next_key();
-        let member = &self.cluster.members[machine];
+        let member = &self.members[machine];
         eventually(async || judge::list(member, 0).await).await?;
         self.watcher = eventually(async || self.watcher.follow(member, &key).await).await?;
         Ok(())
@@ -238,20 +237,40 @@ impl<'a> World<'a> {
     pub async fn judge(&mut self, may_found: bool) -> Result<()> {
         sleep(SETTLE_TIME).await;
         let key = self.next_key();
-        let judge = async || {
-            judge::one_history(&self.cluster.members, &self.watcher, &key, may_found).await
-        };
+        let judge =
+            async || judge::one_history(&self.members, &self.watcher, &key, may_found).await;
         self.watcher = eventually(judge).await?;
         Ok(())
     }
 
     pub fn restore_command(&self) -> Command {
-        let mut restore = Command::new(self.options.subject());
+        let mut restore = Command::new(&self.options.bin);
         restore
             .args(["snapshot", "restore", "--mark-compacted"])
             .arg(self.backup());
         restore.arg(format!("--bump-revision={}", self.watcher.revision));
         restore
+    }
+
+    /// Runs a restore with the flags of this machine in a cluster of all three. Its directory must not exist.
+    pub fn fill(&self, machine: usize, restore: &mut Command) -> Result<()> {
+        let member = &self.members[machine];
+        restore.arg(format!(
+            "--initial-cluster={}",
+            initial_cluster(&self.members)
+        ));
+        restore.args([
+            "--name",
+            &member.name,
+            "--initial-advertise-peer-urls",
+            &member.peer_url(),
+        ]);
+        command::output(restore.arg("--data-dir").arg(member.data())).map(drop)
+    }
+
+    async fn wait_ready(&mut self) -> Result<()> {
+        let serves = async |_, member: &Member| judge::list(member, 0).await.is_ok();
+        cluster::wait_ready(&mut self.members, WAIT, sleep, serves).await
     }
 
     /// Restores a majority with the flags of all three, which become their usual flags.
@@ -261,7 +280,7 @@ impl<'a> World<'a> {
         for machine in machines {
             self.empty(*machine)?;
             let mut restore = self.restore_command();
-            self.cluster.fill(*machine, &mut restore).await?;
+            self.fill(*machine, &mut restore)?;
         }
         self.start(machines)?;
         self.save(machines).await?;
@@ -276,7 +295,7 @@ impl<'a> World<'a> {
                 self.restore_cluster(&ALL).await?;
                 ALL.to_vec()
             }
-            _ => vec![self.force_newest(&left.good).await?],
+            _ => vec![self.force_newest(&left.good)?],
         };
         for machine in ALL.into_iter().filter(|machine| !good.contains(machine)) {
             self.kill(&[machine])?;
@@ -285,62 +304,55 @@ impl<'a> World<'a> {
         for machine in ALL.into_iter().filter(|machine| !good.contains(machine)) {
             self.replace(machine, good[0]).await?;
         }
-        self.cluster.wait_ready().await?;
+        self.wait_ready().await?;
         let key = self.next_key();
-        let judge =
-            async || judge::one_history(&self.cluster.members, &self.watcher, &key, false).await;
+        let judge = async || judge::one_history(&self.members, &self.watcher, &key, false).await;
         self.watcher = eventually(judge).await?;
         Ok(())
     }
 
-    async fn force_newest(&mut self, machines: &[usize]) -> Result<usize> {
+    fn force_newest(&mut self, machines: &[usize]) -> Result<usize> {
         self.kill(&ALL)?;
         let mut ends = Vec::new();
         for machine in machines {
             ends.push((
-                self.log_end(*machine, &self.cluster.dir().join("newest.db"))
-                    .await?,
+                self.log_end(*machine, &self.options.directory.join("newest.db"))?,
                 *machine,
             ));
         }
         let (_, newest) = ends.into_iter().max().context("no machine")?;
         self.start_forced(newest)?;
-        self.cluster.members[newest].drop_flag(FORCE);
+        self.members[newest].drop_flag(FORCE);
         Ok(newest)
     }
 
     /// Removes the member of this machine if the cluster has one, and adds an empty one.
     async fn replace(&mut self, machine: usize, at: usize) -> Result<()> {
         self.empty(machine)?;
-        let (url, members) = (
-            self.cluster.members[machine].peer_url(),
-            &self.cluster.members,
-        );
-        let add = async |client: &mut etcd_client::Client| {
-            let listed = client.member_list().await?;
+        let (url, members) = (self.members[machine].peer_url(), &self.members);
+        let add = async || {
+            let listed = judge::members(&members[at]).await?;
             if let Some(old) = listed
-                .members()
                 .iter()
-                .find(|member| member.peer_urls().contains(&url))
+                .find(|member| member.peer_ur_ls.contains(&url))
             {
-                client.member_remove(old.id()).await?;
+                let request = MemberRemoveRequest { id: old.id };
+                call(&members[at], async |to| {
+                    to.cluster().member_remove(request).await
+                })
+                .await?;
             }
-            client.member_add([url.clone()], None).await
+            judge::add(&members[at], url.clone()).await
         };
-        let added = eventually(async || call(&members[at], &add).await).await?;
-        let urls = Vec::from_iter(
-            added
-                .member_list()
-                .iter()
-                .flat_map(|member| member.peer_urls()),
-        );
+        let added = eventually(add).await?;
+        let urls = Vec::from_iter(added.iter().flat_map(|member| &member.peer_ur_ls));
         let listed = members
             .iter()
             .filter(|member| urls.contains(&&member.peer_url()));
         let listed =
             Vec::from_iter(listed.map(|member| format!("{}={}", member.name, member.peer_url())))
                 .join(",");
-        let member = &mut self.cluster.members[machine];
+        let member = &mut self.members[machine];
         member.set_flags([
             format!("--initial-cluster={listed}"),
             "--initial-cluster-state=existing".to_owned(),
@@ -354,7 +366,6 @@ impl<'a> World<'a> {
     /// The end of each log, for the report of a failure.
     pub fn logs(&self) -> String {
         let tails = self
-            .cluster
             .members
             .iter()
             .map(|member| format!("{}:\n{}\n", member.name, member.log_tail(8)));

@@ -1,15 +1,14 @@
 //! What an administrator may do to three machines, on purpose or by mistake.
 
 use anyhow::{Result, ensure};
+use mainstay_harness::command;
 use mainstay_harness::member::Member;
 use rand::Rng;
 use rand::rngs::StdRng;
-use tokio::process::Command;
 use tokio::time::sleep;
 
 use super::judge::{self, REHEARSAL_KEY};
 use super::world::{ALL, Beginning, FORCE, WAIT, World, copy_directory};
-use crate::support::command;
 
 /// The machines that an act does not touch.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -125,7 +124,7 @@ impl Act {
                 }
                 let left = force(world, machine, others).await?;
                 if !keeps_flag || others == Others::Running {
-                    world.cluster.members[machine].drop_flag(FORCE);
+                    world.members[machine].drop_flag(FORCE);
                 }
                 left
             }
@@ -136,7 +135,7 @@ impl Act {
             } => restore(world, machines, *has_flags, *others).await?,
             &Act::Copy { from, to } => {
                 world.empty(to)?;
-                copy_directory(&world.old_copy(from), &world.cluster.members[to].data()).await?;
+                copy_directory(&world.old_copy(from), &world.members[to].data())?;
                 Left::of(except(&[to]))
             }
             Act::Rehearse {
@@ -167,7 +166,7 @@ async fn wipe(world: &mut World<'_>, machines: &[usize], others: Others) -> Resu
         Beginning::Listed => machines.len() > 1,
     };
     if can_found && (others == Others::Off || good.is_empty()) {
-        judge::put(&world.cluster.members[machines[0]], "into the new cluster").await?;
+        judge::put(&world.members[machines[0]], "into the new cluster").await?;
     }
     // A majority serves on without a member that returns. A single member must yield to it.
     let is_majority = world.beginning == Beginning::Listed && can_found && others == Others::Off;
@@ -183,9 +182,7 @@ async fn force(world: &mut World<'_>, machine: usize, others: Others) -> Result<
     }
     world.start_forced(machine)?;
     if others == Others::Running {
-        let status = world.cluster.members[machine]
-            .wait_exit(WAIT, sleep)
-            .await?;
+        let status = world.members[machine].wait_exit(WAIT, sleep).await?;
         ensure!(
             !status.success(),
             "the forced start has ended with {status}"
@@ -215,16 +212,15 @@ async fn restore(
     world.kill(machines)?;
     for machine in machines {
         world.empty(*machine)?;
-        let mut restore: Command = world.restore_command();
+        let mut restore = world.restore_command();
         if has_flags {
-            world.cluster.fill(*machine, &mut restore).await?;
+            world.fill(*machine, &mut restore)?;
         } else {
             command::output(
                 restore
                     .arg("--data-dir")
-                    .arg(world.cluster.members[*machine].data()),
-            )
-            .await?;
+                    .arg(world.members[*machine].data()),
+            )?;
         }
     }
     Ok(Left::of(except(machines)))
@@ -234,7 +230,7 @@ async fn rehearse(world: &mut World<'_>, machines: &[usize], is_forced: bool) ->
     world.kill(&ALL)?;
     let mut copies = Vec::new();
     for machine in machines {
-        let mut copy = world.copy(*machine).await?;
+        let mut copy = world.copy(*machine)?;
         // A copy has as long a log as its original, so it would win the election.
         copy.set_flags(["--heartbeat-interval=20", "--election-timeout=100"].map(str::to_owned));
         copy.set_flags(is_forced.then(|| FORCE.to_owned()));
