@@ -92,6 +92,10 @@ impl AppliedState {
         self.removed_by(member).is_some()
     }
 
+    pub fn has_removed_any(&self) -> bool {
+        !self.0.tables.read().removed_ids.is_empty()
+    }
+
     pub fn removed_by(&self, member: u64) -> Option<RemovedBy> {
         self.0.tables.read().removed_ids.get(&member).copied()
     }

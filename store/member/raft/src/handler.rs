@@ -218,6 +218,7 @@ impl Handler {
             first_data: self.peers.dialler().first_data.mark(),
             last_log: last_log.as_ref().map(codec::encode_log_id),
             has_quorum,
+            forced_process: None,
         }
     }
 

@@ -59,6 +59,11 @@ pub fn cases(_: &Flags) -> Vec<Case> {
             vec![wipe(&[1], Others::Running), restore(&[0, 1], true)],
         ),
         (
+            "an old copy of the first member returns",
+            Beginning::Grown,
+            vec![Act::Copy { from: 0, to: 0 }, Act::Copy { from: 0, to: 1 }],
+        ),
+        (
             "a majority founds its cluster again",
             Beginning::Listed,
             vec![wipe(&[0, 1], Others::Off)],
@@ -135,13 +140,7 @@ async fn play(options: &Options, beginning: Beginning, acts: Vec<Act>) -> Result
             world.take_way_out(&left).await.context("the way out")
         };
         let outcome = outcome.await;
-        outcome.with_context(|| {
-            format!(
-                "{}after {beginning:?} and {:?}",
-                world.logs(),
-                &acts[..=done]
-            )
-        })?;
+        outcome.with_context(|| format!("after {beginning:?} and {:?}", &acts[..=done]))?;
     }
     Ok(())
 }

@@ -66,16 +66,31 @@ impl PeerServer {
         is_alone && members.peer(caller).is_none() && !self.handler.applied_state.has_had(caller)
     }
 
-    /// A member that has just begun without data yields to any stranger. A member with data may be the result of a recovery,
-    /// so it yields only to a leader, whose cluster serves too. Only a leader sends entries or snapshots.
-    fn must_yield(&self, stranger: &Preamble) -> bool {
-        let leads = matches!(
+    /// A member that was restored or has removed others may be the result of a recovery. It yields only to a cluster that
+    /// serves, which shows when its leader sends entries. Any other member yields to each stranger but a rehearsal's.
+    async fn must_yield(&self, stranger: &Preamble, connection: &mut Connection) -> bool {
+        // A member of another cluster may only have an outdated address. Without raft, the start waits for silence.
+        if stranger.cluster != self.cluster
+            || !(self.founds_alone || self.handler.is_raft_enabled())
+        {
+            return false;
+        }
+        if matches!(
             stranger.kind,
             ConnectionKind::Append | ConnectionKind::Snapshot
+        ) {
+            return true;
+        }
+        let first_data = &self.handler.peers.dialler().first_data;
+        if first_data.is_restored() || self.handler.applied_state.has_removed_any() {
+            return false;
+        }
+        // A rehearsal finds this member's own id in its log.
+        let meets_copy = timeout(
+            PREAMBLE_TIMEOUT,
+            first_data.meets_copy(connection, stranger.from),
         );
-        // A member of another cluster may only have an outdated address. Without raft, the start waits for silence.
-        stranger.cluster == self.cluster
-            && (self.founds_alone || (leads && self.handler.is_raft_enabled()))
+        stranger.to != self.own_id || matches!(meets_copy.await, Ok(Ok(false)))
     }
 
     /// Clients of the old cluster come to this member too, so it must not serve them.
@@ -228,7 +243,7 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
     let is_stranger = server.is_stranger(member);
     if is_stranger {
         *server.last_stranger.lock() = Some(Stranger::Mainstay { member });
-        if server.must_yield(&preamble) {
+        if server.must_yield(&preamble, &mut connection).await {
             return server.yield_to(member);
         }
     }

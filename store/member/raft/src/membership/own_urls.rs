@@ -37,7 +37,7 @@ pub async fn confirm_place(
     let is_listed_at = async |id: u64, url: String| {
         let answer = timeout(
             dialler.pace.stretch(ANSWER_TIMEOUT),
-            fetch_members_of(&dialler, &url, id),
+            fetch_members_of(&dialler, &url, 0, id),
         )
         .await;
         if let Ok(Ok(list)) = answer

@@ -5,6 +5,7 @@
 //! its log, so the member elects itself and commits its log. Applying the new entry permanently removes the other members.
 //! They may have had later writes, so a second entry raises the revisions.
 
+mod announce;
 mod others;
 
 use std::io;
@@ -41,7 +42,7 @@ pub async fn continue_alone(settings: &Settings, parts: &Parts) -> io::Result<Op
     let last = last_entry(wal, applied)?;
     let membership = last_membership(wal, applied, last.index)?;
     let own = own_node(&membership, own_id)?;
-    let place = others::ensure_lost(&membership, own, last, settings, &parts.dialler).await?;
+    let place = others::ensure_lost(&membership, own, last, settings, parts).await?;
     if place == others::Place::Copy {
         parts.dialler.first_data.begin_as_copy()?;
     }

@@ -221,8 +221,10 @@ async fn check_member(
         && response.cluster == target.cluster
     {
         // A restore or a second founding uses the first ids again, so a removal counts only within one history.
-        // Members of 0.3.0 and earlier close the connection instead of showing theirs.
-        if let Err(error) = first_data.exchange(connection, response.from, false).await
+        // Members of 0.3.0 and earlier close the connection instead of showing theirs. A forced survivor also ends
+        // other histories, unless they were restored.
+        if (by == RemovedBy::Quorum || first_data.is_restored())
+            && let Err(error) = first_data.exchange(connection, response.from, false).await
             && error.kind() == io::ErrorKind::InvalidData
         {
             return Err(error);

@@ -3,7 +3,7 @@
 //! Raft compares logs, but not the data below them. A cluster id depends only on URLs and token, so a restored member, or one
 //! that has founded its cluster again, can have the id of a cluster with other data. Therefore each connection compares a
 //! *mark* of the data with which the cluster began, and the [marks of its founding](mainstay_apply::founding_mark). A
-//! missing mark fits to all.
+//! missing mark fits to all but that of a rehearsal's copy.
 
 mod imports;
 mod restores;
@@ -38,7 +38,9 @@ pub const ADVICE: &str = "A restore makes a new cluster, so all members need the
     repair one member of a running cluster, replace it: stop it, run `etcdctl member remove` and `etcdctl member add` at \
     another member, move its data directory away, and start it with --initial-cluster-state=existing";
 
-/// Any other number is the digest of restored data, or the random mark of a forced copy.
+/// The upper half of the mark of a forced copy. The lower half is random.
+const COPY: u64 = 0x636f_7079 << 32;
+/// Any other number is the digest of restored data.
 const EMPTY: u64 = 0;
 const RAN_AS_ETCD: u64 = 1;
 
@@ -103,8 +105,12 @@ impl FirstData {
 
     /// For a copy that is forced beside its original. Members that join it find the URLs of the original's cluster in its log.
     pub(crate) fn begin_as_copy(&self) -> io::Result<()> {
-        let mark = random::number().max(RAN_AS_ETCD + 1);
-        self.0.lock().set_mark(Some(mark))
+        self.0.lock().set_mark(Some(COPY | random::number() >> 32))
+    }
+
+    /// Whether a restore or an import has made this directory.
+    pub(crate) fn is_restored(&self) -> bool {
+        self.0.lock().restores.own != NOT_RESTORED
     }
 
     /// Whether this member has begun without data, and its founding has no mark yet.
@@ -169,10 +175,22 @@ impl FirstData {
                 .set_mark(other)
                 .inspect_err(|error| tracing::error!(%error, "cannot join the cluster"))?;
         }
-        Ok(state
-            .mark
-            .zip(other)
-            .is_none_or(|(own, other)| own == other))
+        Ok(match (state.mark, other) {
+            (Some(own), Some(other)) => own == other,
+            // The original of a copy may have no mark.
+            (own, other) => !own.or(other).is_some_and(is_copy),
+        })
+    }
+
+    /// Like [`FirstData::exchange`], but only finds out whether the other side belongs to a forced copy.
+    pub(crate) async fn meets_copy(
+        &self,
+        connection: &mut Connection,
+        member: u64,
+    ) -> io::Result<bool> {
+        let own = self.0.lock().introduction(member);
+        Ok(connection.version >= FIRST_DATA
+            && swap(connection, &own).await?.mark.is_some_and(is_copy))
     }
 
     /// Both sides call this after the preambles. After an error the connection must not be used. The other side is
@@ -187,13 +205,7 @@ impl FirstData {
         if connection.version < FIRST_DATA {
             return self.fits(None).map(drop);
         }
-        let mut out = BytesMut::new();
-        put_frame(&mut out, MessageKind::Probe, 0, &own);
-        send(&mut connection.writer, &out).await?;
-        let frame = read_frame(&mut connection.reader)
-            .await?
-            .ok_or(io::ErrorKind::UnexpectedEof)?;
-        let other = peer::FirstData::decode(frame.payload)?;
+        let other = swap(connection, &own).await?;
         let state = self.0.lock().applied.clone();
         let reason = if !self.fits(other.mark)? {
             format!(
@@ -229,6 +241,10 @@ impl FirstData {
             }
             return Ok(());
         };
+        // That is part of a rehearsal, and needs no repair.
+        if own.mark.into_iter().chain(other.mark).any(is_copy) {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
+        }
         let strangers = &mut self.0.lock().strangers;
         strangers.retain(|_, logged_at| logged_at.elapsed() < LOG_INTERVAL);
         strangers.entry(member).or_insert_with(|| {
@@ -292,6 +308,20 @@ impl State {
     }
 }
 
+async fn swap(connection: &mut Connection, own: &peer::FirstData) -> io::Result<peer::FirstData> {
+    let mut out = BytesMut::new();
+    put_frame(&mut out, MessageKind::Probe, 0, own);
+    send(&mut connection.writer, &out).await?;
+    let frame = read_frame(&mut connection.reader)
+        .await?
+        .ok_or(io::ErrorKind::UnexpectedEof)?;
+    Ok(peer::FirstData::decode(frame.payload)?)
+}
+
+fn is_copy(mark: u64) -> bool {
+    mark >> 32 == COPY >> 32
+}
+
 fn are_different_foundings(own: &[u64], other: &[u64]) -> bool {
     !own.is_empty() && !other.is_empty() && !own.iter().any(|mark| other.contains(mark))
 }
@@ -299,6 +329,7 @@ fn are_different_foundings(own: &[u64], other: &[u64]) -> bool {
 fn describe(mark: Option<u64>) -> String {
     match mark {
         None => "with unknown data".to_owned(),
+        Some(mark) if is_copy(mark) => "as a copy that was forced at other URLs".to_owned(),
         Some(EMPTY) => "in an empty cluster".to_owned(),
         Some(RAN_AS_ETCD) => "in a cluster of etcd".to_owned(),
         Some(digest) => format!("with the restored data {digest:016x}"),

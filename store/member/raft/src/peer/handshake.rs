@@ -108,20 +108,22 @@ pub(super) fn uses_tls(url: &str) -> bool {
 
 /// Asks the member at `url` for its cluster id and its member list.
 pub async fn fetch_members(dialler: &Dialler, url: &str) -> io::Result<peer::MembersResponse> {
-    fetch_members_of(dialler, url, 0).await
+    fetch_members_of(dialler, url, 0, 0).await
 }
 
-/// Like [`fetch_members`], and tells the process at `url` that this is the URL of member `to`.
+/// Like [`fetch_members`], and tells the process at `url` that this is the URL of member `to`, or that member `from` is about to
+/// be forced. 0 says neither.
 pub(crate) async fn fetch_members_of(
     dialler: &Dialler,
     url: &str,
+    from: u64,
     to: u64,
 ) -> io::Result<peer::MembersResponse> {
     let offer = Preamble {
         version: PROTOCOLS.newest,
         kind: ConnectionKind::MemberList,
         cluster: 0,
-        from: 0,
+        from,
         to,
     };
     let (connection, _) = negotiate(dialler, url, offer, PROTOCOLS).await?;

@@ -75,8 +75,10 @@ async fn old_members_return(options: &Options) -> Result<()> {
 /// The third member hangs, so both ask for long enough to overlap. It must not prevent the recovery.
 async fn forced_at_once(options: &Options) -> Result<()> {
     let mut world = World::begin(options, Beginning::Listed).await?;
+    world.kill(&[0])?;
+    world.write(1).await?;
     world.members[2].pause()?;
-    world.kill(&[0, 1])?;
+    world.kill(&[1])?;
     world.start_forced(0)?;
     world.start_forced(1)?;
     let serves = async |member: &Member| {
@@ -90,8 +92,8 @@ async fn forced_at_once(options: &Options) -> Result<()> {
     };
     let outcomes = join_all(world.members[..2].iter().map(serves)).await;
     let outcomes: Vec<bool> = outcomes.into_iter().collect::<Result<_>>()?;
-    let serving = outcomes.iter().filter(|serves| **serves).count();
-    ensure!(serving == 1, "{serving} members serve\n{}", world.logs());
+    // The one that lags wins if it has asked before the other has listened.
+    ensure!(outcomes[0] != outcomes[1], "the two serve: {outcomes:?}");
     Ok(())
 }
 

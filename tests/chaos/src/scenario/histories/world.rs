@@ -362,13 +362,4 @@ impl<'a> World<'a> {
         self.set_usual_flags(machine);
         Ok(())
     }
-
-    /// The end of each log, for the report of a failure.
-    pub fn logs(&self) -> String {
-        let tails = self
-            .members
-            .iter()
-            .map(|member| format!("{}:\n{}\n", member.name, member.log_tail(8)));
-        tails.collect()
-    }
 }

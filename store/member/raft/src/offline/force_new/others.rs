@@ -1,19 +1,23 @@
 //! Asks the other members before a forced start removes them.
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
 use std::io;
+use std::time::Duration;
 
 use futures::future::join_all;
-use mainstay_proto::peer::{MembersResponse, Membership, Node};
+use mainstay_proto::peer::{LogId, MembersResponse, Membership, Node};
 use mainstay_wal::EntryId;
-use tokio::time::error::Elapsed;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
+use super::announce::announce;
 use crate::membership::identity::Identity;
 use crate::membership::own_urls::{ANSWER_TIMEOUT, DEFAULT_URL};
 use crate::membership::same_urls::same_urls;
-use crate::peer::handshake::{Dialler, fetch_members};
-use crate::start::Settings;
+use crate::peer::handshake::{Dialler, fetch_members_of};
+use crate::process::random;
+use crate::start::{Parts, Settings};
+
+const ROUND_PAUSE: Duration = Duration::from_millis(200);
 
 /// Whether the other members reach this process at the member's URLs.
 #[derive(PartialEq)]
@@ -29,56 +33,87 @@ pub async fn ensure_lost(
     own: &Node,
     last: EntryId,
     settings: &Settings,
-    dialler: &Dialler,
+    parts: &Parts,
 ) -> io::Result<Place> {
-    let running = running_members(membership, settings.identity, dialler).await;
-    let objection = objection(membership, &running, last);
-    let advertised = &settings.advertised_urls;
-    let is_advertised = same_urls(
-        advertised,
-        &own.peer_urls,
-        &dialler.resolver,
-        Instant::now(),
-    )
-    .await;
-    if objection.is_none() && is_advertised == Ok(true) {
-        return Ok(Place::Listed);
-    }
-    let has_other_urls = is_advertised == Ok(false) && advertised != &[DEFAULT_URL];
-    match (place(own, has_other_urls, dialler).await, objection) {
-        (Place::Listed, Some(objection)) => Err(io::Error::other(objection)),
-        (place, _) => Ok(place),
+    let (dialler, process) = (&parts.dialler, random::number());
+    let check = async {
+        let objection = find_objection(membership, settings.identity, last, dialler).await;
+        let advertised = &settings.advertised_urls;
+        let is_advertised = same_urls(
+            advertised,
+            &own.peer_urls,
+            &dialler.resolver,
+            Instant::now(),
+        )
+        .await;
+        if objection.is_none() && is_advertised == Ok(true) {
+            return Ok(Place::Listed);
+        }
+        let has_other_urls = is_advertised == Ok(false) && advertised != &[DEFAULT_URL];
+        let answers = ask(dialler, own.id, own).await;
+        let is_here = answers
+            .iter()
+            .any(|list| list.forced_process == Some(process));
+        if !is_here && (has_other_urls || !answers.is_empty()) {
+            return Ok(Place::Copy);
+        }
+        objection.map_or(Ok(Place::Listed), |objection| {
+            Err(io::Error::other(objection))
+        })
+    };
+    let announcement = MembersResponse {
+        cluster: settings.identity.cluster,
+        last_log: Some(LogId {
+            term: last.term,
+            index: last.index,
+        }),
+        forced_process: Some(process),
+        ..MembersResponse::default()
+    };
+    tokio::select! {
+        place = check => place,
+        never = announce(&parts.peer_listeners, &announcement) => match never {},
     }
 }
 
-/// A silent member may hang, or may be forced at this moment too. So this member asks twice more for each silent one with a
-/// lower id. Of several forced members, the one with the lowest id then starts first, and the others see its quorum.
-async fn running_members<'a>(
-    membership: &'a Membership,
+/// Of members that are forced at the same time, the one with the latest log and then the lowest id goes first. It waits until
+/// the others have given up or started, because they may have asked before it listened.
+async fn find_objection(
+    membership: &Membership,
     own: Identity,
+    last: EntryId,
     dialler: &Dialler,
-) -> Vec<(&'a Node, MembersResponse)> {
-    let mut repeats = 0;
+) -> Option<String> {
     loop {
         let others = membership.nodes.iter().filter(|node| node.id != own.member);
-        let urls = others.flat_map(|node| node.peer_urls.iter().map(move |url| (node, url)));
-        let asked = Vec::from_iter(urls).into_iter();
-        let answers =
-            join_all(asked.map(async |(node, url)| (node, ask(dialler, url).await))).await;
-        let silent = answers
-            .iter()
-            .filter(|(node, answer)| answer.is_err() && node.id < own.member);
-        if repeats >= 2 * BTreeSet::from_iter(silent.map(|(node, _)| node.id)).len() {
-            let lists = answers
-                .into_iter()
-                .filter_map(|(node, answer)| Some((node, answer.ok()??)));
+        let answers = join_all(others.map(async |node| {
+            let mut lists = ask(dialler, own.member, node).await.into_iter();
             // A member with an empty directory has no list.
-            return Vec::from_iter(
-                lists.filter(|(_, list)| list.cluster == own.cluster && !list.members.is_empty()),
-            );
+            let has_data =
+                |list: &MembersResponse| list.forced_process.is_some() || !list.members.is_empty();
+            Some((
+                node,
+                lists.find(|list| list.cluster == own.cluster && has_data(list))?,
+            ))
+        }));
+        let answers = answers.await.into_iter().flatten();
+        let (forced, running): (Vec<_>, Vec<_>) =
+            answers.partition(|(_, list)| list.forced_process.is_some());
+        let first = forced.iter().find(|(node, list)| {
+            let end = list.last_log.unwrap_or_default();
+            (end.term, end.index, Reverse(node.id)) > (last.term, last.index, Reverse(own.member))
+        });
+        let rival = first.map(|(node, _)| {
+            format!(
+                "the member at {} is being forced too, and its log is at least as new. Force only one member",
+                node.peer_urls.join(",")
+            )
+        });
+        let objection = objection(membership, &running, last).or(rival);
+        if objection.is_some() || forced.is_empty() {
+            return objection;
         }
-        tracing::info!("some members do not answer; asking them again before the forced start");
-        repeats += 1;
+        sleep(ROUND_PAUSE).await;
     }
 }
 
@@ -113,28 +148,18 @@ fn objection(
     })
 }
 
-async fn place(own: &Node, has_other_urls: bool, dialler: &Dialler) -> Place {
-    let answers = join_all(own.peer_urls.iter().map(|url| ask(dialler, url))).await;
-    // This process has opened its port, but does not answer yet.
-    let is_here = answers.iter().any(Result::is_err);
-    let is_elsewhere = has_other_urls || answers.iter().flatten().any(Option::is_some);
-    match is_elsewhere && !is_here {
-        true => Place::Copy,
-        false => Place::Listed,
-    }
-}
-
-/// `None` if the connection fails.
-async fn ask(dialler: &Dialler, url: &str) -> Result<Option<MembersResponse>, Elapsed> {
+/// The answers from the URLs of `node`.
+async fn ask(dialler: &Dialler, own_id: u64, node: &Node) -> Vec<MembersResponse> {
     let limit = dialler.pace.stretch(ANSWER_TIMEOUT);
-    timeout(limit, fetch_members(dialler, url))
-        .await
-        .map(Result::ok)
+    let urls = node.peer_urls.iter();
+    let answers =
+        join_all(urls.map(|url| timeout(limit, fetch_members_of(dialler, url, own_id, 0)))).await;
+    Vec::from_iter(answers.into_iter().flatten().flatten())
 }
 
 #[cfg(test)]
 mod tests {
-    use mainstay_proto::peer::{LogId, Voters};
+    use mainstay_proto::peer::Voters;
 
     use super::*;
 
