@@ -92,9 +92,9 @@ pub async fn warn_if_unlisted(
         {
             tracing::warn!(
                 listed = listed.peer_urls.join(","),
-                "this member has no leader, and the member list has other peer URLs for it. If it has moved, run this at \
-                 another member: etcdctl member update {id:x} --peer-urls={}. If the others have no quorum without this member, first start \
-                 it with the listed URLs in --initial-advertise-peer-urls",
+                "this member has no leader, and the member list has other peer URLs for it. If the others have no quorum without it, \
+                 first start it with the listed URLs in --initial-advertise-peer-urls. If it has moved, run this at another member: \
+                 etcdctl member update {id:x} --peer-urls={}",
                 advertised.join(",")
             );
             sleep(LOG_INTERVAL).await;

@@ -133,6 +133,14 @@ fn a_format_is_used_only_if_every_voter_and_learner_knows_it() {
 fn a_member_tells_its_versions_and_does_not_store_a_newer_command() {
     let member = cluster(1).remove(0);
     member.put("key", LIMIT).unwrap();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let add = MembershipChange::Add {
+        id: LEARNER,
+        peer_urls: vec!["http://127.0.0.1:1".to_owned()],
+        learner: true,
+    };
+    let deadline = tokio::time::Instant::now() + LIMIT;
+    runtime.block_on(member.node.change(add, deadline)).unwrap();
     let (node, before) = (&member.node, member.node.status());
     let command = Command {
         format: Versions::OWN.format + 1,
@@ -146,7 +154,6 @@ fn a_member_tells_its_versions_and_does_not_store_a_newer_command() {
         leader_commit: None,
         entries: vec![entry.unwrap()],
     };
-    let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
         let dialler = Dialler::new(
             Resolver::system().unwrap(),

@@ -1,0 +1,80 @@
+//! What the only voter of a cluster does when a member of another history calls it.
+
+use tokio::time::timeout;
+
+use super::{PREAMBLE_TIMEOUT, PeerServer};
+use crate::peer::connection::Connection;
+use crate::peer::first_data::ADVICE;
+use crate::peer::frame::{ConnectionKind, Preamble};
+
+/// A process that connects as a member of this cluster, but is none.
+pub enum Stranger {
+    Mainstay { member: u64 },
+    Etcd,
+}
+
+impl PeerServer {
+    /// The only voter knows every member that its cluster has had. So any other caller has another
+    /// history: this member was emptied, restored or copied back, and its old cluster still counts on it.
+    pub(super) fn is_stranger(&self, caller: u64) -> bool {
+        let members = &self.handler.changer.members;
+        let is_alone = members.is_only_voter() || (self.founds_alone && !members.is_known());
+        is_alone && members.peer(caller).is_none() && !self.handler.applied_state.has_had(caller)
+    }
+
+    /// A member that was restored or has removed others may be the result of a recovery. It yields only to a cluster that
+    /// serves, which shows when its leader sends entries. Any other member yields to each stranger but a rehearsal's.
+    pub(super) async fn must_yield(
+        &self,
+        stranger: &Preamble,
+        connection: &mut Connection,
+    ) -> bool {
+        // A member of another cluster may only have an outdated address. Without raft, the start waits for silence.
+        if stranger.cluster != self.cluster
+            || !(self.founds_alone || self.handler.is_raft_enabled())
+        {
+            return false;
+        }
+        if matches!(
+            stranger.kind,
+            ConnectionKind::Append | ConnectionKind::Snapshot
+        ) {
+            return true;
+        }
+        let first_data = &self.handler.peers.dialler().first_data;
+        if first_data.is_restored() || self.handler.applied_state.has_removed_any() {
+            return false;
+        }
+        // A rehearsal finds this member's own id in its log.
+        let meets_copy = timeout(
+            PREAMBLE_TIMEOUT,
+            first_data.meets_copy(connection, stranger.from),
+        );
+        stranger.to != self.own_id || matches!(meets_copy.await, Ok(Ok(false)))
+    }
+
+    /// Clients of the old cluster come to this member too, so it must not serve them.
+    pub(super) fn yield_to(&self, member: u64) {
+        if let Err(error) = self
+            .handler
+            .peers
+            .dialler()
+            .first_data
+            .note_claim(Some(member))
+        {
+            tracing::warn!(%error, "cannot record that the next start must wait");
+        }
+        self.handler
+            .tasks
+            .report_failure(claimed_by(&format!("member {member:x}")));
+    }
+}
+
+/// Why the only member of a cluster does not serve.
+pub fn claimed_by(stranger: &str) -> String {
+    format!(
+        "this member is alone in its cluster, but {stranger} counts it as a member of a cluster with other data, so this member \
+         stays out while that one runs. Its data directory was emptied, restored alone, or is an old copy. If this member has the right \
+         data, stop the members of the old cluster. {ADVICE}"
+    )
+}
