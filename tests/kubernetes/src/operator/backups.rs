@@ -147,7 +147,12 @@ pub fn back_up(
 
 /// Returns an error if the backup's status does not match the content of the cluster.
 fn check_status(status: &Value, content: &Content) -> Result<()> {
-    let expected = (content.keys.len(), content.revision);
+    // The row that has raised the revision counts as a key.
+    let is_raised = content.revision > 1_000_000_000;
+    let expected = (
+        content.keys.len() + usize::from(is_raised),
+        content.revision,
+    );
     ensure!(
         status["keys"] == expected.0 && status["revision"] == expected.1,
         "expected the key count and the revision {expected:?} in the status: {status:#}"

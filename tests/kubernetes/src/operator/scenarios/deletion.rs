@@ -70,6 +70,10 @@ pub fn adopt_volumes(kubectl: &Kubectl) -> Result<()> {
     spec["bootstrap"] = json!({"adoptVolumes": true});
     let took = cluster.apply_and_wait(3, &spec)?;
     times::record("adopt three volumes, until 3/3 are ready", took);
+    // Claims without labels may be copies from different times, so one member is forced, and raises the revision.
+    let adopted = Content::read(&cluster)?;
+    before.compare(&adopted)?;
+    let before = adopted;
     expect_unchanged(&cluster, &id, &before)?;
 
     let pods = cluster.pods()?;
