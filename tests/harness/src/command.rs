@@ -2,6 +2,7 @@
 
 use std::io::Write;
 use std::iter;
+use std::path::Path;
 use std::process::{Command, ExitStatus, Output, Stdio};
 
 use anyhow::{Context, Result, bail};
@@ -80,6 +81,12 @@ pub fn run(command: &mut Command, input: &str) -> Result<CommandOutput> {
 /// Runs a command and returns its standard output. If the command fails, the error contains the command's stderr.
 pub fn output(command: &mut Command) -> Result<String> {
     run(command, "")?.into_stdout(command)
+}
+
+/// Copies a directory as an administrator would. `to` becomes the copy, and sparse files stay sparse.
+pub fn copy_directory(from: &Path, to: &Path) -> Result<()> {
+    let mut cp = Command::new("cp");
+    output(cp.args(["-a", "--sparse=always", "-T"]).args([from, to])).map(drop)
 }
 
 #[cfg(test)]

@@ -114,7 +114,6 @@ impl Bootstrap {
         let mut rounds = 0_u32;
         loop {
             let responses = self.probe(&members).await;
-            let responses = Vec::from_iter(responses.into_iter().flatten());
             let is_remembered = responses.iter().any(|it| it.formed && it.bootstrapped);
             if is_remembered || self.peers.dialler().first_data.is_remembered() {
                 let member = self.identity.member;
@@ -148,13 +147,14 @@ impl Bootstrap {
         }
     }
 
-    async fn probe(&self, members: &[(u64, Peer)]) -> Vec<Option<peer::ProbeResponse>> {
+    /// The responses of the other members that answer.
+    async fn probe(&self, members: &[(u64, Peer)]) -> Vec<peer::ProbeResponse> {
         let request = peer::ProbeRequest {
             member: self.identity.member,
             announces_removal: false,
         };
         let others = members.iter().filter(|(id, _)| *id != self.identity.member);
-        join_all(others.map(|(id, node)| {
+        let responses = join_all(others.map(|(id, node)| {
             let client = self.peers.client(*id, node);
             async move {
                 client
@@ -162,8 +162,8 @@ impl Bootstrap {
                     .await
                     .ok()
             }
-        }))
-        .await
+        }));
+        Vec::from_iter(responses.await.into_iter().flatten())
     }
 
     async fn initialise(&self, members: Vec<(u64, Peer)>) -> Result<(), BootstrapError> {

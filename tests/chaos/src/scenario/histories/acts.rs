@@ -1,14 +1,14 @@
 //! What an administrator may do to three machines, on purpose or by mistake.
 
 use anyhow::{Result, ensure};
-use mainstay_harness::command;
+use mainstay_harness::command::{self, copy_directory};
 use mainstay_harness::member::Member;
 use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::time::sleep;
 
 use super::judge::{self, REHEARSAL_KEY};
-use super::world::{ALL, Beginning, FORCE, WAIT, World, copy_directory};
+use super::world::{ALL, Beginning, FORCE, WAIT, World};
 
 /// The machines that an act does not touch.
 #[derive(Clone, Copy, Debug, PartialEq)]

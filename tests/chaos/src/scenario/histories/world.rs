@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use mainstay_harness::cluster::{self, initial_cluster};
-use mainstay_harness::command;
+use mainstay_harness::command::{self, copy_directory};
 use mainstay_harness::member::Member;
 use mainstay_harness::ports::free_port;
 use mainstay_proto::etcdserverpb::MemberRemoveRequest;
@@ -50,15 +50,6 @@ pub struct World<'a> {
     pub beginning: Beginning,
     watcher: Watcher,
     writes: u32,
-}
-
-pub fn copy_directory(from: &Path, to: &Path) -> Result<()> {
-    command::output(
-        Command::new("cp")
-            .args(["-a", "--sparse=always", "-T"])
-            .args([from, to]),
-    )
-    .map(drop)
 }
 
 fn remove_directory(dir: &Path) -> Result<()> {

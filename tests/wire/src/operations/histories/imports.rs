@@ -1,9 +1,9 @@
 //! Imports and restores of etcd's data: what they keep, what they refuse, and what a failure leaves.
 
 use std::fs::{self, File};
-use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use mainstay_harness::command::copy_directory;
 use mainstay_harness::member::Member;
 use mainstay_harness::ports::free_port;
 use sha2::{Digest, Sha256};
@@ -81,7 +81,7 @@ async fn rehearsed(options: &Options) -> Result<()> {
             ports,
             cluster.dir(),
         );
-        copy_directory(&original.data(), &copy.data()).await?;
+        copy_directory(&original.data(), &copy.data())?;
         copy.set_cluster_flags(&format!("{}={}", copy.name, copy.peer_url()));
         become_subject(options, &mut copy);
         copy.start()?;
@@ -247,14 +247,4 @@ async fn no_room(options: &Options) -> Result<()> {
     })
     .await?;
     member.kill()
-}
-
-async fn copy_directory(from: &Path, to: &Path) -> Result<()> {
-    command::output(
-        Command::new("cp")
-            .args(["-a", "--sparse=always", "-T"])
-            .args([from, to]),
-    )
-    .await
-    .map(drop)
 }

@@ -40,7 +40,7 @@ impl Bootstrap {
                     .is_some_and(|known| known.protocol >= FIRST_DATA.into())
         };
         for round in (0..ROUNDS_PER_LOG).cycle() {
-            let responses = Vec::from_iter(self.probe(&members).await.into_iter().flatten());
+            let responses = self.probe(&members).await;
             let witness = responses
                 .iter()
                 .find(|response| response.bootstrapped && can_tell(response));
