@@ -55,8 +55,9 @@ pub fn run(suite: Suite, start: Duration, folder: &Path) -> Row {
         Err(error) => {
             row.outcome = Outcome::Failed;
             println!(
-                "\n== {name}\n{}\n== {name}: FAILED: {error:#}; full log: {}\n",
+                "\n== {name}\n{}\n{}\n== {name}: FAILED: {error:#}; full log: {}\n",
                 last_lines(&log, FAILURE_LINES),
+                panics(&last_lines(&log, usize::MAX)),
                 log.display(),
             );
         }
@@ -157,6 +158,15 @@ fn command_of(suite: &Suite, step: &str) -> Result<Command> {
             .env("MAINSTAY_PROGRAMS", programs);
     }
     Ok(command)
+}
+
+/// The first panics with their messages. A suite goes on after a failed program, so the end of its log may not have them.
+fn panics(output: &str) -> String {
+    let lines = Vec::from_iter(output.lines());
+    let found = lines
+        .windows(4)
+        .filter(|it| it[0].contains(" panicked at "));
+    Vec::from_iter(found.take(5).flatten().copied()).join("\n")
 }
 
 /// The `test result:` lines of Rust's test programs, if there are any.
