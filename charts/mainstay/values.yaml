@@ -25,7 +25,7 @@ image:
   # Names of Secrets with credentials for the registry.
   pullSecrets: []
 
-# The number of members: 1, 3, 5 or 7. An upgrade can raise it, but not lower it.
+# The number of members: 1, 3, 5 or 7. Before an upgrade lowers it, a Job removes the other members.
 replicaCount: 3
 
 # Whether an upgrade may restart a member that the quorum needs, because others are down. Set it for one upgrade only.
@@ -39,7 +39,7 @@ stopDelaySeconds: 5
 persistence:
   # Set it to false only for tests. The data then ends with the last pod, and the cluster starts empty again.
   enabled: true
-  # Annotations of the claims. For Argo CD, see docs/kubernetes/chart-gitops.md.
+  # Annotations of the claims.
   annotations: {}
   # Twice the quota, which is 2 GiB by default, and 1 GiB for the log are a safe size.
   size: 8Gi
@@ -88,12 +88,17 @@ tls:
 
 # The Job that starts a new cluster if the volumes of all members are empty.
 init:
-  # With Argo CD or `helm template`, set this to false after the first installation.
+  # Whether to create the Job. Without it, the members wait until you start the cluster by hand.
   enabled: true
   # Whether to start an empty cluster although there are backups, or to restore one although there are later ones. Set it for one installation or upgrade only.
   ignoreBackups: false
-  # Whether to run the Job although a cluster may have run before, if no member is ready. Set it for one upgrade only.
+  # Whether to start a cluster although one may have run before, if all volumes are empty. Set it for one upgrade only.
   again: false
+
+# Rights in the Kubernetes API, which the chart needs only under Argo CD. See docs/kubernetes/chart-gitops.md.
+rbac:
+  # Whether a Job gets a Role during each sync, to create the Secrets and to protect the claims.
+  create: true
 
 # A backup with which a new cluster starts.
 restore:
@@ -222,7 +227,7 @@ podAnnotations: {}
 podSecurityContext: {}
 # Replaces fields of the containers' security context.
 containerSecurityContext: {}
-# An existing ServiceAccount for all pods. They get no token, because they do not use the Kubernetes API.
+# An existing ServiceAccount for all pods, except the Job of rbac.create. They get no token.
 serviceAccountName: ""
 # The PriorityClass of all pods.
 priorityClassName: ""

@@ -1,4 +1,4 @@
-{{- /* The Job that starts a cluster, and when it may run. */ -}}
+{{- /* The Job that starts a cluster. `mainstay pod init` decides whether it may. */ -}}
 
 {{- /* The URL of the backup or of the archive to restore. Empty for a file on a volume. */ -}}
 {{- define "mainstay.restoreUrl" -}}
@@ -35,51 +35,42 @@
 {{- end -}}
 {{- end -}}
 
-{{- /*
-Takes the root and the StatefulSet. Not empty if the missing Job has never started a cluster: all revisions have
-failed, and the first member still has the volume with which it was created. The new Job then finds out whether that is empty.
-*/ -}}
-{{- define "mainstay.hasNeverStarted" -}}
-{{- $release := (first .).Release -}}
-{{- $set := last . -}}
-{{- $record := dict -}}
-{{- $haveFailed := true -}}
-{{- range untilStep (sub $release.Revision 1 | int) 0 -1 -}}
-{{- if $haveFailed -}}
-{{- $record = lookup "v1" "Secret" $release.Namespace (printf "sh.helm.release.v1.%s.v%d" $release.Name .) -}}
-{{- $haveFailed = eq (dig "metadata" "labels" "status" "" $record) "failed" -}}
+{{- /* What Helm sees of the earlier revisions, as the JSON of `Earlier` in pod/request.rs. A missing Job may have succeeded. */ -}}
+{{- define "mainstay.earlier" -}}
+{{- $name := include "mainstay.fullname" . -}}
+{{- $earlier := dict -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- /* Older charts have these annotations on the StatefulSet. */ -}}
+{{- $last := merge dict (dig "metadata" "annotations" dict (lookup "v1" "ConfigMap" $.Release.Namespace (print $name "-pod"))) (default dict .metadata.annotations) -}}
+{{- $earlier = set (get $last "mainstay.dev/earlier" | default "{}" | fromJson) "restore" (get $last "mainstay.dev/restore") -}}
+{{- $job := and (get $last "mainstay.dev/init-job") (lookup "batch/v1" "Job" $.Release.Namespace (get $last "mainstay.dev/init-job")) -}}
+{{- if or (dig "status" "readyReplicas" 0 .) (not $job) (dig "status" "succeeded" 0 $job) -}}
+{{- $_ := set $earlier "finished" $earlier.restore -}}
 {{- end -}}
 {{- end -}}
-{{- if $haveFailed -}}
-{{- with lookup "v1" "PersistentVolumeClaim" $release.Namespace (printf "member-%s-0" $set.metadata.name) -}}
-{{- $format := "2006-01-02T15:04:05Z07:00" -}}
-{{- $created := toDate $format $set.metadata.creationTimestamp | unixEpoch -}}
-{{- $delay := sub (toDate $format .metadata.creationTimestamp | unixEpoch) $created -}}
-{{- /* Objects that a tool has brought back are younger than the first failure. */ -}}
-{{- $isOriginal := le (sub $created (dig "metadata" "labels" "modifiedAt" "0" $record)) 2 -}}
-{{- if and $isOriginal (le $delay 10) (not .metadata.deletionTimestamp) }}true{{ end -}}
-{{- end -}}
-{{- end -}}
+{{- toJson $earlier -}}
 {{- end -}}
 
-{{- /* Not empty if a Job may start a cluster. The Job itself never changes a volume that has data. */ -}}
-{{- define "mainstay.isNew" -}}
-{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "mainstay.fullname" .) -}}
+{{- /* Not empty if an older image, which ignores the variables below, must not start a cluster. */ -}}
+{{- define "mainstay.stopsOlderImage" -}}
+{{- $earlier := include "mainstay.earlier" . | fromJson -}}
 {{- $source := include "mainstay.restoreSource" . -}}
-{{- $lastJob := dig "metadata" "annotations" "mainstay.dev/init-job" "" $set -}}
-{{- $isSameSource := eq $source (dig "metadata" "annotations" "mainstay.dev/restore" "" $set) -}}
-{{- if not $set -}}
-true
-{{- else if dig "status" "readyReplicas" 0 $set -}}
-{{- else if or .Values.init.again (and $source (not $isSameSource)) -}}
-true
-{{- else if and $lastJob (or $isSameSource .Values.init.ignoreBackups) -}}
-{{- with lookup "batch/v1" "Job" .Release.Namespace $lastJob -}}
-{{- if not (dig "status" "succeeded" 0 .) }}true{{ end -}}
-{{- else -}}
-{{- include "mainstay.hasNeverStarted" (list . $set) -}}
+{{- $isRepeated := empty $source | ternary (or (hasKey $earlier "finished") $earlier.restore) (eq $source (get $earlier "finished")) -}}
+{{- if and $isRepeated (not .Values.init.again) }}true{{ end -}}
 {{- end -}}
-{{- end -}}
+
+{{- /* The variables from which the Job decides. */ -}}
+{{- define "mainstay.initVariables" -}}
+{{- $request := dict "restore" (include "mainstay.restoreSource" .) "again" (not (empty .Values.init.again)) "ignoreBackups" (not (empty .Values.init.ignoreBackups)) -}}
+{{- if include "mainstay.hasLookup" . -}}
+{{- $_ := set $request "revision" .Release.Revision }}
+- {name: MAINSTAY_EARLIER, value: {{ include "mainstay.earlier" . | replace "$" "$$" | toJson }}}
+{{- /* An older image takes the revision 0 for a rollback, and does nothing. */}}
+- {name: MAINSTAY_REVISION, value: {{ empty (include "mainstay.stopsOlderImage" .) | ternary .Release.Revision 0 | quote }}}
+{{- else if include "mainstay.hookHasRole" . }}
+- {name: MAINSTAY_EARLIER, valueFrom: {configMapKeyRef: {name: {{ include "mainstay.fullname" . }}-earlier, key: earlier, optional: true}}}
+{{- end }}
+- {name: MAINSTAY_REQUEST, value: {{ toJson $request | replace "$" "$$" | toJson }}}
 {{- end -}}
 
 {{- /* The claim of the backup to restore. */ -}}
@@ -135,13 +126,14 @@ true
 {{- end -}}
 {{- if or $url $folder }}{{ $volumes = append $volumes "bucket" }}{{ end -}}
 {{- if include "mainstay.hasLookup" . }}{{ $volumes = append $volumes "revision" }}{{ end -}}
-{{- include "mainstay.job" (dict "root" . "component" "init" "args" $args "volumes" $volumes "claims" $claims) -}}
+{{- include "mainstay.job" (dict "root" . "component" "init" "args" $args "volumes" $volumes "claims" $claims "env" (include "mainstay.initVariables" .)) -}}
 {{- end -}}
 
 {{- /* The end of the Job's name, or nothing if there is no Job. A Job cannot be changed, so each change gives a new name. */ -}}
 {{- define "mainstay.initSuffix" -}}
 {{- $isWanted := or (and (or .Values.init.enabled .Values.init.again) (include "mainstay.hasVolumes" .)) (include "mainstay.restoreSource" .) -}}
-{{- if and $isWanted (include "mainstay.isNew" .) -}}
--init-{{ print (include "mainstay.initJob" .) .Release.Revision (.Values.init.again | empty | ternary "" "again") | sha256sum | trunc 8 }}
+{{- $isServing := dig "status" "readyReplicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace (include "mainstay.fullname" .)) -}}
+{{- if and $isWanted (not $isServing) (not (and (include "mainstay.hasOldImage" .) (include "mainstay.stopsOlderImage" .))) -}}
+-init-{{ include "mainstay.initJob" . | sha256sum | trunc 8 }}
 {{- end -}}
 {{- end -}}

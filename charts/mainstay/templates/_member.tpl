@@ -52,6 +52,7 @@ spec:
         - name: POD_NAME
           valueFrom:
             fieldRef:
+              apiVersion: v1
               fieldPath: metadata.name
       ports:
         - name: setup
@@ -113,6 +114,7 @@ spec:
         - name: POD_NAME
           valueFrom:
             fieldRef:
+              apiVersion: v1
               fieldPath: metadata.name
         {{- range .Values.extraEnvVars }}
         - {{ toJson . }}
@@ -153,6 +155,25 @@ spec:
     {{- range .Values.extraVolumes }}
     - {{ toJson . }}
     {{- end }}
+{{- end -}}
+
+{{- /*
+The template of a member's claim. Kubernetes lets no upgrade change it. Like each fieldRef, it spells out the defaults: otherwise a
+server-side apply takes it for a change, which conflicts with another tool that has created the StatefulSet.
+*/ -}}
+{{- define "mainstay.memberClaim" -}}
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  # Not `data`: a release that had a chart of etcd before keeps its old volumes unchanged.
+  name: member
+  annotations:
+    {{- merge (dict "mainstay.dev/fixed" (include "mainstay.fixed" .)) (default dict .Values.persistence.annotations) | toYaml | nindent 4 }}
+spec:
+  {{- include "mainstay.claim" (list . .Values.persistence) | nindent 2 }}
+  volumeMode: Filesystem
+status:
+  phase: Pending
 {{- end -}}
 
 {{- define "mainstay.podHash" -}}

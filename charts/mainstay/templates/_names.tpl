@@ -80,6 +80,12 @@ annotations:
 {{- define "mainstay.kept" -}}
 helm.sh/resource-policy: keep
 argocd.argoproj.io/sync-options: Prune=false,Delete=false
+{{ include "mainstay.replaced" . }}
+{{- end -}}
+
+{{- /* Annotations of an object that a later revision may not have. Argo CD stays in sync even if it does not prune it. */ -}}
+{{- define "mainstay.replaced" -}}
+argocd.argoproj.io/compare-options: IgnoreExtraneous
 {{- end -}}
 
 {{- /* The folder of this cluster in the bucket, or nothing. So a second release with the same values has another one. */ -}}

@@ -120,8 +120,8 @@ resources:
 {{- end -}}
 
 {{- /*
-A pod that runs one command. Takes a dict with root, component, args, volumes, and optionally claims, which are mounted at
-/backups and /backups1. The volume "bucket" brings the bucket's variables, and /tmp.
+A pod that runs one command. Takes a dict with root, component, args, volumes, and optionally env, and claims, which are mounted
+at /backups and /backups1. The volume "bucket" brings the bucket's variables, and /tmp.
 */ -}}
 {{- define "mainstay.commandPod" -}}
 {{- $usesBucket := has "bucket" .volumes -}}
@@ -137,9 +137,8 @@ spec:
       args: {{ toJson .args | replace "$" "$$" }}
       env:
         {{- include "mainstay.namespaceVariable" .root | nindent 8 }}
-        {{- if has "revision" .volumes }}
-        - name: MAINSTAY_REVISION
-          value: {{ quote .root.Release.Revision }}
+        {{- with .env }}
+        {{- trim . | nindent 8 }}
         {{- end }}
         {{- if $usesBucket }}
         {{- if (.root.Values.bucket).existingSecret }}

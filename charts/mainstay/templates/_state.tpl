@@ -17,6 +17,23 @@ auth.enabled={{ .Values.auth.enabled }}, tls.peer.enabled={{ .Values.tls.peer.en
 {{- if .Release.mainstayHasLookup }}true{{ end -}}
 {{- end -}}
 
+{{- /* Argo CD adds the kinds of its cluster to Helm's built-in API versions. No cluster serves apps/v1beta1, and plain `helm template` knows no kinds. */ -}}
+{{- define "mainstay.isArgoCd" -}}
+{{- $apis := .Capabilities.APIVersions -}}
+{{- if and ($apis.Has "apps/v1/StatefulSet") ($apis.Has "apps/v1beta1") (not (include "mainstay.hasLookup" .)) }}true{{ end -}}
+{{- end -}}
+
+{{- /* Not empty if the hook reads the existing objects and creates the Secrets, because the templates cannot. */ -}}
+{{- define "mainstay.hookHasRole" -}}
+{{- if and (include "mainstay.isArgoCd" .) (dig "create" true (default dict .Values.rbac)) (not (include "mainstay.hasOldImage" .)) }}true{{ end -}}
+{{- end -}}
+
+{{- /* The number of members before this revision. It outlives `helm uninstall`. 0 if it is not known. */ -}}
+{{- define "mainstay.lastCount" -}}
+{{- $config := dig "data" "config.json" "{}" (lookup "v1" "ConfigMap" .Release.Namespace (print (include "mainstay.fullname" .) "-pod")) | fromJson -}}
+{{- len (default list $config.members) -}}
+{{- end -}}
+
 {{- /*
 Kubernetes replaces the pod with the highest number even if others are down. If that pod is down itself, it waits for the
 new one, so a wrong image can be corrected.
@@ -37,7 +54,7 @@ new one, so a wrong image can be corrected.
 {{- end -}}
 {{- end -}}
 
-{{- /* Not empty for a release that lacks the command of the rollback's hook. */ -}}
+{{- /* Not empty for a release that lacks the command of the hook. */ -}}
 {{- define "mainstay.hasOldImage" -}}
 {{- if has (toString .Values.image.tag) (list "0.1.0" "0.2.0") }}true{{ end -}}
 {{- end -}}
@@ -56,8 +73,8 @@ new one, so a wrong image can be corrected.
 {{- if not (hasKey (dig "metadata" "annotations" dict $set) "mainstay.dev/init-job") -}}
 {{- fail (printf "The StatefulSet %s is from another chart. To move its data, see docs/kubernetes/from-bitnami.md" $name) -}}
 {{- end -}}
-{{- if gt (int $set.spec.replicas) $count -}}
-{{- fail (printf "replicaCount is %d, but %s has %d members. To remove members, see docs/kubernetes/chart.md" $count $name (int $set.spec.replicas)) -}}
+{{- if and (gt (int $set.spec.replicas) $count) (include "mainstay.hasOldImage" .) -}}
+{{- fail "This image cannot remove members. Upgrade the image before you lower replicaCount" -}}
 {{- end -}}
 {{- $isServing := dig "status" "readyReplicas" 0 $set -}}
 {{- if and $isServing (include "mainstay.hasOldImage" .) (ge $count (mul 2 $set.spec.replicas)) (not .Values.allowOutage) -}}
@@ -72,23 +89,17 @@ new one, so a wrong image can be corrected.
 {{- end -}}
 {{- end -}}
 {{- include "mainstay.checkRestart" (list . $set) -}}
-{{- if and $source (ne $source (get $set.metadata.annotations "mainstay.dev/restore")) (dig "status" "readyReplicas" 0 $set) -}}
+{{- if and $source (ne $source (include "mainstay.earlier" . | fromJson).restore) (dig "status" "readyReplicas" 0 $set) -}}
 {{- fail (printf "%s is only for a new cluster, and %s has ready members. To replace its data, see docs/kubernetes/chart-backups.md" $value $name) -}}
 {{- end -}}
 {{- end -}}
 {{- $hasVolume := false -}}
-{{- /* The rollback of a growth leaves claims, but has lowered the count already. */ -}}
-{{- $config := dig "data" "config.json" "{}" (lookup "v1" "ConfigMap" $namespace (print $name "-pod")) | fromJson -}}
-{{- $before := len (default list $config.members) -}}
-{{- $mayShrink := or (not $before) (gt $before $count) -}}
-{{- $isWhole := and $before (eq $before (int (dig "status" "readyReplicas" 0 $set))) (eq $before (int (dig "spec" "replicas" 0 $set))) -}}
+{{- $before := include "mainstay.lastCount" . | int | default 7 -}}
 {{- range $ordinal := until 7 -}}
 {{- with lookup "v1" "PersistentVolumeClaim" $namespace (printf "member-%s-%d" $name $ordinal) -}}
-{{- if and $mayShrink (ge $ordinal $count) -}}
+{{- /* The hook can remove only the members of a running cluster. */ -}}
+{{- if and (not $set) (ge $ordinal $count) (lt $ordinal $before) -}}
 {{- fail (printf "replicaCount is %d, but the volume %s exists. Raise replicaCount, or delete the volume if its member was removed" $count .metadata.name) -}}
-{{- end -}}
-{{- if and $isWhole (ge $ordinal $before) (lt $ordinal $count) (dig "metadata" "annotations" "mainstay.dev/fixed" "" .) -}}
-{{- fail (printf "The volume %s is left from a growth that was rolled back. Delete it before you add members" .metadata.name) -}}
 {{- end -}}
 {{- $claims = append $claims . -}}
 {{- $hasVolume = true -}}

@@ -52,7 +52,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  {{- include "mainstay.metadata" (list . (printf "-backup-%s" (print $job .Release.Revision | sha256sum | trunc 8)) "backup" dict) | nindent 2 }}
+  {{- include "mainstay.metadata" (list . (printf "-backup-%s" (print $job .Release.Revision | sha256sum | trunc 8)) "backup" dict (include "mainstay.replaced" . | fromYaml)) | nindent 2 }}
 spec:
   {{- $job | nindent 2 }}
 {{- end }}

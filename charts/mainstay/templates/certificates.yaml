@@ -2,7 +2,7 @@
 {{- $days := 3650 }}
 {{- $name := include "mainstay.fullname" . }}
 {{- $namespace := .Release.Namespace }}
-{{- $members := printf "*.%s" (include "mainstay.memberDomain" .) }}
+{{- $hosts := empty (include "mainstay.hookHasRole" .) | ternary (include "mainstay.hosts" . | fromJson) dict }}
 {{- $secrets := dict }}
 {{- $stored := dict }}
 {{- range list "peer-tls" "ca" "server-tls" "client-tls" }}
@@ -10,17 +10,17 @@
 {{- end }}
 
 {{- /* The members have their own CA, so no client can be a member. Its key is not kept. */}}
-{{- if and .Values.tls.peer.enabled (not .Values.tls.peer.existingSecret) }}
+{{- if $hosts.peer }}
 {{- $data := (get $stored "peer-tls").data }}
 {{- if not $data }}
 {{- $ca := genCA (printf "%s members" $name) $days }}
-{{- $pair := genSignedCert $name nil (list $members) $days $ca }}
+{{- $pair := genSignedCert $name nil $hosts.peer $days $ca }}
 {{- $data = dict "ca.crt" (b64enc $ca.Cert) "tls.crt" (b64enc $pair.Cert) "tls.key" (b64enc $pair.Key) }}
 {{- end }}
-{{- $_ := set $secrets "peer-tls" (dict "data" $data "hosts" $members) }}
+{{- $_ := set $secrets "peer-tls" (dict "data" $data "hosts" (first $hosts.peer)) }}
 {{- end }}
 
-{{- if and .Values.tls.client.enabled (not .Values.tls.client.existingSecret) }}
+{{- if $hosts.names }}
 {{- $authority := $stored.ca.data }}
 {{- if not $authority }}
 {{- $ca := genCA (printf "%s clients" $name) $days }}
@@ -28,22 +28,7 @@
 {{- end }}
 {{- $_ := set $secrets "ca" (dict "data" $authority "hosts" "") }}
 {{- $caCert := get $authority "tls.crt" }}
-{{- $service := printf "%s.%s.svc" $name $namespace }}
-{{- $extraNames := list }}
-{{- $addresses := list "127.0.0.1" "::1" }}
-{{- range .Values.tls.client.extraHosts }}
-{{- if regexMatch `^((25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)\.){4}$|:` (print . ".") }}
-{{- $addresses = append $addresses . }}
-{{- else }}
-{{- $extraNames = append $extraNames . }}
-{{- end }}
-{{- end }}
-{{- $hosts := list $name (printf "%s.%s" $name $namespace) $service $members "localhost" }}
-{{- $hosts = concat $hosts (list (print $service "." .Values.clusterDomain) (print $members "." .Values.clusterDomain)) $extraNames }}
-{{- $headless := trimPrefix "*." $members | splitList "." | first }}
-{{- $hosts = concat $hosts (list (print "*." $headless) (printf "*.%s.%s" $headless $namespace) $headless (printf "%s.%s" $headless $namespace)) }}
-{{- $hosts = concat $hosts (list (trimPrefix "*." $members) (print (trimPrefix "*." $members) "." .Values.clusterDomain)) }}
-{{- $server := dict "name" $name "addresses" $addresses "hosts" $hosts }}
+{{- $server := dict "name" $name "addresses" (concat (list "127.0.0.1" "::1") $hosts.addresses) "hosts" $hosts.names }}
 {{- $client := dict "name" "client" "addresses" list "hosts" list }}
 {{- $signer := buildCustomCert $caCert (get $authority "tls.key") }}
 {{- range $suffix, $wanted := dict "server-tls" $server "client-tls" $client }}
@@ -82,7 +67,7 @@ Without lookup, each run has another CA. The type of a Secret cannot change, so 
 */}}
 {{- if not (include "mainstay.hasLookup" $) }}
 {{- $type = printf "mainstay.dev/set-existingSecret-%s" (get $secret.data "tls.crt" | sha256sum | trunc 8) }}
-{{- $_ := set $annotations "argocd.argoproj.io/sync-options" "Prune=false,Delete=false" }}
+{{- $_ := merge $annotations (omit (include "mainstay.kept" $ | fromYaml) "helm.sh/resource-policy") }}
 {{- end }}
 ---
 apiVersion: v1

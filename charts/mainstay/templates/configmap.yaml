@@ -19,10 +19,18 @@
 {{- if .Values.tls.peer.enabled }}
 {{- $_ := set $config "peerTls" "/etc/mainstay/peer-tls" }}
 {{- end }}
+{{- /* The next revision reads these. On the StatefulSet, they would conflict with a tool that has created it again. */}}
+{{- $initSuffix := include "mainstay.initSuffix" . }}
+{{- $annotations := dict "mainstay.dev/init-job" (empty $initSuffix | ternary "" (print (include "mainstay.fullname" .) $initSuffix)) }}
+{{- $_ = set $annotations "mainstay.dev/restore" (include "mainstay.restoreSource" .) }}
+{{- if include "mainstay.hasLookup" . }}
+{{- $_ := set $annotations "mainstay.dev/earlier" (include "mainstay.earlier" .) }}
+{{- $_ = set $annotations "helm.sh/resource-policy" "keep" }}
+{{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  {{- include "mainstay.metadata" (list . "-pod" "config" dict) | nindent 2 }}
+  {{- include "mainstay.metadata" (list . "-pod" "config" dict $annotations) | nindent 2 }}
 data:
   config.json: |
     {{- toPrettyJson $config | nindent 4 }}

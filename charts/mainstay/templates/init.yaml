@@ -3,7 +3,7 @@
 apiVersion: batch/v1
 kind: Job
 metadata:
-  {{- include "mainstay.metadata" (list $ . "init" dict) | nindent 2 }}
+  {{- include "mainstay.metadata" (list $ . "init" dict (include "mainstay.replaced" $ | fromYaml)) | nindent 2 }}
 spec:
   {{- include "mainstay.initJob" $ | nindent 2 }}
 {{- end }}

@@ -1,4 +1,4 @@
-{{- if and .Values.auth.enabled (not .Values.auth.existingSecret) }}
+{{- if and .Values.auth.enabled (not .Values.auth.existingSecret) (not (has "root" (include "mainstay.hookSecrets" . | fromJsonArray))) }}
 {{- $name := include "mainstay.passwordSecret" . }}
 {{- $stored := dig "data" "password" "" (lookup "v1" "Secret" .Release.Namespace $name) }}
 {{- $given := b64enc .Values.auth.rootPassword }}

@@ -1,10 +1,11 @@
 {{- include "mainstay.checkChanges" . }}
 {{- $name := include "mainstay.fullname" . }}
-{{- $initSuffix := include "mainstay.initSuffix" . }}
 {{- $pod := include "mainstay.memberPod" . | trim }}
-{{- $annotations := dict "mainstay.dev/init-job" (empty $initSuffix | ternary "" (print $name $initSuffix)) }}
-{{- $_ := set $annotations "mainstay.dev/pod" (include "mainstay.podHash" .) }}
-{{- $_ = set $annotations "mainstay.dev/restore" (include "mainstay.restoreSource" .) }}
+{{- /* The first annotation marks the StatefulSet of this chart. */}}
+{{- $annotations := dict "mainstay.dev/init-job" "" "mainstay.dev/pod" (include "mainstay.podHash" .) }}
+{{- /* Kubernetes refuses OnDelete while rollingUpdate is set, and a server-side apply removes only a field that it has set. */}}
+{{- $isRolling := ne (default "" (.Values.updateStrategy).type) "OnDelete" }}
+{{- $strategy := $isRolling | ternary (dict "type" "RollingUpdate" "rollingUpdate" (dict "partition" (default 0 ((.Values.updateStrategy).rollingUpdate).partition))) (dict "type" "OnDelete" "rollingUpdate" nil) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -14,9 +15,7 @@ spec:
   serviceName: {{ $name }}-headless
   # No member is ready without a quorum, so all must start at once.
   podManagementPolicy: Parallel
-  {{- with .Values.updateStrategy }}
-  updateStrategy: {{ toJson . }}
-  {{- end }}
+  updateStrategy: {{ toJson $strategy }}
   selector:
     matchLabels:
       {{- include "mainstay.members" . | nindent 6 }}
@@ -24,15 +23,7 @@ spec:
     {{- $pod | nindent 4 }}
   {{- if include "mainstay.hasVolumes" . }}
   volumeClaimTemplates:
-    - apiVersion: v1
-      kind: PersistentVolumeClaim
-      metadata:
-        # Not `data`: a release that had a chart of etcd before keeps its old volumes unchanged.
-        name: member
-        annotations:
-          {{- merge (dict "mainstay.dev/fixed" (include "mainstay.fixed" .)) (default dict .Values.persistence.annotations) | toYaml | nindent 10 }}
-      spec:
-        {{- include "mainstay.claim" (list . .Values.persistence) | nindent 8 }}
+    - {{ include "mainstay.memberClaim" . | indent 6 | trim }}
   {{- else if or .Values.backup.enabled (.Values.continuousBackup).enabled }}
   {{- fail "persistence.enabled=false is for tests: such a cluster starts empty by itself, so it cannot have backups" }}
   {{- end }}

@@ -127,10 +127,6 @@ fn without_server(flags: &Flags) -> Vec<Case> {
             "plain-chart-guarded-claims",
             plain_chart::gitops::check_guarded_claims,
         ),
-        Case::new(
-            "plain-chart-named-secrets",
-            plain_chart::gitops::check_named_secrets_stay,
-        ),
         Case::new("plain-chart-alerts", plain_chart::check_alerts),
         Case::new("workflows", |_| workflows::check()),
     ]

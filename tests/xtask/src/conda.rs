@@ -29,6 +29,9 @@ pub const PACKAGES: &[(&str, &[&str])] = &[
     ("cargo-deny=0.19.0", &["cargo-deny"]),
 ];
 
+/// Helm 4, which applies objects on the server.
+pub const HELM_4: &str = "kubernetes-helm=4.2.0";
+
 /// The packages with the API server of other versions of Kubernetes.
 const API_SERVERS: &[(&str, &str)] = &[("1.31", "kubernetes-server=1.31.4")];
 

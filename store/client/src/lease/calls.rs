@@ -36,6 +36,12 @@ impl Client {
         Ok(self.send_grant(seconds).await?.0.id)
     }
 
+    /// Like [`Client::grant_lease`], with an ID that several programs agree on. Fails if that lease exists.
+    #[doc(hidden)]
+    pub async fn grant_lease_with_id(&self, id: i64, ttl: Duration) -> Result<(), Error> {
+        self.send_grant_of(id, ttl.as_secs()).await.map(drop)
+    }
+
     /// The IDs of all leases.
     pub async fn leases(&self) -> Result<Vec<i64>, Error> {
         let send = |channel| async move {
@@ -69,9 +75,18 @@ impl Client {
         &self,
         seconds: u64,
     ) -> Result<(LeaseGrantResponse, Instant), Error> {
+        self.send_grant_of(rand::random_range(1..i64::MAX), seconds)
+            .await
+    }
+
+    async fn send_grant_of(
+        &self,
+        id: i64,
+        seconds: u64,
+    ) -> Result<(LeaseGrantResponse, Instant), Error> {
         let request = LeaseGrantRequest {
             ttl: i64::try_from(seconds).unwrap_or(i64::MAX).max(1),
-            id: rand::random_range(1..i64::MAX),
+            id,
         };
         let send = |channel| async move {
             let sent_at = Instant::now();

@@ -3,8 +3,8 @@
 use std::time::SystemTime;
 
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData,
 };
 use time::{Duration, OffsetDateTime};
 
@@ -47,7 +47,7 @@ pub enum Purpose {
 /// The content of a new certificate.
 #[derive(Clone, Debug)]
 pub struct CertificateRequest {
-    /// In a client certificate this is the name of the user, as in etcd.
+    /// In a client certificate this is the name of the user, as in etcd. It may be empty.
     pub common_name: String,
     /// DNS names and IP addresses.
     pub names: Vec<String>,
@@ -88,8 +88,11 @@ pub fn issue_leaf(
     now: SystemTime,
 ) -> Result<CertificateWithKey, Error> {
     let mut params = CertificateParams::new(request.names.clone())?;
-    let name = &mut params.distinguished_name;
-    name.push(DnType::CommonName, &request.common_name);
+    params.distinguished_name = DistinguishedName::new();
+    if !request.common_name.is_empty() {
+        let name = &mut params.distinguished_name;
+        name.push(DnType::CommonName, &request.common_name);
+    }
     params.use_authority_key_identifier_extension = true;
     params.key_usages = vec![
         KeyUsagePurpose::DigitalSignature,

@@ -60,7 +60,7 @@ pub use offline::imported_log::ImportedLog;
 pub use peer::first_data::{ADVICE as RESTORE_ADVICE, FirstData};
 #[doc(hidden)]
 pub use peer::fuzzing;
-pub use peer::handshake::{Dialler, fetch_members};
+pub use peer::handshake::{Dialler, fetch_members, fetch_removal};
 pub use peer::peers::PeerMetrics;
 pub use peer::simulated::SimulatedNetwork;
 pub use peer::{PeerError, ROUND_TRIP_BOUND_MICROS, SharedTraffic, Traffic};

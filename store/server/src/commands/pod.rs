@@ -3,6 +3,8 @@
 //! One rule keeps the data safe: **a member never forms a cluster by itself.** With an empty volume it waits in `prepare`
 //! until it can join a running cluster as a new member. Only `init` starts a cluster, and only after every member has
 //! said that its volume is empty. The new cluster has one member, and the others join it.
+//!
+//! A release can pin an older image than its chart. So the chart passes new input in variables, and never in new arguments.
 
 mod backup;
 mod config;
@@ -10,11 +12,14 @@ mod continue_alone;
 mod files;
 mod first_data;
 mod init;
+mod join_pause;
 mod lineage;
 mod prepare;
+mod request;
 mod setup_port;
 mod shelf;
 mod shrink;
+mod sync;
 mod volume;
 
 use std::num::NonZeroUsize;
@@ -50,7 +55,7 @@ enum Action {
     /// Lists, prints or deletes the backups.
     #[command(subcommand)]
     Files(files::Action),
-    /// Runs before a rollback. Removes the members that will have no pod.
+    /// Runs before Helm or Argo CD changes the release. Removes the members that will have no pod.
     Shrink {
         /// The number of members that stay.
         count: NonZeroUsize,
@@ -63,18 +68,13 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     if !matches!(&arguments.action, Action::Files(action) if action.only_reads()) {
         mainstay_connect::namespace::check()?;
     }
-    // A rollback can bring back a release that was uninstalled.
-    if matches!(arguments.action, Action::Shrink { .. }) && !arguments.config.try_exists()? {
-        return Ok(());
-    }
-    let config = Config::read(&arguments.config)?;
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().build()?;
     let result = runtime.block_on(async {
         // The first process of a container ignores signals for which it has no handler.
         let mut signals = signals::install()?;
         tokio::select! {
-            result = act(&arguments.action, config) => result,
+            result = act(arguments) => result,
             signal = signals.recv() => bail!("stopped by {signal}"),
         }
     });
@@ -83,14 +83,22 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     result.map_err(|error| anyhow!(mainstay_bucket::describe(&error)))
 }
 
-async fn act(action: &Action, config: Config) -> Result<()> {
-    match action {
-        Action::Prepare { start_empty } => prepare::run(config, *start_empty).await,
-        Action::Files(action) => files::run(&config, action).await,
-        Action::Shrink { count } => shrink::run(&config, count.get()).await,
-        Action::Init(arguments) => init::run(&config, arguments).await,
-        Action::Backup(arguments) => backup::run(&config, arguments).await,
-        Action::ContinueAlone(arguments) => continue_alone::run(&config, arguments).await,
+async fn act(arguments: &Arguments) -> Result<()> {
+    let config = || Config::read(&arguments.config);
+    match &arguments.action {
+        Action::Prepare { start_empty } => prepare::run(config()?, *start_empty).await,
+        Action::Files(action) => files::run(&config()?, action).await,
+        Action::Shrink { count } => {
+            sync::prepare().await?;
+            // The hook also runs before the first installation.
+            match arguments.config.try_exists()? {
+                true => shrink::run(&config()?, count.get()).await,
+                false => Ok(()),
+            }
+        }
+        Action::Init(arguments) => init::run(&config()?, arguments).await,
+        Action::Backup(arguments) => backup::run(&config()?, arguments).await,
+        Action::ContinueAlone(arguments) => continue_alone::run(&config()?, arguments).await,
     }
 }
 

@@ -59,7 +59,8 @@ pub fn check_upgrades(server: &Kubernetes) -> Result<()> {
     let job = list("jobs")?;
     server.patch_status(NAMESPACE, job.trim(), &json!({"succeeded": 1}))?;
     upgrade(server, "db", &["replicaCount=5"])?;
-    ensure!(list("jobs")?.is_empty(), "a Job could start a new cluster");
+    let earlier = job_variable(server, NAMESPACE, "MAINSTAY_EARLIER")?;
+    ensure!(earlier.contains("finished"), "the Job learns {earlier}");
     ensure!(secrets()? == first_secrets, "a Secret has changed");
     server.patch_status(
         NAMESPACE,
@@ -71,7 +72,7 @@ pub fn check_upgrades(server: &Kubernetes) -> Result<()> {
             "persistence.enabled=false",
             "without the data on its volumes",
         ),
-        ("replicaCount=3", "has 5 members"),
+        ("replicaCount=3,image.tag=0.2.0", "cannot remove members"),
         ("auth.enabled=false", "needs auth.enabled=true"),
         ("auth.rootPassword=new", "differs from the Secret"),
         ("restore.file=a.db", "only for a new cluster"),
@@ -91,13 +92,21 @@ fn check_old_restore(server: &Kubernetes) -> Result<()> {
     // The Job has not succeeded, but the cluster runs.
     server.patch_status(NAMESPACE, set, &json!({"replicas": 3, "readyReplicas": 3}))?;
     upgrade(server, "again", &values)?;
-    let jobs = server.kubectl(&["get", "jobs", "-n", NAMESPACE, "-o=name"])?;
+    let selector = "-lapp.kubernetes.io/instance=again";
+    let jobs = server.kubectl(&["get", "jobs", "-n", NAMESPACE, selector, "-o=name"])?;
     ensure!(jobs.is_empty(), "{jobs} could restore the old file");
     // The steps for larger volumes.
     server.apply(NAMESPACE, &[claim("member-again-mainstay-0")])?;
     server.kubectl(&["delete", set, "-n", NAMESPACE])?;
     programs::expect_error(upgrade(server, "again", &values), &["Clear restore.file"])?;
     upgrade(server, "again", &["persistence.size=9Gi"]).map(drop)
+}
+
+/// A variable of the Job that starts the cluster of the release `db`.
+pub fn job_variable(server: &Kubernetes, namespace: &str, name: &str) -> Result<String> {
+    let path = format!("-o=jsonpath={{..env[?(@.name=='{name}')].value}}");
+    let selector = "-lapp.kubernetes.io/instance=db,app.kubernetes.io/component=init";
+    server.kubectl(&["get", "jobs", "-n", namespace, selector, &path])
 }
 
 pub fn claim(name: &str) -> Value {

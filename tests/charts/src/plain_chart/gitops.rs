@@ -1,14 +1,13 @@
-//! With both versions of Helm: a Job that is refused or deleted, `helm template`, and installations of the previous release.
+//! With both versions of Helm: what the first Job learns, `helm template`, and installations of an earlier release.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use serde_json::{Value, json};
+use serde_json::json;
 use xtask::{conda, paths, release};
 
-use super::changes::claim;
+use super::changes::job_variable;
 use super::{chart, flags};
 use crate::helm::Helm;
 use crate::install::create_restricted_namespace;
@@ -30,8 +29,7 @@ pub fn check_helm_3(server: &Kubernetes) -> Result<()> {
 }
 
 pub fn check_helm_4(server: &Kubernetes) -> Result<()> {
-    let helm =
-        conda::install("kubernetes-helm=4.2.0", "helm")?.context("Helm 4 needs micromamba")?;
+    let helm = conda::install(conda::HELM_4, "helm")?.context("Helm 4 needs micromamba")?;
     check(&User {
         server,
         helm,
@@ -41,7 +39,8 @@ pub fn check_helm_4(server: &Kubernetes) -> Result<()> {
 
 fn check(user: &User<'_>) -> Result<()> {
     create_restricted_namespace(user.server, user.namespace)?;
-    check_missing_job(user)?;
+    check_facts_for_job(user)?;
+    check_who_gets_a_role(user)?;
     check_upgrade(user, "same", &chart()?)?;
     if release::is_available(release::BEFORE_MARKS) {
         let old = tempfile::tempdir()?;
@@ -82,34 +81,73 @@ impl User<'_> {
     }
 }
 
-fn check_missing_job(user: &User<'_>) -> Result<()> {
-    let makes_job = |value: &str| {
+/// No Job runs here, so each one is unfinished until it is deleted. An older image acts unless its revision is 0.
+fn check_facts_for_job(user: &User<'_>) -> Result<()> {
+    for (is_deleted, value, earlier, older_image_acts) in [
+        (false, "logLevel=info", "{}", true),
+        (false, "logLevel=warn", r#"{"restore":""}"#, true),
+        (
+            true,
+            "logLevel=warn",
+            r#"{"finished":"","restore":""}"#,
+            false,
+        ),
+        (
+            false,
+            "restore.file=s3://a",
+            r#"{"finished":"","restore":""}"#,
+            true,
+        ),
+        (
+            false,
+            "restore.file=s3://a",
+            r#"{"finished":"","restore":"s3://a"}"#,
+            true,
+        ),
+        (
+            true,
+            "restore.file=s3://a",
+            r#"{"finished":"s3://a","restore":"s3://a"}"#,
+            false,
+        ),
+        (
+            false,
+            "init.again=true",
+            r#"{"finished":"s3://a","restore":"s3://a"}"#,
+            true,
+        ),
+    ] {
+        if is_deleted {
+            user.kubectl("delete jobs --all")?;
+        }
         user.helm("upgrade --install db", &chart()?, &[value])?;
-        anyhow::Ok(user.kubectl("delete jobs --all")?.contains("-init-"))
-    };
-    user.server
-        .apply(user.namespace, &[claim("member-db-mainstay-0")])?;
-    programs::expect_error(
-        makes_job("jobResources.limits.memory=1Mi"),
-        &["memory limit"],
-    )?;
-    ensure!(
-        makes_job("logLevel=warn")?,
-        "a refused Job has not come back"
-    );
-    ensure!(
-        !makes_job("logLevel=warn")?,
-        "a deleted Job may have started a cluster"
-    );
-    ensure!(
-        makes_job("restore.file=a.db")?,
-        "no restore while no member is ready"
-    );
-    ensure!(
-        !makes_job("restore.file=")?,
-        "a failed restore ends in an empty cluster"
-    );
-    ensure!(makes_job("init.again=true")?, "init.again makes no Job");
+        let variable = |name| job_variable(user.server, user.namespace, name);
+        let found = (
+            variable("MAINSTAY_EARLIER")?,
+            variable("MAINSTAY_REVISION")? != "0",
+        );
+        ensure!(
+            found == (earlier.to_owned(), older_image_acts),
+            "{value}: {found:?}"
+        );
+    }
+    Ok(())
+}
+
+fn check_who_gets_a_role(user: &User<'_>) -> Result<()> {
+    let like_argo_cd = "template a --api-versions=apps/v1/StatefulSet";
+    for (command, value, expected) in [
+        (like_argo_cd, "rbac.create=true", true),
+        (like_argo_cd, "rbac.create=false", false),
+        ("template a", "rbac.create=true", false),
+        ("template a --validate", "rbac.create=true", false),
+        ("template a --dry-run=server", "rbac.create=true", false),
+    ] {
+        let has_role = user
+            .helm(command, &chart()?, &[value])?
+            .contains("kind: Role");
+        ensure!(has_role == expected, "{command} with {value}");
+    }
     Ok(())
 }
 
@@ -193,33 +231,5 @@ pub fn check_guarded_claims(helm: &Helm) -> Result<()> {
         }
         ensure!(guarded == expected, "{values} guards {guarded:?}");
     }
-    Ok(())
-}
-
-pub fn check_named_secrets_stay(helm: &Helm) -> Result<()> {
-    let generated = "auth.enabled=false,tls.client.enabled=true";
-    let named = "init.enabled=false,tls.peer.existingSecret=db-mainstay-peer-tls,tls.client.existingSecret=db-mainstay-server-tls";
-    let secrets = |api: &str, values: &[&str]| -> Result<BTreeMap<String, bool>> {
-        let arguments = ["template", "db", &super::chart()?, "--api-versions", api];
-        let objects = manifest::objects(&super::run(helm, &arguments, values)?)?;
-        let secrets = objects
-            .iter()
-            .filter(|object| manifest::kind(object) == "Secret");
-        let is_skipped =
-            |secret: &Value| secret["metadata"]["annotations"]["argocd.argoproj.io/hook"] == "Skip";
-        Ok(secrets
-            .map(|secret| (manifest::id(secret), is_skipped(secret)))
-            .collect())
-    };
-    let before = secrets("apps/v1/StatefulSet", &[generated])?;
-    let after = secrets("apps/v1/StatefulSet", &[generated, named])?;
-    ensure!(
-        before.keys().eq(after.keys()) && after.values().all(|is_skipped| *is_skipped),
-        "Argo CD gets {after:?}"
-    );
-    ensure!(
-        secrets("v1", &[generated, named])?.is_empty(),
-        "kubectl gets stand-ins"
-    );
     Ok(())
 }

@@ -126,9 +126,10 @@ pub fn lose_majority(terminal: &Terminal) -> Result<()> {
 pub fn lose_all(terminal: &Terminal) -> Result<()> {
     let [_, start_empty] = section("chart.md", "A lost majority")?;
     lose(terminal, &[0, 1, 2])?;
-    let jobs = "kubectl get jobs -o name -l app.kubernetes.io/instance=shop,app.kubernetes.io/component=init";
-    let jobs = terminal.run(&format!("{UPGRADE} >&2; {jobs}"))?;
-    ensure!(jobs.is_empty(), "{jobs}");
+    terminal.run(UPGRADE)?;
+    let job = "logs -l app.kubernetes.io/instance=shop,app.kubernetes.io/component=init";
+    let kubectl = &terminal.cluster.kubectl;
+    kubectl.wait_until("the Job refuses", job, |log| log.contains("set init.again"))?;
     let damaged = "head -c 4128 /dev/zero | kubectl exec -i shop-etcd-0 -c prepare -- mainstay pod init --restore -";
     terminal.expect_refusal(damaged, "cannot restore the backup")?;
     terminal.run(&start_empty)?;
@@ -177,28 +178,17 @@ pub fn miss_survivor(terminal: &Terminal) -> Result<()> {
     expect_keys(terminal, &written)
 }
 
-/// From five members to three by the steps of the page. The pod of each removed member is created again in between.
+/// From five members to three while one that leaves is down, so that it does not learn of its removal. Then back to five.
 pub fn shrink(terminal: &Terminal) -> Result<()> {
     let written = write_and_read(terminal)?;
-    let smaller = format!("{UPGRADE} --set etcd.replicaCount=3 --wait");
-    terminal.expect_refusal(&smaller, "has 5 members")?;
-    for ordinal in [4, 3] {
-        // A member refuses a removal until it has been connected to the others for some seconds.
-        terminal.connected(&format!(
-            "id=$(etcdctl member list | grep ', shop-etcd-{ordinal},' | cut -d, -f1)
-            until etcdctl member remove $id; do sleep 1; done
-            kubectl wait pod/shop-etcd-{ordinal} --for condition=Ready=false --timeout 2m
-            kubectl delete pod shop-etcd-{ordinal}"
-        ))?;
-        let log = format!("logs shop-etcd-{ordinal} --container prepare");
-        let is_refused = |log: &str| log.contains("was removed from the cluster");
-        let kubectl = &terminal.cluster.kubectl;
-        kubectl.wait_until("the member stays out", &log, is_refused)?;
-        terminal.run(&format!(
-            "kubectl scale statefulset shop-etcd --replicas {ordinal}
-            kubectl delete pvc member-shop-etcd-{ordinal}"
-        ))?;
-    }
+    let [smaller] = section("chart.md", "Fewer members")?;
+    terminal.run(&format!(
+        "kubectl scale statefulset shop-etcd --replicas 4
+        kubectl wait pod/shop-etcd-4 --for delete --timeout 2m
+        {smaller}"
+    ))?;
+    expect_members(terminal, 3)?;
+    grow(terminal)?;
     terminal.run(&smaller)?;
     expect_members(terminal, 3)?;
     expect_keys(terminal, &written)

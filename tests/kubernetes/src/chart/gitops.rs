@@ -29,15 +29,10 @@ fn roll_back_growth(terminal: &Terminal) -> Result<()> {
         kubectl wait pod/grow-mainstay-1 pod/grow-mainstay-2 --for delete --timeout 2m
         test $(etcdctl member list | wc -l) = 1
         test $(etcdctl get key --print-value-only) = value
-        {helm} --set replicaCount=1
 
-        # The third pod cannot join, because it has the volume of a removed member.
-        kubectl delete pvc member-grow-mainstay-1
-        ({helm} --set replicaCount=3 2>&1 || true) | grep 'left from a growth'
-        helm rollback grow 2
-        until kubectl logs grow-mainstay-1 -c prepare | grep 'two new pods'; do sleep 1; done
-        helm rollback grow --no-hooks --wait
-        test $(etcdctl member list | wc -l) = 1
+        # The pods have the volumes of removed members.
+        helm rollback grow 2 --wait
+        test $(etcdctl member list | grep -c ', started,') = 3
         helm uninstall grow"
     );
     terminal.connected_to("grow", &script).map(drop)

@@ -212,12 +212,7 @@ async fn check_member(
     connection: &mut Connection,
 ) -> io::Result<()> {
     let first_data = &target.dialler.first_data;
-    let removed_by = match response.kind {
-        ConnectionKind::Removed => Some(RemovedBy::Quorum),
-        ConnectionKind::SplitOff => Some(RemovedBy::Force),
-        _ => None,
-    };
-    if let Some(by) = removed_by
+    if let Some(by) = response.kind.removed_by()
         && response.cluster == target.cluster
     {
         // A restore or a second founding uses the first ids again, so a removal counts only within one history.

@@ -12,6 +12,7 @@
 use std::io;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use mainstay_apply::RemovedBy;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::task::yield_now;
 
@@ -52,6 +53,15 @@ pub enum ConnectionKind {
 }
 
 impl ConnectionKind {
+    /// In a response: how the member that has connected was removed.
+    pub fn removed_by(self) -> Option<RemovedBy> {
+        match self {
+            ConnectionKind::Removed => Some(RemovedBy::Quorum),
+            ConnectionKind::SplitOff => Some(RemovedBy::Force),
+            _ => None,
+        }
+    }
+
     fn from_byte(byte: u8) -> Option<ConnectionKind> {
         match byte {
             1 => Some(ConnectionKind::Control),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use mainstay_apply::RemovedBy;
 use mainstay_proto::peer;
 use mainstay_transport::{
     BoxedReader, BoxedWriter, HostUrl, Resolver, Socket, Tls, unix_host, unix_path,
@@ -109,6 +110,24 @@ pub(super) fn uses_tls(url: &str) -> bool {
 /// Asks the member at `url` for its cluster id and its member list.
 pub async fn fetch_members(dialler: &Dialler, url: &str) -> io::Result<peer::MembersResponse> {
     fetch_members_of(dialler, url, 0, 0).await
+}
+
+/// Asks the member at `url` whether `member` was removed from its cluster, and how.
+pub async fn fetch_removal(
+    dialler: &Dialler,
+    url: &str,
+    cluster: u64,
+    member: u64,
+) -> io::Result<Option<RemovedBy>> {
+    let offer = Preamble {
+        version: PROTOCOLS.newest,
+        kind: ConnectionKind::MemberList,
+        cluster,
+        from: member,
+        to: 0,
+    };
+    let (_, response) = negotiate(dialler, url, offer, PROTOCOLS).await?;
+    Ok(response.kind.removed_by())
 }
 
 /// Like [`fetch_members`], and tells the process at `url` that this is the URL of member `to`, or that member `from` is about to

@@ -2,6 +2,7 @@
 //!
 //! During an upgrade a program can read the file of another release, so unknown fields are ignored.
 
+use std::env::VarError;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,6 +13,7 @@ use mainstay_proto::peer::MembersResponse;
 use mainstay_raft::{Dialler, fetch_members};
 use mainstay_transport::{HostUrl, MemberTlsFiles, Resolver, Side, Tls, TlsPolicy};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 use zeroize::Zeroizing;
 
@@ -55,6 +57,14 @@ pub struct Member {
     pub peer_url: String,
     /// See `setup_port.rs`.
     pub setup_port: u16,
+}
+
+/// The JSON in a variable that the chart sets. `None` if the variable is not set, as by older charts.
+pub fn from_variable<T: DeserializeOwned>(name: &'static str) -> Result<Option<T>> {
+    match std::env::var(name) {
+        Err(VarError::NotPresent) => Ok(None),
+        text => serde_json::from_str(&text.context(name)?).context(name),
+    }
 }
 
 impl Config {

@@ -2,7 +2,7 @@
 
 mod source;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
@@ -13,12 +13,7 @@ use self::source::{Backup, Source};
 use super::config::{ANSWER_TIMEOUT, Config, Member};
 use super::setup_port::{Connection, Request};
 use super::shelf::Shelf;
-use super::{Waiting, backup, lineage};
-
-/// The revision of the release that has made this Job.
-const REVISION_VARIABLE: &str = "MAINSTAY_REVISION";
-/// The revision of the last installation or upgrade. A hook writes it, so a rollback leaves it as it is.
-const LAST_REVISION: &str = "/etc/mainstay/revision/last";
+use super::{Waiting, backup, lineage, request};
 
 #[derive(Debug, Args)]
 pub struct Arguments {
@@ -33,10 +28,8 @@ pub struct Arguments {
 }
 
 pub async fn run(config: &Config, arguments: &Arguments) -> Result<()> {
-    if is_from_rollback()? {
-        println!(
-            "no empty cluster was started and nothing was restored, because a rollback has brought this Job back"
-        );
+    if let Some(refusal) = request::refusal()? {
+        println!("no empty cluster was started and nothing was restored, because {refusal}");
         return Ok(());
     }
     let dialler = config.dialler()?;
@@ -73,18 +66,6 @@ pub async fn run(config: &Config, arguments: &Arguments) -> Result<()> {
         );
     }
     Ok(())
-}
-
-fn is_from_rollback() -> Result<bool> {
-    match std::env::var(REVISION_VARIABLE) {
-        Ok(own) if Path::new(LAST_REVISION).try_exists()? => {
-            let last: u64 = std::fs::read_to_string(LAST_REVISION)?
-                .parse()
-                .context(LAST_REVISION)?;
-            Ok(last > own.parse().context(REVISION_VARIABLE)?)
-        }
-        _ => Ok(false),
-    }
 }
 
 /// A sync can run the Job of the installation again. Backups show that there was a cluster before.

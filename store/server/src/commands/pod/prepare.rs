@@ -5,16 +5,18 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use futures::future::join_all;
+use mainstay_apply::RemovedBy;
 use mainstay_client::cluster::MemberList;
-use mainstay_raft::{Dialler, Identity};
+use mainstay_raft::{Dialler, Identity, fetch_removal};
 use mainstay_transport::{ListenSocket, RemoteAddress, Socket};
 use tokio::sync::Mutex;
 use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::timeout;
 
-use super::config::{CALL_TIMEOUT, Config, Member};
+use super::config::{ANSWER_TIMEOUT, CALL_TIMEOUT, Config, Member};
 use super::setup_port::{Connection, Request, is_empty};
 use super::volume::{Content, Volume};
-use super::{Waiting, first_data};
+use super::{Waiting, first_data, join_pause};
 
 const CONNECTIONS_MAX: usize = 64;
 
@@ -38,15 +40,15 @@ pub async fn run(config: Config, start_empty: bool) -> Result<()> {
         pod.check_not_copied().await?;
     }
     pod.volume().save_url(&pod.member.peer_url);
+    let content = match content {
+        Content::Member(identity) => pod.check_cluster(identity).await?,
+        other => other,
+    };
     match content {
-        Content::Member(identity) => return pod.check_cluster(identity).await,
-        Content::Unknown => return Ok(()),
-        // Its pod may be about to go away. As a new member it would stay behind as a dead voter.
-        Content::Removed => bail!(
-            "this member was removed from the cluster; scale the StatefulSet down, or delete the claim and the pod to join again"
-        ),
+        Content::Member(_) | Content::Unknown => return Ok(()),
+        Content::Removed(identity) => pod.give_up_data(identity).await?,
         Content::SplitOff => bail!(crate::data_dir::SPLIT_OFF),
-        Content::Empty => pod.volume().clear()?,
+        Content::Empty => drop(pod.volume().clear()?),
     }
     eprintln!(
         "the volume is empty; this member waits for a cluster with a quorum, or for `mainstay pod init`"
@@ -85,19 +87,60 @@ impl Pod {
     }
 
     /// A volume can be left from an earlier, larger cluster. Several of them would serve that cluster beside the present one.
-    async fn check_cluster(&self, own: Identity) -> Result<()> {
+    /// Its member may also have been removed while it was down.
+    async fn check_cluster(&self, own: Identity) -> Result<Content> {
         let first = self.config.first_member()?;
+        if first.name == self.member.name {
+            return Ok(Content::Member(own));
+        }
         // If the first member is down, the others must start without it.
-        if first.name != self.member.name
-            && let Ok(running) = first.cluster(&self.dialler).await
-            && running.cluster != own.cluster
+        let Ok(running) = first.cluster(&self.dialler).await else {
+            return Ok(Content::Member(own));
+        };
+        ensure!(
+            running.cluster == own.cluster,
+            "the volume has data of cluster {:x}, but {} is in cluster {:x}; delete the volume that you do not need",
+            own.cluster,
+            first.name,
+            running.cluster
+        );
+        if running.members.iter().any(|row| row.id == own.member) {
+            return Ok(Content::Member(own));
+        }
+        let removal = fetch_removal(&self.dialler, &first.peer_url, own.cluster, own.member);
+        Ok(match timeout(ANSWER_TIMEOUT, removal).await?? {
+            Some(RemovedBy::Quorum) => Content::Removed(own),
+            Some(RemovedBy::Force) => Content::SplitOff,
+            None => Content::Member(own),
+        })
+    }
+
+    /// Empties the volume of a removed member, so that its pod can join again. The data may be the last copy, so this waits for
+    /// a cluster with a quorum. Only if that cluster has removed the member does it have all its writes.
+    async fn give_up_data(&self, removed: Identity) -> Result<()> {
+        let ask = async || {
+            let client = self.config.connect(CALL_TIMEOUT).await?;
+            join_pause::check_over(&client).await?;
+            anyhow::Ok(client.cluster().members().await?.cluster_id)
+        };
+        let mut waiting = Waiting::default();
+        let cluster = loop {
+            match ask().await {
+                Ok(cluster) => break cluster,
+                Err(error) => {
+                    let reason =
+                        "this member was removed, and keeps its data until it can join again";
+                    waiting.because(format!("{reason}: {error:#}")).await;
+                }
+            }
+        };
+        if let Some(old) = self
+            .volume()
+            .clear()?
+            .filter(|_| cluster == removed.cluster)
         {
-            bail!(
-                "the volume has data of cluster {:x}, but {} is in cluster {:x}; delete the volume that you do not need",
-                own.cluster,
-                first.name,
-                running.cluster
-            );
+            std::fs::remove_dir_all(&old).with_context(|| old.display().to_string())?;
+            eprintln!("deleted the old data, because the cluster has all its writes");
         }
         Ok(())
     }
@@ -167,7 +210,9 @@ impl Pod {
     /// The earlier member of this pod has forgotten its votes and entries, so its id must never be used again. Both
     /// changes need a quorum of the other members, which has every acknowledged write.
     async fn replace_member(&self) -> Result<Identity> {
-        let cluster = self.config.connect(CALL_TIMEOUT).await?.cluster();
+        let client = self.config.connect(CALL_TIMEOUT).await?;
+        join_pause::check_over(&client).await?;
+        let cluster = client.cluster();
         let (list, url) = (cluster.members().await?, &self.member.peer_url);
         self.check_third_member(&list).await?;
         if let Some(old) = list.members.iter().find(|it| it.peer_urls.contains(url)) {
@@ -179,8 +224,13 @@ impl Pod {
             cluster.remove(old.id).await?;
             println!("removed member {:x}, whose data is lost", old.id);
         }
+        let member = cluster.add_voter([url]).await?.id;
+        if let Err(error) = join_pause::check_over(&client).await {
+            cluster.remove(member).await?;
+            return Err(error);
+        }
         Ok(Identity {
-            member: cluster.add_voter([url]).await?.id,
+            member,
             cluster: list.cluster_id,
         })
     }

@@ -20,7 +20,7 @@ pub struct Volume<'a>(pub &'a Path);
 pub enum Content {
     Empty,
     /// The data of a member that was removed from its cluster.
-    Removed,
+    Removed(Identity),
     /// Removed by a forced start of another member, which may lack its writes.
     SplitOff,
     Member(Identity),
@@ -42,7 +42,7 @@ impl Volume<'_> {
         let has = |name| member.join(name).try_exists();
         Ok(match identity::load(&member) {
             Ok(Some(_)) if identity::is_split_off(&member) => Content::SplitOff,
-            Ok(Some(saved)) if saved.removed => Content::Removed,
+            Ok(Some(saved)) if saved.removed => Content::Removed(saved.identity),
             Ok(Some(saved)) => Content::Member(saved.identity),
             Ok(None) if !has(STORE)? && !has(WAL)? => Content::Empty,
             Ok(None) | Err(_) => Content::Unknown,
@@ -64,20 +64,22 @@ impl Volume<'_> {
         }
     }
 
-    /// Makes room for new data. Nothing is deleted: an old data directory gets another name.
-    pub fn clear(&self) -> Result<()> {
-        let old = self.data_dir();
-        if old.try_exists()? {
-            let time = chrono::Utc::now().format("%Y%m%dT%H%M%S%.3fZ");
-            let moved = self.0.join(format!("data.{time}"));
-            fs::rename(&old, &moved).with_context(|| old.display().to_string())?;
-            eprintln!("moved the old data to {}", moved.display());
-        }
+    /// Makes room for new data. Nothing is deleted: an old data directory gets another name, which is returned.
+    pub fn clear(&self) -> Result<Option<PathBuf>> {
         // With this mode, the member never forms a cluster.
-        self.write_intent(&Intent {
+        let intent = Intent {
             mode: Mode::Join,
             ..Intent::default()
-        })
+        };
+        let old = self.data_dir();
+        let time = chrono::Utc::now().format("%Y%m%dT%H%M%S%.3fZ");
+        let moved = (old.try_exists()?).then(|| self.0.join(format!("data.{time}")));
+        if let Some(moved) = &moved {
+            fs::rename(&old, moved).with_context(|| old.display().to_string())?;
+            eprintln!("moved the old data to {}", moved.display());
+        }
+        self.write_intent(&intent)?;
+        Ok(moved)
     }
 
     /// Creates the data directory of a member that was just added to a running cluster.
@@ -143,7 +145,7 @@ mod tests {
         let volume = Volume(dir.path());
         volume.save_new_member(ADDED).unwrap();
         identity::save_removed(&volume.data_dir().join(MEMBER)).unwrap();
-        assert_eq!(volume.content().unwrap(), Content::Removed);
+        assert_eq!(volume.content().unwrap(), Content::Removed(ADDED));
         identity::save_split_off(&volume.data_dir().join(MEMBER)).unwrap();
         assert_eq!(volume.content().unwrap(), Content::SplitOff);
         volume.clear().unwrap();
