@@ -60,7 +60,6 @@ spec:
                       - ReadWrite
                       type: string
                     all:
-                      default: false
                       description: All keys of the cluster.
                       type: boolean
                     from:

@@ -28,18 +28,20 @@ data:
       return { status = word, message = condition.reason .. ": " .. condition.message }
     end
 
+    -- During a change, another controller may still have to write a Secret or to end a drain.
+    local passing = { SecretMissing = true, EvictionRefused = true }
     if status.phase == "Failed" then
       return { status = "Degraded", message = status.message or "The backup has failed" }
     elseif has("Stalled", "True") then
       return health("Degraded", "Stalled")
+    elseif has("Degraded", "True") and not (has("Reconciling", "True") and passing[conditions.Degraded.reason]) then
+      return health("Degraded", "Degraded")
     elseif has("Reconciling", "True") then
       return health("Progressing", "Reconciling")
     elseif has("Ready", "True") then
       return health("Healthy", "Ready")
     elseif has("Complete", "True") then
       return health("Healthy", "Complete")
-    elseif has("Degraded", "True") then
-      return health("Degraded", "Degraded")
     end
 
     -- Users, roles, stores, key sets and schedules. These reasons are temporary.

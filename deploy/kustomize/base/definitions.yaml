@@ -3324,6 +3324,9 @@ spec:
             description: State of a cluster.
             nullable: true
             properties:
+              awaitsAccessRules:
+                description: Whether the restored cluster waits until its users, roles and stores match their resources.
+                type: boolean
               certificatesUntil:
                 description: The earliest date on which a certificate of the cluster expires.
                 nullable: true
@@ -3509,8 +3512,18 @@ spec:
                 description: Number of members, including learners.
                 format: int32
                 type: integer
+              restoredAt:
+                description: When the restore began from which the cluster has its data.
+                format: date-time
+                nullable: true
+                type: string
               selector:
                 description: Label selector of the pods, for the scale subresource.
+                nullable: true
+                type: string
+              startedEmptyAt:
+                description: When the cluster was formed, if it is known to have begun without data.
+                format: date-time
                 nullable: true
                 type: string
               storageSize:
@@ -4048,7 +4061,6 @@ spec:
                       - ReadWrite
                       type: string
                     all:
-                      default: false
                       description: All keys of the cluster.
                       type: boolean
                     from:

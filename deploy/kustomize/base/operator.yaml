@@ -248,6 +248,12 @@ rules:
 - apiGroups:
   - ''
   resources:
+  - limitranges
+  verbs:
+  - list
+- apiGroups:
+  - ''
+  resources:
   - events
   verbs:
   - list

@@ -64,7 +64,7 @@ pub fn workload_state(
     let record = observed.record.as_ref().map(|stored| &stored.record);
     let pods = record.map(Record::pod_count);
     // If the record has an invalid reference to the backup, no snapshot is fetched, and the member reports that.
-    let restore = record.and_then(Record::restoring);
+    let restore = record.and_then(Record::backup_in_template);
     let restore = restore.and_then(|text| serde_json::from_str(text).ok());
     WorkloadState {
         replicas: replicas.or(pods).unwrap_or(0),

@@ -211,7 +211,8 @@ pub struct PermissionSpec {
     #[schemars(length(min = 1, max = 1024))]
     pub to: Option<String>,
     /// All keys of the cluster.
-    #[serde(default)]
+    // No default in the schema: a server-side apply owns the whole list, and would report a default in it as a difference.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub all: bool,
 }
 

@@ -38,6 +38,8 @@ pub const DELETE_STORE_PREFIX: &str = "delete-store.mainstay.dev/";
 /// The operator writes this time when it first sees a cluster with stores. A namespace that is created later gets no store
 /// without an owner.
 pub const STORE_OWNERS_SINCE: &str = "mainstay.dev/store-owners-since";
+/// The operator writes this when a restored cluster has today's users, roles and stores. The value is `status.restoredAt`.
+pub const ACCESS_APPLIED: &str = "mainstay.dev/access-applied";
 
 /// Annotation on a `MainstayStore` whose store has existed.
 pub const STORE_CREATED: &str = "mainstay.dev/store-created";

@@ -100,6 +100,8 @@ reasons! {
     Rotating,
     /// Pods will be replaced when the maintenance window opens.
     WindowClosed,
+    /// The maintenance window can never open.
+    WindowInvalid,
     /// Volumes are growing.
     Resizing,
     /// Pods are stopping; the volumes stay.

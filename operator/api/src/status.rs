@@ -64,6 +64,15 @@ pub struct MainstayClusterStatus {
     /// while volumes are being adopted, and while the operator's record is lost.
     #[serde(default)]
     pub owns_volumes: bool,
+    /// When the cluster was formed, if it is known to have begun without data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub started_empty_at: Option<Time>,
+    /// When the restore began from which the cluster has its data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_at: Option<Time>,
+    /// Whether the restored cluster waits until its users, roles and stores match their resources.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_access_rules: bool,
     /// State of each member.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]

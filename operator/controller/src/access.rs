@@ -4,11 +4,13 @@
 //! seconds to detect changes by others. Read `reconciler.rs` for the common part, then `user.rs`.
 
 mod certificate;
+mod deleted;
 mod error;
 mod password;
 mod ready_state;
 mod reason;
 mod reconciler;
+mod restored;
 mod role;
 mod secrets;
 mod steps;
@@ -70,10 +72,16 @@ pub async fn run(
                 })
             },
         );
+    let states = Arc::new(restored::Controllers {
+        roles: Arc::new(ControllerContext::new(context.clone(), roles.store())),
+        users: Arc::new(ControllerContext::new(context.clone(), users.store())),
+        stores: Arc::new(ControllerContext::new(context.clone(), stores.store())),
+    });
     tokio::join!(
-        run_controller(roles, context.clone(), concurrency, stop.clone()),
-        run_controller(users, context.clone(), concurrency, stop.clone()),
-        run_controller(stores, context.clone(), concurrency, stop.clone()),
+        run_controller(roles, states.roles.clone(), concurrency, stop.clone()),
+        run_controller(users, states.users.clone(), concurrency, stop.clone()),
+        run_controller(stores, states.stores.clone(), concurrency, stop.clone()),
+        restored::run(states.clone(), scope, stop.clone()),
         store::upkeep::run(context, scope, concurrency, stop),
     );
 }
@@ -81,11 +89,10 @@ pub async fn run(
 /// Runs the controller of one kind.
 async fn run_controller<K: AuthResource>(
     controller: Controller<DeserializeGuard<K>>,
-    context: Arc<Context>,
+    state: Arc<ControllerContext<K>>,
     concurrency: u16,
     stop: impl Future<Output = ()> + Send + Sync + 'static,
 ) {
-    let state = Arc::new(ControllerContext::new(context, controller.store()));
     controller
         .with_config(Config::default().concurrency(concurrency))
         .graceful_shutdown_on(stop)

@@ -5,6 +5,7 @@ mod error;
 mod file;
 mod job;
 mod labels;
+mod limit_ranges;
 mod outcome;
 mod pod;
 mod progress;

@@ -9,6 +9,7 @@ pub mod fake_api;
 pub mod labels;
 pub mod leadership;
 pub mod metrics;
+pub mod prune_order;
 pub mod sessions;
 pub mod status;
 pub mod watches;

@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod as ApiPod, Secret};
 use k8s_openapi::api::storage::v1::StorageClass;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
-use mainstay_operator_api::condition::Reason;
+use mainstay_operator_api::condition::{ConditionType, Reason};
 use mainstay_operator_api::owner;
 use mainstay_operator_api::tls::TlsSource;
+use mainstay_operator_plan::SCHEDULING_TIME;
 use mainstay_operator_plan::observed::{NO_SPACE, Pod, Problem};
 
 use crate::objects::Objects;
@@ -190,47 +192,51 @@ fn waiting_problem(
     let name = format!("{}-{ordinal}", source.cluster.name_any());
     let found = objects.pods.get(&ordinal);
     let status = found.and_then(|pod| pod.status.as_ref());
-    if IMAGE_REASONS.contains(&reason) {
-        let containers = found
-            .and_then(|pod| pod.spec.as_ref())
-            .map(|spec| &spec.containers);
-        let image = containers.and_then(|containers| containers.first()?.image.clone());
-        let message = format!(
-            "pod {name} cannot pull its image {} ({reason}): correct spec.image or spec.version, or make the image available",
-            image.unwrap_or_default()
-        );
-        return Some(Problem {
-            reason: Reason::ImageUnavailable,
-            message,
-        });
-    }
-    if reason == "Unschedulable" {
-        let conditions = status.and_then(|status| status.conditions.as_ref());
-        let text = conditions.and_then(|conditions| {
-            let scheduled = conditions
-                .iter()
-                .find(|condition| condition.type_ == "PodScheduled")?;
-            scheduled.message.clone()
-        });
-        let message = format!(
-            "pod {name} cannot be scheduled: {}",
-            text.unwrap_or_default()
-        );
-        return Some(Problem {
-            reason: Reason::Unschedulable,
-            message,
-        });
-    }
-    if reason == "CreateContainerConfigError" {
-        let message = format!(
-            "pod {name} cannot start: spec.podTemplate.env uses a missing Secret, ConfigMap or key"
-        );
-        return Some(Problem {
-            reason: Reason::SecretMissing,
-            message,
-        });
-    }
-    None
+    let statuses = status.into_iter().flat_map(|status| {
+        let containers = [&status.init_container_statuses, &status.container_statuses];
+        containers.into_iter().flatten().flatten()
+    });
+    let waiting = statuses.filter_map(|it| Some((it, it.state.as_ref()?.waiting.as_ref()?)));
+    let (image, said) = waiting
+        .filter(|(_, waiting)| waiting.reason.as_deref() == Some(reason))
+        .map(|(it, waiting)| {
+            (
+                it.image.as_str(),
+                waiting.message.as_deref().unwrap_or(reason),
+            )
+        })
+        .next()
+        .unwrap_or(("", reason));
+    let (reason, message) = match reason {
+        _ if IMAGE_REASONS.contains(&reason) => (
+            Reason::ImageUnavailable,
+            format!(
+                "pod {name} cannot pull its image {image} ({said}): correct spec.image or spec.version, or make the image available"
+            ),
+        ),
+        "Unschedulable" => {
+            let settled = pod.created?.checked_add(SCHEDULING_TIME).ok()?;
+            let mut conditions = status?.conditions.iter().flatten();
+            let scheduled = conditions.find(|it| it.type_ == "PodScheduled");
+            let said = scheduled
+                .filter(|_| settled < Timestamp::now())?
+                .message
+                .as_deref();
+            let message = format!("pod {name} cannot be scheduled: {}", said.unwrap_or(reason));
+            (Reason::Unschedulable, message)
+        }
+        "CreateContainerConfigError" | "CreateContainerError" => {
+            // The kubelet has one reason for a missing Secret and for a forbidden setting.
+            let is_missing = said.contains("not found") || said.contains("couldn't find key");
+            let reason = match is_missing {
+                true => Reason::SecretMissing,
+                false => Reason::PodsRefused,
+            };
+            (reason, format!("pod {name} cannot start: {said}"))
+        }
+        _ => return None,
+    };
+    Some(Problem { reason, message })
 }
 
 /// The failure of the init container that fetches the snapshot for the first member. A lack of space is not reported here,
@@ -255,28 +261,40 @@ async fn rejected_pods(source: &Source<'_>, objects: &Objects) -> Option<Problem
         return None;
     }
     let namespace = source.cluster.namespace().unwrap_or_default();
-    let error = pod_creation_error(source.client, &namespace, &set.uid()?).await?;
+    // Events stay for an hour. One from before the last change of the StatefulSet, or of readiness, is about an earlier attempt.
+    let writes = set
+        .managed_fields()
+        .iter()
+        .filter(|it| it.subresource.is_none());
+    let conditions = source.cluster.status.iter().flat_map(|it| &it.conditions);
+    let ready = conditions.filter(|it| it.type_ == ConditionType::Ready.to_string());
+    let since = writes
+        .filter_map(|write| write.time.as_ref())
+        .chain(ready.map(|it| &it.last_transition_time))
+        .max();
+    let error = pod_creation_error(source.client, &namespace, &set.uid()?, since).await?;
     Some(Problem {
         reason: Reason::PodsRefused,
         message: format!("the API server rejects the pods: {error}"),
     })
 }
 
-/// Why the API server last refused to create a pod for the StatefulSet or Job with this UID.
-pub async fn pod_creation_error(client: &Client, namespace: &str, uid: &str) -> Option<String> {
+/// Why the API server last refused to create a pod for the StatefulSet or Job with this UID, if that was not before `since`.
+pub async fn pod_creation_error(
+    client: &Client,
+    namespace: &str,
+    uid: &str,
+    since: Option<&Time>,
+) -> Option<String> {
     let api: Api<Event> = Api::namespaced(client.clone(), namespace);
     let fields = format!("involvedObject.uid={uid},reason=FailedCreate");
     let events = api
         .list(&ListParams::default().fields(&fields))
         .await
         .ok()?;
-    let last = events.items.into_iter().max_by_key(|event| {
-        event
-            .last_timestamp
-            .clone()
-            .or_else(|| event.metadata.creation_timestamp.clone())
-    })?;
-    last.message
+    let time = |event: &Event| event.last_timestamp.clone().or(event.creation_timestamp());
+    let last = events.items.into_iter().max_by_key(time)?;
+    (time(&last).as_ref() >= since).then_some(last.message?)
 }
 
 #[cfg(test)]

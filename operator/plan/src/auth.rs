@@ -56,8 +56,22 @@ pub(crate) fn pending(view: &ClusterView<'_>) -> Option<&'static str> {
         AuthView::Disabled | AuthView::Unknown if is_requested(view) => {
             Some("authentication is not enabled yet")
         }
+        AuthView::Enabled if is_requested(view) && has_other_password(view) => {
+            Some("root does not have the password of its Secret yet")
+        }
         _ => None,
     }
+}
+
+fn has_other_password(view: &ClusterView<'_>) -> bool {
+    let login = view.observed.password.as_ref();
+    login.is_some_and(|login| !login.is_valid)
+}
+
+/// Like [`pending`], but also false until a login has confirmed the password of root.
+pub(crate) fn is_applied(view: &ClusterView<'_>) -> bool {
+    let version = view.record().and_then(|it| it.handled.get(ROOT_SECRET));
+    pending(view).is_none() && (!is_requested(view) || version.is_some_and(|it| !it.is_empty()))
 }
 
 fn activity_for(message: &str) -> crate::decision::Activity {

@@ -128,6 +128,7 @@ pub(crate) fn first_record(view: &ClusterView<'_>, backup: Option<&Backup>) -> R
     let empty = Bootstrap {
         replicas: view.observed.spec.replicas,
         at: view.now(),
+        empty: true,
         ..Bootstrap::default()
     };
     let (bootstrap, origin) = match backup {
@@ -136,6 +137,8 @@ pub(crate) fn first_record(view: &ClusterView<'_>, backup: Option<&Backup>) -> R
     };
     let mut record = Record {
         uid: view.observed.cluster.uid.clone(),
+        // A standby refuses its clients anyway, and must keep the users of its source.
+        closed: backup.is_some() && !bootstrap.standby,
         bootstrap,
         accepted_release: Some(Release::of(&view.observed.spec)),
         ..Record::default()

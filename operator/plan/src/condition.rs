@@ -13,6 +13,7 @@ use crate::external_certificates;
 use crate::finding::Finding;
 use crate::objects;
 use crate::observed::{Leaf, MemberView};
+use crate::progress;
 use crate::quorum::Quorum;
 use crate::restore;
 use crate::rollout;
@@ -255,6 +256,8 @@ fn degraded(
     let mut reasons: Vec<(Reason, &str)> = Vec::new();
     match quorum {
         Quorum::Unknown(why) => return state("Unknown", Reason::StateUnknown, why.as_str()),
+        // As in the rollout of a single member.
+        Quorum::PodsDown(_) if progress::awaited_change(view).is_some() => {}
         Quorum::PodsDown(why) => {
             // If a member is down because its volume is full, this cause comes first.
             let is_full = |finding: &&Finding| finding.reason == Reason::VolumeFull;
@@ -398,7 +401,8 @@ fn ready(
         return state("False", Reason::WaitingForMembers, message);
     }
     match activity {
-        Some(activity) if activity.phase != Phase::Running => {
+        // A small task, such as a move of the leader, can come before the work on a new spec.
+        Some(activity) if activity.phase != Phase::Running || !was_ready(view) => {
             state("False", activity.reason, activity.message.as_str())
         }
         _ => match volume::resizing_message(view) {
@@ -412,4 +416,14 @@ fn ready(
             None => state("True", Reason::Reconciled, "the cluster matches its spec"),
         },
     }
+}
+
+/// Whether the last status has found the present spec applied.
+fn was_ready(view: &ClusterView<'_>) -> bool {
+    let mut conditions = view.observed.status.iter().flat_map(|it| &it.conditions);
+    conditions.any(|it| {
+        it.type_ == ConditionType::Ready.to_string()
+            && it.status == "True"
+            && it.observed_generation == Some(view.observed.cluster.generation)
+    })
 }

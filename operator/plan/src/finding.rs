@@ -9,8 +9,8 @@ use crate::observed::{Alarm, AlarmKind, Observed, PodPhase};
 use crate::record::MemberPhase;
 use crate::view::ClusterView;
 use crate::{
-    deletion, failure, quota, restore_request, restore_space, standby, version, volume,
-    volume_growth,
+    deletion, failure, maintenance_window, progress, quota, restore_request, restore_space,
+    standby, version, volume, volume_growth,
 };
 
 /// A problem that needs attention.
@@ -70,7 +70,11 @@ pub(crate) fn all(view: &ClusterView<'_>) -> Vec<Finding> {
     let failed_members: Vec<u32> = failures.iter().map(|failure| failure.ordinal).collect();
     findings.extend(deleted_claims(view, &failed_members));
     findings.extend(crashing_pods(view, &failed_members));
-    findings.extend(unavailable(view, &failed_members));
+    if progress::awaited_change(view).is_none() {
+        findings.extend(unavailable(view, &failed_members));
+    }
+    let window = maintenance_window::why_invalid(view);
+    findings.extend(window.map(|why| finding(Reason::WindowInvalid, why)));
     findings
 }
 

@@ -44,15 +44,10 @@ fn accept_moved_volumes(view: &ClusterView<'_>, record: &mut Record) {
 fn begin(view: &ClusterView<'_>) -> Option<Decision> {
     let record = view.record()?;
     let is_changing = record.in_flight().is_some() || !view.learners().is_empty();
-    if is_changing && view.stuck_learner().is_none() && view.confirmed_members().is_some() {
+    if is_changing && view.stuck_learner().is_none() {
         return None;
     }
-    let hibernating = |message: &str| activity(Phase::Hibernating, Reason::Hibernating, message);
-    if view.confirmed_members().is_none() {
-        let message = "hibernation waits for a quorum: the operator must read the member list \
-                       before it stops the pods";
-        return hibernating(message).stalled(Reason::StateUnknown).wait();
-    }
+    view.confirmed_members()?;
     // If the record has no cluster id yet, let a rule with a lower priority record the id first. Only then does the operator
     // know which claims have data.
     record.cluster_id.as_ref()?;
@@ -61,7 +56,19 @@ fn begin(view: &ClusterView<'_>) -> Option<Decision> {
         // be replaced.
         return None;
     }
-    hibernating("stopping the pods").with(view.update_record(|record| record.hibernated = true))
+    activity(Phase::Hibernating, Reason::Hibernating, "stopping the pods")
+        .with(view.update_record(|record| record.hibernated = true))
+}
+
+/// Says why the hibernation has not begun. The rules that can bring the quorum back have run before this one.
+pub(crate) fn wait_for_quorum(view: &ClusterView<'_>) -> Option<Decision> {
+    if !view.observed.spec.hibernated || view.confirmed_members().is_some() {
+        return None;
+    }
+    let message = "hibernation waits for a quorum: the operator must read the member list before it stops the pods";
+    activity(Phase::Hibernating, Reason::Hibernating, message)
+        .stalled(Reason::StateUnknown)
+        .wait()
 }
 
 /// Reports that the operator refuses to hibernate the cluster, because the data on a deleted claim would be lost.

@@ -14,13 +14,22 @@ pub(crate) fn why_closed(view: &ClusterView<'_>) -> Option<String> {
     if alarm::was_full_recently(view) {
         return None;
     }
-    let schedule = &window.schedule;
     match window_start(window, view.now()) {
         Ok(Some(at)) if at <= view.now() => None,
         Ok(Some(at)) => Some(format!(
             "the maintenance window opens at {}",
             at.strftime("%Y-%m-%d %H:%M UTC")
         )),
+        Ok(None) | Err(_) => why_invalid(view),
+    }
+}
+
+/// Why the window of the spec can never open.
+pub(crate) fn why_invalid(view: &ClusterView<'_>) -> Option<String> {
+    let window = view.observed.spec.maintenance_window.as_ref()?;
+    let schedule = &window.schedule;
+    match window_start(window, view.now()) {
+        Ok(Some(_)) => None,
         Ok(None) => Some(format!(
             "the maintenance window never opens: correct spec.maintenanceWindow.schedule, which is {schedule:?}"
         )),

@@ -34,6 +34,9 @@ pub struct Record {
     /// The data that the restore in `bootstrap` replaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub old_data: Option<OldData>,
+    /// The restored data does not have today's access rules yet. See `restored_access.rs`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub closed: bool,
     /// Hexadecimal. `None` until the cluster has formed.
     #[serde(rename = "clusterID", default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
@@ -123,6 +126,9 @@ pub struct Bootstrap {
     /// The restore makes a standby, and does not raise the revision. Only the members know whether it has opened since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub standby: bool,
+    /// The cluster was formed without data. False in the records of older operators, and after an adoption.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub empty: bool,
     /// `restoreFrom` of the spec from which `restore` comes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<serde_json::Value>,
@@ -304,6 +310,26 @@ impl Record {
         };
         let backup = self.bootstrap.restore.as_deref();
         backup.filter(|_| self.members.values().any(restores))
+    }
+
+    /// The backup in the pod template. A pod with that template admits only root.
+    pub fn backup_in_template(&self) -> Option<&str> {
+        let backup = self.bootstrap.restore.as_deref();
+        self.restoring().or(backup.filter(|_| self.closed))
+    }
+
+    pub fn restored_at(&self) -> Option<Timestamp> {
+        self.formed_at()
+            .filter(|_| self.bootstrap.restore.is_some())
+    }
+
+    pub fn started_empty_at(&self) -> Option<Timestamp> {
+        self.formed_at().filter(|_| self.bootstrap.empty)
+    }
+
+    /// In whole seconds, as in a status.
+    fn formed_at(&self) -> Option<Timestamp> {
+        Timestamp::from_second(self.bootstrap.at.as_second()).ok()
     }
 
     /// Whether a restore waits until old data is out of its way.

@@ -55,6 +55,7 @@ pub(crate) fn bootstrap(view: &ClusterView<'_>, backup: &Backup) -> Bootstrap {
         restore: Some(backup.location.clone()),
         bump_revision: (!standby).then_some(first.abs_diff(revision)),
         standby,
+        empty: false,
         source: source(view),
     }
 }
@@ -81,7 +82,10 @@ pub(crate) fn correct_source(view: &ClusterView<'_>) -> Option<Decision> {
     if is_same || replaces_data || !has_failed(view) {
         return None;
     }
-    let step = view.update_record(|record| record.bootstrap = bootstrap(view, backup));
+    let step = view.update_record(|record| {
+        record.bootstrap = bootstrap(view, backup);
+        record.closed = !record.bootstrap.standby;
+    });
     restoring("continuing with the backup that the spec names now").with(step)
 }
 

@@ -1,5 +1,5 @@
 //! The rules of the planner, in order of priority. If a rule wants a step, or wants to wait, the rules below it do not run.
-//! So each rule can rely on the checks of the rules above it.
+//! So each rule can rely on the checks of the rules above it. A rule that waits for a repair must come after that repair.
 
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::status::Phase;
@@ -10,8 +10,8 @@ use crate::view::ClusterView;
 use crate::{
     adoption, alarm, auth, bootstrap, certificate, claim_owners, deletion, external_certificates,
     failure, held_members, hibernation, intent_refresh, inventory, leader, membership_change,
-    objects, quorum, recovery, restore, restore_request, restore_space, rollout, rotation, scale,
-    storage_class, volume, volume_growth,
+    objects, progress, quorum, recovery, restore, restore_request, restore_space, restored_access,
+    rollout, rotation, scale, storage_class, volume, volume_growth,
 };
 
 type Rule = for<'a> fn(&ClusterView<'a>) -> Option<Decision>;
@@ -74,7 +74,7 @@ const RUN_PODS: &[Rule] = &[
 ];
 
 /// The phases after this one run only while the cluster has a quorum.
-const FIND_QUORUM: &[Rule] = &[recovery::begin, quorum::next];
+const FIND_QUORUM: &[Rule] = &[recovery::begin, hibernation::wait_for_quorum, quorum::next];
 
 /// Makes the member list agree with the record, and replaces what has failed.
 const REPAIR_MEMBERS: &[Rule] = &[
@@ -92,6 +92,7 @@ const REPAIR_MEMBERS: &[Rule] = &[
 /// Changes of a cluster whose members agree with the record.
 const FOLLOW_SPEC: &[Rule] = &[
     auth::next,
+    restored_access::next,
     certificate::reissue_on_request,
     rotation::next,
     volume::delete_orphan,
@@ -118,7 +119,7 @@ const WRITERS: &[Rule] = &[
 
 pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     let decision = PHASES.iter().copied().flatten().find_map(|rule| rule(view));
-    let activity = match decision {
+    let activity = match progress::continue_change(view, decision) {
         Some(Decision {
             step: None,
             activity,

@@ -21,4 +21,5 @@ mod random_events;
 mod safety_checks;
 mod scenarios;
 mod servers;
+mod status_properties;
 mod world;

@@ -8,9 +8,9 @@ use crate::decision::Decision;
 use crate::finding::{self, Finding};
 use crate::observed::TlsView;
 use crate::quorum::{self, Quorum};
-use crate::record::MemberRecord;
+use crate::record::{MemberRecord, Record};
 use crate::view::ClusterView;
-use crate::{condition, deletion, rotation, volume};
+use crate::{condition, deletion, restored_access, rotation, volume};
 
 pub(crate) fn build(view: &ClusterView<'_>, decision: Option<&Decision>) -> MainstayClusterStatus {
     let findings = finding::all(view);
@@ -52,6 +52,9 @@ pub(crate) fn build(view: &ClusterView<'_>, decision: Option<&Decision>) -> Main
         // The controller sets this field, because only the controller knows which clusters wait for each other.
         operator_upgrade: false,
         owns_volumes: deletion::owns_volumes(view),
+        started_empty_at: record.and_then(Record::started_empty_at).map(Time),
+        restored_at: record.and_then(Record::restored_at).map(Time),
+        awaits_access_rules: restored_access::awaits_controllers(view),
         members: members(view),
         conditions,
     }

@@ -140,6 +140,21 @@ fn pod_name() -> EnvVar {
     }
 }
 
+/// Keeps other clients away from restored data until it has today's access rules (`plan/src/restored_access.rs`). Older
+/// servers ignore the variable. The server refuses it together with another list of allowed clients.
+fn only_root(info: &ClusterInfo<'_>) -> Option<EnvVar> {
+    let spec = info.spec;
+    let (mut args, mut env) = (spec.server.extra_args.iter(), spec.pod_template.env.iter());
+    let has_list = args.any(|arg| arg.contains("client-cert-allowed-"))
+        || env.any(|it| it.name.starts_with("ETCD_CLIENT_CERT_ALLOWED_"));
+    let has_auth = spec.auth.as_ref().is_some_and(|auth| auth.enabled);
+    (has_auth && !has_list).then(|| EnvVar {
+        name: "ETCD_CLIENT_CERT_ALLOWED_CN".to_owned(),
+        value: Some("root".to_owned()),
+        value_from: None,
+    })
+}
+
 fn container(info: &ClusterInfo<'_>, state: &WorkloadState) -> Container {
     let port = |name: &str, number: u16| ContainerPort {
         name: Some(name.to_owned()),
@@ -151,6 +166,7 @@ fn container(info: &ClusterInfo<'_>, state: &WorkloadState) -> Container {
     if state.strict_cas {
         env.extend(strict_cas::variable(info));
     }
+    env.extend(state.restore.as_ref().and_then(|_| only_root(info)));
     env.extend(info.spec.pod_template.env.iter().cloned());
     Container {
         name: labels::PRODUCT.to_owned(),

@@ -103,3 +103,27 @@ fn every_name_of_an_object_has_the_rule_for_names() {
     });
     assert_eq!(unchecked, Vec::<String>::new());
 }
+
+/// A server-side apply owns such a list as a whole. Argo CD reports a default in it as a difference for ever.
+#[test]
+fn no_atomic_list_has_a_default() {
+    fn collect(schema: &Value, path: &str, is_in_list: bool, found: &mut Vec<String>) {
+        if is_in_list && schema.get("default").is_some() {
+            found.push(path.to_owned());
+        }
+        for (name, field) in schema["properties"].as_object().into_iter().flatten() {
+            collect(field, &format!("{path}.{name}"), is_in_list, found);
+        }
+        if let Some(items) = schema.get("items") {
+            let is_atomic = schema["x-kubernetes-list-type"] != "map";
+            collect(items, &format!("{path}[]"), is_in_list || is_atomic, found);
+        }
+    }
+    let mut found = Vec::new();
+    for definition in definition::all().unwrap() {
+        let kind = definition["spec"]["names"]["kind"].as_str().unwrap();
+        let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+        collect(&schema["properties"]["spec"], kind, false, &mut found);
+    }
+    assert_eq!(found, Vec::<String>::new());
+}

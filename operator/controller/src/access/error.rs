@@ -21,6 +21,10 @@ pub enum Error {
         "the store serves and moves to another cluster, so the operator deletes it only after the switch, or an hour after `migrate run` has ended. To keep it, set whenDeleted: Retain"
     )]
     StoreMoves,
+    #[error("the ConfigMap {0} is not the operator's list of deleted users: rename or delete it")]
+    DeletedList(String),
+    #[error("the operator is stopping")]
+    Stopping,
 }
 
 impl Error {
@@ -42,7 +46,7 @@ impl Error {
             }
             Error::Store(_) => reason::UNREACHABLE,
             Error::Tls(_) => reason::SECRET_INVALID,
-            Error::Api { .. } => reason::API_SERVER,
+            Error::Api { .. } | Error::DeletedList(_) | Error::Stopping => reason::API_SERVER,
         };
         ReadyState::new(reason, self.to_string())
     }

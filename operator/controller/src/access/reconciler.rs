@@ -8,6 +8,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use jiff::Timestamp;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::core::DeserializeGuard;
@@ -20,13 +21,14 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::deleted;
 use super::error::Error;
 use super::ready_state::ReadyState;
 use super::reason;
 use crate::reconciler::context::Context;
 use crate::reconciler::metrics::{KindLabel, ObjectName};
 use crate::reconciler::sessions::{Identity, Session, SessionError};
-use crate::reconciler::{condition, events, status};
+use crate::reconciler::{condition, events, prune_order, status};
 
 /// The finalizer of users, roles and stores.
 const FINALIZER: &str = "mainstay.dev/access";
@@ -93,19 +95,21 @@ pub struct ControllerContext<K: AuthResource> {
     pub context: Arc<Context>,
     /// The cache with all resources of this kind.
     pub cache: Store<DeserializeGuard<K>>,
-    /// For each resource, the last check that found no difference.
+    /// For each resource, the last check that has left no difference.
     pub in_sync: Mutex<HashMap<ObjectName, InSyncCheck>>,
     /// The resources that have a metric.
     pub resources_with_metric: Mutex<HashSet<ObjectName>>,
 }
 
-/// A comparison of a resource with its user or role in the store that found no difference.
+/// A reconcile that has left no difference. If it had to correct one, the auth revision has changed since.
 #[derive(Clone, Copy, Debug)]
 pub struct InSyncCheck {
     /// The generation of the session. It changes when the session's client is replaced.
     generation: u64,
     /// The auth revision of the store.
     revision: u64,
+    /// Restored data can have the same auth revision as the data that it replaces.
+    restored_at: Option<Timestamp>,
     at: Instant,
 }
 
@@ -114,6 +118,7 @@ impl InSyncCheck {
         InSyncCheck {
             generation: session.generation,
             revision: session.auth.revision,
+            restored_at: session.restored_at(),
             at: Instant::now(),
         }
     }
@@ -122,7 +127,13 @@ impl InSyncCheck {
     /// check is younger than `IN_SYNC_MAX_AGE`.
     fn is_valid(&self, session: &Session, now: Instant) -> bool {
         self.is_same_state(session.generation, session.auth.revision)
+            && self.is_after_restore(session)
             && now.saturating_duration_since(self.at) < IN_SYNC_MAX_AGE
+    }
+
+    /// Whether the check has seen the data that the cluster has now.
+    pub fn is_after_restore(&self, session: &Session) -> bool {
+        self.restored_at == session.restored_at()
     }
 
     /// Whether the check used the given session generation and auth revision.
@@ -208,7 +219,16 @@ impl<K: AuthResource> Reconciler<'_, K> {
     pub async fn session(&self) -> Result<Session, SessionError> {
         let (namespace, cluster) = (self.cluster_namespace(), self.object.cluster());
         let sessions = &self.controller.context.sessions;
-        sessions.open(namespace, cluster, &Identity::Operator).await
+        let session = sessions
+            .open(namespace, cluster, &Identity::Operator)
+            .await?;
+        if session.cluster.spec.deletion_protection {
+            let marked = prune_order::set(&self.api(), self.object, prune_order::LAST).await;
+            if let Err(error) = marked {
+                tracing::warn!(object = self.object_name.name, %error, "cannot write an annotation");
+            }
+        }
+        Ok(session)
     }
 
     /// The name of an older resource that declares the same user or role.
@@ -331,7 +351,12 @@ impl<K: AuthResource> Reconciler<'_, K> {
         if !self.has_finalizer() {
             return Ok(None);
         }
-        let is_retained = self.object.retention() == Retention::Retain;
+        let cluster = self.cluster().await?;
+        let is_deleting = |it: &MainstayCluster| it.metadata.deletion_timestamp.is_some();
+        // Without the admission policy, a protected cluster outlives its deletion. Its clients keep their credentials.
+        let outlives = |it: &MainstayCluster| is_deleting(it) && it.spec.deletion_protection;
+        let is_retained =
+            self.object.retention() == Retention::Retain || cluster.as_ref().is_some_and(outlives);
         // The Secrets may still have an owner, if `whenDeleted` was changed just before the deletion or while the cluster was
         // not available.
         if is_retained && let Err(error) = K::retain_secrets(self).await {
@@ -340,7 +365,12 @@ impl<K: AuthResource> Reconciler<'_, K> {
             return Err(error);
         }
         let stays = is_retained || !self.competing_resources().is_empty();
-        if !stays && self.cluster_exists().await? {
+        // The users and roles of a cluster that is gone or going need no deletion.
+        let has_cluster = cluster.is_some_and(|cluster| !is_deleting(&cluster));
+        if has_cluster {
+            deleted::record(self, !stays).await?;
+        }
+        if has_cluster && !stays {
             match self.session().await {
                 Ok(session) => {
                     if let Err(error) = K::delete_from_store(self, &session).await {
@@ -369,12 +399,10 @@ impl<K: AuthResource> Reconciler<'_, K> {
         Ok(None)
     }
 
-    /// Whether the cluster exists and is not being deleted. If not, its users and roles need no deletion.
-    async fn cluster_exists(&self) -> Result<bool, Error> {
+    async fn cluster(&self) -> Result<Option<MainstayCluster>, Error> {
         let api: Api<MainstayCluster> = self.controller.context.api(Some(self.cluster_namespace()));
         let found = api.get_opt(self.object.cluster()).await;
-        let found = found.map_err(Error::api("the cluster cannot be read"))?;
-        Ok(found.is_some_and(|found| found.metadata.deletion_timestamp.is_none()))
+        found.map_err(Error::api("the cluster cannot be read"))
     }
 
     fn has_finalizer(&self) -> bool {
@@ -436,6 +464,7 @@ mod tests {
         let check = InSyncCheck {
             generation: 1,
             revision: 7,
+            restored_at: None,
             at: Instant::now(),
         };
         assert!(check.is_same_state(1, 7));

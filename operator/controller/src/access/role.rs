@@ -85,7 +85,7 @@ impl AuthResource for MainstayRole {
         };
         match outcome {
             Ok(steps) => {
-                if steps.is_empty() && !is_unchanged {
+                if !is_unchanged {
                     reconciler.record_in_sync(&session);
                 }
                 if !steps.is_empty() && reconciler.was_reconciled() {

@@ -10,6 +10,7 @@ mod tenancy;
 pub mod upkeep;
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::time::Duration;
 
@@ -215,6 +216,7 @@ async fn apply(
         }
         None => listing.create(&wanted).await?,
     };
+    reconciler.record_in_sync(session);
     (status.limits, status.common_name) = (Some(limits), Some(claim.common_name));
     Ok(Ok(store))
 }
@@ -275,8 +277,33 @@ fn claimant<'a>(
     }
 }
 
+/// Ends the access of the stores whose resources were deleted, and of namespaces that are not allowed. Their data stays.
+/// Returns the deleted ones that had clients.
+pub async fn revoke(session: &Session, deleted: &BTreeSet<String>) -> Result<Vec<String>, Error> {
+    // The list may be from before a restore.
+    session.stores.lock().await.read_at = None;
+    let Some(mut listing) = Listing::open(session).await? else {
+        return Ok(Vec::new());
+    };
+    let stores = Vec::from_iter(deleted.iter().filter_map(|name| listing.get(name)).cloned());
+    let mut revoked = Vec::new();
+    for store in stores {
+        let settings = tenancy::revoked(&store.settings);
+        if settings != store.settings {
+            listing.update(&store, &settings).await?;
+            revoked.push(settings.name);
+        }
+    }
+    Ok(revoked)
+}
+
 /// Sets or removes an annotation.
-async fn annotate<K>(api: &Api<K>, name: &str, key: &str, value: Option<&str>) -> Result<(), Error>
+pub async fn annotate<K>(
+    api: &Api<K>,
+    name: &str,
+    key: &str,
+    value: Option<&str>,
+) -> Result<(), Error>
 where
     K: Resource + Clone + DeserializeOwned + Debug,
 {

@@ -230,9 +230,11 @@ impl UserReconcile<'_> {
             self.status.password_version = version;
         }
         let done_steps: Vec<&UserStep> = steps.iter().filter(|step| self.is_done(step)).collect();
-        if done_steps.is_empty() {
+        // Without authentication, no login has compared the password.
+        if auth.enabled {
             self.reconciler.record_in_sync(session);
-        } else if spec_unchanged {
+        }
+        if !done_steps.is_empty() && spec_unchanged {
             let what = describe(&done_steps);
             self.reconciler.report_drift(&mut self.status, &what).await;
         }

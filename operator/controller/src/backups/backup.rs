@@ -21,6 +21,7 @@ use mainstay_operator_observe::restore;
 use super::error::Error;
 use super::pod::AgentPod;
 use super::{file, job, progress};
+use crate::backups::limit_ranges::LimitRanges;
 use crate::reconciler::context::Context;
 use crate::reconciler::metrics::ObjectName;
 use crate::reconciler::{condition, status};
@@ -157,6 +158,7 @@ impl BackupReconciler<'_> {
             cluster: cluster.map(|cluster| &cluster.spec),
             settings: &context.settings,
             operator_image: image.ok_or_else(Error::no_image)?,
+            limit_ranges: LimitRanges::read(context, Some(self.namespace)).await,
         })
     }
 

@@ -15,6 +15,8 @@ use mainstay_operator_api::MainstayClusterSpec;
 use mainstay_operator_api::backup::{BackupPodTemplate, Destination};
 use mainstay_operator_api::quantity;
 
+use super::limit_ranges::LimitRanges;
+
 /// The name of the agent's container. Its termination message contains the result.
 pub const AGENT: &str = "agent";
 
@@ -33,6 +35,7 @@ pub struct AgentPod<'a> {
     pub cluster: Option<&'a MainstayClusterSpec>,
     pub settings: &'a Settings,
     pub operator_image: &'a str,
+    pub limit_ranges: LimitRanges,
 }
 
 impl AgentPod<'_> {
@@ -102,7 +105,7 @@ impl AgentPod<'_> {
         let init_containers = pod.init_containers.iter_mut().flatten();
         for container in init_containers.chain(&mut pod.containers) {
             let own = container.resources.take();
-            let default = || resources(&cluster, own, on_node.as_ref());
+            let default = || resources(&cluster, own, on_node.as_ref(), &self.limit_ranges);
             container.resources = Some(overridden.clone().unwrap_or_else(default));
             container.image_pull_policy = Some(format!("{:?}", cluster.image.pull_policy));
             container.security_context = Some(security::member_container(&info));
@@ -204,6 +207,7 @@ fn resources(
     cluster: &MainstayClusterSpec,
     own: Option<ResourceRequirements>,
     on_node: Option<&Quantity>,
+    limit_ranges: &LimitRanges,
 ) -> ResourceRequirements {
     let member = cluster.resources.clone().unwrap_or_default();
     let own = own.unwrap_or_default();
@@ -215,6 +219,11 @@ fn resources(
         if let Some(limit) = limits.get(name).filter(|limit| is_below(limit, request)) {
             request.clone_from(limit);
         }
+    }
+    // The members run in this namespace, so it accepts their requests.
+    if limit_ranges.may_refuse(&requests) {
+        requests = member.requests.clone().unwrap_or_default();
+        requests.retain(|name, _| name == "cpu" || name == "memory");
     }
     // A resource quota can demand this amount. Kubernetes also counts the directory on the node for it.
     for (list, of_member) in [
@@ -236,7 +245,7 @@ fn resources(
 }
 
 /// Also true if an amount cannot be read, because a request above its limit is invalid.
-fn is_below(limit: &Quantity, request: &Quantity) -> bool {
+pub fn is_below(limit: &Quantity, request: &Quantity) -> bool {
     let number = |Quantity(text): &Quantity| match text.strip_suffix('m') {
         Some(thousandths) => Some(thousandths.parse::<f64>().ok()? / 1000.0),
         None => text

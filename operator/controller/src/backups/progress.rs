@@ -146,7 +146,13 @@ async fn follow_pods(
     }
     Ok(Progress::Running(match pods.last() {
         None => {
-            pod_creation_error(&context.client, namespace, &job.uid().unwrap_or_default()).await
+            pod_creation_error(
+                &context.client,
+                namespace,
+                &job.uid().unwrap_or_default(),
+                None,
+            )
+            .await
         }
         Some(pod) => outcome::waiting_reason(pod),
     }))

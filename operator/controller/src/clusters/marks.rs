@@ -19,6 +19,7 @@ use mainstay_operator_api::backup::Destination;
 use mainstay_operator_api::{MainstayBackup, MainstayBackupSchedule, MainstayCluster};
 
 use crate::reconciler::context::Context;
+use crate::reconciler::prune_order;
 use crate::reconciler::{error_policy, object_name, watches};
 
 /// The name of this controller in the log.
@@ -110,6 +111,9 @@ async fn reconcile(object: Arc<GuardedCluster>, state: Arc<State>) -> kube::Resu
     let api = context.api::<MainstayCluster>(Some(&name.namespace));
     if let Some(cluster) = api.get_opt(&name.name).await? {
         protection::update(context, &cluster, &state.backup_claims(&cluster)).await?;
+        if cluster.spec.deletion_protection {
+            prune_order::set(&api, &cluster, prune_order::FIRST).await?;
+        }
         common_labels::update(context, &cluster).await?;
     }
     context.backoff.record_success(&(KIND, name));

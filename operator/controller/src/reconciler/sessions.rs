@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt};
 use mainstay_client::access::AuthStatus;
@@ -72,6 +73,13 @@ pub struct Session {
     pub generation: u64,
     /// Shared by the sessions with this client.
     pub stores: Arc<tokio::sync::Mutex<StoreList>>,
+}
+
+impl Session {
+    /// When the restore began from which the cluster has its data.
+    pub fn restored_at(&self) -> Option<Timestamp> {
+        Some(self.cluster.status.as_ref()?.restored_at.as_ref()?.0)
+    }
 }
 
 /// The last list of the stores of a cluster.

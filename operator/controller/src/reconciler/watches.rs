@@ -15,8 +15,8 @@ use kube::runtime::{Controller, WatchStreamExt};
 use kube::{Api, Resource};
 use mainstay_operator_api::backup::Destination;
 use mainstay_operator_api::{
-    MainstayBackup, MainstayBackupSchedule, MainstayCluster, MainstayClusterSpec, MainstayKeySet,
-    MainstayRole, MainstayStore, MainstayUser,
+    MainstayBackup, MainstayBackupSchedule, MainstayCluster, MainstayClusterSpec,
+    MainstayClusterStatus, MainstayKeySet, MainstayRole, MainstayStore, MainstayUser,
 };
 use serde::de::DeserializeOwned;
 
@@ -34,10 +34,14 @@ pub trait CachedResource:
 }
 
 impl CachedResource for MainstayCluster {
-    /// Keeps the names of Secrets, because a change of such a Secret triggers a reconcile.
+    /// Keeps the names of Secrets, because a change of such a Secret triggers a reconcile, and whether access rules are awaited.
     fn drop_unused(&mut self) {
         self.metadata.finalizers = None;
-        self.status = None;
+        let status = self.status.take().filter(|it| it.awaits_access_rules);
+        self.status = status.map(|_| MainstayClusterStatus {
+            awaits_access_rules: true,
+            ..MainstayClusterStatus::default()
+        });
         self.spec = MainstayClusterSpec {
             tls: std::mem::take(&mut self.spec.tls),
             auth: self.spec.auth.take(),

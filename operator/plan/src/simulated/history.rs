@@ -44,6 +44,9 @@ impl History {
         let cached = self.past[newest.saturating_sub(age)].clone();
         let cached = if age == 0 { self.world.clone() } else { cached };
         let plan = self.world.reconcile_with_cache(&cached, acts);
+        if age == 0 {
+            self.world.check_ready(&cached);
+        }
         if let Some(step) = plan.step {
             let mark = if acts { "" } else { "crash before " };
             self.steps.push(format!("{mark}{step:?}"));
@@ -59,6 +62,7 @@ impl History {
     }
 
     pub fn apply(&mut self, event: &SimEvent) {
+        let spec = self.world.spec.clone();
         let world = &mut self.world;
         match *event {
             SimEvent::Reconcile {
@@ -167,6 +171,7 @@ impl History {
             }
             SimEvent::Disturb(disturbance) => world.disturb(disturbance),
         }
+        self.world.cluster.generation += i64::from(self.world.spec != spec);
         self.world.elect();
         self.world.update_readiness();
     }
@@ -178,6 +183,7 @@ impl History {
             self.apply(&SimEvent::CreateAgain);
         }
         let world = &mut self.world;
+        world.cluster.generation += 1;
         world.end_disturbances();
         // If the status names volumes of other clusters, a person binds them to claims with other names.
         let record = world.stored_record.as_ref().map(|stored| &stored.record);

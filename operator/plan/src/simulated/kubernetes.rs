@@ -1,6 +1,8 @@
 //! What Kubernetes does in one tick: the StatefulSet controller (`Parallel`, `OnDelete`), the kubelet, and the
 //! protection of claims that are in use.
 
+use mainstay_operator_api::annotation;
+
 use crate::observed::{LoadedCertificate, Plane};
 
 use crate::simulated::world::{RESTORES, SimPod, SimVolume, TICK, World};
@@ -25,6 +27,15 @@ impl World {
         self.elect();
         self.update_readiness();
         self.continue_drain();
+        self.apply_access_rules();
+    }
+
+    /// What the controllers of users, roles and stores do after a restore.
+    fn apply_access_rules(&mut self) {
+        let status = self.status.as_ref().filter(|it| it.awaits_access_rules);
+        if let Some(time) = status.and_then(|status| status.restored_at.clone()) {
+            self.annotate(annotation::ACCESS_APPLIED, &time.0.to_string());
+        }
     }
 
     fn run_stateful_set_controller(&mut self) {

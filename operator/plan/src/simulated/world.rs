@@ -272,7 +272,7 @@ impl World {
         let record = self.stored_record.as_ref().map(|stored| &stored.record);
         let spec = crate::effective_spec(&self.spec, record);
         let (version, annotations) = (&spec.version, &spec.pod_template.annotations);
-        let restore = record.and_then(Record::restoring);
+        let restore = record.and_then(Record::backup_in_template);
         let restore = restore
             .map(|location| format!("{location}{RESTORES}"))
             .unwrap_or_default();

@@ -149,6 +149,13 @@ const ADVICE: &[(Reason, &[Row])] = &[
         ],
     ),
     (
+        Reason::WindowInvalid,
+        &[(
+            "correct the schedule, or remove the window",
+            "kubectl -n NAMESPACE patch msc CLUSTER --type=merge -p '{\"spec\":{\"maintenanceWindow\":null}}'",
+        )],
+    ),
+    (
         Reason::VersionRefused,
         &[(
             "go back to the version that runs; if you use image.digest, add that version's digest",

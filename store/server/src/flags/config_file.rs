@@ -20,7 +20,6 @@ use super::table::{Flag, Kind, find};
 use super::values::Values;
 use super::{env, go, removed, suggest};
 use crate::settings::DEFAULT_INITIAL_CLUSTER;
-pub use keys::CLIENT_ALLOWED_CN;
 use yaml::{Map, Node};
 
 /// Largest size of the file in bytes.

@@ -30,7 +30,7 @@ const CLIENT: FlagNames = FlagNames {
     trusted_ca: "trusted-ca-file",
     crl: "client-crl-file",
     cert_auth: "client-cert-auth",
-    allowed_cn: super::config_file::CLIENT_ALLOWED_CN.name,
+    allowed_cn: "client-cert-allowed-cn",
     allowed_hostname: "client-cert-allowed-hostname",
     auto: "auto-tls",
 };

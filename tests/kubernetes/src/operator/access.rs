@@ -5,6 +5,7 @@ mod drift;
 mod keys;
 mod outages;
 mod resource;
+mod restore;
 mod stores;
 mod users;
 
@@ -38,6 +39,9 @@ pub fn add_cases(installed: &Stage<Kubectl>) {
     });
     users::add_cases(&created);
     keys::add_cases(&created);
+    installed.case("a restore keeps today's access rules", |kubectl| {
+        restore::run(kubectl)
+    });
     created.case("a namespace gets a store", |cluster| stores::run(cluster));
     created.case(
         "delete a cluster that has authentication enabled",

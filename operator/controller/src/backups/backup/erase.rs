@@ -10,6 +10,8 @@ use crate::backups::error::Error;
 use crate::backups::progress::{self, Failure, Progress};
 use crate::backups::{file, job};
 
+const NAMESPACE_ENDS: &str = "the namespace is being deleted";
+
 impl BackupReconciler<'_> {
     /// Reconciles a backup that is being deleted: a job deletes its file, and then this function removes the finalizer.
     pub async fn delete(&self) -> Requeue {
@@ -42,9 +44,7 @@ impl BackupReconciler<'_> {
         }
         match self.erase().await {
             // No job can be created in this namespace any more.
-            Err(error) if error.is_namespace_terminating() => {
-                self.keep_file("the namespace is being deleted").await
-            }
+            Err(error) if error.is_namespace_terminating() => self.keep_file(NAMESPACE_ENDS).await,
             Err(Error::Missing(reason)) if !self.has_file() => self.keep_file(&reason).await,
             other => other,
         }
@@ -57,10 +57,10 @@ impl BackupReconciler<'_> {
 
     async fn erase(&self) -> Requeue {
         let job = self.job(job::ERASE).await?;
-        if job.is_none() && self.is_kind_being_deleted().await? {
-            return self
-                .keep_file("the CustomResourceDefinition is being deleted")
-                .await;
+        if job.is_none()
+            && let Some(reason) = self.why_no_job_may_run().await?
+        {
+            return self.keep_file(reason).await;
         }
         let wanted = async || {
             let cluster = self.cluster().await?;
@@ -89,21 +89,25 @@ impl BackupReconciler<'_> {
         }
     }
 
-    /// Kubernetes deletes all backups with their definition, but nobody has asked to delete their files. The operator may not
-    /// read the definition, so it asks whether a backup could be created.
-    async fn is_kind_being_deleted(&self) -> Result<bool, Error> {
+    /// Kubernetes deletes all backups with their definition, but nobody has asked to delete their files. In a namespace that is
+    /// being deleted, nobody can create what a job lacks. The operator may read neither, so it asks whether a backup could be created.
+    async fn why_no_job_may_run(&self) -> Result<Option<&'static str>, Error> {
         let params = PostParams {
             dry_run: true,
             ..PostParams::default()
         };
         let probe = MainstayBackup::new(&self.backup.name_any(), self.backup.spec.clone());
-        match self.api::<MainstayBackup>().create(&params, &probe).await {
-            Err(kube::Error::Api(status)) => {
-                Ok(status.message.contains("definition is terminating"))
+        let created = self.api::<MainstayBackup>().create(&params, &probe).await;
+        let Err(error) = created.map_err(Error::api("the API server does not answer")) else {
+            return Ok(None);
+        };
+        match &error {
+            _ if error.is_namespace_terminating() => Ok(Some(NAMESPACE_ENDS)),
+            Error::Api { source, .. } if let kube::Error::Api(status) = &**source => {
+                let is_ending = status.message.contains("definition is terminating");
+                Ok(is_ending.then_some("the CustomResourceDefinition is being deleted"))
             }
-            other => other
-                .map(|_| false)
-                .map_err(Error::api("the API server does not answer")),
+            _ => Err(error),
         }
     }
 

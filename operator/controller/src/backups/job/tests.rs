@@ -53,6 +53,7 @@ fn agent_pod<'a>(
         cluster,
         settings,
         operator_image: "operator:1",
+        limit_ranges: Default::default(),
     }
 }
 

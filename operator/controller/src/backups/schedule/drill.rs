@@ -16,6 +16,7 @@ use mainstay_operator_observe::restore;
 use super::retention::in_phase;
 use super::{RETRY_INTERVAL, time_until};
 use crate::backups::error::Error;
+use crate::backups::limit_ranges::LimitRanges;
 use crate::backups::pod::AgentPod;
 use crate::backups::progress::{self, Failure, Progress, RestoredSnapshot};
 use crate::backups::{job, verifier};
@@ -148,6 +149,11 @@ impl Drills<'_> {
             overrides: self.schedule.spec.pod_template.as_ref(),
             cluster: self.cluster.map(|cluster| &cluster.spec),
             settings,
+            limit_ranges: LimitRanges::read(
+                self.context,
+                self.schedule.metadata.namespace.as_deref(),
+            )
+            .await,
             operator_image: settings
                 .operator_image
                 .as_deref()

@@ -3,7 +3,7 @@
 use kube::ResourceExt;
 use mainstay_operator_api::backup::BackupPhase;
 use mainstay_operator_api::status::Phase;
-use mainstay_operator_api::{MainstayBackup, MainstayCluster};
+use mainstay_operator_api::{MainstayBackup, MainstayCluster, MainstayClusterStatus};
 
 const RAISED_BY_RESTORE: i64 = 1_000_000_000;
 
@@ -14,15 +14,16 @@ pub struct Lineage<'a> {
     current: Vec<&'a MainstayBackup>,
     /// Those of a former cluster with the same name.
     pub former: Vec<&'a MainstayBackup>,
-    /// The cluster offers stores. The backups of older operators do not count theirs.
-    is_host: bool,
+    /// Of the cluster that runs now.
+    status: Option<&'a MainstayClusterStatus>,
 }
 
 impl<'a> Lineage<'a> {
     /// `existing` is ordered, newest first. Both lists are empty until a cluster has formed.
-    pub fn of(existing: &'a [MainstayBackup], cluster: Option<&MainstayCluster>) -> Lineage<'a> {
-        let id = cluster.and_then(|cluster| cluster.status.as_ref()?.cluster_id.as_ref());
-        let (Some(cluster), Some(id)) = (cluster, id) else {
+    pub fn of(existing: &'a [MainstayBackup], cluster: Option<&'a MainstayCluster>) -> Lineage<'a> {
+        let status = cluster.and_then(|cluster| cluster.status.as_ref());
+        let id = status.and_then(|status| status.cluster_id.as_ref());
+        let (Some(cluster), Some(status), Some(id)) = (cluster, status, id) else {
             return Lineage::default();
         };
         let is_current = |backup: &&MainstayBackup| {
@@ -37,22 +38,24 @@ impl<'a> Lineage<'a> {
         Lineage {
             current,
             former,
-            is_host: cluster.spec.stores.is_some(),
+            status: Some(status),
         }
     }
 
-    /// A backup of a former cluster from which the cluster of today was not restored: a restore raises the revision. The
-    /// default store of a host has few writes, so there only a revision that no writes reach shows a restore.
+    /// The newest backup whose data the cluster of today lacks, because it was not restored.
     pub fn not_continued(&self) -> Option<&'a MainstayBackup> {
-        let reached = self
-            .current
-            .iter()
-            .filter_map(|backup| revision(backup))
-            .max()?;
-        let newest = self.former.first().copied()?;
-        let has_stores = self.is_host || newest.status.as_ref()?.stores > Some(0);
-        (reached <= revision(newest)? || (has_stores && reached < RAISED_BY_RESTORE))
-            .then_some(newest)
+        let status = self.status.filter(|status| status.restored_at.is_none())?;
+        let mut former = self.former.iter().copied();
+        if let Some(formed) = &status.started_empty_at {
+            // The later ones are from before a recovery, which also gives the cluster another ID.
+            return former.find(|it| {
+                it.status.as_ref().and_then(|it| it.started_at.as_ref()) < Some(formed)
+            });
+        }
+        // An older operator has formed the cluster. Then only a revision that no writes reach shows a restore.
+        let newest = former.next()?;
+        let reached = self.current.iter().filter_map(|it| revision(it)).max()?;
+        (reached < RAISED_BY_RESTORE || Some(reached) <= revision(newest)).then_some(newest)
     }
 }
 
@@ -148,7 +151,8 @@ mod tests {
 
     /// The surplus while the cluster with the ID `new` runs.
     fn deleted(existing: &[MainstayBackup], keep: u32) -> Vec<String> {
-        let lineage = Lineage::of(existing, Some(&cluster(json!({}), Some("new"))));
+        let cluster = cluster(json!({}), Some("new"));
+        let lineage = Lineage::of(existing, Some(&cluster));
         surplus(existing, &lineage, keep)
     }
 
@@ -185,7 +189,8 @@ mod tests {
                 complete("a", "old", 40),
             ];
             assert_eq!(deleted(&existing, 1), ["c"]);
-            let lineage = Lineage::of(&existing, Some(&cluster(json!({}), Some("new"))));
+            let running = cluster(json!({}), Some("new"));
+            let lineage = Lineage::of(&existing, Some(&running));
             assert_eq!(lineage.not_continued().is_none(), is_continued);
             for cluster in [None, Some(cluster(json!({}), None))] {
                 let lineage = Lineage::of(&existing, cluster.as_ref());
@@ -195,32 +200,32 @@ mod tests {
     }
 
     #[test]
-    fn a_host_that_was_created_again_does_not_continue_its_backups() {
-        for (stores, revision, is_continued) in [
-            (None, 1, false),
-            (Some(3), 9, false),
-            (Some(3), 1 << 40, true),
+    fn only_a_restore_continues_the_backups_of_a_former_cluster() {
+        let [before, taken, after] = [1, 2, 3].map(|day| format!("2026-02-0{day}T00:00:00Z"));
+        for (status, revision, is_continued) in [
+            (json!({"startedEmptyAt": after}), 9, false),
+            (json!({"startedEmptyAt": after}), 1 << 40, false),
+            // The cluster has taken that backup itself, and was then recovered.
+            (json!({"startedEmptyAt": before}), 9, true),
+            (json!({"restoredAt": after}), 1, true),
+            (json!({}), 9, false),
+            (json!({}), 1 << 40, true),
         ] {
-            let mut existing = [complete("b", "new", revision), complete("a", "old", 1)];
-            existing[1].status.as_mut().unwrap().stores = stores;
-            let lineage = Lineage::of(&existing, Some(&cluster(json!({}), Some("new"))));
+            let mut existing = [complete("b", "new", revision), complete("a", "old", 4)];
+            existing[1].status.as_mut().unwrap().started_at =
+                serde_json::from_value(json!(taken)).unwrap();
+            let mut cluster = cluster(json!({}), None);
+            let known = cluster
+                .status
+                .insert(serde_json::from_value(status.clone()).unwrap());
+            known.cluster_id = Some("new".to_owned());
+            let lineage = Lineage::of(&existing, Some(&cluster));
             assert_eq!(
                 lineage.not_continued().is_none(),
                 is_continued,
-                "{revision}"
+                "{status} {revision}"
             );
         }
-    }
-
-    #[test]
-    fn a_backup_that_has_not_counted_the_stores_of_its_host_is_kept_too() {
-        let existing = [complete("b", "new", 9), complete("a", "old", 1)];
-        let host = cluster(json!({"stores": {"namespaces": ["a"]}}), Some("new"));
-        assert!(
-            Lineage::of(&existing, Some(&host))
-                .not_continued()
-                .is_some()
-        );
     }
 
     #[test]

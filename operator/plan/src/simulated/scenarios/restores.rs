@@ -20,10 +20,12 @@ fn a_restored_cluster_starts_with_one_member_and_grows() {
             "record 0:Bootstrapping",
             "apply the StatefulSet",
             "record 0",
+            "record 0",
+            // The cluster has today's access rules.
+            "record 0",
             // The restore is done. With the new template, pods do not need the backup to start, and are not allowed to read it.
             "apply the StatefulSet",
             "delete pod db-0",
-            "record 0",
             "record 0 1:Adding",
             "add learner db-1",
             "record 0 1:Joining",

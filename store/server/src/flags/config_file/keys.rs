@@ -2,15 +2,6 @@
 
 use crate::flags::table::{self, Flag, Kind, find};
 
-/// The allowed common names of clients. etcd has this setting only in files.
-pub const CLIENT_ALLOWED_CN: Flag = table::flag(
-    "client-transport-security.allowed-cn",
-    "",
-    Kind::Text,
-    "NAMES",
-    "Accepts only clients whose certificate has one of these common names.",
-);
-
 const CLIENT_SKIP_SAN: Flag = table::flag(
     "client-transport-security.skip-client-san-verification",
     "false",
@@ -19,7 +10,7 @@ const CLIENT_SKIP_SAN: Flag = table::flag(
     "Either value is right: neither etcd nor Mainstay compares a client's address with its certificate.",
 );
 
-const ONLY_IN_FILES: [&Flag; 2] = [&CLIENT_ALLOWED_CN, &CLIENT_SKIP_SAN];
+const ONLY_IN_FILES: [&Flag; 1] = [&CLIENT_SKIP_SAN];
 
 /// The sections that decide who may connect, and whom this member trusts.
 const SECURITY_SECTIONS: [&str; 6] = [
@@ -48,7 +39,7 @@ const SECTIONS: &[Section] = &[
             ("client-cert-auth", "client-cert-auth"),
             ("trusted-ca-file", "trusted-ca-file"),
             ("auto-tls", "auto-tls"),
-            ("allowed-cn", CLIENT_ALLOWED_CN.name),
+            ("allowed-cn", "client-cert-allowed-cn"),
             ("allowed-hostname", "client-cert-allowed-hostname"),
             ("skip-client-san-verification", CLIENT_SKIP_SAN.name),
         ],

@@ -15,6 +15,8 @@ pub const CLIENT_TLS: &[Flag] = &[
     flag("client-cert-auth", "false", Bool, "",
         "Each client needs a certificate, whose common name is its user name. Needs \
          `--trusted-ca-file`."),
+    flag("client-cert-allowed-cn", "", Text, "NAMES",
+        "Accepts only client certificates that have one of these common names. etcd has this setting only in files. Not in etcd."),
     flag("client-cert-allowed-hostname", "", Text, "HOSTS",
         "Accepts only client certificates that have one of these host names."),
     flag("client-crl-file", "", Text, "FILE",

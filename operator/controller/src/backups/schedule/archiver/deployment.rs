@@ -13,6 +13,7 @@ use mainstay_operator_act::render::destination::{encryption_key, variable};
 use mainstay_operator_api::archive::{self, ContinuousSpec};
 use mainstay_operator_api::{MainstayBackupSchedule, MainstayCluster};
 
+use crate::backups::limit_ranges::LimitRanges;
 use crate::backups::pod::{AgentPod, mount};
 use crate::backups::{job, scratch};
 use crate::reconciler::context::Context;
@@ -45,6 +46,7 @@ pub async fn render(
         cluster: Some(&cluster.spec),
         settings: &context.settings,
         operator_image,
+        limit_ranges: LimitRanges::read(context, Some(&namespace)).await,
     };
     let mut agent = agent(&pod, continuous, &namespace, &name)?;
     // A new base needs more space than a restore.
