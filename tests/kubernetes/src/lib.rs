@@ -16,6 +16,7 @@ mod control_plane;
 mod copy;
 mod expect;
 mod folder;
+pub mod gitops;
 mod host_changes;
 mod identity;
 pub mod image;

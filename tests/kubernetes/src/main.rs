@@ -8,7 +8,7 @@ use clap::{Args, Parser, Subcommand};
 use mainstay_harness::interrupt;
 use mainstay_kubernetes::operator::{self, Platform, Programs, TestScope};
 use mainstay_kubernetes::{
-    Folder, Node, Options, chart, image, init, kubeadm, provisioner, quick_start, suite,
+    Folder, Node, Options, chart, gitops, image, init, kubeadm, provisioner, quick_start, suite,
 };
 use xtask::paths;
 
@@ -66,6 +66,14 @@ enum Command {
         /// Also a new installation on old volumes, and more and fewer members
         #[arg(long)]
         long: bool,
+        /// Only the tests whose name contains one of these texts
+        #[arg(long, value_delimiter = ',')]
+        only: Vec<String>,
+        #[command(flatten)]
+        node: NodeArguments,
+    },
+    /// Test the chart and the operator under Argo CD, and upgrades from the previous release
+    Gitops {
         /// Only the tests whose name contains one of these texts
         #[arg(long, value_delimiter = ',')]
         only: Vec<String>,
@@ -204,6 +212,10 @@ fn run(command: Command) -> Result<bool> {
             return operator::run(&options, &programs(&options)?, scope.scope(), &only);
         }
         Command::Chart { long, only, node } => return chart::run(&node.options()?, long, &only),
+        Command::Gitops { only, node } => {
+            let options = node.options()?;
+            return gitops::run(&options, &programs(&options)?, &only);
+        }
         Command::Kubeadm => {
             interrupt::listen()?;
             return Ok(kubeadm::run(&Options::of_cache()?, server()?));

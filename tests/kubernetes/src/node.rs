@@ -101,6 +101,14 @@ impl Node {
         }
     }
 
+    /// A command that runs in the node's network, with the files of this machine.
+    pub fn in_network(&self, program: &Path) -> Command {
+        let mut nsenter = Command::new("nsenter");
+        nsenter.args(["--net", "--target", &self.unshare.id().to_string()]);
+        nsenter.arg(program);
+        nsenter
+    }
+
     /// Returns an error if a program of the node has exited since the node was ready.
     pub fn check(&self) -> Result<()> {
         let errors = init::errors(&self.folder)?;

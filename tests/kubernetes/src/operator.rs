@@ -10,7 +10,7 @@ mod backups;
 pub(crate) mod cluster;
 mod content;
 mod etcdctl;
-mod install;
+pub(crate) mod install;
 pub(crate) mod load;
 mod members;
 mod migration;
@@ -159,7 +159,7 @@ fn add_cases(node: &Stage<Node>, options: &Options, programs: &Programs, scope: 
             platform.prepare(&node.kubectl)?;
         }
         match scope {
-            TestScope::Upgrade => to_install.install_older()?,
+            TestScope::Upgrade => to_install.install_older(release::BEFORE_STANDBYS, "")?,
             _ => to_install.install()?,
         }
         Ok(node.kubectl.clone())

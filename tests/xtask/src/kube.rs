@@ -25,7 +25,7 @@ pub enum Task {
     Down,
     /// Load one of our images, or an archive, into the running node
     Load { image: String },
-    /// Test the node; `test operator` tests the operator on the node; `test kubeadm` and `test quick-start` follow these pages of the manual
+    /// Test the node; `test operator`, `test chart` and `test gitops` test these on the node; `test kubeadm` and `test quick-start` follow these pages of the manual
     Test {
         /// Another version of Kubernetes in `tests/peers`, such as 1.37; must come before the other arguments
         #[arg(long)]
@@ -72,6 +72,10 @@ fn test(kubernetes: Option<&str>, flags: &[String]) -> Result<()> {
         }
         [first, flags @ ..] if first == "chart" => {
             start_node("chart", kubernetes, flags, &["mainstay"])
+        }
+        [first, flags @ ..] if first == "gitops" => {
+            setup::install_missing(&[Tool::Git, Tool::Micromamba])?;
+            start_node("gitops", kubernetes, flags, &[])
         }
         [first] if first == "kubeadm" => {
             let names = [peers::NODE, peers::KUBEADM].concat();

@@ -316,7 +316,7 @@ pub fn expect_same_pods(before: &[String], now: &[String]) -> Result<()> {
 }
 
 /// Copies the fields of `source` into `target`, recursively.
-fn merge(target: &mut Value, source: &Value) {
+pub fn merge(target: &mut Value, source: &Value) {
     match (target, source) {
         (Value::Object(target), Value::Object(source)) => {
             for (name, value) in source {

@@ -42,16 +42,17 @@ impl Release {
         self.wait_for_new_kinds()
     }
 
-    /// Like [`Release::install`], with the chart of 0.1.
-    pub fn install_older(&self) -> Result<()> {
+    /// Like [`Release::install`], with the chart of an earlier release, and the operator's image with this tag.
+    pub fn install_older(&self, commit: &str, tag: &str) -> Result<()> {
         let folder = tempfile::tempdir()?;
-        release::extract(release::BEFORE_STANDBYS, &["charts"], folder.path())?;
+        release::extract(commit, &["charts"], folder.path())?;
         let chart = folder.path().join("charts/mainstay-operator");
-        Self {
+        let older = Self {
             chart,
             ..self.clone()
-        }
-        .install()
+        };
+        older.apply_chart(&format!("install --set-string=image.tag={tag}"))?;
+        self.wait_for_new_kinds()
     }
 
     /// Waits until the operator can create objects that a MainstayCluster owns. The admission plugin

@@ -198,6 +198,12 @@ pub const SUITES: &[Suite] = &[
         .long("xtask kube test chart --long")
         .after("etcd api-server node-peers")
         .on_node(),
+    // The first run also builds the previous operator.
+    demanding(Full, "gitops", 45, 100, "xtask kube test gitops")
+        .after("etcd api-server node-peers old-servers")
+        .requires(History)
+        .with(&[Git, Micromamba])
+        .on_node(),
     demanding(All, "kubernetes-pages", 20, 100, "xtask kube test kubeadm && xtask kube test quick-start")
         .after("etcd api-server node-peers")
         .on_node(),

@@ -1,0 +1,73 @@
+//! The chart and the operator under the real Argo CD, and upgrades of the previous release under Argo CD and both Helms.
+
+mod application;
+mod argo_cd;
+mod chart;
+mod helm;
+mod resources;
+mod writer;
+
+use std::thread;
+
+use anyhow::{Result, anyhow};
+use mainstay_harness::stage;
+use xtask::release::{self, PREVIOUS};
+
+use self::argo_cd::ArgoCd;
+use crate::chart::terminal::Terminal;
+use crate::image;
+use crate::kubectl::Kubectl;
+use crate::node::{Node, Options};
+use crate::operator::Programs;
+use crate::operator::install::Release;
+
+/// Runs the tests on a new node and stops the node afterwards. Returns true if all cases passed. `only` is for [`stage::run`].
+pub fn run(options: &Options, programs: &Programs, only: &[String]) -> Result<bool> {
+    // Their tag is the commit, because the previous release can have the version of today.
+    let mut older_images = Vec::new();
+    for name in ["mainstay", "mainstay-operator"] {
+        let program = release::program(PREVIOUS, name)?;
+        older_images.push(image::program(name, PREVIOUS, &program)?.write_temporary()?);
+    }
+    let mut options = options.clone();
+    let paths = older_images.iter().map(|image| image.to_path_buf());
+    options.images.extend(paths);
+    let operator = Release::new(&Kubectl::new(&options.peers, &options.folder), programs);
+    let peers = options.peers.clone();
+    let conclusion = stage::run(only, |first| {
+        let node = first.step("start the node", move |()| Node::up(&options));
+        let argo = node.step("start Argo CD", |node| ArgoCd::start(node));
+        argo.cases(chart::CASES);
+        let with_operator = argo.step("upgrade the operator with its resources", move |argo| {
+            resources::upgrade(argo, &operator).map(|()| argo.clone())
+        });
+        with_operator.case("resources: a life of commits", |argo| {
+            with_both_applies(|options| resources::life(argo, options))
+        });
+        drop(with_operator);
+        argo.finish("stop Argo CD", ArgoCd::stop);
+        let terminal = node.step("open a restricted namespace", move |node| {
+            Terminal::open(&node.kubectl, peers)
+        });
+        terminal.case("helm: an upgrade in place, and fewer members", |it| {
+            helm::upgrade(it)
+        });
+        node.step("no program of the node has exited", |node| node.check());
+        node.finish("stop the node", Node::down);
+    });
+    Ok(!conclusion.has_failed())
+}
+
+/// Runs a case twice at the same time, because it mostly waits.
+fn with_both<T: Send>(inputs: [T; 2], case: impl Fn(T) -> Result<()> + Sync) -> Result<()> {
+    thread::scope(|scope| {
+        let runs = inputs.map(|input| scope.spawn(|| case(input)));
+        let results = runs.map(|run| run.join().map_err(|_| anyhow!("the case has panicked"))?);
+        results.into_iter().collect()
+    })
+}
+
+/// The case gets the sync options of its Application.
+fn with_both_applies(case: impl Fn(&[&str]) -> Result<()> + Sync) -> Result<()> {
+    with_both([&[][..], &["ServerSideApply=true"]], case)
+}

@@ -1,0 +1,190 @@
+//! The chart without the operator, under Argo CD.
+
+use std::fs;
+
+use anyhow::{Context, Result, ensure};
+use mainstay_harness::command::copy_directory;
+use mainstay_harness::manual;
+use mainstay_harness::stage::Case;
+use serde_json::{Value, json};
+use xtask::paths;
+use xtask::release::{self, PREVIOUS};
+
+use super::application::Application;
+use super::argo_cd::ArgoCd;
+use super::writer::Writer;
+use super::{with_both, with_both_applies};
+use crate::operator::cluster::merge;
+
+pub const CASES: &[(&str, Case<ArgoCd>)] = &[
+    ("chart: a life of commits", |argo| {
+        with_both_applies(|options| life(argo, options))
+    }),
+    ("chart: an upgrade in place", |argo| {
+        with_both_applies(|options| upgrade(argo, options))
+    }),
+    ("chart: lost volumes, and no Role", |argo| {
+        let cases: [fn(&ArgoCd) -> Result<()>; 2] = [lose_volumes, live_without_role];
+        with_both(cases, |case| case(argo))
+    }),
+    ("chart: a deleted Application", delete_application),
+];
+
+const VALUES: &str = "values.json";
+
+fn prepare(argo: &ArgoCd, name: &str, values: &Value) -> Result<Application> {
+    let app = Application::prepare(argo, name)?;
+    copy_chart(&app)?;
+    app.edit(VALUES, &json!({"image": {"repository": "mainstay"}}))?;
+    app.edit(VALUES, values).map(|()| app)
+}
+
+fn copy_chart(app: &Application) -> Result<()> {
+    let folder = app.repository.join("app");
+    fs::remove_dir_all(&folder)?;
+    copy_directory(&paths::checkout()?.join("charts/mainstay"), &folder)
+}
+
+fn create(app: &Application, more: &Value) -> Result<()> {
+    let mut spec =
+        json!({"source": {"helm": {"releaseName": "db", "valueFiles": ["/values.json"]}}});
+    merge(&mut spec, more);
+    app.create(&spec)
+}
+
+fn change(app: &Application, values: &Value) -> Result<()> {
+    app.edit(VALUES, values)?;
+    app.commit()
+}
+
+fn secrets(app: &Application) -> Result<[String; 2]> {
+    Ok([
+        app.secret("db-mainstay-root", "password")?,
+        app.secret("db-mainstay-peer-tls", "ca.crt")?,
+    ])
+}
+
+fn life(argo: &ArgoCd, options: &[&str]) -> Result<()> {
+    let app = prepare(argo, &format!("life-{}", options.len()), &json!({}))?;
+    create(&app, &json!({"syncPolicy": {"syncOptions": options}}))?;
+    let (first_secrets, writer) = (secrets(&app)?, Writer::start(&app)?);
+    app.commit()?;
+    change(&app, &json!({"logLevel": "warn"}))?;
+    change(&app, &json!({"replicaCount": 5}))?;
+    app.revert()?;
+    fs::remove_dir_all(app.repository.join("app/templates"))?;
+    app.commit()?;
+    app.kubectl.wait_deleted("statefulsets,pods")?;
+    app.revert()?;
+    app.force()?;
+    ensure!(secrets(&app)? == first_secrets, "a Secret has changed");
+    writer.finish(&app, 3)?;
+    app.discard()
+}
+
+/// First the chart is upgraded, and then the image. Then the client's CA, which Helm has generated, must sign a certificate.
+fn upgrade(argo: &ArgoCd, options: &[&str]) -> Result<()> {
+    let values = json!({"replicaCount": 1, "image": {"tag": PREVIOUS}});
+    let app = prepare(argo, &format!("older-{}", options.len()), &values)?;
+    let older = tempfile::tempdir()?;
+    release::extract(PREVIOUS, &["charts/mainstay"], older.path())?;
+    fs::remove_dir_all(app.repository.join("app"))?;
+    copy_directory(
+        &older.path().join("charts/mainstay"),
+        &app.repository.join("app"),
+    )?;
+    create(&app, &json!({"syncPolicy": {"syncOptions": options}}))?;
+    let (first_secrets, writer) = (secrets(&app)?, Writer::start(&app)?);
+    copy_chart(&app)?;
+    app.commit()?;
+    change(&app, &json!({"image": {"tag": ""}}))?;
+    writer.finish(&app, 1)?;
+    change(&app, &json!({"tls": {"client": {"enabled": true}}}))?;
+    let server = |key| app.secret("db-mainstay-server-tls", key);
+    let (ca, certificate) = (server("ca.crt")?, server("tls.crt")?);
+    app.force()?;
+    ensure!(server("tls.crt")? == certificate, "a sync has renewed it");
+    change(
+        &app,
+        &json!({"tls": {"client": {"extraHosts": ["db.example"]}}}),
+    )?;
+    let hosts = mainstay_transport::issue::hosts_of(&server("tls.crt")?).unwrap_or_default();
+    ensure!(hosts.iter().any(|it| it == "db.example"), "{hosts:?}");
+    ensure!(server("ca.crt")? == ca, "the CA for clients has changed");
+    ensure!(secrets(&app)? == first_secrets, "a Secret has changed");
+    app.discard()
+}
+
+/// Neither a lower count nor a new Job may hide that the data is lost.
+fn lose_volumes(argo: &ArgoCd) -> Result<()> {
+    let app = prepare(argo, "lost", &json!({}))?;
+    create(&app, &json!({}))?;
+    let kubectl = &app.kubectl;
+    let lose = |ordinals: &[u32]| {
+        for name in ordinals.iter().map(|it| format!("db-mainstay-{it}")) {
+            kubectl.run(&format!("delete pvc member-{name} --wait=false"))?;
+        }
+        let pods = Vec::from_iter(ordinals.iter().map(|it| format!("db-mainstay-{it}")));
+        kubectl.run(&format!("delete pod {}", pods.join(" ")))
+    };
+    lose(&[0, 1])?;
+    app.edit(VALUES, &json!({"replicaCount": 1}))?;
+    app.push()?;
+    app.wait_failure()?;
+    let replicas = kubectl.field("statefulset db-mainstay", "{.spec.replicas}")?;
+    ensure!(
+        replicas == "3",
+        "the only member with data has lost its pod"
+    );
+    lose(&[2])?;
+    app.edit(
+        VALUES,
+        &json!({"replicaCount": 3, "jobResources": {"requests": {"cpu": "51m"}}}),
+    )?;
+    app.push()?;
+    let log = "logs -l app.kubernetes.io/component=init";
+    kubectl.wait_until("the Job refuses", log, |log| log.contains("set init.again"))?;
+    change(&app, &json!({"init": {"again": true}}))?;
+    app.discard()
+}
+
+/// The alternative of the manual.
+fn live_without_role(argo: &ArgoCd) -> Result<()> {
+    let page = paths::read("docs/kubernetes/chart-gitops.md")?;
+    let blocks = manual::blocks(&page, "yaml");
+    let block = |text: &str| {
+        let found = blocks.iter().find(|block| block.contains(text));
+        anyhow::Ok(serde_yaml::from_str::<Value>(
+            found.context("no such block")?,
+        )?)
+    };
+    let app = prepare(argo, "no-role", &block("rbac")?)?;
+    app.edit(VALUES, &json!({"replicaCount": 1}))?;
+    create(&app, &block("ignoreDifferences")?["spec"])?;
+    let (first_secrets, writer) = (secrets(&app)?, Writer::start(&app)?);
+    change(&app, &json!({"replicaCount": 3}))?;
+    app.revert()?;
+    app.force()?;
+    ensure!(secrets(&app)? == first_secrets, "a Secret has changed");
+    writer.finish(&app, 1)?;
+    app.discard()
+}
+
+/// With tracking by label, Argo CD takes the claims for its own if the release has the name of the Application.
+fn delete_application(argo: &ArgoCd) -> Result<()> {
+    let track = |method: Value| {
+        let data = json!({"data": {"application.resourceTrackingMethod": method}});
+        argo.kubectl.patch("configmap argocd-cm", &data)
+    };
+    track("label".into())?;
+    let values = json!({"replicaCount": 1, "fullnameOverride": "db-mainstay"});
+    let app = prepare(argo, "deleted", &values)?;
+    let release = json!({"source": {"helm": {"releaseName": app.name}}});
+    create(&app, &release)?;
+    let writer = Writer::start(&app)?;
+    app.delete()?;
+    create(&app, &release)?;
+    writer.finish(&app, 1)?;
+    app.discard()?;
+    track(Value::Null)
+}
