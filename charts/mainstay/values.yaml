@@ -97,7 +97,7 @@ init:
 
 # Rights in the Kubernetes API, which the chart needs only under Argo CD. See docs/kubernetes/chart-gitops.md.
 rbac:
-  # Whether a Job gets a Role during each sync, to create the Secrets and to protect the claims.
+  # Whether Jobs get Roles, to create the Secrets, to protect the claims, and to record that a cluster has started.
   create: true
 
 # A backup with which a new cluster starts.
@@ -227,7 +227,7 @@ podAnnotations: {}
 podSecurityContext: {}
 # Replaces fields of the containers' security context.
 containerSecurityContext: {}
-# An existing ServiceAccount for all pods, except the Job of rbac.create. They get no token.
+# An existing ServiceAccount for all pods, except the hook of rbac.create. The members get no token.
 serviceAccountName: ""
 # The PriorityClass of all pods.
 priorityClassName: ""
@@ -242,7 +242,7 @@ topologySpreadConstraints: []
 
 # The PodDisruptionBudget, which lets a drain evict one member at a time.
 pdb:
-  # Whether to create it. A cluster of one member never has one.
+  # Whether to create it.
   create: true
 
 # A NetworkPolicy that opens the ports between members only to the pods of this chart.

@@ -68,6 +68,7 @@
 {{- /* An older image takes the revision 0 for a rollback, and does nothing. */}}
 - {name: MAINSTAY_REVISION, value: {{ empty (include "mainstay.stopsOlderImage" .) | ternary .Release.Revision 0 | quote }}}
 {{- else if include "mainstay.hookHasRole" . }}
+{{- $_ := set $request "recordIn" (include "mainstay.fullname" .) }}
 - {name: MAINSTAY_EARLIER, valueFrom: {configMapKeyRef: {name: {{ include "mainstay.fullname" . }}-earlier, key: earlier, optional: true}}}
 {{- end }}
 - {name: MAINSTAY_REQUEST, value: {{ toJson $request | replace "$" "$$" | toJson }}}
@@ -126,7 +127,9 @@
 {{- end -}}
 {{- if or $url $folder }}{{ $volumes = append $volumes "bucket" }}{{ end -}}
 {{- if include "mainstay.hasLookup" . }}{{ $volumes = append $volumes "revision" }}{{ end -}}
-{{- include "mainstay.job" (dict "root" . "component" "init" "args" $args "volumes" $volumes "claims" $claims "env" (include "mainstay.initVariables" .)) -}}
+{{- $job := include "mainstay.job" (dict "root" . "component" "init" "args" $args "volumes" $volumes "claims" $claims "env" (include "mainstay.initVariables" .)) | fromYaml -}}
+{{- $_ := set $job.template.spec "automountServiceAccountToken" (not (empty (include "mainstay.hookHasRole" .))) -}}
+{{- toYaml $job -}}
 {{- end -}}
 
 {{- /* The end of the Job's name, or nothing if there is no Job. A Job cannot be changed, so each change gives a new name. */ -}}

@@ -36,20 +36,23 @@ auth.enabled={{ .Values.auth.enabled }}, tls.peer.enabled={{ .Values.tls.peer.en
 
 {{- /*
 Kubernetes replaces the pod with the highest number even if others are down. If that pod is down itself, it waits for the
-new one, so a wrong image can be corrected.
+new one, so a wrong image can be corrected. Only the members that stay count.
 */ -}}
 {{- define "mainstay.checkRestart" -}}
 {{- $root := index . 0 -}}
 {{- $set := index . 1 -}}
-{{- $count := int $set.spec.replicas -}}
-{{- $ready := int (dig "status" "readyReplicas" 0 $set) -}}
+{{- $count := min $set.spec.replicas $root.Values.replicaCount | int -}}
 {{- $isChanged := ne (include "mainstay.podHash" $root) (get $set.metadata.annotations "mainstay.dev/pod") -}}
-{{- if and $isChanged (lt $ready $count) (eq $ready (int (add1 (div $count 2)))) (not $root.Values.allowOutage) (ne (default "" ($root.Values.updateStrategy).type) "OnDelete") -}}
-{{- $last := printf "%s-%d" $set.metadata.name (sub $count 1) -}}
-{{- range dig "status" "conditions" list (lookup "v1" "Pod" $root.Release.Namespace $last) -}}
-{{- if and (eq .type "Ready") (eq .status "True") -}}
-{{- fail (printf "Only %d of %d members are ready, so the restart of %s would end the quorum. Repair the others first, or set allowOutage for one upgrade" $ready $count $last) -}}
+{{- if and $isChanged (lt (int (dig "status" "readyReplicas" 0 $set)) (int $set.spec.replicas)) (not $root.Values.allowOutage) (ne (default "" ($root.Values.updateStrategy).type) "OnDelete") -}}
+{{- $ready := list -}}
+{{- range $ordinal := until $count -}}
+{{- range dig "status" "conditions" list (lookup "v1" "Pod" $root.Release.Namespace (printf "%s-%d" $set.metadata.name $ordinal)) -}}
+{{- if and (eq .type "Ready") (eq .status "True") }}{{ $ready = append $ready $ordinal }}{{ end -}}
 {{- end -}}
+{{- end -}}
+{{- $last := sub $count 1 | int -}}
+{{- if and (lt (len $ready) $count) (eq (len $ready) (int (add1 (div $count 2)))) (has $last $ready) -}}
+{{- fail (printf "Only %d of %d members are ready, so the restart of %s-%d would end the quorum. Repair the others first, or set allowOutage for one upgrade" (len $ready) $count $set.metadata.name $last) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}

@@ -19,13 +19,16 @@
 {{- if .Values.tls.peer.enabled }}
 {{- $_ := set $config "peerTls" "/etc/mainstay/peer-tls" }}
 {{- end }}
-{{- /* The next revision reads these. On the StatefulSet, they would conflict with a tool that has created it again. */}}
+{{- /* The next revision reads these. On the StatefulSet, they would conflict with a tool that has created it again. The list of members lives as long as the claims. */}}
 {{- $initSuffix := include "mainstay.initSuffix" . }}
 {{- $annotations := dict "mainstay.dev/init-job" (empty $initSuffix | ternary "" (print (include "mainstay.fullname" .) $initSuffix)) }}
 {{- $_ = set $annotations "mainstay.dev/restore" (include "mainstay.restoreSource" .) }}
 {{- if include "mainstay.hasLookup" . }}
 {{- $_ := set $annotations "mainstay.dev/earlier" (include "mainstay.earlier" .) }}
 {{- $_ = set $annotations "helm.sh/resource-policy" "keep" }}
+{{- else if include "mainstay.hookHasRole" . }}
+{{- /* Argo CD starts no sync for a change of the hook alone. */}}
+{{- $_ := merge $annotations (include "mainstay.kept" . | fromYaml) (dict "mainstay.dev/hook" (include "mainstay.sync" . | sha256sum | trunc 16)) }}
 {{- end }}
 apiVersion: v1
 kind: ConfigMap

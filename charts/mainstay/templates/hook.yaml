@@ -14,9 +14,12 @@ data:
 {{- if and (or $hasLookup (include "mainstay.isArgoCd" .)) (not (include "mainstay.hasOldImage" .)) }}
 {{- $count := int .Values.replicaCount }}
 {{- $shrinks := and (gt (include "mainstay.lastCount" . | int) $count) (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
-{{- /* Argo CD runs the hooks of an upgrade before each sync. */}}
-{{- $events := empty $hasLookup | ternary "pre-upgrade" (empty $shrinks | ternary "pre-rollback" "pre-upgrade,pre-rollback") }}
-{{- $hook := dict "helm.sh/hook" $events "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+{{- $hook := dict "helm.sh/hook" (empty $shrinks | ternary "pre-rollback" "pre-upgrade,pre-rollback") "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+{{- if not $hasLookup }}
+{{- /* Not PreSync: an earlier wave can bring what the Job needs, such as a pull secret. */}}
+{{- $wave := sub (get (default dict .Values.commonAnnotations) "argocd.argoproj.io/sync-wave" | int) 1 | toString }}
+{{- $hook = dict "argocd.argoproj.io/hook" "Sync" "argocd.argoproj.io/sync-wave" $wave "argocd.argoproj.io/hook-delete-policy" "BeforeHookCreation,HookSucceeded" }}
+{{- end }}
 {{- /* The Job talks to the cluster as it is now, which may have TLS for clients although these values have none. */}}
 {{- $root := set (pick . "Release" "Chart" "Capabilities" "Files") "Values" (deepCopy .Values) }}
 {{- $_ := set $root.Values.tls.client "enabled" true }}
@@ -77,7 +80,7 @@ spec:
 {{- define "mainstay.sync" -}}
 {{- $kept := omit (include "mainstay.kept" . | fromYaml) "helm.sh/resource-policy" -}}
 {{- $release := dict "name" (include "mainstay.fullname" .) "replicas" (int .Values.replicaCount) "keptAnnotations" $kept -}}
-{{- $_ := set $release "secretMetadata" (omit (include "mainstay.metadata" (list . "" "config" dict $kept) | fromYaml) "name") -}}
+{{- $_ := set $release "metadata" (omit (include "mainstay.metadata" (list . "" "config" dict $kept) | fromYaml) "name") -}}
 {{- $_ = set $release "hasPassword" (has "root" (include "mainstay.hookSecrets" . | fromJsonArray)) -}}
 {{- $hosts := include "mainstay.hosts" . | fromJson -}}
 {{- $_ = merge $release (dict "peerHosts" $hosts.peer "serverHosts" (and $hosts.names (concat $hosts.names $hosts.addresses))) -}}

@@ -1,4 +1,5 @@
-{{- if and .Values.pdb.create (gt (int .Values.replicaCount) 1) }}
+{{- /* Also for one member, which it never holds back: Helm 3 cannot roll back a failed upgrade that drops an object. */}}
+{{- if .Values.pdb.create }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -10,7 +10,7 @@ use crate::observed::TlsView;
 use crate::quorum::{self, Quorum};
 use crate::record::{MemberRecord, Record};
 use crate::view::ClusterView;
-use crate::{condition, deletion, restored_access, rotation, volume};
+use crate::{condition, deletion, rotation, volume};
 
 pub(crate) fn build(view: &ClusterView<'_>, decision: Option<&Decision>) -> MainstayClusterStatus {
     let findings = finding::all(view);
@@ -54,7 +54,8 @@ pub(crate) fn build(view: &ClusterView<'_>, decision: Option<&Decision>) -> Main
         owns_volumes: deletion::owns_volumes(view),
         started_empty_at: record.and_then(Record::started_empty_at).map(Time),
         restored_at: record.and_then(Record::restored_at).map(Time),
-        awaits_access_rules: restored_access::awaits_controllers(view),
+        awaits_access_rules: record
+            .is_some_and(|record| record.closed && record.cluster_id.is_some()),
         members: members(view),
         conditions,
     }

@@ -9,34 +9,25 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::PostParams;
 use kube::{Api, ResourceExt};
 use mainstay_operator_act::labels::{MANAGED_BY, OPERATOR};
+use mainstay_operator_api::MainstayCluster;
 
 use super::error::Error;
+use super::reason;
 use super::reconciler::{AuthResource, Reconciler};
+use crate::reconciler::events;
 
 /// For each kind, so that the longest names fit into a ConfigMap. The oldest names are forgotten.
 const NAMES_MAX: usize = 1000;
 
-/// Fails if the ConfigMap belongs to something else.
 async fn find(api: &Api<ConfigMap>, cluster: &str) -> Result<ConfigMap, Error> {
-    let name = format!("{cluster}-deleted-access");
-    let found = api.get_opt(&name).await;
-    match found.map_err(Error::api("the list of deleted users cannot be read"))? {
-        Some(map)
-            if map
-                .labels()
-                .get(MANAGED_BY)
-                .is_some_and(|it| it == OPERATOR) =>
-        {
-            Ok(map)
-        }
-        Some(_) => Err(Error::DeletedList(name)),
-        None => {
-            let mut map = ConfigMap::default();
-            map.metadata.name = Some(name);
-            map.labels_mut().insert(MANAGED_BY.into(), OPERATOR.into());
-            Ok(map)
-        }
-    }
+    let mut new = ConfigMap::default();
+    let name = new
+        .metadata
+        .name
+        .insert(format!("{cluster}-deleted-access"));
+    let found = api.get_opt(name).await;
+    let found = found.map_err(Error::api("the list of deleted users cannot be read"))?;
+    Ok(found.unwrap_or(new))
 }
 
 fn names<K: AuthResource>(map: &ConfigMap) -> Result<Vec<String>, Error> {
@@ -55,6 +46,7 @@ pub async fn read<K: AuthResource>(
 /// Called for a resource that goes away. If its user, role or store stays in the cluster, an earlier deletion no longer counts.
 pub async fn record<K: AuthResource>(
     reconciler: &Reconciler<'_, K>,
+    cluster: Option<&MainstayCluster>,
     is_deleted: bool,
 ) -> Result<(), Error> {
     let context = &reconciler.controller.context;
@@ -72,16 +64,23 @@ pub async fn record<K: AuthResource>(
     let text = serde_json::Value::from(names).to_string();
     let data = map.data.get_or_insert_default();
     data.insert(K::KIND.to_owned(), text);
+    let labels = map.labels_mut();
+    labels.extend(cluster.iter().flat_map(|it| it.spec.common_labels.clone()));
+    labels.insert(MANAGED_BY.to_owned(), OPERATOR.to_owned());
     let params = PostParams::default();
     let written = match map.metadata.resource_version {
         Some(_) => api.replace(&map.name_any(), &params, &map).await,
         None => api.create(&params, &map).await,
     };
     match written {
-        // A namespace that is being deleted, or a quota, must not keep a user in the cluster.
-        Err(kube::Error::Api(status)) if status.code == 403 => {
+        // A namespace that is gone or going, a quota or a policy must not keep the resource.
+        Err(kube::Error::Api(status)) if matches!(status.code, 400 | 403 | 404 | 422) => {
             let (list, error) = (map.name_any(), status.message);
-            tracing::warn!(list, error, "a restore can bring deleted access back");
+            let note = format!(
+                "a restore can bring this access back, because the ConfigMap {list} cannot be written: {error}"
+            );
+            let about = reconciler.object.object_ref(&());
+            events::publish_one(&context.recorder, &about, true, reason::API_SERVER, &note).await;
             Ok(())
         }
         other => other

@@ -21,7 +21,7 @@ pub enum Error {
         "the store serves and moves to another cluster, so the operator deletes it only after the switch, or an hour after `migrate run` has ended. To keep it, set whenDeleted: Retain"
     )]
     StoreMoves,
-    #[error("the ConfigMap {0} is not the operator's list of deleted users: rename or delete it")]
+    #[error("the ConfigMap {0} must have a JSON list of names for each kind: correct or delete it")]
     DeletedList(String),
     #[error("the operator is stopping")]
     Stopping,

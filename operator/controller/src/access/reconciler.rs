@@ -222,11 +222,9 @@ impl<K: AuthResource> Reconciler<'_, K> {
         let session = sessions
             .open(namespace, cluster, &Identity::Operator)
             .await?;
-        if session.cluster.spec.deletion_protection {
-            let marked = prune_order::set(&self.api(), self.object, prune_order::LAST).await;
-            if let Err(error) = marked {
-                tracing::warn!(object = self.object_name.name, %error, "cannot write an annotation");
-            }
+        if let Err(error) = prune_order::put_after(&self.api(), self.object, &session.cluster).await
+        {
+            tracing::warn!(object = self.object_name.name, %error, "cannot write an annotation");
         }
         Ok(session)
     }
@@ -275,6 +273,19 @@ impl<K: AuthResource> Reconciler<'_, K> {
             .get(self.object_name)
             .copied();
         check.is_some_and(|check| check.is_valid(session, Instant::now()))
+    }
+
+    /// Whether the cluster has restored data that no reconcile of this resource has seen. The status describes other data then.
+    pub fn meets_restored_data(&self, session: &Session) -> bool {
+        let check = self
+            .controller
+            .in_sync
+            .lock()
+            .get(self.object_name)
+            .copied();
+        let status = session.cluster.status.as_ref();
+        status.is_some_and(|status| status.awaits_access_rules)
+            && !check.is_some_and(|check| check.is_after_restore(session))
     }
 
     pub fn record_in_sync(&self, session: &Session) {
@@ -366,11 +377,7 @@ impl<K: AuthResource> Reconciler<'_, K> {
         }
         let stays = is_retained || !self.competing_resources().is_empty();
         // The users and roles of a cluster that is gone or going need no deletion.
-        let has_cluster = cluster.is_some_and(|cluster| !is_deleting(&cluster));
-        if has_cluster {
-            deleted::record(self, !stays).await?;
-        }
-        if has_cluster && !stays {
+        if !stays && cluster.as_ref().is_some_and(|it| !is_deleting(it)) {
             match self.session().await {
                 Ok(session) => {
                     if let Err(error) = K::delete_from_store(self, &session).await {
@@ -393,6 +400,11 @@ impl<K: AuthResource> Reconciler<'_, K> {
                     return Ok(Some(RETRY_INTERVAL));
                 }
             }
+        }
+        if let Err(error) = deleted::record(self, cluster.as_ref(), !stays).await {
+            let status = self.object.status().cloned().unwrap_or_default();
+            self.write_status(status, &error.ready_state()).await?;
+            return Err(error);
         }
         self.set_finalizer(false).await?;
         self.controller.set_ready_metric(self.object_name, None);

@@ -40,6 +40,8 @@ pub struct Controllers {
 
 /// The names of one kind.
 struct Names {
+    /// They have a resource.
+    declared: BTreeSet<String>,
     /// They have a resource that was not reconciled since the restore.
     pending: BTreeSet<String>,
     deleted: BTreeSet<String>,
@@ -80,7 +82,13 @@ async fn reconcile(
         .open_as_host(&name.namespace, &name.name)
         .await
     {
-        Ok(session) if awaits_rules(&session.cluster) => apply(&controllers, &session).await,
+        Ok(session) if awaits_rules(&session.cluster) => {
+            let outcome = apply(&controllers, &session).await;
+            if let Err(error) = &outcome {
+                warn(context, &session, "RestoreFailed", &error.to_string()).await;
+            }
+            outcome
+        }
         Ok(_) => Ok(None),
         Err(error) => {
             tracing::warn!(cluster = name.name, %error, "cannot reach the restored cluster");
@@ -106,16 +114,19 @@ async fn apply(controllers: &Controllers, session: &Session) -> Result<Option<Du
     let users = names(&controllers.users, session, &origins).await?;
     let stores = names(&controllers.stores, session, &origins).await?;
     let has_auth = session.auth.enabled;
-    let is_pending = has_auth && !(users.pending.is_empty() && stores.pending.is_empty());
+    let lacks_auth = !has_auth && cluster.spec.auth.as_ref().is_some_and(|auth| auth.enabled);
+    let is_pending = !users.pending.is_empty() || has_auth && !stores.pending.is_empty();
     // A role cannot be deleted and created again, because users without a resource would lose it.
-    if !roles.pending.is_empty() || is_pending && !has_waited(cluster) {
+    if lacks_auth || !roles.pending.is_empty() || is_pending && !has_waited(cluster) {
         return Ok(Some(RETRY));
     }
-    let (access, mut ended) = (session.client.access(), Vec::new());
+    let (access, mut ended, mut kept) = (session.client.access(), Vec::new(), Vec::new());
     for name in access.users().await? {
-        if users.deleted.contains(&name) || has_auth && users.pending.contains(&name) {
+        if users.deleted.contains(&name) || users.pending.contains(&name) {
             access.delete_user(&name).await?;
             ended.push(format!("the user {name}"));
+        } else if name != "root" && !users.declared.contains(&name) {
+            kept.push(name);
         }
     }
     for name in access.roles().await? {
@@ -128,19 +139,38 @@ async fn apply(controllers: &Controllers, session: &Session) -> Result<Option<Du
         let revoked = store::revoke(session, &stores.deleted).await?;
         ended.extend(revoked.iter().map(|name| format!("the store {name}")));
     }
-    if !ended.is_empty() {
-        let note = format!(
-            "the backup has access that no working resource grants any more, so the operator has ended it: {}",
-            ended.join(", ")
-        );
-        let about = cluster.object_ref(&());
-        events::publish_one(&context.recorder, &about, true, "AccessEnded", &note).await;
+    for (reason, what, names) in [
+        (
+            "AccessEnded",
+            "no working resource grants this access of the backup any more, so it has ended",
+            ended,
+        ),
+        (
+            "AccessRestored",
+            "these users have no resource, and keep the access that they had in the backup",
+            kept,
+        ),
+    ] {
+        if !names.is_empty() {
+            warn(
+                context,
+                session,
+                reason,
+                &format!("{what}: {}", names.join(", ")),
+            )
+            .await;
+        }
     }
     let api = context.api::<MainstayCluster>(cluster.namespace().as_deref());
     let time = session.restored_at().map(|time| time.to_string());
     let key = annotation::ACCESS_APPLIED;
     store::annotate(&api, &cluster.name_any(), key, time.as_deref()).await?;
     Ok(None)
+}
+
+async fn warn(context: &Context, session: &Session, reason: &str, note: &str) {
+    let about = session.cluster.object_ref(&());
+    events::publish_one(&context.recorder, &about, true, reason, note).await;
 }
 
 /// The clusters whose deletions count: this one, and the one of which the backup was taken.
@@ -192,9 +222,12 @@ async fn names<K: AuthResource>(
         }
     }
     deleted.retain(|name| !declared.contains_key(name));
-    declared.retain(|_, is_applied| !*is_applied);
-    let pending = declared.into_keys().collect();
-    Ok(Names { pending, deleted })
+    let pending = declared.iter().filter(|(_, is_applied)| !**is_applied);
+    Ok(Names {
+        pending: pending.map(|(name, _)| name.clone()).collect(),
+        declared: declared.into_keys().collect(),
+        deleted,
+    })
 }
 
 fn has_waited(cluster: &MainstayCluster) -> bool {

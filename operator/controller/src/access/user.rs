@@ -212,6 +212,10 @@ impl UserReconcile<'_> {
         if spec_unchanged && auth.enabled && self.reconciler.is_still_in_sync(session) {
             return Ok(());
         }
+        // Nobody can read the password that the user had in the backup.
+        if self.reconciler.meets_restored_data(session) {
+            MainstayUser::delete_from_store(&self.reconciler, session).await?;
+        }
         let existing_user = self.find_user(session, login, password).await?;
         let roles: BTreeSet<String> = user.spec.roles.iter().cloned().collect();
         let mut steps = steps::user(login, &roles, existing_user.as_ref());
@@ -230,10 +234,7 @@ impl UserReconcile<'_> {
             self.status.password_version = version;
         }
         let done_steps: Vec<&UserStep> = steps.iter().filter(|step| self.is_done(step)).collect();
-        // Without authentication, no login has compared the password.
-        if auth.enabled {
-            self.reconciler.record_in_sync(session);
-        }
+        self.reconciler.record_in_sync(session);
         if !done_steps.is_empty() && spec_unchanged {
             let what = describe(&done_steps);
             self.reconciler.report_drift(&mut self.status, &what).await;

@@ -111,9 +111,7 @@ async fn reconcile(object: Arc<GuardedCluster>, state: Arc<State>) -> kube::Resu
     let api = context.api::<MainstayCluster>(Some(&name.namespace));
     if let Some(cluster) = api.get_opt(&name.name).await? {
         protection::update(context, &cluster, &state.backup_claims(&cluster)).await?;
-        if cluster.spec.deletion_protection {
-            prune_order::set(&api, &cluster, prune_order::FIRST).await?;
-        }
+        prune_order::put_first(&api, &cluster).await?;
         common_labels::update(context, &cluster).await?;
     }
     context.backoff.record_success(&(KIND, name));

@@ -1,23 +1,54 @@
 //! A protected cluster keeps serving its clients, also after a commit that removes it together with its users.
 //!
 //! The operator never learns of a deletion that the API server refuses, so it cannot tell such a commit from one that removes
-//! only a user. But Argo CD deletes in waves, and stops at a refusal. So the cluster goes first, and its users, roles and stores last.
-//! Argo CD reads these annotations from the live object only when it deletes that object.
+//! only a user. But Argo CD deletes the highest wave first, and stops at a refusal. It takes that order from the live objects.
 
 use std::fmt::Debug;
 
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Resource, ResourceExt};
+use mainstay_operator_api::MainstayCluster;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-/// Argo CD deletes the highest wave first.
-pub const FIRST: (&str, &str) = ("argocd.argoproj.io/sync-wave", "1000");
-/// Also holds if the manifests have waves of their own.
-pub const LAST: (&str, &str) = ("argocd.argoproj.io/sync-options", "PruneLast=true");
+const WAVE: &str = "argocd.argoproj.io/sync-wave";
+const CLUSTER_WAVE: i64 = 1000;
 
-/// Adds the annotation, unless the manifest has its own value. It stays when the protection ends, because the order then does no harm.
-pub async fn set<K>(api: &Api<K>, object: &K, (key, value): (&str, &str)) -> kube::Result<()>
+/// Gives a protected cluster the highest wave, unless its manifest has one.
+pub async fn put_first(api: &Api<MainstayCluster>, cluster: &MainstayCluster) -> kube::Result<()> {
+    match cluster.spec.deletion_protection {
+        true => annotate(api, cluster, WAVE, &CLUSTER_WAVE.to_string()).await,
+        false => Ok(()),
+    }
+}
+
+/// For a resource that the waves of the manifests would prune before its protected cluster, or with it. Only such a resource
+/// gets `PruneLast`, because Argo CD then prunes it only when all else is healthy.
+pub async fn put_after<K>(api: &Api<K>, object: &K, cluster: &MainstayCluster) -> kube::Result<()>
+where
+    K: Resource + Clone + DeserializeOwned + Debug,
+{
+    let is_early = wave(object).unwrap_or(0) >= wave(cluster).unwrap_or(CLUSTER_WAVE);
+    match cluster.spec.deletion_protection && is_early {
+        true => {
+            annotate(
+                api,
+                object,
+                "argocd.argoproj.io/sync-options",
+                "PruneLast=true",
+            )
+            .await
+        }
+        false => Ok(()),
+    }
+}
+
+fn wave(object: &impl Resource) -> Option<i64> {
+    object.annotations().get(WAVE)?.parse().ok()
+}
+
+/// Another value comes from the manifest, and Argo CD would put it back.
+async fn annotate<K>(api: &Api<K>, object: &K, key: &str, value: &str) -> kube::Result<()>
 where
     K: Resource + Clone + DeserializeOwned + Debug,
 {

@@ -213,10 +213,9 @@ fn a_restored_cluster_stays_closed_until_it_has_todays_access_rules() {
         world.tick();
         let mut pods = world.pods.values();
         assert!(pods.all(|pod| pod.revision.ends_with(RESTORES)));
-        let awaits = world.status.as_ref().unwrap().awaits_access_rules;
-        assert!(!awaits || world.auth == AuthView::Enabled);
     }
-    assert_eq!(world.condition("Ready"), "False Restoring");
+    assert_eq!(world.auth, AuthView::Enabled);
+    assert_eq!(world.condition("Stalled"), "True RestoreFailed");
     world.settle();
     assert_eq!(world.condition("Ready"), "True Reconciled");
 }

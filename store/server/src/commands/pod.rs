@@ -89,10 +89,10 @@ async fn act(arguments: &Arguments) -> Result<()> {
         Action::Prepare { start_empty } => prepare::run(config()?, *start_empty).await,
         Action::Files(action) => files::run(&config()?, action).await,
         Action::Shrink { count } => {
-            sync::prepare().await?;
+            let may_have_data = sync::prepare().await?;
             // The hook also runs before the first installation.
             match arguments.config.try_exists()? {
-                true => shrink::run(&config()?, count.get()).await,
+                true => shrink::run(&config()?, count.get(), may_have_data).await,
                 false => Ok(()),
             }
         }

@@ -69,6 +69,12 @@ impl Application {
 
     /// Commits all files, creates the Application, and waits until it is Synced and Healthy. `more` is merged into its spec.
     pub fn create(&self, more: &Value) -> Result<()> {
+        self.begin(more)?;
+        self.settle()
+    }
+
+    /// Like [`Application::create`], and does not wait.
+    pub fn begin(&self, more: &Value) -> Result<()> {
         self.git("add --all")?;
         self.git("commit --quiet --allow-empty --message=first")?;
         let url = format!("file://{}", self.repository.display());
@@ -84,8 +90,7 @@ impl Application {
             json!({"name": self.name, "finalizers": ["resources-finalizer.argocd.argoproj.io"]});
         self.argo.apply(&[
             json!({"apiVersion": "argoproj.io/v1alpha1", "kind": "Application", "metadata": metadata, "spec": spec}),
-        ])?;
-        self.settle()
+        ])
     }
 
     /// Commits all files, and does not wait.

@@ -14,6 +14,7 @@ use super::application::Application;
 use super::argo_cd::ArgoCd;
 use super::writer::Writer;
 use super::{with_both, with_both_applies};
+use crate::expect::expect_error;
 use crate::operator::cluster::merge;
 
 pub const CASES: &[(&str, Case<ArgoCd>)] = &[
@@ -27,7 +28,10 @@ pub const CASES: &[(&str, Case<ArgoCd>)] = &[
         let cases: [fn(&ArgoCd) -> Result<()>; 2] = [lose_volumes, live_without_role];
         with_both(cases, |case| case(argo))
     }),
-    ("chart: a deleted Application", delete_application),
+    ("chart: a deleted Application, and no room", |argo| {
+        let cases: [fn(&ArgoCd) -> Result<()>; 2] = [delete_application, lower_before_start];
+        with_both(cases, |case| case(argo))
+    }),
 ];
 
 const VALUES: &str = "values.json";
@@ -45,9 +49,12 @@ fn copy_chart(app: &Application) -> Result<()> {
     copy_directory(&paths::checkout()?.join("charts/mainstay"), &folder)
 }
 
+fn helm_source() -> Value {
+    json!({"source": {"helm": {"releaseName": "db", "valueFiles": ["/values.json"]}}})
+}
+
 fn create(app: &Application, more: &Value) -> Result<()> {
-    let mut spec =
-        json!({"source": {"helm": {"releaseName": "db", "valueFiles": ["/values.json"]}}});
+    let mut spec = helm_source();
     merge(&mut spec, more);
     app.create(&spec)
 }
@@ -119,6 +126,11 @@ fn upgrade(argo: &ArgoCd, options: &[&str]) -> Result<()> {
 fn lose_volumes(argo: &ArgoCd) -> Result<()> {
     let app = prepare(argo, "lost", &json!({}))?;
     create(&app, &json!({}))?;
+    // Argo CD would create a deleted Job again, without a sync that could record this.
+    let record = app
+        .kubectl
+        .field("configmap db-mainstay-earlier", "{.data.earlier}")?;
+    ensure!(record.contains(r#""finished":"""#), "{record}");
     let kubectl = &app.kubectl;
     let lose = |ordinals: &[u32]| {
         for name in ordinals.iter().map(|it| format!("db-mainstay-{it}")) {
@@ -182,9 +194,29 @@ fn delete_application(argo: &ArgoCd) -> Result<()> {
     let release = json!({"source": {"helm": {"releaseName": app.name}}});
     create(&app, &release)?;
     let writer = Writer::start(&app)?;
+    change(&app, &json!({"replicaCount": 3}))?;
     app.delete()?;
-    create(&app, &release)?;
-    writer.finish(&app, 1)?;
+    app.edit(VALUES, &json!({"replicaCount": 1}))?;
+    expect_error(create(&app, &release), "may have data")?;
+    change(&app, &json!({"replicaCount": 3}))?;
+    writer.finish(&app, 3)?;
     app.discard()?;
     track(Value::Null)
+}
+
+/// No pod has started, and no claim has a volume, so no data can be lost.
+fn lower_before_start(argo: &ArgoCd) -> Result<()> {
+    let app = prepare(
+        argo,
+        "no-room",
+        &json!({"resources": {"requests": {"cpu": "999"}}}),
+    )?;
+    app.begin(&helm_source())?;
+    app.kubectl
+        .wait_field("pod db-mainstay-2", "{.status.phase}", |it| it == "Pending")?;
+    change(
+        &app,
+        &json!({"replicaCount": 1, "resources": {"requests": {"cpu": "100m"}}}),
+    )?;
+    app.discard()
 }

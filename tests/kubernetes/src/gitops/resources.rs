@@ -108,8 +108,13 @@ pub fn life(argo: &ArgoCd, options: &[&str]) -> Result<()> {
     cluster.wait_ready(3)?;
     load.wait_write()?;
     load.finish()?;
+    // The end of access does not wait for the health of anything else.
     app.git(&format!("rm --quiet {USER}"))?;
-    app.commit()?;
+    app.edit(
+        CLUSTER,
+        &json!({"spec": {"maintenanceWindow": {"schedule": "0 24 * * 6"}}}),
+    )?;
+    app.push()?;
     app.kubectl.wait_deleted("mainstayusers,mainstayroles")?;
     discard(&app, &cluster)
 }

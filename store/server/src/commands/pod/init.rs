@@ -39,6 +39,7 @@ pub async fn run(config: &Config, arguments: &Arguments) -> Result<()> {
             "nothing was restored, because {name} has data; a restore needs empty volumes on all members"
         );
         println!("{name} has data, so the cluster exists already");
+        finish_request().await;
         return check_authentication(config).await;
     }
     check_no_backups(arguments).await.context(match arguments.source.is_given() {
@@ -52,6 +53,7 @@ pub async fn run(config: &Config, arguments: &Arguments) -> Result<()> {
         arguments.source.open().await?,
     )
     .await?;
+    finish_request().await;
     // The new cluster has the writes of that backup, so its own backups continue the earlier ones.
     let inherit = async {
         match stamp? {
@@ -66,6 +68,12 @@ pub async fn run(config: &Config, arguments: &Arguments) -> Result<()> {
         );
     }
     Ok(())
+}
+
+async fn finish_request() {
+    if let Err(error) = request::finish().await {
+        eprintln!("warning: only the next sync records that a cluster has run: {error:#}");
+    }
 }
 
 /// A sync can run the Job of the installation again. Backups show that there was a cluster before.

@@ -10,7 +10,9 @@ use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
 
 use super::config::from_variable;
+use super::sync;
 
+const REQUEST: &str = "MAINSTAY_REQUEST";
 /// The revision of the last installation or upgrade. A hook writes it, so a rollback leaves it as it is.
 const LAST_REVISION: &str = "/etc/mainstay/revision/last";
 
@@ -23,6 +25,8 @@ struct Request {
     restore: String,
     again: bool,
     ignore_backups: bool,
+    /// The name of the release, if the Job has the right to write its record.
+    record_in: Option<String>,
 }
 
 /// What is known of the earlier revisions. With Helm the chart looks it up, and under Argo CD `sync.rs` does.
@@ -59,7 +63,7 @@ impl fmt::Display for Refusal {
 
 /// `None` if this process may start a cluster. A person who runs the command has none of the variables.
 pub fn refusal() -> Result<Option<Refusal>> {
-    let request = match from_variable("MAINSTAY_REQUEST")? {
+    let request = match from_variable(REQUEST)? {
         Some(request) => request,
         // Older charts pass only the revision.
         None => Request {
@@ -73,6 +77,15 @@ pub fn refusal() -> Result<Option<Refusal>> {
         false => None,
     };
     Ok(decide(&request, &earlier, last_revision))
+}
+
+/// Call it when the cluster exists.
+pub async fn finish() -> Result<()> {
+    let request: Request = from_variable(REQUEST)?.unwrap_or_default();
+    match &request.record_in {
+        Some(release) => sync::record_finished(release, &request.restore).await,
+        None => Ok(()),
+    }
 }
 
 fn read_revision() -> Result<u64> {

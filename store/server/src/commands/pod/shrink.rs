@@ -26,14 +26,15 @@ struct Seat {
     is_leaving: bool,
 }
 
-pub async fn run(config: &Config, count: usize) -> Result<()> {
+/// `may_have_data` is false if it is known that no cluster has been started yet.
+pub async fn run(config: &Config, count: usize, may_have_data: bool) -> Result<()> {
     if config.members.len() <= count {
         return Ok(());
     }
     let dialler = config.dialler()?;
     let mut waiting = Waiting::default();
     let attempts = async {
-        while let Err(error) = remove(config, &dialler, count).await {
+        while let Err(error) = remove(config, &dialler, count, may_have_data).await {
             waiting.because(format!("{error:#}")).await;
         }
     };
@@ -41,11 +42,19 @@ pub async fn run(config: &Config, count: usize) -> Result<()> {
     ended.with_context(|| format!("cannot lower replicaCount to {count}: {}", waiting.reason))
 }
 
-async fn remove(config: &Config, dialler: &Dialler, count: usize) -> Result<()> {
+async fn remove(
+    config: &Config,
+    dialler: &Dialler,
+    count: usize,
+    may_have_data: bool,
+) -> Result<()> {
     let answers = join_all(config.members.iter().map(|member| member.cluster(dialler))).await;
     let answers = Vec::from_iter(answers.into_iter().map(Result::ok));
     if answers.iter().all(Option::is_none) {
-        return check_all_empty(&config.members, dialler).await;
+        return match may_have_data {
+            true => check_all_empty(&config.members, dialler).await,
+            false => Ok(()),
+        };
     }
     let client = config.connect(CALL_TIMEOUT).await;
     let client = client.context("the cluster does not serve, so no member can be removed")?;
@@ -59,7 +68,7 @@ async fn remove(config: &Config, dialler: &Dialler, count: usize) -> Result<()> 
     let _pause = join_pause::begin(&client).await?;
     for id in plan().await? {
         client.cluster().remove(id).await?;
-        println!("removed member {id:x}");
+        println!("removed member {id:x}; if its pod stays, delete the pod so that it joins again");
     }
     Ok(())
 }

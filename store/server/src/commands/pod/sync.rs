@@ -4,7 +4,7 @@
 mod api;
 mod secrets;
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -26,25 +26,31 @@ struct Release {
     kept_annotations: Value,
     /// The claim of a member, without its name. `None` if the members have no volumes.
     claim: Option<Value>,
-    /// The labels and annotations of each Secret.
-    secret_metadata: Value,
+    /// The labels and annotations of the other objects.
+    metadata: Value,
     has_password: bool,
     /// The host names in the generated certificates. `None` if that certificate is not generated.
     peer_hosts: Option<Vec<String>>,
     server_hosts: Option<Vec<String>>,
 }
 
-/// Does nothing unless the chart asks for it, which it does only under Argo CD.
-pub async fn prepare() -> Result<()> {
+/// Does nothing unless the chart asks for it, which it does only under Argo CD. Returns false if the volumes have no data.
+pub async fn prepare() -> Result<bool> {
     let Some(release) = from_variable::<Release>("MAINSTAY_SYNC")? else {
-        return Ok(());
+        return Ok(true);
     };
     let api = Api::in_pod()?;
-    let set = api.get(Kind::StatefulSet, &release.name).await?;
-    let earlier = record_earlier(&api, &release.name, set.as_ref()).await?;
-    let missing = protect_claims(&api, &release).await?;
-    let has_claims = missing.len() < release.replicas && release.claim.is_some();
-    let may_have_data = has_claims && (set.is_none() || earlier.finished.is_some());
+    let (mut missing, mut has_claim) = (Vec::new(), false);
+    for ordinal in 0..MEMBERS_MAX {
+        let name = format!("member-{}-{ordinal}", release.name);
+        match release.keep(&api, Kind::Claim, &name).await? {
+            Some(_) => has_claim = true,
+            None if ordinal < release.replicas => missing.push(name),
+            None => {}
+        }
+    }
+    let earlier = observe(&api, &release.name, has_claim).await?;
+    let may_have_data = has_claim && earlier.finished.is_some();
     let password = format!("{}-root", release.name);
     if release.has_password && may_have_data && api.get(Kind::Secret, &password).await?.is_none() {
         bail!(
@@ -53,48 +59,69 @@ pub async fn prepare() -> Result<()> {
         );
     }
     secrets::ensure(&api, &release).await?;
+    let (name, data) = (record_name(&release.name), record_data(&earlier)?);
+    if api
+        .patch(Kind::ConfigMap, &name, &json!({"data": data}))
+        .await?
+        .is_none()
+    {
+        let record = json!({"metadata": release.metadata, "data": data});
+        api.create(Kind::ConfigMap, &name, record).await?;
+    }
     // The StatefulSet would create them without the annotations, and Kubernetes lets nobody change its template of claims.
     for name in missing {
         if let Some(claim) = &release.claim {
             api.create(Kind::Claim, &name, claim.clone()).await?;
         }
     }
-    Ok(())
-}
-
-/// Returns the claims that members will need, and that do not exist.
-async fn protect_claims(api: &Api, release: &Release) -> Result<Vec<String>> {
-    let mut missing = Vec::new();
-    for ordinal in 0..MEMBERS_MAX {
-        let name = format!("member-{}-{ordinal}", release.name);
-        if !release.keep(api, Kind::Claim, &name).await? && ordinal < release.replicas {
-            missing.push(name);
-        }
-    }
-    Ok(missing)
+    Ok(may_have_data)
 }
 
 impl Release {
-    /// Returns false if the object does not exist.
-    async fn keep(&self, api: &Api, kind: Kind, name: &str) -> Result<bool> {
+    async fn keep(&self, api: &Api, kind: Kind, name: &str) -> Result<Option<Value>> {
         let patch = json!({"metadata": {"annotations": self.kept_annotations}});
         api.patch(kind, name, &patch).await
     }
 }
 
-/// Writes the ConfigMap from which the Job of this sync gets [`Earlier`]. It belongs to the StatefulSet, and is deleted with it.
-async fn record_earlier(api: &Api, name: &str, set: Option<&Value>) -> Result<Earlier> {
-    let record_name = format!("{name}-earlier");
-    let Some(set) = set else {
-        let patch = json!({"data": {EARLIER_KEY: null}});
-        api.patch(Kind::ConfigMap, &record_name, &patch).await?;
-        return Ok(Earlier::default());
+/// The ConfigMap from which the first Job gets [`Earlier`].
+fn record_name(release: &str) -> String {
+    format!("{release}-earlier")
+}
+
+fn record_data(earlier: &Earlier) -> Result<Value> {
+    Ok(json!({EARLIER_KEY: serde_json::to_string(earlier)?}))
+}
+
+/// Argo CD creates a deleted Job again without running the hook. So the Job itself records that its request is finished.
+pub async fn record_finished(release: &str, restore: &str) -> Result<()> {
+    let earlier = Earlier {
+        restore: restore.to_owned(),
+        finished: Some(restore.to_owned()),
     };
-    let record = api.get(Kind::ConfigMap, &record_name).await?;
-    let known = record
+    let (api, patch) = (Api::in_pod()?, json!({"data": record_data(&earlier)?}));
+    let patched = api
+        .patch(Kind::ConfigMap, &record_name(release), &patch)
+        .await?;
+    patched.map(drop).context("the hook has not run")
+}
+
+async fn observe(api: &Api, name: &str, has_claim: bool) -> Result<Earlier> {
+    let record = api.get(Kind::ConfigMap, &record_name(name)).await?;
+    let known = match record
         .as_ref()
-        .and_then(|it| it["data"][EARLIER_KEY].as_str());
-    let known: Earlier = serde_json::from_str(known.unwrap_or("{}"))?;
+        .and_then(|it| it["data"][EARLIER_KEY].as_str())
+    {
+        Some(text) => serde_json::from_str(text)?,
+        // The hook writes the record before it creates claims. So others have made these, and may have run a cluster on them.
+        None => Earlier {
+            finished: has_claim.then(String::new),
+            ..Earlier::default()
+        },
+    };
+    let Some(set) = &api.get(Kind::StatefulSet, name).await? else {
+        return Ok(if has_claim { known } else { Earlier::default() });
+    };
     let config = api.get(Kind::ConfigMap, &format!("{name}-pod")).await?;
     // Older charts have these annotations on the StatefulSet.
     let annotation = |key: &str| {
@@ -113,15 +140,7 @@ async fn record_earlier(api: &Api, name: &str, set: Option<&Value>) -> Result<Ea
         has_succeeded: job.as_ref().is_some_and(|job| count(job, "succeeded") > 0),
         has_failed: job.as_ref().is_some_and(|job| count(job, "failed") > 0),
     };
-    let earlier = seen.after(known);
-    let uid = &set["metadata"]["uid"];
-    let owner = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "name": name, "uid": uid});
-    let data = json!({EARLIER_KEY: serde_json::to_string(&earlier)?});
-    let record = json!({"metadata": {"ownerReferences": [owner]}, "data": data});
-    if !api.patch(Kind::ConfigMap, &record_name, &record).await? {
-        api.create(Kind::ConfigMap, &record_name, record).await?;
-    }
-    Ok(earlier)
+    Ok(seen.after(known))
 }
 
 /// The state of the last sync. A missing Job says nothing: people delete a Job so that Argo CD repeats it.

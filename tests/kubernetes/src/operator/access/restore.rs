@@ -12,7 +12,8 @@ use crate::operator::{plugin, s3};
 
 const BACKUP: &str = "revived-first";
 
-/// The backup has no authentication, a user that is deleted afterwards, and a role that loses a permission.
+/// The backup has no authentication, a user that is deleted afterwards, a role that loses a permission, and a user that loses
+/// its password.
 pub fn run(kubectl: &Kubectl) -> Result<()> {
     let cluster = Cluster::new(kubectl, "revived");
     cluster.apply_and_wait(1, &json!({}))?;
@@ -27,6 +28,12 @@ pub fn run(kubectl: &Kubectl) -> Result<()> {
         )?;
         user.wait_not_ready("AuthDisabled", "")?;
     }
+    cluster.set_password("narrowed-password", "old")?;
+    let mut spec = json!({"roles": ["reader"], "certificate": {"secretName": "narrowed-tls"}});
+    let without_password = spec.clone();
+    spec["password"] = json!({"secret": {"name": "narrowed-password"}});
+    narrowed.apply(spec)?;
+    narrowed.wait_not_ready("AuthDisabled", "")?;
     let root = Etcdctl::open(&cluster)?;
     root.put("private", "value")?;
     root.run(&["user", "add", "by-hand", "--no-password"])?;
@@ -48,6 +55,7 @@ pub fn run(kubectl: &Kubectl) -> Result<()> {
         &json!({"auth": {"rootSecret": {"name": "revived-root"}}}),
     )?;
     role.apply_and_wait(permission("public"))?;
+    narrowed.apply_and_wait(without_password)?;
     gone.delete()?;
     kept.delete()?;
     plugin::run(
@@ -71,10 +79,12 @@ pub fn run(kubectl: &Kubectl) -> Result<()> {
     let users = root.run(&["user", "list"])?;
     ensure!(users == "by-hand\nkept\nnarrowed\nroot\n", "{users}");
     clients[1].run(&["get", "public"])?;
+    let login = root.run(&["--user=narrowed:old", "get", "public"]);
+    ensure!(login.is_err(), "the password of the backup works");
     narrowed.delete()?;
     role.delete()?;
     cluster.delete()?;
     kubectl.run(&format!(
-        "delete mbk/{BACKUP} pvc/{BACKUP} secret/revived-root secret/kept-tls --wait=false"
+        "delete mbk/{BACKUP} pvc/{BACKUP} secret/revived-root secret/kept-tls secret/narrowed-password --wait=false"
     ))
 }

@@ -86,13 +86,12 @@ impl Api {
         Ok(())
     }
 
-    /// Merges `patch` into the object. Returns false if the object does not exist.
-    pub async fn patch(&self, kind: Kind, name: &str, patch: &Value) -> Result<bool> {
+    /// Merges `patch` into the object. Returns the result, or `None` if the object does not exist.
+    pub async fn patch(&self, kind: Kind, name: &str, patch: &Value) -> Result<Option<Value>> {
         let request = self.client.patch(format!("{}/{name}", self.url(kind)));
         let request = request.header(CONTENT_TYPE, "application/merge-patch+json");
         let patched = self.send(request.body(patch.to_string())).await;
-        let patched = patched.with_context(|| format!("cannot change the {kind:?} {name}"))?;
-        Ok(patched.is_some())
+        patched.with_context(|| format!("cannot change the {kind:?} {name}"))
     }
 
     async fn send(&self, request: RequestBuilder) -> Result<Option<Value>> {

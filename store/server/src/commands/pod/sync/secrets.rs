@@ -34,7 +34,7 @@ pub async fn ensure(api: &Api, release: &Release) -> Result<()> {
     }
     if release.has_password && secrets.get("root").await?.is_none() {
         let password = Alphanumeric.sample_string(&mut rand::rng(), PASSWORD_LENGTH);
-        let (metadata, data) = (&release.secret_metadata, json!({"password": password}));
+        let (metadata, data) = (&release.metadata, json!({"password": password}));
         let secret = json!({"metadata": metadata, "immutable": true, "stringData": data});
         api.create(Kind::Secret, &secrets.name("root"), secret)
             .await?;
@@ -63,7 +63,7 @@ impl Secrets<'_> {
     }
 
     async fn create_tls(&self, suffix: &str, hosts: &[String], files: &Files) -> Result<()> {
-        let mut metadata = self.release.secret_metadata.clone();
+        let mut metadata = self.release.metadata.clone();
         metadata["annotations"][HOSTS] = hosts.join(",").into();
         let secret =
             json!({"metadata": metadata, "type": "kubernetes.io/tls", "stringData": files});
