@@ -7,6 +7,9 @@ metadata:
   {{- include "mainstay.metadata" (list . "" "member" dict) | nindent 2 }}
 spec:
   maxUnavailable: 1
+  {{- if eq (int .Values.replicaCount) 1 }}
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  {{- end }}
   selector:
     matchLabels:
       {{- include "mainstay.members" . | nindent 6 }}

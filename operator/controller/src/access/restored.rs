@@ -13,6 +13,7 @@ use jiff::{SignedDuration, Timestamp};
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
 use kube::{Resource, ResourceExt};
+use mainstay_client::access::Access;
 use mainstay_operator_api::condition::ConditionType;
 use mainstay_operator_api::storage::Retention;
 use mainstay_operator_api::{
@@ -131,7 +132,7 @@ async fn apply(controllers: &Controllers, session: &Session) -> Result<Option<Du
     }
     for name in access.roles().await? {
         if roles.deleted.contains(&name) {
-            access.delete_role(&name).await?;
+            end_role(&access, &name, &kept).await?;
             ended.push(format!("the role {name}"));
         }
     }
@@ -147,7 +148,7 @@ async fn apply(controllers: &Controllers, session: &Session) -> Result<Option<Du
         ),
         (
             "AccessRestored",
-            "these users have no resource, and keep the access that they had in the backup",
+            "these users have no resource, and are as they were in the backup",
             kept,
         ),
     ] {
@@ -166,6 +167,25 @@ async fn apply(controllers: &Controllers, session: &Session) -> Result<Option<Du
     let key = annotation::ACCESS_APPLIED;
     store::annotate(&api, &cluster.name_any(), key, time.as_deref()).await?;
     Ok(None)
+}
+
+/// If one of `users` has the role, it stays without permissions. Its resource may come back, but nothing would grant it to them again.
+async fn end_role(access: &Access, role: &str, users: &[String]) -> Result<(), Error> {
+    for user in users {
+        if access
+            .user(user)
+            .await?
+            .iter()
+            .flatten()
+            .any(|it| it == role)
+        {
+            for permission in access.role(role).await?.iter().flatten() {
+                access.revoke_permission(role, permission).await?;
+            }
+            return Ok(());
+        }
+    }
+    Ok(access.delete_role(role).await?)
 }
 
 async fn warn(context: &Context, session: &Session, reason: &str, note: &str) {
@@ -209,16 +229,18 @@ async fn names<K: AuthResource>(
             name: resource.name_any(),
         };
         let home = resource.cluster_namespace().unwrap_or(&own.namespace);
-        if resource.cluster() != cluster || namespace.as_deref() != Some(home) {
+        if !origins.iter().any(|it| it == resource.cluster()) || namespace.as_deref() != Some(home)
+        {
             continue;
         }
         let name = resource.name_in_store().into_owned();
-        if resource.meta().deletion_timestamp.is_none() {
+        let is_deleting = resource.meta().deletion_timestamp.is_some();
+        if is_deleting && resource.retention() == Retention::Delete {
+            deleted.insert(name);
+        } else if !is_deleting && resource.cluster() == cluster {
             let check = controller.in_sync.lock().get(&own).copied();
             *declared.entry(name).or_default() |=
                 check.is_some_and(|it| it.is_after_restore(session));
-        } else if resource.retention() == Retention::Delete {
-            deleted.insert(name);
         }
     }
     deleted.retain(|name| !declared.contains_key(name));

@@ -96,7 +96,7 @@ async fn act(arguments: &Arguments) -> Result<()> {
                 false => Ok(()),
             }
         }
-        Action::Init(arguments) => init::run(&config()?, arguments).await,
+        Action::Init(init) => init::run(&arguments.config, init).await,
         Action::Backup(arguments) => backup::run(&config()?, arguments).await,
         Action::ContinueAlone(arguments) => continue_alone::run(&config()?, arguments).await,
     }

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use mainstay_harness::command;
 use serde_json::{Value, json};
 
@@ -112,12 +112,17 @@ impl Application {
         self.commit()
     }
 
-    /// Syncs as a person who ticks Force.
+    /// Syncs as a person who ticks Force. With ServerSideApply, Argo CD runs the hooks and then refuses that.
     pub fn force(&self) -> Result<()> {
         let sync = json!({"prune": true, "syncStrategy": {"hook": {"force": true}}});
         let operation = json!({"operation": {"initiatedBy": {"username": "test"}, "sync": sync}});
         self.argo.patch(&self.object(), &operation)?;
-        self.settle()
+        match self.wait("the end of the forced sync")? {
+            Some(failure) if !failure.contains("--force cannot be used with --server-side") => {
+                bail!(failure)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Deletes the Application with all that it has deployed.

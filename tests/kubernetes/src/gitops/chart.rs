@@ -204,7 +204,7 @@ fn delete_application(argo: &ArgoCd) -> Result<()> {
     track(Value::Null)
 }
 
-/// No pod has started, and no claim has a volume, so no data can be lost.
+/// No cluster has been started, so no data can be lost.
 fn lower_before_start(argo: &ArgoCd) -> Result<()> {
     let app = prepare(
         argo,
@@ -214,9 +214,10 @@ fn lower_before_start(argo: &ArgoCd) -> Result<()> {
     app.begin(&helm_source())?;
     app.kubectl
         .wait_field("pod db-mainstay-2", "{.status.phase}", |it| it == "Pending")?;
-    change(
-        &app,
+    app.edit(
+        VALUES,
         &json!({"replicaCount": 1, "resources": {"requests": {"cpu": "100m"}}}),
     )?;
+    app.commit()?;
     app.discard()
 }

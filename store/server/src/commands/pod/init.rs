@@ -2,7 +2,7 @@
 
 mod source;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
@@ -27,13 +27,14 @@ pub struct Arguments {
     unless_archive_in: Option<PathBuf>,
 }
 
-pub async fn run(config: &Config, arguments: &Arguments) -> Result<()> {
+pub async fn run(config_file: &Path, arguments: &Arguments) -> Result<()> {
     if let Some(refusal) = request::refusal()? {
         println!("no empty cluster was started and nothing was restored, because {refusal}");
         return Ok(());
     }
+    let config = &Config::read(config_file)?;
     let dialler = config.dialler()?;
-    if let Some(Member { name, .. }) = wait_for_answers(config, &dialler).await {
+    if let Some(name) = wait_for_answers(config_file, &dialler).await? {
         ensure!(
             !arguments.source.is_given(),
             "nothing was restored, because {name} has data; a restore needs empty volumes on all members"
@@ -94,7 +95,7 @@ async fn check_no_backups(arguments: &Arguments) -> Result<()> {
 }
 
 /// Returns a member that has data, or `None` if all volumes are empty. A member that does not answer may have data.
-async fn wait_for_answers<'a>(config: &'a Config, dialler: &Dialler) -> Option<&'a Member> {
+async fn wait_for_answers(config_file: &Path, dialler: &Dialler) -> Result<Option<String>> {
     let has_data = async |member: &Member| match Connection::to_empty(member, dialler).await {
         Ok(connection) => connection.close().await.map(|()| false),
         Err(_) if member.cluster(dialler).await.is_ok() => Ok(true),
@@ -102,17 +103,19 @@ async fn wait_for_answers<'a>(config: &'a Config, dialler: &Dialler) -> Option<&
     };
     let mut waiting = Waiting::default();
     loop {
+        // A sync can lower the count while this Job waits.
+        let config = Config::read(config_file)?;
         let answers = join_all(config.members.iter().map(has_data)).await;
         let mut silent = Vec::new();
         for (member, answer) in config.members.iter().zip(answers) {
             match answer {
-                Ok(true) => return Some(member),
+                Ok(true) => return Ok(Some(member.name.clone())),
                 Ok(false) => {}
                 Err(error) => silent.push(format!("{} does not answer: {error:#}", member.name)),
             }
         }
         if silent.is_empty() {
-            return None;
+            return Ok(None);
         }
         waiting.because(silent.join("; ")).await;
     }

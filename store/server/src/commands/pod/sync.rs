@@ -49,8 +49,10 @@ pub async fn prepare() -> Result<bool> {
             None => {}
         }
     }
-    let earlier = observe(&api, &release.name, has_claim).await?;
-    let may_have_data = has_claim && earlier.finished.is_some();
+    let set = api.get(Kind::StatefulSet, &release.name).await?;
+    let earlier = observe(&api, &release.name, set.as_ref(), has_claim).await?;
+    // A cluster that a person has started is recorded only when a sync sees its StatefulSet.
+    let may_have_data = has_claim && (earlier.finished.is_some() || set.is_none());
     let password = format!("{}-root", release.name);
     if release.has_password && may_have_data && api.get(Kind::Secret, &password).await?.is_none() {
         bail!(
@@ -106,7 +108,7 @@ pub async fn record_finished(release: &str, restore: &str) -> Result<()> {
     patched.map(drop).context("the hook has not run")
 }
 
-async fn observe(api: &Api, name: &str, has_claim: bool) -> Result<Earlier> {
+async fn observe(api: &Api, name: &str, set: Option<&Value>, has_claim: bool) -> Result<Earlier> {
     let record = api.get(Kind::ConfigMap, &record_name(name)).await?;
     let known = match record
         .as_ref()
@@ -119,7 +121,7 @@ async fn observe(api: &Api, name: &str, has_claim: bool) -> Result<Earlier> {
             ..Earlier::default()
         },
     };
-    let Some(set) = &api.get(Kind::StatefulSet, name).await? else {
+    let Some(set) = set else {
         return Ok(if has_claim { known } else { Earlier::default() });
     };
     let config = api.get(Kind::ConfigMap, &format!("{name}-pod")).await?;
