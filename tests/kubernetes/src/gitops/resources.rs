@@ -23,7 +23,7 @@ fn install(
     argo: &ArgoCd,
     name: &str,
     spec: &Value,
-    options: &[&str],
+    sync_policy: &Value,
 ) -> Result<(Application, Cluster)> {
     let app = Application::prepare(argo, name)?;
     let page = paths::read("docs/kubernetes/gitops.md")?;
@@ -45,7 +45,7 @@ fn install(
         app.repository.join(USER),
         paths::read("deploy/samples/user.yaml")?,
     )?;
-    app.create(&json!({"syncPolicy": {"syncOptions": options}}))?;
+    app.create(&json!({"syncPolicy": sync_policy}))?;
     let cluster = Cluster::in_namespace(&app.kubectl, name, "db");
     Ok((app, cluster))
 }
@@ -65,7 +65,14 @@ fn discard(app: &Application, cluster: &Cluster) -> Result<()> {
 /// Leaves the operator of today installed.
 pub fn upgrade(argo: &ArgoCd, operator: &Release) -> Result<()> {
     operator.install_older(PREVIOUS, PREVIOUS)?;
-    let (app, cluster) = install(argo, "older-operator", &json!({"replicas": 1}), &[])?;
+    // That operator calls a new cluster Degraded while its volume is not bound, which fails a sync.
+    let as_by_default = json!({"retry": {"limit": 5}});
+    let (app, cluster) = install(
+        argo,
+        "older-operator",
+        &json!({"replicas": 1}),
+        &as_by_default,
+    )?;
     let (first_credentials, load) = (credentials(&app)?, Load::start(&cluster)?);
     load.wait_write()?;
     operator.apply_chart("upgrade")?;
@@ -82,7 +89,12 @@ pub fn upgrade(argo: &ArgoCd, operator: &Release) -> Result<()> {
 
 pub fn life(argo: &ArgoCd, options: &[&str]) -> Result<()> {
     let name = format!("resources-{}", options.len());
-    let (app, cluster) = install(argo, &name, &json!({"replicas": 3}), options)?;
+    let (app, cluster) = install(
+        argo,
+        &name,
+        &json!({"replicas": 3}),
+        &json!({"syncOptions": options}),
+    )?;
     let (first_credentials, load) = (credentials(&app)?, Load::start(&cluster)?);
     app.commit()?;
     for spec in [
