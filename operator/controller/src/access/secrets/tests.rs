@@ -55,6 +55,7 @@ fn api_server(may_delete_secrets: bool) -> (kube::Client, Requests) {
             fake_api::failure(403, "Forbidden", message)
         }
         true => (200, secret()),
+        false if uri.path().contains("/configmaps/") => fake_api::failure(404, "NotFound", ""),
         false => (200, user()),
     })
 }

@@ -70,9 +70,11 @@ pub fn adopt_volumes(kubectl: &Kubectl) -> Result<()> {
     spec["bootstrap"] = json!({"adoptVolumes": true});
     let took = cluster.apply_and_wait(3, &spec)?;
     times::record("adopt three volumes, until 3/3 are ready", took);
-    // Claims without labels may be copies from different times, so one member is forced, and raises the revision.
+    // Claims without labels may be copies. If their logs end differently, one member is forced, and raises the revision.
     let adopted = Content::read(&cluster)?;
-    before.compare(&adopted)?;
+    if adopted != before {
+        before.compare(&adopted)?;
+    }
     let before = adopted;
     expect_unchanged(&cluster, &id, &before)?;
 
