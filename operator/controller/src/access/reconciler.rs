@@ -191,6 +191,10 @@ impl<K: AuthResource> ControllerContext<K> {
             stays
         });
     }
+
+    pub fn last_check(&self, object: &ObjectName) -> Option<InSyncCheck> {
+        self.in_sync.lock().get(object).copied()
+    }
 }
 
 /// Reconciles one resource.
@@ -266,23 +270,13 @@ impl<K: AuthResource> Reconciler<'_, K> {
 
     /// Whether the last check found no difference, and no user or role has changed since.
     pub fn is_still_in_sync(&self, session: &Session) -> bool {
-        let check = self
-            .controller
-            .in_sync
-            .lock()
-            .get(self.object_name)
-            .copied();
+        let check = self.controller.last_check(self.object_name);
         check.is_some_and(|check| check.is_valid(session, Instant::now()))
     }
 
     /// Whether the cluster has restored data that no reconcile of this resource has seen. The status describes other data then.
     pub fn meets_restored_data(&self, session: &Session) -> bool {
-        let check = self
-            .controller
-            .in_sync
-            .lock()
-            .get(self.object_name)
-            .copied();
+        let check = self.controller.last_check(self.object_name);
         let status = session.cluster.status.as_ref();
         status.is_some_and(|status| status.awaits_access_rules)
             && !check.is_some_and(|check| check.is_after_restore(session))

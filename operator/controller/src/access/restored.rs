@@ -238,7 +238,7 @@ async fn names<K: AuthResource>(
         if is_deleting && resource.retention() == Retention::Delete {
             deleted.insert(name);
         } else if !is_deleting && resource.cluster() == cluster {
-            let check = controller.in_sync.lock().get(&own).copied();
+            let check = controller.last_check(&own);
             *declared.entry(name).or_default() |=
                 check.is_some_and(|it| it.is_after_restore(session));
         }
