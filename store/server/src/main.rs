@@ -13,18 +13,8 @@ mod process;
 mod progress;
 mod settings;
 
-#[cfg(feature = "jemalloc")]
-fn fit_heap(limit: Option<u64>) {
-    if let Some(Err(error)) = limit.map(process::heap::fit_to) {
-        eprintln!("mainstay: cannot adapt the allocator to the memory limit: {error}");
-    }
-}
-
-#[cfg(not(feature = "jemalloc"))]
-fn fit_heap(_limit: Option<u64>) {}
-
 fn main() {
-    fit_heap(flags::memory_limit::of_this_process());
+    process::fit_heap(flags::memory_limit::of_this_process());
     if let Some(code) = commands::run_if_requested() {
         std::process::exit(code);
     }
@@ -33,7 +23,7 @@ fn main() {
         flags::Action::Check(settings) => std::process::exit(member::dry_run::report(&settings)),
         flags::Action::Exit(code) => std::process::exit(code),
     };
-    fit_heap(settings.memory.limit);
+    process::fit_heap(settings.memory.limit());
     let log = logging::start(&settings.log);
     process::panics::abort_on_panic();
     // The main thread starts and stops the member, accepts client connections and runs periodic tasks.

@@ -6,3 +6,13 @@ pub mod notify;
 pub mod open_files;
 pub mod panics;
 pub mod signals;
+
+/// Frees the unused pages of the allocator, and sets how long it keeps such pages from now on.
+pub fn fit_heap(limit: Option<u64>) {
+    #[cfg(feature = "jemalloc")]
+    if let Err(error) = heap::fit_to(limit.unwrap_or(u64::MAX)) {
+        eprintln!("mainstay: cannot adapt the allocator to the memory limit: {error}");
+    }
+    #[cfg(not(feature = "jemalloc"))]
+    let _ = limit;
+}

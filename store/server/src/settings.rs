@@ -59,7 +59,7 @@ pub struct Settings {
     pub max_concurrent_streams: u32,
     pub max_client_connections: usize,
     pub client_threads: NonZeroUsize,
-    pub memory: Memory,
+    pub memory: crate::flags::memory::MemoryFlags,
     pub keepalive: Keepalive,
     /// The store is flushed after `10 * snapshot_count` applied entries.
     pub snapshot_count: u64,
@@ -80,22 +80,6 @@ pub struct Settings {
     pub log: LogSettings,
     /// Set if traces are exported.
     pub tracing: Option<Tracing>,
-}
-
-/// How a member divides its memory.
-#[derive(Clone, Copy, Debug)]
-pub struct Memory {
-    /// The bytes that the member may use in total, if that is known.
-    pub limit: Option<u64>,
-    pub cache_bytes: usize,
-    pub write_buffer_bytes: usize,
-    /// Events that watches can get without reading the store.
-    pub recent_event_bytes: usize,
-    /// Events that clients have not received yet.
-    pub unsent_event_bytes: usize,
-    /// The limit, or without one the memory of the machine.
-    pub usable_bytes: usize,
-    pub index_bytes_max: Option<u64>,
 }
 
 /// Where traces are exported to, and what fraction of them is exported.

@@ -102,6 +102,7 @@ impl Member {
         let mut dialler = Dialler::new(Resolver::system()?, None, settings.election_timeout);
         dialler.simulated = Some(Arc::new(interface));
         let parts = Parts {
+            memory: Default::default(),
             wal: wal.clone(),
             applier,
             applied_state: state.clone(),

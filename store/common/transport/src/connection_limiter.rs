@@ -52,6 +52,8 @@ struct LimiterState {
     pending: Connections,
     active: HashMap<Store, Connections>,
     active_count: usize,
+    /// See [`ConnectionLimiter::lower_max`].
+    lower_max: Option<usize>,
 }
 
 /// The id of the store of a connection; `None` for the default store, and for other listeners.
@@ -91,6 +93,11 @@ impl ConnectionLimiter {
             active,
             state: Mutex::default(),
         }))
+    }
+
+    /// Allows fewer active connections than the limit does, until the next call. It closes none.
+    pub fn lower_max(&self, max: usize) {
+        self.0.state.lock().lower_max = Some(max);
     }
 
     /// Registers a new connection.
@@ -143,13 +150,20 @@ impl ConnectionLimiter {
             .or_default()
             .insert(network, number, evict);
         state.active_count += 1;
-        if state.active_count > self.0.active.max
-            && let Some((store, network)) =
-                state.choose_victim((store, network), self.0.active.max / 4)
+        let max = self.0.active.max.min(state.lower_max.unwrap_or(usize::MAX));
+        if state.active_count > max
+            && let Some((store, network)) = state.choose_victim((store, network), max / 4)
             && let Some(newest) = state.take_active(store, |of_store| of_store.take_newest(network))
         {
             let _ = newest.send(());
-            self.report_eviction(&self.0.active, "connections", network);
+            self.report_eviction(
+                &ConnectionLimit {
+                    max,
+                    ..self.0.active.clone()
+                },
+                "connections",
+                network,
+            );
         }
     }
 

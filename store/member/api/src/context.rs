@@ -1,5 +1,6 @@
 //! What a request works with: the store of its client, and through `Deref` what all stores share.
 
+mod division;
 mod reads;
 mod response_memory;
 mod select;
@@ -18,9 +19,9 @@ use mainstay_auth::{Caller, Error as AuthError, Registry};
 use mainstay_mvcc::Store;
 use mainstay_proto::{entry::command::Body, etcdserverpb::ResponseHeader};
 use mainstay_raft::{ReadError, Refusal, WriteError};
-use mainstay_threads::Owner;
 use tonic::Status;
 
+pub use self::division::{CacheSizes, Observed};
 pub use self::reads::Payer;
 pub use self::response_memory::{Attempt, Reserved, ResponseLimits, ResponseMemory};
 pub use self::select::STORE_HEADER;
@@ -32,7 +33,7 @@ use crate::fairness::Share;
 use crate::header;
 use crate::logins::Logins;
 use crate::metadata::RequestMetadata;
-use crate::wire::budget::Budget;
+use crate::wire::budget::{Budget, RequestGrant};
 
 /// The etcd version that this server reports. Kubernetes uses it to decide which features to
 /// enable.
@@ -86,13 +87,11 @@ impl Context {
     pub fn new(parts: ContextParts) -> io::Result<Arc<Context>> {
         let (applied_state, settings) = (parts.applied_state.clone(), parts.logins.clone());
         let shared = Shared::new(parts)?;
+        let event_bytes = shared::event_bytes(applied_state.default_tenant());
+        let budget = Budget::of_host(shared.refusals.clone(), &shared.limits.memory, event_bytes);
         Ok(Arc::new(Context {
-            budget: Budget::of_host(
-                shared.refusals.clone(),
-                &shared.limits,
-                shared.is_memory_needed(Owner::Host, applied_state.default_tenant()),
-            ),
-            response_limits: ResponseLimits::new(shared.pools.responses.clone(), Owner::Host),
+            response_limits: ResponseLimits::new(budget.responses.clone()),
+            budget,
             tenant: applied_state.default_tenant().clone(),
             logins: Arc::new(Logins::new(applied_state, settings)),
             shared,
@@ -109,6 +108,13 @@ impl Context {
             response_limits,
             ..self.clone()
         })
+    }
+
+    /// The context of a call whose request holds memory in transit.
+    pub(crate) fn with_request(&self, request: RequestGrant) -> Arc<Context> {
+        let mut context = self.clone();
+        context.response_limits.request = Some(request);
+        Arc::new(context)
     }
 
     /// The bytes that count for the quota, and the quota. For the default store, both are those of the whole cluster.
@@ -194,6 +200,20 @@ impl Context {
             audited.end(&result);
         }
         result
+    }
+
+    /// Like [`Context::propose`], but first it waits for the memory of the response. `bytes_max` bounds a response that is sent in pieces.
+    pub async fn propose_with_response(
+        &self,
+        metadata: &RequestMetadata,
+        (body, encoded_bytes): (Body, usize),
+        bytes_max: usize,
+    ) -> Result<(Outcome, Reserved<()>), Status> {
+        let memory = match self.tenant.response_bytes(&body).min(bytes_max) {
+            0 => ().into(),
+            bytes => Box::pin(self.response_limits.reserve(bytes)).await,
+        };
+        Ok((self.propose(metadata, body, encoded_bytes).await?, memory))
     }
 
     async fn propose_as(

@@ -12,13 +12,11 @@ use mainstay_proto::etcdserverpb::{AlarmRequest, AlarmType, alarm_request::Alarm
 use crate::context::Context;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// The sizing table gives the index this part of the memory. The cache pays for what it needs beyond that.
-const PLANNED_DIVISOR: usize = 5;
 
 /// Says how large the index is, if it is above its limit. Operators of 0.3.0 search for the beginning of this text.
 pub fn excess(context: &Context) -> Option<String> {
     let (limit, bytes) = (
-        context.index_bytes_max?,
+        context.observed().sizes.index_max?,
         context.applied_state.tenants().needed_index_bytes(),
     );
     (bytes > limit).then(|| {
@@ -29,16 +27,10 @@ pub fn excess(context: &Context) -> Option<String> {
     })
 }
 
-/// Raises the alarm whenever the index is above its limit. Returns only if there is no limit.
+/// Raises the alarm whenever the index is above its limit.
 pub async fn enforce_index_limit(context: Arc<Context>) {
     let alarm = i32::from(AlarmType::Nospace);
-    while context.index_bytes_max.is_some() {
-        let bytes = context.applied_state.tenants().needed_index_bytes();
-        context.response_limits.leave_room_for_index(bytes as usize);
-        let planned = context.limits.memory_bytes / PLANNED_DIVISOR;
-        context
-            .store()
-            .reduce_record_cache((bytes as usize).saturating_sub(planned));
+    loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let Some(reason) = excess(&context) else {
             continue;

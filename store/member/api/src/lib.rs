@@ -39,7 +39,8 @@ mod wire;
 
 pub use audit::{AuditLog, AuditPart};
 pub use context::{
-    CLUSTER_VERSION, Context, ContextParts, Feature, SERVER_VERSION, STORAGE_VERSION,
+    CLUSTER_VERSION, CacheSizes, Context, ContextParts, Feature, Observed, SERVER_VERSION,
+    STORAGE_VERSION,
 };
 pub use error::Error;
 pub use http::{Listener, Protocols, member::InactiveMember};

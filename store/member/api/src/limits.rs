@@ -5,6 +5,8 @@ mod page;
 
 use std::time::Duration;
 
+use mainstay_threads::memory::Memory;
+
 /// A gRPC message can be this much larger than `--max-request-bytes` before the transport refuses
 /// it (etcd: `grpcOverheadBytes`).
 pub const GRPC_OVERHEAD_BYTES: usize = 512 * 1024;
@@ -150,17 +152,14 @@ pub const WRITE_BUFFER_BYTES: usize = 63 * 1024;
 /// While this many buffers of a store wait for their clients, its other connections get none.
 pub const WAITING_WRITE_BUFFERS: usize = 128;
 
-/// The HTTP/2 receive window of one stream.
-pub const STREAM_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
-
-/// The same on a small member.
-pub const SHORT_WINDOW_BYTES: u32 = 64 * 1024;
+/// The bounds for the HTTP/2 receive window of one stream.
+const STREAM_WINDOW_BYTES: (usize, usize) = (64 << 10, 2 * MIB);
 
 /// A request that is still incomplete after this time is slow.
-pub const UPLOAD_TURN_TIME: Duration = Duration::from_millis(500);
+pub const UPLOAD_TIME: Duration = Duration::from_millis(500);
 
-/// The HTTP/2 receive window of one connection.
-pub const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
+/// The most bytes of the long requests that one store has in progress. More would only wait for the log, and time out there.
+pub const UPLOAD_BYTES: usize = 64 * MIB;
 
 /// Bytes of one stream that can wait in the send buffer.
 pub const SEND_BUFFER_BYTES: usize = 48 * 1024;
@@ -226,11 +225,7 @@ pub const HEADER_BYTES: usize = 100;
 /// The memory of one decoded operation, compare or other element of a request.
 pub const ELEMENT_BYTES: usize = 256;
 
-/// The maximum memory of requests that are incomplete or long: for one connection, and for all connections.
-pub const REQUEST_CONNECTION_BYTES: usize = 128 * MIB;
-pub const REQUEST_BYTES: usize = 160 * MIB;
-
-/// The same limits for unauthenticated clients.
+/// The maximum memory of the requests of unauthenticated clients: for one connection, and for all connections.
 pub const UNAUTHENTICATED_CONNECTION_BYTES: usize = 4 * MIB;
 pub const UNAUTHENTICATED_BYTES: usize = 32 * MIB;
 
@@ -257,7 +252,7 @@ pub const CONCURRENT_DECOMPRESSIONS: usize = 2;
 
 /// If a request is answered before its end, up to this many bytes of the rest are read and
 /// discarded. This is what a client can send before it sees the response.
-pub const DISCARDED_REQUEST_BYTES: usize = STREAM_WINDOW_BYTES as usize;
+pub const DISCARDED_REQUEST_BYTES: usize = STREAM_WINDOW_BYTES.1;
 
 /// The time limit for reading the rest of a request that was answered before its end.
 pub const DISCARDED_REQUEST_TIME: Duration = Duration::from_secs(1);
@@ -290,8 +285,7 @@ pub const UNREAD_STREAM_TIME: Duration = Duration::from_secs(60);
 /// For this time, the watches of a new stream that have a start revision wait at the limit of their store.
 pub const WATCH_RESUME_TIME: Duration = Duration::from_secs(60);
 
-/// The memory of a connection with TLS and one watch, and of each further stream, as measured.
-pub const CONNECTION_BYTES: usize = 60 << 10;
+/// The memory of a stream, as measured.
 pub const STREAM_BYTES: usize = 20 << 10;
 
 const MIB: usize = 1024 * 1024;
@@ -304,8 +298,7 @@ pub const LEADERLESS_ELECTION_TIMEOUTS: u32 = 3;
 pub struct Limits {
     /// `--max-request-bytes`: the maximum size of an encoded proposal.
     pub request_bytes: usize,
-    /// The memory limit of the member, or the memory of its machine.
-    pub memory_bytes: usize,
+    pub memory: Memory,
     /// `--max-client-connections`.
     pub connections: usize,
     /// `--max-txn-ops`: the maximum number of compares or operations in one list of a txn.
@@ -330,54 +323,22 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// The memory for all responses that are being built or sent.
-    pub(crate) fn response_bytes(&self) -> usize {
-        self.memory_bytes / 3
-    }
-
-    /// The memory for the events that clients have not received yet.
-    pub fn event_bytes(&self) -> usize {
-        self.memory_bytes / 6
-    }
-
     /// Above these unread bytes of one store, its clients must read.
-    pub(crate) fn unread_bytes(&self) -> usize {
-        (self.memory_bytes / 8).min(256 * MIB)
+    pub(crate) fn unread_bytes(memory: &Memory) -> usize {
+        (memory.limit() / 8).min(256 * MIB)
     }
 
-    /// The memory for requests that are incomplete or long. Some of the longest always fit.
-    pub(crate) fn request_memory(&self) -> usize {
-        (self.memory_bytes / 8 * 3)
-            .max(2 * self.json_bytes())
-            .min(REQUEST_BYTES)
-    }
-
-    pub(crate) fn is_small(&self) -> bool {
-        self.memory_bytes <= 512 * MIB
-    }
-
-    /// The receive windows of a stream and of a connection. A short one lets requests wait, but slows them down over long
-    /// distances. The requests that wait must not fill the window of their connection.
-    pub(crate) fn windows(&self) -> (u32, u32) {
-        match self.is_small() {
-            true => (SHORT_WINDOW_BYTES, 2 * self.request_memory() as u32),
-            false => (STREAM_WINDOW_BYTES, CONNECTION_WINDOW_BYTES),
-        }
-    }
-
-    pub(crate) fn streams(&self) -> usize {
-        self.memory_bytes / 2 / STREAM_BYTES
-    }
-
-    /// The connections that fit into half of this memory.
-    pub fn connections_in(memory_bytes: usize) -> usize {
-        memory_bytes / 2 / CONNECTION_BYTES
+    /// The receive windows of a stream and of a connection. Flow control keeps the rest of a waiting request at its client.
+    pub(crate) fn windows(memory: &Memory) -> (usize, usize) {
+        let (least, most) = STREAM_WINDOW_BYTES;
+        let limit = memory.limit();
+        ((limit / 4096).clamp(least, most), limit.min(1024 * MIB))
     }
 
     /// An authenticated connection with more streams is closed. A limit from the flag needs no second one.
     pub(crate) fn streams_in_memory(&self) -> usize {
         match self.concurrent_streams {
-            CONCURRENT_STREAMS => (self.response_bytes() / 2 / STREAM_BYTES).max(STREAMS_MIN),
+            CONCURRENT_STREAMS => (self.memory.limit() / 6 / STREAM_BYTES).max(STREAMS_MIN),
             _ => usize::MAX,
         }
     }
@@ -409,7 +370,7 @@ impl Default for Limits {
     fn default() -> Self {
         Limits {
             request_bytes: 1_572_864,
-            memory_bytes: 3072 * MIB,
+            memory: Memory::new(3072 * MIB),
             connections: 65_536,
             txn_ops: 128,
             compacts: false,

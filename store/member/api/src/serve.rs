@@ -222,7 +222,7 @@ impl Api {
             self.context.limits.keepalive_min_time,
         );
         let io = TokioIo::new(io.with_stream_limits(&self.context.limits));
-        let builder = builder(&self.context, executor.clone());
+        let builder = builder(&self.context, &connection, executor.clone());
         let mut http_connection = pin!(builder.serve_connection_with_upgrades(io, service));
         let mut stop = pin!(stop);
         let mut is_stopping = false;
@@ -344,7 +344,11 @@ async fn http_response(
 #[error("this URL only serves gRPC")]
 struct GrpcOnly;
 
-fn builder(context: &Context, executor: ConnectionExecutor) -> Builder<ConnectionExecutor> {
+fn builder(
+    context: &Context,
+    connection: &ConnectionState,
+    executor: ConnectionExecutor,
+) -> Builder<ConnectionExecutor> {
     let limits = &context.limits;
     let mut builder = Builder::new(executor);
     builder
@@ -354,13 +358,13 @@ fn builder(context: &Context, executor: ConnectionExecutor) -> Builder<Connectio
         // time limit for request heads instead.
         .header_read_timeout(None)
         .max_buf_size(HTTP1_BUFFER_BYTES);
-    let (of_stream, of_connection) = limits.windows();
+    let (of_stream, of_connection) = connection.windows;
     let interval = Some(limits.keepalive_interval).filter(|interval| !interval.is_zero());
     builder
         .http2()
         .timer(TokioTimer::new())
-        .initial_stream_window_size(of_stream)
-        .initial_connection_window_size(of_connection)
+        .initial_stream_window_size(of_stream as u32)
+        .initial_connection_window_size(of_connection as u32)
         .max_concurrent_streams(Some(limits.concurrent_streams).filter(|max| *max < u32::MAX))
         .max_send_buf_size(SEND_BUFFER_BYTES)
         .max_header_list_size(HEADER_LIST_BYTES)

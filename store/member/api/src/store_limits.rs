@@ -124,19 +124,24 @@ impl ReachedLimits<'_> {
         let mut limits = self.of_cluster.clone();
         limits.extend(reached(states));
         if let Some(budget) = self.context.budget_of(tenant.id) {
-            let has_many_streams = self.context.pools.of_streams().iter().any(|pool| {
-                pool.held_by(budget.owner) > pool.size() / 16
-                    && pool.try_take(budget.owner, 1).is_none()
-            });
+            let has_many_streams = budget.streams.bytes() + tenant.hub.watch_bytes()
+                > budget.memory().limit() / 64
+                && !budget.streams.grant().try_keep(crate::limits::STREAM_BYTES);
             limits.extend(reached([
                 (StoreLimit::Streams, has_many_streams),
                 (
                     StoreLimit::UnsentResponses,
-                    self.context.pools.responses.is_blocked_by(budget.owner),
+                    budget.responses.bytes() > 0 && budget.are_readers_in_the_way(),
                 ),
                 (
                     StoreLimit::Connections,
-                    budget.connections.get() > self.context.limits.connections / 2,
+                    budget.connections.get()
+                        > self
+                            .context
+                            .limits
+                            .connections
+                            .min(budget.memory().division().connections_max)
+                            / 2,
                 ),
             ]));
         }

@@ -68,7 +68,7 @@ pub use estimate::{Shape, may_write_much};
 pub use former::FormerStore;
 pub use founding::founding_mark;
 pub use lease::EndedLease;
-pub use long_delete::{LONG_DELETE_KEYS, long_delete_keys};
+pub use long_delete::LONG_DELETE_KEYS;
 pub use outcome::{Outcome, Reply};
 pub use position::{AppliedPosition, LogPosition};
 pub use publish::RemovedBy;

@@ -25,10 +25,8 @@ pub const LONG_DELETE_KEYS: u64 = 250_000;
 /// The same for the other stores, which have less memory.
 const LONG_DELETE_KEYS_OF_STORES: u64 = 16_384;
 
-/// Lowers [`LONG_DELETE_KEYS`] for a member with little memory. A shorter delete needs up to 2 KiB for each key.
-pub fn long_delete_keys(memory_bytes: usize) -> u64 {
-    (memory_bytes as u64 / 8 / 2048).min(LONG_DELETE_KEYS)
-}
+/// A shorter delete needs up to 2 KiB for each key, and may use an eighth of the memory.
+const MEMORY_PER_KEY: usize = 8 * 2048;
 
 /// The keys that a command deletes: those of a range, or only those of a lease in it.
 struct Doomed<'a> {
@@ -49,9 +47,11 @@ impl Applier {
         let Payload::Command(command) = &entry.payload else {
             return None;
         };
+        let in_memory = self.tenant_options.hub.memory.limit() / MEMORY_PER_KEY;
+        let of_member = self.long_delete_keys.min(in_memory as u64);
         let keys_min = match command.store {
-            DEFAULT_STORE => self.long_delete_keys,
-            _ => self.long_delete_keys.min(LONG_DELETE_KEYS_OF_STORES),
+            DEFAULT_STORE => of_member,
+            _ => of_member.min(LONG_DELETE_KEYS_OF_STORES),
         };
         let (key, range_end, lease) = match &command.body {
             Body::DeleteRange(delete) => {

@@ -5,6 +5,7 @@ use mainstay_mvcc::{
     PinnedRead, Store,
     work::{KEY_MEMORY, ReadMemory},
 };
+use mainstay_proto::entry::command::Body;
 use mainstay_proto::etcdserverpb::{RangeRequest, TxnRequest, request_op::Request};
 
 use crate::read::{RANGES_BYTES_MIN, check_size};
@@ -27,6 +28,30 @@ impl Tenant {
             exceeds(store_bytes, RANGES_BYTES_MIN.max(2 * store_bytes))
         }
     }
+
+    /// Estimates from the index how large the response to a write would be now.
+    pub fn response_bytes(&self, body: &Body) -> usize {
+        let of_range = |range: RangeRequest| expected_bytes(&self.store(), &range);
+        match body {
+            Body::Put(put) if put.prev_kv => of_range(range_of(&put.key, &Bytes::new())),
+            Body::DeleteRange(delete) if delete.prev_kv => {
+                of_range(range_of(&delete.key, &delete.range_end))
+            }
+            Body::Txn(txn) => sum_of_ranges(txn, &of_range),
+            _ => 0,
+        }
+    }
+}
+
+fn expected_bytes(store: &Store, range: &RangeRequest) -> usize {
+    let size = store.estimate(&range.key, &range.range_end);
+    let keys = match range.limit {
+        _ if range.count_only => 0,
+        ..=0 => size.keys,
+        limit => size.keys.min(limit.unsigned_abs()),
+    };
+    let bytes = size.key_bytes + if range.keys_only { 0 } else { size.value_bytes };
+    keys as usize * (KEY_MEMORY + (bytes / size.keys.max(1)) as usize)
 }
 
 fn most_bytes(txn: &TxnRequest, record_bytes: usize, store_bytes: usize) -> usize {
@@ -38,9 +63,13 @@ fn most_bytes(txn: &TxnRequest, record_bytes: usize, store_bytes: usize) -> usiz
         };
         keys.saturating_mul(record_bytes).min(store_bytes)
     };
+    sum_of_ranges(txn, &of_range)
+}
+
+fn sum_of_ranges(txn: &TxnRequest, of_range: &impl Fn(RangeRequest) -> usize) -> usize {
     let ops = txn.success.iter().chain(&txn.failure);
     let sizes = ops.flat_map(|op| &op.request).map(|request| match request {
-        Request::RequestTxn(inner) => most_bytes(inner, record_bytes, store_bytes),
+        Request::RequestTxn(inner) => sum_of_ranges(inner, of_range),
         request => returned_range(request).map_or(0, of_range),
     });
     sizes.fold(0, usize::saturating_add)

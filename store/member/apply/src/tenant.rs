@@ -230,11 +230,8 @@ impl Tenant {
 
     pub(crate) fn set_row(&self, row: StoreRow) {
         let settings = row.settings.unwrap_or_default();
-        self.hub.set_limits(
-            limit(settings.watchers),
-            limit(settings.memory_bytes),
-            limit(settings.bytes_per_second),
-        );
+        self.hub
+            .set_limits(limit(settings.watchers), limit(settings.memory_bytes));
         let mut state = self.state.write();
         (state.restored_by, state.version) = (row.restored_by, row.version);
         state.span = tracing::error_span!(parent: None, "store", store = settings.name);

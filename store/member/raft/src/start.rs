@@ -63,6 +63,8 @@ pub struct Parts {
     pub applier: Applier,
     pub applied_state: AppliedState,
     pub waiters: Waiters,
+    /// The queues of entries follow its limit.
+    pub memory: mainstay_threads::memory::Memory,
     pub peer_listeners: Vec<PeerListener>,
     /// Connects to the other members.
     pub dialler: Dialler,

@@ -17,6 +17,17 @@ pub enum Owner {
     Store(u64),
 }
 
+/// The place of a waiter in the queue of its owner.
+#[derive(Clone, Copy, Debug)]
+pub enum Rank {
+    First,
+    /// Later waiters can go first until they have taken this much. So a large waiter lets small ones pass, but cannot starve.
+    After(usize),
+}
+
+/// The rank of a waiter, and its number.
+type Ticket = (u64, u64);
+
 /// Clones share the pool.
 #[derive(Clone)]
 pub struct FairPool(Arc<Mutex<State>>);
@@ -26,9 +37,10 @@ struct State {
     store_max: usize,
     used: usize,
     held: HashMap<Owner, usize>,
-    /// The waiters of each owner, by their number.
-    waiting: HashMap<Owner, BTreeMap<u64, Waiter>>,
+    waiting: HashMap<Owner, BTreeMap<Ticket, Waiter>>,
     next_number: u64,
+    /// The sum of all that waiters have got.
+    served: u64,
 }
 
 struct Waiter {
@@ -43,7 +55,7 @@ pub struct Permit {
     owner: Owner,
     amount: usize,
     /// Set while the permit is in the queue.
-    number: Option<u64>,
+    ticket: Option<Ticket>,
 }
 
 impl FairPool {
@@ -60,11 +72,25 @@ impl FairPool {
             held: HashMap::new(),
             waiting: HashMap::new(),
             next_number: 0,
+            served: 0,
         })))
     }
 
     pub fn size(&self) -> usize {
         self.0.lock().size
+    }
+
+    /// Existing permits stay valid.
+    pub fn resize(&self, size: usize) {
+        let mut state = self.0.lock();
+        state.size = size;
+        state.serve_waiters();
+    }
+
+    /// The most that the next waiter of any owner asks for.
+    pub fn next_amount(&self) -> Option<usize> {
+        let state = self.0.lock();
+        state.heads().map(|(_, _, amount)| amount).max()
     }
 
     pub fn used(&self) -> usize {
@@ -92,7 +118,7 @@ impl FairPool {
             pool: self.clone(),
             owner,
             amount: 0,
-            number: None,
+            ticket: None,
         }
     }
 
@@ -102,29 +128,41 @@ impl FairPool {
         permit.try_resize(amount).then_some(permit)
     }
 
-    /// Waits behind the earlier requests of this owner. The host is served first, and then the store that holds least.
-    /// A store must not ask for more than it can get of an unused pool. The host always gets one item, however large.
+    /// Waits behind the earlier requests of this owner. The owner that holds least is served first.
     pub async fn take(&self, owner: Owner, amount: usize) -> Permit {
+        self.enqueue(owner, amount, Rank::After(0)).await
+    }
+
+    /// Like [`FairPool::take`], but the waiter has its place before the result is awaited.
+    pub fn enqueue(
+        &self,
+        owner: Owner,
+        amount: usize,
+        rank: Rank,
+    ) -> impl Future<Output = Permit> + use<> {
         let mut permit = self.empty_permit(owner);
-        let granted = {
-            let mut state = self.0.lock();
-            permit.amount = amount;
-            if !state.waiting.contains_key(&owner) && state.fits(owner, 0, amount) {
-                state.change(owner, 0, amount);
-                return permit;
-            }
+        let granted = (!permit.try_grow(amount, 0)).then(|| {
             let (granted, receiver) = oneshot::channel();
-            let number = state.next_number;
+            let mut state = self.0.lock();
+            let ticket = match rank {
+                Rank::First => (0, state.next_number),
+                Rank::After(others) => (state.served + others as u64, state.next_number),
+            };
             state.next_number += 1;
             let queue = state.waiting.entry(owner).or_default();
-            queue.insert(number, Waiter { amount, granted });
-            permit.number = Some(number);
+            queue.insert(ticket, Waiter { amount, granted });
+            (permit.amount, permit.ticket) = (amount, Some(ticket));
+            state.serve_waiters();
             receiver
-        };
-        // The sender is dropped unused only together with the permit.
-        let _ = granted.await;
-        permit.number = None;
-        permit
+        });
+        async move {
+            if let Some(granted) = granted {
+                // The sender is dropped unused only together with the permit.
+                let _ = granted.await;
+            }
+            permit.ticket = None;
+            permit
+        }
     }
 }
 
@@ -135,11 +173,14 @@ impl State {
 
     /// Whether an item of this owner may grow from `from` to `to`.
     fn fits(&self, owner: Owner, from: usize, to: usize) -> bool {
+        self.fits_into(self.size.saturating_sub(self.used), owner, from, to)
+    }
+
+    fn fits_into(&self, free: usize, owner: Owner, from: usize, to: usize) -> bool {
         let (others, more) = (self.held_by(owner) - from, to - from);
-        let free = self.size.saturating_sub(self.used);
         if owner == Owner::Host {
-            // A large item must not wait until the last small one is gone.
-            return more <= free || others == 0 || (to > self.size / 2 && others <= self.size / 8);
+            // Even a pool of one thread has one for the host.
+            return more <= free || (others == 0 && to == 1);
         }
         let of_stores = self.used - self.held_by(Owner::Host);
         let part = (self.size - self.size.div_ceil(4)).max(1);
@@ -155,29 +196,37 @@ impl State {
         };
     }
 
-    fn leave_queue(&mut self, owner: Owner, number: u64) -> Option<Waiter> {
+    fn leave_queue(&mut self, owner: Owner, ticket: Ticket) -> Option<Waiter> {
         let queue = self.waiting.get_mut(&owner)?;
-        let waiter = queue.remove(&number);
+        let waiter = queue.remove(&ticket);
         if queue.is_empty() {
             self.waiting.remove(&owner);
         }
         waiter
     }
 
-    fn next_waiter(&self) -> Option<(Owner, u64)> {
-        let fitting = self.waiting.iter().filter_map(|(owner, queue)| {
-            let (number, waiter) = queue.first_key_value()?;
-            self.fits(*owner, 0, waiter.amount)
-                .then_some((*owner, *number))
-        });
-        fitting.min_by_key(|(owner, number)| (*owner != Owner::Host, self.held_by(*owner), *number))
+    /// The first waiter of each owner, with its amount.
+    fn heads(&self) -> impl Iterator<Item = (Owner, Ticket, usize)> {
+        self.waiting.iter().filter_map(|(owner, queue)| {
+            let (ticket, waiter) = queue.first_key_value()?;
+            Some((*owner, *ticket, waiter.amount))
+        })
+    }
+
+    /// This waiter collects what becomes free. A store that has used up its share keeps nobody waiting.
+    fn next_waiter(&self) -> Option<(Owner, Ticket, usize)> {
+        self.heads()
+            .filter(|(owner, _, amount)| self.fits_into(usize::MAX, *owner, 0, *amount))
+            .min_by_key(|(owner, ticket, _)| (self.held_by(*owner), *owner != Owner::Host, *ticket))
     }
 
     fn serve_waiters(&mut self) {
-        while let Some((owner, number)) = self.next_waiter()
-            && let Some(waiter) = self.leave_queue(owner, number)
+        while let Some((owner, ticket, amount)) = self.next_waiter()
+            && self.fits(owner, 0, amount)
+            && let Some(waiter) = self.leave_queue(owner, ticket)
         {
-            self.change(owner, 0, waiter.amount);
+            self.change(owner, 0, amount);
+            self.served += amount as u64;
             // If the waiter has just given up, its permit gives the amount back.
             let _ = waiter.granted.send(());
         }
@@ -191,8 +240,39 @@ impl Permit {
 
     /// Changes the amount if that needs no wait. A permit can always shrink.
     pub fn try_resize(&mut self, amount: usize) -> bool {
-        let (before, mut state) = (self.amount, self.pool.0.lock());
-        if amount > before && !state.fits(self.owner, before, amount) {
+        self.resize_if(amount, |state, owner, from| state.fits(owner, from, amount))
+    }
+
+    /// Like [`Permit::try_resize`], but it passes no waiter, and `reserve` must fit too.
+    pub fn try_grow(&mut self, amount: usize, reserve: usize) -> bool {
+        self.resize_if(amount, |state, owner, from| {
+            !state.waiting.contains_key(&owner)
+                && state.next_waiter().is_none()
+                && state.fits(owner, from, amount.saturating_add(reserve))
+        })
+    }
+
+    /// For something that is in use already. The pool may then be above its size.
+    pub fn overdraw(&mut self, amount: usize) {
+        self.resize_if(amount, |_, _, _| true);
+    }
+
+    /// A permit for nothing, from the same pool.
+    pub fn sibling(&self) -> Permit {
+        self.pool.empty_permit(self.owner)
+    }
+
+    fn resize_if(
+        &mut self,
+        amount: usize,
+        may_grow: impl Fn(&State, Owner, usize) -> bool,
+    ) -> bool {
+        let before = self.amount;
+        if amount == before {
+            return true;
+        }
+        let mut state = self.pool.0.lock();
+        if amount > before && !may_grow(&state, self.owner, before) {
             return false;
         }
         state.change(self.owner, before, amount);
@@ -206,13 +286,13 @@ impl Permit {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        if self.amount == 0 && self.number.is_none() {
+        if self.amount == 0 && self.ticket.is_none() {
             return;
         }
         let mut state = self.pool.0.lock();
         let queued = self
-            .number
-            .and_then(|number| state.leave_queue(self.owner, number));
+            .ticket
+            .and_then(|ticket| state.leave_queue(self.owner, ticket));
         if queued.is_none() {
             state.change(self.owner, self.amount, 0);
         }
@@ -221,73 +301,4 @@ impl Drop for Permit {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::pin::{Pin, pin};
-    use std::task::{Context, Poll, Waker};
-
-    use super::*;
-
-    const A: Owner = Owner::Store(1);
-    const B: Owner = Owner::Store(2);
-
-    fn poll(future: Pin<&mut impl Future<Output = Permit>>) -> Option<Permit> {
-        match future.poll(&mut Context::from_waker(Waker::noop())) {
-            Poll::Ready(permit) => Some(permit),
-            Poll::Pending => None,
-        }
-    }
-
-    fn take_all(pool: &FairPool, owner: Owner) -> Vec<Permit> {
-        std::iter::from_fn(|| poll(pin!(pool.take(owner, 1)))).collect()
-    }
-
-    #[test]
-    fn each_store_leaves_half_and_all_leave_the_reserve_of_the_host() {
-        let pool = FairPool::new(64);
-        let held = Vec::from_iter((1..=7).map(|id| take_all(&pool, Owner::Store(id))));
-        assert_eq!(
-            Vec::from_iter(held.iter().map(Vec::len)),
-            [24, 12, 6, 3, 2, 1, 0]
-        );
-        assert_eq!(take_all(&pool, Owner::Host).len(), 16);
-        drop(held);
-        assert_eq!(take_all(&pool, Owner::Host).len(), 64);
-        assert_eq!(pool.used(), 0);
-        assert_eq!(take_all(&FairPool::with_store_max(64, 5), A).len(), 5);
-    }
-
-    #[test]
-    fn the_host_gets_one_item_of_a_full_pool() {
-        let pool = FairPool::new(1);
-        let of_store = take_all(&pool, A);
-        assert_eq!((of_store.len(), take_all(&pool, Owner::Host).len()), (1, 1));
-        assert!(pool.empty_permit(Owner::Host).try_resize(9));
-        assert!(!pool.empty_permit(B).try_resize(1));
-    }
-
-    #[test]
-    fn a_store_that_holds_least_is_next_however_long_another_queue_is() {
-        let pool = FairPool::new(4);
-        let (mut of_a, _of_c) = (take_all(&pool, A), take_all(&pool, Owner::Store(3)));
-        let (mut more_of_a, mut of_b) = (pin!(pool.take(A, 1)), pin!(pool.take(B, 1)));
-        assert!(poll(more_of_a.as_mut()).is_none() && poll(of_b.as_mut()).is_none());
-        of_a.pop();
-        let _of_b = poll(of_b).expect("the turn of B");
-        assert!(poll(more_of_a).is_none());
-    }
-
-    #[test]
-    fn a_waiter_that_gives_up_keeps_nothing() {
-        for is_granted in [false, true] {
-            let pool = FairPool::with_store_max(100, 10);
-            let mut first = poll(pin!(pool.take(A, 5))).unwrap();
-            let (mut large, mut small) = (Box::pin(pool.take(A, 10)), pin!(pool.take(A, 1)));
-            assert!(poll(large.as_mut()).is_none());
-            assert!(poll(small.as_mut()).is_none(), "it must not overtake");
-            assert!(first.try_resize(if is_granted { 0 } else { 5 }));
-            drop(large);
-            drop((poll(small).unwrap(), first));
-            assert_eq!(pool.used(), 0);
-        }
-    }
-}
+mod tests;

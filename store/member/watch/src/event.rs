@@ -5,13 +5,12 @@ use std::sync::Weak;
 use bytes::{BufMut, Bytes, BytesMut};
 use mainstay_mvcc::Change;
 use mainstay_proto::mvccpb::KeyValue;
+use mainstay_threads::memory::Grant;
 use parking_lot::Mutex;
 use prost::{
     Message,
     encoding::{encode_varint, encoded_len_varint},
 };
-
-use crate::stats::PendingBytesGuard;
 
 /// Estimated memory of an event in addition to its encoded bytes. It counts towards the size limit of the hub's
 /// ring of encoded events.
@@ -35,7 +34,7 @@ pub(crate) struct Revision {
     /// Estimated memory in bytes.
     pub bytes: usize,
     /// Counts `bytes` once for all streams that have yet to send the revision.
-    pub counted: Mutex<Weak<PendingBytesGuard>>,
+    pub counted: Mutex<Weak<Grant>>,
 }
 
 impl Revision {
@@ -61,6 +60,7 @@ pub(crate) struct Event {
     /// The event without the previous record.
     without_prev: Bytes,
     with_prev: WithPrev,
+    sub: u32,
 }
 
 #[derive(Debug)]
@@ -69,18 +69,42 @@ enum WithPrev {
     Absent,
     Encoded(Bytes),
     /// The previous record was not read. The store finds it by the sub revision of the event.
-    Unread {
-        sub: u32,
-    },
+    Unread,
 }
 
 /// An event that was collected for one watch.
 #[derive(Debug, Clone)]
 pub(crate) struct Collected {
+    /// The next unsent bytes.
     pub encoded: Bytes,
+    /// This many bytes follow after `encoded`. They were given back, and must be read again.
+    pub missing: u32,
     pub revision: i64,
-    /// The sub revision of the event, if `encoded` still lacks a previous record that the watch wants.
-    pub unread_sub: Option<u32>,
+    pub sub: u32,
+    pub prev: Prev,
+}
+
+/// Whether an event has the previous record of its key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Prev {
+    /// The watch does not want it, or there is none.
+    Without,
+    Included,
+    Unread,
+}
+
+impl Collected {
+    pub(crate) fn unsent_bytes(&self) -> usize {
+        self.encoded.len() + self.missing as usize
+    }
+
+    /// Frees all but the next `bytes`.
+    pub(crate) fn keep_only(&mut self, bytes: usize) {
+        if let Some((kept, rest @ [_, ..])) = self.encoded.split_at_checked(bytes) {
+            self.missing += rest.len() as u32;
+            self.encoded = Bytes::copy_from_slice(kept);
+        }
+    }
 }
 
 /// Groups changes by revision and encodes them.
@@ -122,9 +146,7 @@ impl Event {
                 WithPrev::Encoded(encode_event(change, Some(prev)))
             }
             _ if is_creation(change) => WithPrev::Absent,
-            _ => WithPrev::Unread {
-                sub: u32::try_from(change.sub).unwrap_or(u32::MAX),
-            },
+            _ => WithPrev::Unread,
         };
         let key = key_within(&without_prev, change);
         Event {
@@ -132,27 +154,30 @@ impl Event {
             key,
             without_prev,
             with_prev,
+            sub: u32::try_from(change.sub).unwrap_or(u32::MAX),
         }
     }
 
     /// The event for one watch. `revision` is the main revision of the event.
     pub(crate) fn collect(&self, revision: i64, want_prev: bool) -> Collected {
-        let (encoded, unread_sub) = match &self.with_prev {
-            WithPrev::Encoded(bytes) if want_prev => (bytes, None),
-            WithPrev::Unread { sub } if want_prev => (&self.without_prev, Some(*sub)),
-            _ => (&self.without_prev, None),
+        let (encoded, prev) = match &self.with_prev {
+            WithPrev::Encoded(bytes) if want_prev => (bytes, Prev::Included),
+            WithPrev::Unread if want_prev => (&self.without_prev, Prev::Unread),
+            _ => (&self.without_prev, Prev::Without),
         };
         Collected {
             encoded: encoded.clone(),
+            missing: 0,
             revision,
-            unread_sub,
+            sub: self.sub,
+            prev,
         }
     }
 
     fn bytes(&self) -> usize {
         let with_prev = match &self.with_prev {
             WithPrev::Encoded(bytes) => bytes.len(),
-            WithPrev::Absent | WithPrev::Unread { .. } => 0,
+            WithPrev::Absent | WithPrev::Unread => 0,
         };
         EVENT_OVERHEAD + self.without_prev.len() + with_prev
     }
@@ -288,7 +313,7 @@ mod tests {
         let plain = decoded(&event.collect(9, false).encoded);
         assert_eq!(plain.r#type, mvccpb::event::EventType::Delete as i32);
         assert_eq!(plain.kv, Some(tombstone));
-        assert_eq!(event.collect(9, true).unread_sub, Some(0));
-        assert_eq!(event.collect(9, false).unread_sub, None);
+        assert_eq!(event.collect(9, true).prev, Prev::Unread);
+        assert_eq!(event.collect(9, false).prev, Prev::Without);
     }
 }

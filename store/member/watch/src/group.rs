@@ -6,14 +6,14 @@ use std::{
 };
 
 use crate::{
-    event::Revision,
+    event::{Prev, Revision},
     matcher::{Matcher, Scope},
     response::{Outgoing, WatchEvents},
     unread::UnreadEvents,
     watcher::Watcher,
 };
 
-/// Maximum number of references to events (48 bytes each) collected at a time, for all watches of a
+/// Maximum number of references to events (56 bytes each) collected at a time, for all watches of a
 /// stream. A batch may exceed this limit, because its last revision is always collected completely.
 const BATCH_EVENTS_MAX: usize = 16 << 10;
 
@@ -247,14 +247,8 @@ fn respond(
         };
         watcher.idle = false;
         let events = std::mem::take(&mut watcher.events);
-        let has_unread = watcher.prev_kv && events.iter().any(|it| it.unread_sub.is_some());
-        let batch = WatchEvents {
-            watch_id,
-            revision: header_revision,
-            events,
-            sent: 0,
-            fragment: watcher.fragment,
-        };
+        let has_unread = watcher.prev_kv && events.iter().any(|it| it.prev == Prev::Unread);
+        let batch = WatchEvents::new(watch_id, header_revision, events, watcher.fragment);
         out.push_back(if has_unread {
             Outgoing::Unread(UnreadEvents::new(batch))
         } else {

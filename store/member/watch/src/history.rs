@@ -12,14 +12,17 @@ use std::{
 };
 
 use mainstay_mvcc::Store;
-use mainstay_threads::{FairPool, Owner};
+use mainstay_threads::{
+    Owner, Rank,
+    memory::{Account, Grant, Loan, SHORT_BYTES},
+};
 
 use crate::{
     Options,
     event::{self, Revision},
     large_revision::Outline,
+    options::Shared,
     positions::Positions,
-    room::{Room, SHORT_BYTES},
     sync::{parking_lot::Mutex, run_in_own_task, spawn_blocking},
 };
 
@@ -72,28 +75,45 @@ impl From<mainstay_mvcc::Error> for Error {
     }
 }
 
+/// The result of [`History::in_turn`].
+pub(crate) enum Read<T> {
+    Done(T, Grant),
+    /// The result was dropped, because this much memory was not free.
+    Needs(usize),
+}
+
+impl<T> Read<T> {
+    /// The grant does not shrink.
+    pub(crate) fn within(mut grant: Grant, value: T, bytes: usize) -> Read<T> {
+        match bytes <= grant.bytes().max(SHORT_BYTES) || grant.try_resize(bytes) {
+            true => Read::Done(value, grant),
+            false => Read::Needs(bytes),
+        }
+    }
+}
+
 /// Reads one window at a time on the blocking pool, and caches the latest ones. The cache helps when many
 /// clients restart, because their watches begin at nearly the same revision.
 pub(crate) struct History {
     cache: Mutex<VecDeque<Arc<Window>>>,
     read_lock: Arc<tokio::sync::Mutex<()>>,
-    readers: FairPool,
-    pub owner: Owner,
+    pub shared: Arc<Shared>,
     pub positions: Arc<Positions>,
-    pub room: Room,
+    /// The events that clients have not received yet.
+    pub events: Account,
     /// The bytes of all windows that were read.
     pub bytes_total: AtomicU64,
 }
 
 impl History {
     pub(crate) fn new(options: &Options, owner: Owner) -> History {
+        options.shared.hubs.fetch_add(1, Relaxed);
         History {
             cache: Mutex::default(),
             read_lock: Arc::default(),
-            readers: options.shared.readers.clone(),
-            owner,
+            shared: options.shared.clone(),
             positions: Arc::default(),
-            room: Room::new(options),
+            events: Account::new(&options.memory, owner),
             bytes_total: AtomicU64::default(),
         }
     }
@@ -103,73 +123,72 @@ impl History {
     }
 
     /// Returns a window that contains revision `from`. If no such window is cached, reads one that ends at
-    /// revision `to` or earlier. `to` must already be published.
+    /// revision `to` or earlier. `to` must already be published. A read comes with a grant of at least `needed` bytes.
     pub(crate) async fn window(
         self: &Arc<Self>,
         store: Store,
-        from: i64,
-        to: i64,
-        cache_bytes_max: usize,
-    ) -> Result<Arc<Window>, Error> {
-        if let Some(window) = self.cached(from) {
-            return Ok(window);
-        }
-        let history = self.clone();
-        let read = move |bytes_max| {
-            // Another stream may have read this window while our stream waited for its turn.
-            if let Some(window) = history.cached(from) {
-                return Ok((window, 0));
+        (from, to): (i64, i64),
+        (bytes_max, cache_bytes_max): (usize, usize),
+        mut needed: usize,
+    ) -> Result<(Arc<Window>, Grant), Error> {
+        loop {
+            let (history, store) = (self.clone(), store.clone());
+            let read = move |grant| {
+                // Another stream may have read this window while our stream waited for its turn.
+                if let Some(window) = history.cached(from) {
+                    return Ok(Read::Done(window, grant));
+                }
+                let window = Arc::new(load(&store, from, to, bytes_max)?);
+                let bytes = window.bytes;
+                history.bytes_total.fetch_add(bytes as u64, Relaxed);
+                history.cache.lock().push_back(window.clone());
+                history.trim(cache_bytes_max);
+                history.positions.window_read.notify_waiters();
+                Ok(Read::within(grant, window, bytes))
+            };
+            match self.in_turn(needed, read).await? {
+                Read::Done(window, grant) => return Ok((window, grant)),
+                Read::Needs(bytes) => needed = needed.max(bytes),
             }
-            let window = Arc::new(load(&store, from, to, bytes_max)?);
-            let bytes = window.bytes;
-            history.bytes_total.fetch_add(bytes as u64, Relaxed);
-            history.keep(window.clone(), cache_bytes_max);
-            history.positions.window_read.notify_waiters();
-            Ok((window, bytes))
-        };
-        self.in_turn(read).await
+        }
     }
 
-    /// Runs a read on the blocking pool, after the reads of other streams. `read` gets the memory at which it should stop, and also
-    /// returns its memory. A result that is too large for the room is read again later.
-    ///
-    /// The caller can stop running at any moment, because its client does not read. So another task holds the locks, and the
-    /// room counts the result at once.
+    /// Waits for `needed` bytes, and only then for the reads of other streams. `read` runs on the blocking pool.
     pub(crate) async fn in_turn<T: Send + 'static>(
         self: &Arc<Self>,
-        read: impl Fn(usize) -> Result<(T, usize), Error> + Send + Sync + 'static,
-    ) -> Result<T, Error> {
-        let read = Arc::new(read);
-        let mut needed = SHORT_BYTES;
-        loop {
-            let (history, read) = (self.clone(), read.clone());
-            let attempt = run_in_own_task(async move {
-                let lock = history.read_lock.clone().lock_owned().await;
-                let (permit, spare) = loop {
-                    history.room.wait_for_frame(needed).await;
-                    let permit = history.readers.take(history.owner, 1).await;
-                    let spare = history.room.spare_for_frames();
-                    if needed <= spare {
-                        break (permit, spare);
-                    }
-                };
-                // The read goes on if this task is cancelled, so it has the locks.
-                let read_and_park = move || {
-                    let _locks = (lock, permit);
-                    let (value, bytes) = read(spare / 2)?;
-                    let room = &history.room;
-                    let parked =
-                        (bytes <= spare).then(|| room.park((value, room.frames.reserve(bytes))));
-                    Ok::<_, Error>((parked, bytes))
-                };
-                spawn_blocking(read_and_park).await?
-            });
-            let (parked, bytes) = attempt.await??;
-            match parked.and_then(|parked| parked.take()) {
-                Some((result, _)) => return Ok(result),
-                None => needed = bytes,
-            }
-        }
+        needed: usize,
+        read: impl FnOnce(Grant) -> Result<Read<T>, Error> + Send + 'static,
+    ) -> Result<Read<T>, Error> {
+        let history = self.clone();
+        self.with_grant(needed, async move |grant| {
+            let lock = history.read_lock.clone().lock_owned().await;
+            let permit = history.shared.readers.take(history.events.owner(), 1).await;
+            // The read goes on if this task is cancelled, so it has the locks.
+            let read_with_locks = move || {
+                let _locks = (lock, permit);
+                read(grant)
+            };
+            spawn_blocking(read_with_locks).await?
+        })
+        .await
+    }
+
+    /// The caller can stop running at any moment, because its client does not read. So another task waits and works, and leaves
+    /// the result to the watchdog.
+    pub(crate) async fn with_grant<T: Send + 'static, F>(
+        &self,
+        needed: usize,
+        work: impl FnOnce(Grant) -> F + Send + 'static,
+    ) -> Result<Read<T>, Error>
+    where
+        F: Future<Output = Result<Read<T>, Error>> + Send,
+    {
+        let events = self.events.clone();
+        let loan = run_in_own_task(async move {
+            let read = work(events.take(needed, Rank::After(needed)).await).await?;
+            Ok::<_, Error>(Loan::new(&events, Some(read)))
+        });
+        Ok(loan.await??.take().flatten().unwrap_or(Read::Needs(needed)))
     }
 
     pub(crate) fn clear(&self) {
@@ -181,15 +200,20 @@ impl History {
         self.cache.lock().iter().find(holds).cloned()
     }
 
-    fn keep(&self, window: Arc<Window>, cache_bytes_max: usize) {
+    pub(crate) fn trim(&self, cache_bytes_max: usize) {
         let mut cache = self.cache.lock();
-        cache.push_back(window);
         let mut bytes: usize = cache.iter().map(|window| window.bytes).sum();
         while bytes > cache_bytes_max
             && let Some(oldest) = cache.pop_front()
         {
             bytes -= oldest.bytes;
         }
+    }
+}
+
+impl Drop for History {
+    fn drop(&mut self) {
+        self.shared.hubs.fetch_sub(1, Relaxed);
     }
 }
 

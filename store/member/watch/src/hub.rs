@@ -8,7 +8,10 @@ use std::{
 };
 
 use mainstay_mvcc::{Change, DEFAULT_STORE, KeyFilter, Store};
-use mainstay_threads::Owner;
+use mainstay_threads::{
+    Owner,
+    memory::{Account, SHORT_BYTES},
+};
 
 use crate::{
     HeaderIds, Options, Stats, Stream, StreamControl, event,
@@ -25,11 +28,12 @@ use crate::{
     },
 };
 
-/// A stream collects at most 1/64 of the unused part of [`Options::pending_bytes_max`].
-const SHARES: usize = 64;
-/// Bytes that a stream may always collect. This is enough for a few events of normal size, so slow
-/// clients do not affect clients that keep up.
-const COLLECT_BYTES_MIN: usize = 16 << 10;
+/// A stream collects at most this part of the spare memory.
+const SHARES: usize = 32;
+/// On a member with less memory, the caches of the default store are smaller than their options.
+const FULL_CACHES_FROM: usize = 512 << 20;
+/// The rings of all other stores have at most this part of the memory, and so do their caches.
+const STORE_CACHES_DIVISOR: usize = 12;
 
 /// [`Hub::release_idle`] releases the records of older revisions, because their streams have stopped.
 const HOLD_TIME: Duration = Duration::from_secs(10);
@@ -45,6 +49,7 @@ pub(crate) struct Inner {
     pub options: Options,
     pub history: Arc<History>,
     pub counters: Counters,
+    pub watches: Account,
     limits: Limits,
     pub prev_keys: PrevKeys,
     store: RwLock<Store>,
@@ -77,18 +82,16 @@ impl Hub {
     /// Creates a hub that starts at the current revision of the store.
     pub fn new(store: Store, options: Options) -> Hub {
         let revision = store.revision();
-        let mut ring = Ring::new(revision + 1, options.ring_bytes_max);
-        ring.extra_bytes = options.ring_extra_bytes;
-        let mut counters = Counters::default();
-        counters.pending_bytes.of_all = options.shared.pending_bytes.clone();
+        let ring = Ring::new(revision + 1, options.ring_bytes_max);
         let owner = match store.id() {
             DEFAULT_STORE => Owner::Host,
             id => Owner::Store(id),
         };
         Hub(Arc::new(Inner {
             history: Arc::new(History::new(&options, owner)),
+            watches: Account::new(&options.memory, owner),
             options,
-            counters,
+            counters: Counters::default(),
             limits: Limits::default(),
             prev_keys: PrevKeys::default(),
             store: RwLock::new(store),
@@ -100,28 +103,45 @@ impl Hub {
         }))
     }
 
-    /// Limits the watches of all streams together, and this hub's part of [`Options::pending_bytes_max`]. Existing
-    /// watches continue. The caller sends the frames at `bytes_per_second`.
-    pub fn set_limits(&self, watchers: usize, pending_bytes: usize, bytes_per_second: usize) {
+    /// Limits the watches of all streams together; existing watches continue. Streams collect smaller batches as their unsent
+    /// events approach `pending_bytes`.
+    pub fn set_limits(&self, watchers: usize, pending_bytes: usize) {
         self.0.limits.watchers.store(watchers, Ordering::Relaxed);
         self.0
             .limits
             .pending_bytes
             .store(pending_bytes, Ordering::Relaxed);
-        self.0
-            .history
-            .room
-            .set_limits(pending_bytes, bytes_per_second);
     }
 
-    /// Whether long responses wait, because unsent events use the memory of [`Hub::set_limits`].
+    /// Whether somebody waits for the memory of the unsent events.
     pub fn is_full(&self) -> bool {
-        self.0.history.room.is_full() && self.unsent_bytes() > 0
+        let events = &self.0.history.events;
+        events.bytes() > 0 && events.memory().is_needed_from(events.owner())
     }
 
     /// The memory of the events that clients have not received yet.
     pub fn unsent_bytes(&self) -> usize {
-        self.0.history.room.bytes()
+        self.0.history.events.bytes()
+    }
+
+    pub fn watch_bytes(&self) -> usize {
+        self.0.watches.bytes()
+    }
+
+    /// What [`Hub::recent_bytes`] can reach while the member has enough memory.
+    pub fn full_recent_bytes(&self) -> usize {
+        let options = &self.0.options;
+        self.0.full_cache_bytes(options.ring_bytes_max)
+            + self.0.full_cache_bytes(options.history_bytes_max)
+    }
+
+    /// Call this after the budget has made the caches smaller.
+    pub fn trim_caches(&self) {
+        let inner = &self.0;
+        inner.fit_ring(&mut inner.ring.write());
+        inner
+            .history
+            .trim(inner.cache_bytes_max(inner.options.history_bytes_max));
     }
 
     /// The memory of the events that watches can get without reading the store.
@@ -150,20 +170,16 @@ impl Hub {
             return 0;
         }
         let revisions: Vec<_> = event::encode(changes).into_iter().map(Arc::new).collect();
-        let bytes_max = self.0.cache_bytes_max(self.0.options.ring_bytes_max);
-        let revision_bytes_max = bytes_max
-            .saturating_add(self.0.options.ring_extra_bytes)
-            .max(SHARED_REVISION_BYTES_MAX);
-        {
-            let mut ring = self.0.ring.write();
-            ring.bytes_max = bytes_max;
-            for revision in &revisions {
-                ring.push(match revision.bytes > revision_bytes_max {
-                    true => Arc::new(event::Revision::left_out(revision.main)),
-                    false => revision.clone(),
-                });
-            }
+        let mut ring = self.0.ring.write();
+        self.0.fit_ring(&mut ring);
+        let revision_bytes_max = (ring.bytes_max + ring.extra_bytes).max(SHARED_REVISION_BYTES_MAX);
+        for revision in &revisions {
+            ring.push(match revision.bytes > revision_bytes_max {
+                true => Arc::new(event::Revision::left_out(revision.main)),
+                false => revision.clone(),
+            });
         }
+        drop(ring);
         let (mut to_wake, mut visits) = (Vec::new(), 0);
         {
             let mut registry = self.0.registry.lock();
@@ -279,7 +295,9 @@ impl Hub {
     pub fn stats(&self) -> Stats {
         let streams = self.0.registry.lock().streams.len();
         let history_bytes = self.0.history.bytes_total.load(Ordering::Relaxed);
-        self.0.counters.stats(streams, history_bytes)
+        self.0
+            .counters
+            .stats(streams, self.unsent_bytes(), history_bytes)
     }
 }
 
@@ -310,26 +328,44 @@ impl Inner {
         read(&self.ring.read())
     }
 
-    /// Lowers the size of the ring or of the cache of older events, if many stores share the member.
-    pub(crate) fn cache_bytes_max(&self, wanted: usize) -> usize {
-        match self.history.owner {
-            Owner::Host => wanted,
-            Owner::Store(_) => wanted.min(self.history.room.equal_share()),
+    fn full_cache_bytes(&self, wanted: usize) -> usize {
+        let limit = self.options.memory.limit();
+        match self.history.events.owner() {
+            Owner::Host => wanted.saturating_mul(limit.min(FULL_CACHES_FROM)) / FULL_CACHES_FROM,
+            Owner::Store(_) => {
+                let hubs = self
+                    .history
+                    .shared
+                    .hubs
+                    .load(std::sync::atomic::Ordering::Relaxed);
+                wanted.min(limit / STORE_CACHES_DIVISOR / hubs)
+            }
         }
+    }
+
+    /// The present size of the ring or of the cache of older events.
+    pub(crate) fn cache_bytes_max(&self, wanted: usize) -> usize {
+        self.options
+            .memory
+            .cache_bytes(self.full_cache_bytes(wanted))
+    }
+
+    fn fit_ring(&self, ring: &mut Ring) {
+        let memory = &self.options.memory;
+        ring.bytes_max = self.cache_bytes_max(self.options.ring_bytes_max);
+        ring.extra_bytes =
+            memory.cache_bytes(self.options.ring_extra_bytes.min(memory.limit() / 64));
+        ring.trim();
     }
 
     /// Bytes of events that a stream may collect now. A single revision may be larger.
     pub(crate) fn collect_bytes_max(&self) -> usize {
-        let (pending, own_max) = (
-            &self.counters.pending_bytes,
-            self.limits.pending_bytes.load(Ordering::Relaxed),
-        );
-        let left = self
-            .options
-            .pending_bytes_max
-            .saturating_sub(pending.of_all.load(Ordering::Relaxed));
-        let left = left.min(own_max.saturating_sub(pending.bytes()));
-        (left / SHARES).clamp(COLLECT_BYTES_MIN, WINDOW_BYTES_MAX)
+        let events = &self.history.events;
+        let own_max = self.limits.pending_bytes.load(Ordering::Relaxed);
+        let spare = events
+            .spare_bytes()
+            .min(own_max.saturating_sub(events.bytes()));
+        (spare / SHARES).clamp(SHORT_BYTES, WINDOW_BYTES_MAX)
     }
 
     pub(crate) fn has_most_watchers(&self) -> bool {

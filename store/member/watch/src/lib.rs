@@ -28,7 +28,6 @@ mod positions;
 mod prev_keys;
 mod response;
 mod ring;
-mod room;
 mod stats;
 mod stream;
 mod sync;
@@ -37,10 +36,7 @@ mod watcher;
 
 pub use control::{StreamControl, StreamEnded};
 pub use hub::Hub;
-pub use options::{
-    CancelReasons, HeaderIds, HeaderSource, Options, PENDING_BYTES_MAX, RING_BYTES_MAX, STALL_TIME,
-    Shared,
-};
+pub use options::{CancelReasons, HeaderIds, HeaderSource, Options, STALL_TIME, Shared};
 pub use response::Frame;
 pub use stats::Stats;
 pub use stream::Stream;

@@ -6,20 +6,16 @@ use std::{
     time::Duration,
 };
 
-use mainstay_threads::FairPool;
+use mainstay_threads::{FairPool, memory::Memory};
 
 /// The memory of a read counts only after it, so only this many run at once.
 const READERS: usize = 8;
 
 /// Default size of the ring of encoded events, in bytes.
-pub const RING_BYTES_MAX: usize = 16 << 20;
+const RING_BYTES_MAX: usize = 16 << 20;
 
 /// Default size of the cache of revisions that were read from the store, in bytes.
 const HISTORY_BYTES_MAX: usize = 32 << 20;
-
-/// Default limit for events that streams have collected and clients have not received yet, in bytes,
-/// for all streams together.
-pub const PENDING_BYTES_MAX: usize = 256 << 20;
 
 /// Default interval between progress notifications of an idle watch (etcd's default).
 pub const PROGRESS_INTERVAL: Duration = Duration::from_secs(600);
@@ -57,13 +53,11 @@ pub struct CancelReasons {
     /// The stream has the maximum number of watches.
     pub too_many: String,
     pub too_many_of_store: String,
+    pub no_memory: String,
 }
 
 /// What the hubs have in common that are created from clones of one [`Options`].
 pub struct Shared {
-    pub(crate) pending_bytes: Arc<AtomicUsize>,
-    pub(crate) list_bytes: Arc<AtomicUsize>,
-    pub(crate) frame_bytes: Arc<AtomicUsize>,
     /// The permits to read the store.
     pub(crate) readers: FairPool,
     pub(crate) hubs: AtomicUsize,
@@ -78,18 +72,13 @@ pub struct Options {
     pub ring_extra_bytes: usize,
     /// Size of the cache of revisions that were read from the store, in bytes.
     pub history_bytes_max: usize,
-    /// Limit for events that streams have collected and clients have not received yet, in bytes, for
-    /// all streams together. Near the limit, streams collect smaller batches and read the rest from the
-    /// ring or the history when their client continues. A stream may always collect one revision,
-    /// however large it is.
-    pub pending_bytes_max: usize,
     /// Interval between progress notifications. Zero means the default. Other values are raised to at
     /// least [`PROGRESS_INTERVAL_MIN`]. Up to a tenth of the interval is added as jitter.
     pub progress_interval: Duration,
     /// Maximum response size for watches that accept fragments, in bytes.
     pub fragment_bytes_max: usize,
-    /// Above this memory for unsent events, long responses wait.
-    pub room_bytes_max: usize,
+    /// Watches and unsent events take their memory from this budget, and the ring and the cache shrink with it.
+    pub memory: Memory,
     pub shared: Arc<Shared>,
     /// Small frames are slices of buffers of this size, which saves allocations.
     pub buffer_bytes: usize,
@@ -107,14 +96,10 @@ impl Options {
             ring_bytes_max: RING_BYTES_MAX,
             ring_extra_bytes: 0,
             history_bytes_max: HISTORY_BYTES_MAX,
-            pending_bytes_max: PENDING_BYTES_MAX,
             progress_interval: PROGRESS_INTERVAL,
             fragment_bytes_max: FRAGMENT_BYTES_MAX,
-            room_bytes_max: usize::MAX,
+            memory: Memory::default(),
             shared: Arc::new(Shared {
-                pending_bytes: Arc::default(),
-                list_bytes: Arc::default(),
-                frame_bytes: Arc::default(),
                 readers: FairPool::new(READERS),
                 hubs: AtomicUsize::default(),
             }),

@@ -2,15 +2,10 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use mainstay_proto::etcdserverpb::{ResponseHeader, WatchResponse};
+use mainstay_threads::memory::{Grant, SHORT_BYTES};
 use prost::Message;
 
-use crate::{
-    HeaderIds, Options,
-    event::Collected,
-    room::SHORT_BYTES,
-    stats::{PendingBytes, PendingBytesGuard},
-    unread::{ResponseBody, UnreadEvents},
-};
+use crate::{HeaderIds, Options, event::Collected, keeper::Keeper, unread::UnreadEvents};
 
 /// An encoded `WatchResponse`, or a part of a long one.
 #[derive(Debug)]
@@ -27,11 +22,11 @@ impl From<Bytes> for Frame {
 }
 
 /// A stream copies this much of the shared events at a time.
-pub(crate) const FRAME_BYTES: usize = 16 << 10;
+const FRAME_BYTES: usize = 16 << 10;
 
 /// Maximum size of the fields of a response that come before its events: header, watch id and
 /// `fragment`.
-pub(crate) const HEAD_BYTES_MAX: usize = 64;
+const HEAD_BYTES_MAX: usize = 64;
 
 /// The watch id for "no watch", as in etcd.
 pub(crate) const NO_WATCH: i64 = -1;
@@ -44,6 +39,20 @@ pub(crate) enum Outgoing {
     Unread(UnreadEvents),
 }
 
+impl Outgoing {
+    /// Whether the next bytes are in memory.
+    pub(crate) fn is_ready(&self) -> bool {
+        match self {
+            Outgoing::Response(_) => true,
+            Outgoing::Events(batch) => {
+                let next = batch.events.get(batch.sent);
+                next.is_none_or(|event| !event.encoded.is_empty())
+            }
+            Outgoing::Unread(_) => false,
+        }
+    }
+}
+
 /// Events of one watch. Their bytes are shared with other watches; the response is built when it is
 /// sent.
 #[derive(Debug)]
@@ -53,17 +62,42 @@ pub(crate) struct WatchEvents {
     pub events: Vec<Collected>,
     /// Number of events that were sent in earlier frames.
     pub sent: usize,
+    /// Whether the watch accepts fragments.
     pub fragment: bool,
+    pub sequel: Sequel,
+    /// Set if a part of the events may have to be read again.
+    pub keeper: Option<Keeper>,
+}
+
+/// What follows after some events, although it is not read yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sequel {
+    /// This many bytes of the same response.
+    Bytes(usize),
+    /// A further fragment of the same revision.
+    Fragment,
 }
 
 impl WatchEvents {
-    pub(crate) fn is_short(&self) -> bool {
-        let mut sizes = self
-            .events
-            .iter()
-            .skip(self.sent)
-            .map(|event| event.encoded.len());
-        sizes.try_fold(SHORT_BYTES, usize::checked_sub).is_some()
+    pub(crate) fn new(
+        watch_id: i64,
+        revision: i64,
+        events: Vec<Collected>,
+        fragment: bool,
+    ) -> WatchEvents {
+        WatchEvents {
+            watch_id,
+            revision,
+            events,
+            sent: 0,
+            fragment,
+            sequel: Sequel::Bytes(0),
+            keeper: None,
+        }
+    }
+
+    pub(crate) fn unsent(&mut self) -> &mut [Collected] {
+        self.events.get_mut(self.sent..).unwrap_or_default()
     }
 }
 
@@ -83,24 +117,16 @@ pub(crate) fn empty_response(watch_id: i64, revision: i64) -> WatchResponse {
 /// Builds frames.
 #[derive(Debug)]
 pub(crate) struct Encoder {
-    pending_bytes: PendingBytes,
-    room: PendingBytes,
     buffer: BytesMut,
     buffer_bytes: usize,
     fragment_bytes_max: usize,
-    /// The rest of the last frame of shared events.
+    /// The unsent bytes of the response that has begun.
     rest: usize,
 }
 
 impl Encoder {
-    pub(crate) fn new(
-        options: &Options,
-        pending_bytes: PendingBytes,
-        room: PendingBytes,
-    ) -> Encoder {
+    pub(crate) fn new(options: &Options) -> Encoder {
         Encoder {
-            pending_bytes,
-            room,
             buffer: BytesMut::new(),
             buffer_bytes: options.buffer_bytes,
             fragment_bytes_max: options.fragment_bytes_max,
@@ -112,18 +138,18 @@ impl Encoder {
         set_ids(&mut response, ids);
         self.reserve(response.encoded_len());
         response.encode_raw(&mut self.buffer);
-        self.take_frame()
+        self.buffer.split().freeze().into()
     }
 
-    /// Returns the next frame, and the number of events that end in it.
+    /// Returns the next frame, and the number of events that end in it. A long frame counts beside `grant` until it is sent.
     pub(crate) fn encode_events(
         &mut self,
         ids: HeaderIds,
         batch: &mut WatchEvents,
+        grant: &Grant,
     ) -> (Frame, usize) {
         let head = (self.rest == 0).then(|| self.begin_response(ids, batch));
         let mut bytes = self.rest.min(FRAME_BYTES);
-        self.rest -= bytes;
         self.reserve(HEAD_BYTES_MAX + bytes);
         if let Some(head) = head {
             head.encode_raw(&mut self.buffer);
@@ -131,13 +157,19 @@ impl Encoder {
         let before = batch.sent;
         while bytes > 0
             && let Some(event) = batch.events.get_mut(batch.sent)
+            && !event.encoded.is_empty()
         {
             let part = bytes.min(event.encoded.len());
             self.buffer.put((&mut event.encoded).take(part));
             bytes -= part;
-            batch.sent += usize::from(event.encoded.is_empty());
+            if event.encoded.is_empty() {
+                // An empty slice would keep the whole event in memory.
+                event.encoded = Bytes::new();
+            }
+            self.rest -= part;
+            batch.sent += usize::from(event.unsent_bytes() == 0);
         }
-        (self.take_frame(), batch.sent - before)
+        (self.take_frame(grant), batch.sent - before)
     }
 
     /// If the watch accepts fragments, the response has as many events as fit into a fragment, but at least one. Otherwise it
@@ -159,28 +191,13 @@ impl Encoder {
         self.rest = remaining
             .iter()
             .take(count)
-            .map(|event| event.encoded.len())
+            .map(Collected::unsent_bytes)
             .sum();
+        match batch.sequel {
+            Sequel::Bytes(bytes) => self.rest += bytes,
+            Sequel::Fragment => response.fragment = true,
+        }
         response
-    }
-
-    /// Writes the other fields in front of events that are already encoded, without copying these.
-    pub(crate) fn encode_body(
-        &self,
-        ids: HeaderIds,
-        batch: &UnreadEvents,
-        mut body: ResponseBody,
-    ) -> Frame {
-        let mut response = empty_response(batch.watch_id, body.revision);
-        set_ids(&mut response, ids);
-        response.fragment = body.fragment;
-        let head = match body.is_first {
-            true => response.encode_to_vec(),
-            false => Vec::new(),
-        };
-        let start = HEAD_BYTES_MAX.saturating_sub(head.len());
-        body.bytes.splice(start..HEAD_BYTES_MAX, head);
-        self.counted(Bytes::from(body.bytes).slice(start..), body.rest)
     }
 
     fn reserve(&mut self, bytes: usize) {
@@ -194,32 +211,26 @@ impl Encoder {
         }
     }
 
-    fn take_frame(&mut self) -> Frame {
+    fn take_frame(&mut self, grant: &Grant) -> Frame {
         // An empty rest of the buffer would keep a large frame in memory.
         let bytes = match self.buffer.len() > self.buffer_bytes.min(SHORT_BYTES) {
-            true => std::mem::take(&mut self.buffer),
-            false => self.buffer.split(),
-        };
-        self.counted(bytes.freeze(), self.rest)
-    }
-
-    fn counted(&self, frame: Bytes, rest: usize) -> Frame {
-        let len = frame.len();
-        let bytes = match len > self.buffer_bytes.min(SHORT_BYTES) {
             true => Bytes::from_owner(CountedFrame {
-                frame,
-                _counted: [self.pending_bytes.reserve(len), self.room.reserve(len)],
+                _grant: grant.sibling(self.buffer.len()),
+                frame: std::mem::take(&mut self.buffer),
             }),
-            false => frame,
+            false => self.buffer.split().freeze(),
         };
-        Frame { bytes, rest }
+        Frame {
+            bytes,
+            rest: self.rest,
+        }
     }
 }
 
 /// A large frame. Its bytes count as pending until the connection has sent it.
 struct CountedFrame {
-    frame: Bytes,
-    _counted: [PendingBytesGuard; 2],
+    frame: BytesMut,
+    _grant: Grant,
 }
 
 impl AsRef<[u8]> for CountedFrame {
@@ -240,7 +251,7 @@ fn set_ids(response: &mut WatchResponse, ids: HeaderIds) {
 /// The first event is counted even if it does not fit.
 fn count_fitting(events: &[Collected], mut size: usize, limit: usize) -> usize {
     for (count, event) in events.iter().enumerate() {
-        size += event.encoded.len();
+        size += event.unsent_bytes();
         if size >= limit {
             return count.max(1);
         }
@@ -250,6 +261,8 @@ fn count_fitting(events: &[Collected], mut size: usize, limit: usize) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use mainstay_threads::{Owner, memory::Account};
+
     use super::*;
 
     fn batch(sizes: &[usize], fragment: bool) -> WatchEvents {
@@ -271,17 +284,13 @@ mod tests {
             Collected {
                 encoded: response.encode_to_vec().into(),
                 revision: 8,
-                unread_sub: None,
+                missing: 0,
+                sub: 0,
+                prev: crate::event::Prev::Without,
             }
         };
         let events = sizes.iter().map(event).collect();
-        WatchEvents {
-            watch_id: 3,
-            revision: 8,
-            events,
-            sent: 0,
-            fragment,
-        }
+        WatchEvents::new(3, 8, events, fragment)
     }
 
     fn frames(encoder: &mut Encoder, mut batch: WatchEvents) -> Vec<(WatchResponse, usize)> {
@@ -291,8 +300,9 @@ mod tests {
             raft_term: 4,
         };
         let mut frames = Vec::new();
+        let grant = Account::new(&Default::default(), Owner::Host).grant();
         while batch.sent < batch.events.len() {
-            let (frame, _) = encoder.encode_events(ids, &mut batch);
+            let (frame, _) = encoder.encode_events(ids, &mut batch, &grant);
             frames.push((
                 WatchResponse::decode(frame.bytes.clone()).expect("a valid frame"),
                 frame.bytes.len(),
@@ -306,7 +316,7 @@ mod tests {
             fragment_bytes_max: 1000,
             ..Options::new(std::sync::Arc::new(HeaderIds::default), Default::default())
         };
-        Encoder::new(&options, PendingBytes::default(), PendingBytes::default())
+        Encoder::new(&options)
     }
 
     #[test]

@@ -50,6 +50,10 @@ impl Ring {
         }
         self.bytes += revision.bytes;
         self.revisions.push_back(revision);
+        self.trim();
+    }
+
+    pub(crate) fn trim(&mut self) {
         while let Some(oldest) = self
             .revisions
             .pop_front_if(|oldest| self.bytes - oldest.bytes.min(self.extra_bytes) > self.bytes_max)

@@ -1,9 +1,6 @@
 //! Numbers for metrics.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering},
-};
+use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 
 /// Statistics of a hub.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -31,11 +28,15 @@ pub(crate) struct Counters {
     pub slow_watchers: Gauge,
     pub pending_events: Gauge,
     pub events_total: AtomicU64,
-    pub pending_bytes: PendingBytes,
 }
 
 impl Counters {
-    pub(crate) fn stats(&self, streams: usize, history_bytes_total: u64) -> Stats {
+    pub(crate) fn stats(
+        &self,
+        streams: usize,
+        pending_bytes: usize,
+        history_bytes_total: u64,
+    ) -> Stats {
         let gauge = |gauge: &Gauge| u64::try_from(gauge.load(Ordering::Relaxed)).unwrap_or(0);
         Stats {
             streams: streams as u64,
@@ -43,7 +44,7 @@ impl Counters {
             slow_watchers: gauge(&self.slow_watchers),
             events_total: self.events_total.load(Ordering::Relaxed),
             pending_events: gauge(&self.pending_events),
-            pending_bytes: self.pending_bytes.bytes() as u64,
+            pending_bytes: pending_bytes as u64,
             history_bytes_total,
         }
     }
@@ -62,73 +63,6 @@ impl Default for Limits {
             watchers: usize::MAX.into(),
             pending_bytes: usize::MAX.into(),
         }
-    }
-}
-
-/// Counts the bytes that wait for clients, for all streams. Cheap to clone.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct PendingBytes {
-    own: Arc<AtomicUsize>,
-    /// The sum of all hubs of the member.
-    pub of_all: Arc<AtomicUsize>,
-}
-
-/// Bytes that count as pending until this guard is dropped.
-#[derive(Debug)]
-pub(crate) struct PendingBytesGuard {
-    counter: PendingBytes,
-    bytes: usize,
-}
-
-impl PendingBytes {
-    pub(crate) fn part_of(of_all: Arc<AtomicUsize>) -> PendingBytes {
-        PendingBytes {
-            own: Arc::default(),
-            of_all,
-        }
-    }
-
-    pub(crate) fn bytes(&self) -> usize {
-        self.own.load(Ordering::Relaxed)
-    }
-
-    fn add(&self, bytes: usize) {
-        self.own.fetch_add(bytes, Ordering::Relaxed);
-        self.of_all.fetch_add(bytes, Ordering::Relaxed);
-    }
-
-    pub(crate) fn reserve(&self, bytes: usize) -> PendingBytesGuard {
-        self.add(bytes);
-        PendingBytesGuard {
-            counter: self.clone(),
-            bytes,
-        }
-    }
-}
-
-impl PendingBytesGuard {
-    pub(crate) fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    /// Adds more bytes.
-    pub(crate) fn grow(&mut self, by: usize) {
-        self.counter.add(by);
-        self.bytes += by;
-    }
-
-    pub(crate) fn release(&mut self) {
-        if self.bytes > 0 {
-            self.counter.own.fetch_sub(self.bytes, Ordering::Relaxed);
-            self.counter.of_all.fetch_sub(self.bytes, Ordering::Relaxed);
-            self.bytes = 0;
-        }
-    }
-}
-
-impl Drop for PendingBytesGuard {
-    fn drop(&mut self) {
-        self.release();
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod live;
 mod memory;
+mod reading;
 mod requests;
 mod slow;
 
@@ -12,6 +13,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use mainstay_threads::memory::{Grant, Loan};
 use tokio::{sync::mpsc, time::Instant};
 use tracing::error;
 
@@ -25,9 +27,8 @@ use crate::{
     mailbox::Mailbox,
     pending_revisions::PendingRevisions,
     positions::Position,
-    response::{Encoder, FRAME_BYTES, NO_WATCH, Outgoing, empty_response},
-    room::Parked,
-    stats::{PendingBytesGuard, add},
+    response::{Encoder, NO_WATCH, Outgoing, empty_response},
+    stats::add,
     watcher::{LIVE, Watcher},
 };
 
@@ -50,6 +51,8 @@ pub struct Stream {
     /// See [`crate::StreamControl::pause_when`].
     pause_condition: Option<PauseCondition>,
     watchers: HashMap<i64, Watcher>,
+    /// The memory of `watchers`.
+    watch_grant: Grant,
     /// Where the search for a free watch id continues.
     next_id: i64,
     /// Watches that get each event as soon as it is published.
@@ -66,17 +69,15 @@ pub struct Stream {
     position: Option<Position>,
     /// Collected responses, in the order in which they must be sent.
     out: VecDeque<Outgoing>,
-    /// The bytes of `out`, counted as pending.
-    pending_bytes: PendingBytesGuard,
-    /// What `out` keeps in memory.
-    list_bytes: PendingBytesGuard,
-    /// The large revisions that `out` keeps, perhaps together with other streams.
-    shared_bytes: Vec<Arc<PendingBytesGuard>>,
+    grants: memory::Grants,
+    /// What `out` needs of `grants.lists`.
+    list_bytes: usize,
     unsent_events: i64,
-    /// Set while the room has `out`.
-    parked: Option<Parked<memory::Unsent>>,
-    /// The memory of the next events, if they do not fit into the room.
-    needs_room: Option<usize>,
+    /// Has `out` and `grants` while the stream does not run.
+    loan: Option<Loan<memory::Parked>>,
+    /// The memory that was not free for the next revision, and for the next read of `out`.
+    needs_to_collect: Option<usize>,
+    needs_to_read: usize,
     encoder: Encoder,
     /// Set while a progress request waits. The request gets its response when all events up to this
     /// revision are sent.
@@ -96,11 +97,10 @@ impl Stream {
         published_revision: i64,
     ) -> Stream {
         let next_tick = Instant::now() + hub.options.interval(mailbox.stream);
-        let byte_counter = hub.counters.pending_bytes.clone();
-        let pending_bytes = byte_counter.reserve(0);
-        let encoder = Encoder::new(&hub.options, byte_counter, hub.history.room.frames.clone());
-        let list_bytes = hub.history.room.lists.reserve(0);
         Stream {
+            watch_grant: hub.watches.grant(),
+            grants: memory::Grants::new(&hub.history.events),
+            encoder: Encoder::new(&hub.options),
             hub,
             mailbox,
             requests: Some(requests),
@@ -115,13 +115,11 @@ impl Stream {
             next_group_id: LIVE + 1,
             position: None,
             out: VecDeque::new(),
-            pending_bytes,
-            list_bytes,
-            shared_bytes: Vec::new(),
+            list_bytes: 0,
             unsent_events: 0,
-            parked: None,
-            needs_room: None,
-            encoder,
+            loan: None,
+            needs_to_collect: None,
+            needs_to_read: 0,
             progress_revision: None,
             progress_watches: 0,
             next_tick,
@@ -133,7 +131,6 @@ impl Stream {
     /// Returns `None` when the hub is closed, the history of the store cannot be read, or others have needed the memory
     /// of its unread events. The future may be dropped while it waits.
     pub async fn next(&mut self) -> Option<Frame> {
-        self.take_back();
         loop {
             match self.pop().await {
                 Ok(None) => {}
@@ -160,12 +157,13 @@ impl Stream {
                 }
                 continue;
             }
-            if let Some(bytes) = self.needs_room.take()
+            if let Some(bytes) = self.needs_to_collect.take()
                 && self.out.is_empty()
+                && Box::pin(self.wait_for_lists(bytes)).await.is_err()
             {
-                self.hub.history.room.wait_for_lists(bytes).await;
+                return None;
             }
-            // This comes first, because it can wait for the room.
+            // This comes first, because it can wait for memory.
             self.catch_up().await;
             if self.out.is_empty()
                 && let Some(held) = self.next_held()
@@ -174,6 +172,7 @@ impl Stream {
             }
             let has_more_live_work = self.drain_live();
             self.held.retain(|held| held.main > self.live_revision);
+            self.release_if_sent();
             if self.answer_progress()
                 || has_more_live_work
                 || !self.out.is_empty()
@@ -206,21 +205,17 @@ impl Stream {
 
     /// Builds the next response from `out`.
     async fn pop(&mut self) -> Result<Option<Frame>, Error> {
+        self.take_back()?;
+        while self.out.front().is_some_and(|front| !front.is_ready()) {
+            Box::pin(self.read_front()).await?;
+        }
         let hub = &self.hub;
         let (frame, events_sent, is_done) = match self.out.front_mut() {
-            None => return Ok(None),
+            None | Some(Outgoing::Unread(_)) => return Ok(None),
             Some(Outgoing::Events(events)) => {
-                if hub.history.room.spare_for_frames() < FRAME_BYTES && !events.is_short() {
-                    hub.history.room.wait_for_frame(FRAME_BYTES).await;
-                }
-                let (frame, count) = self.encoder.encode_events(hub.ids(), events);
+                let grant = self.grants.read.as_ref().unwrap_or(&self.grants.lists);
+                let (frame, count) = self.encoder.encode_events(hub.ids(), events, grant);
                 (frame, count, events.sent >= events.events.len())
-            }
-            Some(Outgoing::Unread(unread)) => {
-                let body = unread.next_body(hub).await?;
-                let count = body.events;
-                let frame = self.encoder.encode_body(hub.ids(), unread, body);
-                (frame, count, unread.left == 0)
             }
             Some(Outgoing::Response(response)) => {
                 let response = std::mem::take(response);
@@ -236,15 +231,6 @@ impl Stream {
         }
         self.release_if_sent();
         Ok(Some(frame))
-    }
-
-    fn release_if_sent(&mut self) {
-        if self.out.is_empty() {
-            self.pending_bytes.release();
-            self.list_bytes.release();
-            self.shared_bytes.clear();
-            self.out.shrink_to(IDLE_RESPONSES_MAX);
-        }
     }
 
     /// Responds to a progress request when all events up to its revision are sent. There is no

@@ -1,23 +1,24 @@
 //! Events that are still on disk, or whose previous records are.
 //!
-//! The stream reads them when the client is ready for the next frame, and only as many
-//! as that frame has. A response of several frames needs its length first, so its records are read twice.
+//! The stream reads them when the client is ready for them, and only a few at a time. A long response needs its length
+//! first, so its records are read twice.
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use mainstay_mvcc::{KeptRecords, PrevReader, Store};
+use prost::Message;
 
 use crate::{
-    event::{Collected, append_with_prev},
+    event::{Collected, Event, Prev, append_with_prev},
     history::Error,
-    hub::Inner,
     keeper::Keeper,
     large_revision::Wanted,
-    response::{HEAD_BYTES_MAX, WatchEvents},
+    response::{Sequel, WatchEvents},
 };
 
-/// Only a whole frame counts as progress of the client.
-const FRAME_BYTES_MAX: usize = 128 << 10;
+/// A nested message makes its parent at most this much longer than itself.
+const FIELD_BYTES: usize = 16;
 
 /// Events of one watch. The first fields are those of [`WatchEvents`].
 #[derive(Debug, Clone)]
@@ -28,9 +29,9 @@ pub(crate) struct UnreadEvents {
     pub source: Source,
     /// Where the source continues.
     pub position: usize,
-    /// The number of unsent events.
+    /// The number of unread events.
     pub left: usize,
-    /// The unsent bytes of a response that has begun.
+    /// The unread bytes of a response that has begun.
     pub rest: usize,
     pub keeper: Option<Keeper>,
 }
@@ -44,21 +45,6 @@ pub(crate) enum Source {
 /// Each event has its position.
 type Events<'a> = Box<dyn Iterator<Item = Result<(usize, Collected), Error>> + 'a>;
 
-/// The events of one frame.
-#[derive(Debug)]
-pub(crate) struct ResponseBody {
-    /// [`HEAD_BYTES_MAX`] unused bytes, then the encoded events.
-    pub bytes: Vec<u8>,
-    pub events: usize,
-    /// For the header. It is below each event of a later response.
-    pub revision: i64,
-    /// Whether the response is a fragment that the next one continues.
-    pub fragment: bool,
-    /// Whether the response begins with this frame.
-    pub is_first: bool,
-    pub rest: usize,
-}
-
 impl UnreadEvents {
     pub(crate) fn new(batch: WatchEvents) -> UnreadEvents {
         UnreadEvents {
@@ -71,22 +57,6 @@ impl UnreadEvents {
             rest: 0,
             keeper: None,
         }
-    }
-
-    pub(crate) async fn next_body(&mut self, hub: &Inner) -> Result<ResponseBody, Error> {
-        let before = self.clone();
-        let store = hub.store();
-        let bytes_max = hub.collect_bytes_max().min(FRAME_BYTES_MAX);
-        let fragment_bytes_max = hub.options.fragment_bytes_max;
-        let read = move |of_room: usize| {
-            let mut after = before.clone();
-            let body = after.advance(&store, (bytes_max.min(of_room), fragment_bytes_max))?;
-            let bytes = body.bytes.len();
-            Ok(((after, body), bytes))
-        };
-        let (after, body) = hub.history.in_turn(read).await?;
-        *self = after;
-        Ok(body)
     }
 
     fn events<'a>(
@@ -104,110 +74,108 @@ impl UnreadEvents {
         })
     }
 
-    /// A response ends with the revision that takes it above `bytes_max`. A fragment is one frame.
-    ///
-    /// The first frame of a long response has no events, because the gateway keeps it while it waits for memory.
-    fn advance(
+    /// Reads the next events. A response ends with the revision that takes it above `bytes_max`. A fragment is read at once.
+    pub(crate) fn advance(
         &mut self,
         store: &Store,
         (bytes_max, fragment_bytes_max): (usize, usize),
-    ) -> Result<ResponseBody, Error> {
-        let kept = match &self.keeper {
-            Some(keeper) => keeper.records()?,
-            None => Arc::new(store.keep_records()),
-        };
+    ) -> Result<WatchEvents, Error> {
+        let keeper = self
+            .keeper
+            .get_or_insert_with(|| Keeper::new(Arc::new(store.keep_records())))
+            .clone();
+        let kept = keeper.records()?;
         let mut reader = kept.prev_reader();
-        let mut body = ResponseBody {
-            bytes: vec![0; HEAD_BYTES_MAX],
-            events: 0,
-            revision: self.revision,
-            fragment: false,
-            is_first: self.rest == 0,
-            rest: 0,
-        };
-        let mut position = self.position;
-        let mut last_revision = None;
+        let mut batch = WatchEvents::new(self.watch_id, self.revision, Vec::new(), self.fragment);
+        let (mut position, mut bytes) = (self.position, 0);
         for event in self.events(self.position, self.left, &kept)? {
             let (at, event) = event?;
-            let size = body.bytes.len();
-            let ends_here = match last_revision {
+            let ends_here = match batch.events.last() {
                 None => false,
-                Some(last) if last == event.revision => size > bytes_max && !self.fragment,
-                Some(_) => size > bytes_max || size - HEAD_BYTES_MAX == self.rest,
+                Some(last) if last.revision == event.revision => {
+                    bytes > bytes_max && !self.fragment
+                }
+                Some(_) => bytes > bytes_max || bytes == self.rest,
             };
             if ends_here {
                 break;
             }
-            append(&mut body.bytes, &event, &mut reader)?;
-            if self.fragment && body.events > 0 && body.bytes.len() >= fragment_bytes_max {
-                body.bytes.truncate(size);
-                body.fragment = true;
+            let event = complete(event, &kept, &mut reader)?;
+            if self.fragment && bytes > 0 && bytes + event.encoded.len() >= fragment_bytes_max {
+                batch.sequel = Sequel::Fragment;
                 break;
             }
-            body.events += 1;
+            bytes += event.encoded.len();
+            batch.events.push(event);
             position = at + 1;
-            last_revision = Some(event.revision);
         }
+        let last_revision = batch.events.last().map(|event| event.revision);
         if let Source::Listed(events) = &self.source
             && let Some(last) = last_revision
             && events.last().is_some_and(|event| event.revision > last)
         {
-            body.revision = last;
+            batch.revision = last;
         }
-        let bytes = body.bytes.len() - HEAD_BYTES_MAX;
-        if !body.is_first {
+        (self.position, self.left) = (position, self.left - batch.events.len());
+        if self.rest > 0 {
             self.rest -= bytes;
         } else if !self.fragment {
-            let later = self.measure(last_revision, position, self.left - body.events, &kept)?;
-            if later > 0 || bytes > 2 * FRAME_BYTES_MAX {
-                self.rest = bytes + later;
-                body.bytes.truncate(HEAD_BYTES_MAX);
-                body.events = 0;
-                position = self.position;
-            }
+            self.rest = self.measure(last_revision, &kept)?;
+            batch.sequel = Sequel::Bytes(self.rest);
         }
-        body.bytes.shrink_to_fit();
-        self.position = position;
-        self.left -= body.events;
-        body.rest = self.rest;
-        if self.left > 0 {
-            self.keeper.get_or_insert_with(|| Keeper::new(kept.clone()));
-        }
-        Ok(body)
+        batch.keeper = Some(keeper);
+        Ok(batch)
     }
 
-    /// The length of the events of this revision from this position on.
-    fn measure(
-        &self,
-        revision: Option<i64>,
-        position: usize,
-        count: usize,
-        kept: &KeptRecords,
-    ) -> Result<usize, Error> {
+    /// The length of the unread events of this revision.
+    fn measure(&self, revision: Option<i64>, kept: &KeptRecords) -> Result<usize, Error> {
         let mut reader = kept.prev_reader();
-        let mut buffer = Vec::new();
         let mut bytes = 0;
-        for event in self.events(position, count, kept)? {
+        for event in self.events(self.position, self.left, kept)? {
             let (_, event) = event?;
             if Some(event.revision) != revision {
                 break;
             }
-            buffer.clear();
-            append(&mut buffer, &event, &mut reader)?;
-            bytes += buffer.len();
+            bytes += complete(event, kept, &mut reader)?.encoded.len();
         }
         Ok(bytes)
     }
 }
 
-fn append(out: &mut Vec<u8>, event: &Collected, reader: &mut PrevReader<'_>) -> Result<(), Error> {
-    let prev = match event.unread_sub {
-        Some(sub) => reader.before(event.revision, sub.into())?,
-        None => None,
-    };
-    match prev {
-        Some(prev) => append_with_prev(out, &event.encoded, &prev),
-        None => out.extend_from_slice(&event.encoded),
+/// Reads the missing bytes of events whose length is known.
+pub(crate) fn read_again(events: &mut [Collected], kept: &KeptRecords) -> Result<(), Error> {
+    let mut reader = kept.prev_reader();
+    for event in events {
+        let whole = complete(event.clone(), kept, &mut reader)?.encoded;
+        let sent = whole.len().checked_sub(event.unsent_bytes());
+        event.encoded = whole.slice(sent.ok_or(Error::Compacted)?..);
+        event.missing = 0;
     }
     Ok(())
+}
+
+/// The whole event, with its previous record if the watch wants it.
+fn complete(
+    event: Collected,
+    kept: &KeptRecords,
+    reader: &mut PrevReader<'_>,
+) -> Result<Collected, Error> {
+    let mut event = match event.missing {
+        0 => event,
+        _ => {
+            let change = kept.changes(event.revision, event.sub)?.next();
+            let change = change.ok_or(Error::Compacted)??;
+            Event::encode(&change).collect(event.revision, event.prev != Prev::Without)
+        }
+    };
+    if event.prev == Prev::Unread {
+        event.prev = Prev::Without;
+        if let Some(prev) = reader.before(event.revision, event.sub.into())? {
+            let mut encoded =
+                Vec::with_capacity(event.encoded.len() + prev.encoded_len() + FIELD_BYTES);
+            append_with_prev(&mut encoded, &event.encoded, &prev);
+            (event.encoded, event.prev) = (Bytes::from(encoded), Prev::Included);
+        }
+    }
+    Ok(event)
 }

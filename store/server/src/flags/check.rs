@@ -14,7 +14,7 @@ use super::{
     access, auth, cluster, discovery, go, log, memory, memory_limit, telemetry, tls, urls,
 };
 use crate::data_dir::foreign_data;
-use crate::settings::{AutoCompaction, CorruptionChecks, Keepalive, Memory, Settings};
+use crate::settings::{AutoCompaction, CorruptionChecks, Keepalive, Settings};
 
 /// Largest `--election-timeout`, as in etcd.
 const ELECTION_MS_MAX: u64 = 50_000;
@@ -89,7 +89,11 @@ pub fn settings(mut values: Values) -> Result<Settings, FlagError> {
             "max-concurrent-streams",
             unsigned_or_default(&values, "max-concurrent-streams"),
         )?,
-        max_client_connections: client_connections(&values, &memory),
+        max_client_connections: usize::try_from(unsigned_or_default(
+            &values,
+            "max-client-connections",
+        ))
+        .unwrap_or(usize::MAX),
         client_threads: client_threads(&values, &memory)?,
         memory,
         keepalive: keepalive(&values),
@@ -139,18 +143,8 @@ fn raft_timeouts(values: &Values) -> Result<(Duration, Duration), FlagError> {
     ))
 }
 
-/// Only the default follows the memory.
-fn client_connections(values: &Values, memory: &Memory) -> usize {
-    const FLAG: &str = "max-client-connections";
-    let count = usize::try_from(unsigned_or_default(values, FLAG)).unwrap_or(usize::MAX);
-    match values.is_set(FLAG) && values.unsigned(FLAG) > 0 {
-        true => count,
-        false => count.min(mainstay_api::Limits::connections_in(memory.usable_bytes)),
-    }
-}
-
 /// Reads `--client-threads`. 0 means a number that fits the cores and the memory.
-fn client_threads(values: &Values, memory: &Memory) -> Result<NonZeroUsize, FlagError> {
+fn client_threads(values: &Values, memory: &memory::MemoryFlags) -> Result<NonZeroUsize, FlagError> {
     let count = size(values, "client-threads", CLIENT_THREADS_MAX)?;
     Ok(NonZeroUsize::new(count).unwrap_or_else(|| memory::client_threads(memory)))
 }

@@ -19,12 +19,28 @@ pub fn of_this_process() -> Option<u64> {
 }
 
 pub fn of_machine() -> Option<u64> {
-    let text = fs::read_to_string("/proc/meminfo").ok()?;
-    let total = text
-        .lines()
-        .find_map(|line| line.strip_prefix("MemTotal:"))?;
-    let kib: u64 = total.trim().strip_suffix(" kB")?.parse().ok()?;
+    kibibytes("/proc/meminfo", "MemTotal:")
+}
+
+/// Reads a line such as `MemTotal: 12 kB`, and returns bytes.
+fn kibibytes(file: &str, name: &str) -> Option<u64> {
+    let text = fs::read_to_string(file).ok()?;
+    let value = text.lines().find_map(|line| line.strip_prefix(name))?;
+    let kib: u64 = value.trim().strip_suffix(" kB")?.parse().ok()?;
     Some(kib << 10)
+}
+
+/// The anonymous memory of this process, and that of the sockets of its control group, which only version 2 counts.
+pub fn used_by_this_process() -> Option<u64> {
+    let of_sockets = || {
+        let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
+        let group = groups.lines().find_map(|line| line.strip_prefix("0::/"))?;
+        let text =
+            fs::read_to_string(Path::new("/sys/fs/cgroup").join(group).join("memory.stat")).ok()?;
+        text.lines()
+            .find_map(|line| line.strip_prefix("sock ")?.parse::<u64>().ok())
+    };
+    Some(kibibytes("/proc/self/status", "RssAnon:")? + of_sockets().unwrap_or(0))
 }
 
 /// `groups` has lines of the form `id:controllers:path`.

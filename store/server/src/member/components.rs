@@ -15,6 +15,7 @@ use mainstay_mvcc::Store;
 use mainstay_raft::{
     Dialler, Identity, InitialCluster, LogCompactionLimits, PeerListener, Removal,
 };
+use mainstay_threads::memory::Memory;
 use mainstay_wal::Wal;
 use mainstay_watch::HeaderIds;
 
@@ -77,8 +78,9 @@ pub fn open(settings: &Settings, dir: &DataDir, wiring: PeerWiring) -> Result<Co
     let term = Arc::new(AtomicU64::new(0));
     let epoch = std::time::Instant::now();
     let clock = Arc::new(move || epoch.elapsed());
+    let memory = Memory::new(settings.memory.usable_bytes());
     let tenants = TenantOptions {
-        hub: hub_options(settings, identity, &term, &faults),
+        hub: hub_options(settings, identity, &term, &faults, memory.clone()),
         leases: mainstay_lease::Options::new(settings.election_timeout, clock.clone()),
         auth: mainstay_auth::Options {
             token_ttl: settings.token_ttl,
@@ -87,7 +89,7 @@ pub fn open(settings: &Settings, dir: &DataDir, wiring: PeerWiring) -> Result<Co
     };
     let waiters = Waiters::default();
     let apply_options = ApplyOptions {
-        long_delete_keys: mainstay_apply::long_delete_keys(settings.memory.usable_bytes),
+        long_delete_keys: mainstay_apply::LONG_DELETE_KEYS,
         member_id: identity.member,
         quota_bytes: settings.quota_backend_bytes,
         tenants,
@@ -105,6 +107,7 @@ pub fn open(settings: &Settings, dir: &DataDir, wiring: PeerWiring) -> Result<Co
         applier,
         applied_state: applied_state.clone(),
         waiters,
+        memory,
         peer_listeners: wiring.peer_listeners,
         dialler: wiring.dialler,
         removal: wiring.removal,
@@ -122,19 +125,15 @@ pub fn open(settings: &Settings, dir: &DataDir, wiring: PeerWiring) -> Result<Co
     })
 }
 
-/// The page cache has the blocks too, so a miss usually costs only their decompression.
-const BLOCK_CACHE_BYTES: usize = 8 << 20;
-
 fn store_options(settings: &Settings, dir: &DataDir) -> mainstay_mvcc::Options {
-    let memory = settings.memory;
-    tracing::info!(?memory, "divided the memory");
-    // Blocks serve the history, and the neighbours of a record that was read.
-    let block_bytes = BLOCK_CACHE_BYTES.clamp(memory.cache_bytes / 256, memory.cache_bytes / 2);
+    let (limit, sizes) = (settings.memory.limit(), settings.memory.sizes());
+    tracing::info!(limit, ?sizes, "divided the memory");
     mainstay_mvcc::Options {
-        cache: mainstay_mvcc::BlockCache::new(block_bytes),
-        record_cache_bytes: memory.cache_bytes - block_bytes,
-        doubled_index_bytes_max: memory.usable_bytes as u64 / 8,
-        write_buffer_bytes: memory.write_buffer_bytes,
+        // Blocks serve the history, and the neighbours of a record that was read.
+        cache: mainstay_mvcc::BlockCache::new(sizes.blocks),
+        record_cache_bytes: sizes.records,
+        doubled_index_bytes_max: settings.memory.usable_bytes() as u64 / 8,
+        write_buffer_bytes: sizes.write_buffer,
         background_threads: (mainstay_threads::cores() / 2).clamp(STORE_THREADS.0, STORE_THREADS.1),
         open_files_max: crate::process::open_files::OpenFiles::of_this_process().store,
         hash_large_compactions: settings.corruption.compaction_hashes_interval.is_some(),
@@ -216,6 +215,7 @@ fn hub_options(
     identity: mainstay_raft::Identity,
     term: &Arc<AtomicU64>,
     faults: &planted::Faults,
+    memory: Memory,
 ) -> mainstay_watch::Options {
     let term = term.clone();
     let header = Arc::new(move || HeaderIds {
@@ -224,11 +224,8 @@ fn hub_options(
         raft_term: term.load(std::sync::atomic::Ordering::Relaxed),
     });
     let mut options = mainstay_watch::Options::new(header, mainstay_api::watch_reasons());
-    options.ring_bytes_max = settings.memory.recent_event_bytes;
-    options.ring_extra_bytes = (settings.memory.usable_bytes / 64).min(3 * options.ring_bytes_max);
-    options.pending_bytes_max = settings.memory.unsent_event_bytes;
-    options.room_bytes_max = super::listeners::limits(settings).event_bytes();
-    options.history_bytes_max = 2 * settings.memory.recent_event_bytes;
+    options.memory = memory;
+    options.ring_extra_bytes = 3 * options.ring_bytes_max;
     options.progress_interval = settings.watch_progress_interval;
     options.fragment_bytes_max = settings.max_request_bytes + (512 << 10);
     faults.plant_hub(&mut options);

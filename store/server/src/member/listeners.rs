@@ -21,8 +21,7 @@ use crate::settings::{AutoCompaction, ListenUrl, Settings};
 use connection::Acceptor;
 pub use connection::{ACCEPT_PAUSE, FIRST_REQUEST_TIME};
 pub use handshake::{ClientStream, OpenTimeouts, Security};
-use limits::ListenerLimits;
-pub use limits::{not_ready_limiter, peer_limiter};
+pub use limits::{ListenerLimits, not_ready_limiter, peer_limiter};
 
 /// A listening socket, and whether its clients use TLS.
 pub struct BoundListener {
@@ -122,10 +121,10 @@ pub fn check_separate(settings: &Settings) -> Result<()> {
 }
 
 /// The limits of the API that flags can change.
-pub fn limits(settings: &Settings) -> Limits {
+pub fn limits(settings: &Settings, memory: mainstay_threads::memory::Memory) -> Limits {
     Limits {
         request_bytes: settings.max_request_bytes,
-        memory_bytes: settings.memory.usable_bytes,
+        memory,
         connections: settings.max_client_connections,
         txn_ops: settings.max_txn_ops,
         compacts: settings.auto_compaction != AutoCompaction::Off,
@@ -198,8 +197,8 @@ pub fn serve(
     listeners: ClientListeners,
     context: &Arc<Context>,
     connections: &Connections,
+    limits: &ListenerLimits,
 ) -> ActiveListeners {
-    let limits = ListenerLimits::new(&context.refusals, context.limits.connections);
     let api = Api::new(context.clone());
     let closed = CancellationToken::new();
     let mut accepting = JoinSet::new();

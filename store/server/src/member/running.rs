@@ -233,6 +233,7 @@ impl RunningMember<'_> {
             raft_settings,
             raft_parts,
         } = components;
+        let memory = raft_parts.memory.clone();
         let starting = self.threads.start_raft(raft_settings, raft_parts);
         let started = self
             .wait_for_raft(starting, &listeners, removal, signals)
@@ -267,10 +268,9 @@ impl RunningMember<'_> {
         let context = mainstay_api::Context::new(mainstay_api::ContextParts {
             node: node.clone(),
             applied_state: applied_state.clone(),
-            limits: listeners::limits(self.settings),
+            limits: listeners::limits(self.settings, memory),
             client_threads: self.threads.clients.spawner(),
             quota_bytes: self.settings.quota_backend_bytes,
-            index_bytes_max: self.settings.memory.index_bytes_max,
             scratch_dir: self.dir.transfer.clone(),
             storage_metrics,
             log_dropped: logging::dropped(),
@@ -285,7 +285,13 @@ impl RunningMember<'_> {
             incarnation,
         })?;
         let connections = Connections::default();
-        let serving = self.serve(&node, listeners, &context, &connections);
+        let limits = listeners::ListenerLimits::new(&context.refusals, &context.limits);
+        let dividing = super::upkeep::memory::divide_regularly(
+            context.clone(),
+            self.settings.memory,
+            limits.client.clone(),
+        );
+        let serving = self.serve(&node, listeners, &context, &connections, &limits);
         let until_finished = async {
             let reason = self.run_until_stopped(serving, &node, signals).await?;
             let finished = stop::finish_work(&context, &connections, signals);
@@ -297,6 +303,7 @@ impl RunningMember<'_> {
         };
         let outcome = tokio::select! {
             outcome = until_finished => outcome,
+            never = dividing => never,
             reason = node.wait_for_failure() => Err(anyhow::Error::msg(reason)),
         };
         if let Err(error) = &outcome {
@@ -364,6 +371,7 @@ impl RunningMember<'_> {
         listeners: ClientListeners,
         context: &Arc<mainstay_api::Context>,
         connections: &Connections,
+        limits: &listeners::ListenerLimits,
     ) -> Result<()> {
         let settings = self.settings;
         let caught_up = async {
@@ -397,7 +405,7 @@ impl RunningMember<'_> {
             let reason = "the member is comparing its data with that of the other members";
             not_ready::during_step(corruption::check_at_start(node), probes(reason)).await?;
         }
-        let clients = listeners::serve(listeners, context, connections);
+        let clients = listeners::serve(listeners, context, connections, limits);
         let applied_state = context.applied_state.clone();
         let compacting = compactor::run(
             settings.auto_compaction,

@@ -9,15 +9,21 @@ static HEAP: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// in a second. So it keeps them for about one second for each 256 MiB of its limit.
 const BYTES_PER_MILLISECOND: u64 = 256 << 10;
 const OF_NEW_ARENAS: &str = "arenas.dirty_decay_ms\0";
-const OF_FIRST_ARENA: &str = "arena.0.dirty_decay_ms\0";
+/// jemalloc's default.
+const MILLISECONDS_MAX: u64 = 10_000;
 
-/// Call this before a second thread starts, because that creates another arena.
+/// Each change of this setting also frees the pages that an arena keeps.
 pub fn fit_to(limit: u64) -> Result<(), Error> {
-    let configured: isize = OF_NEW_ARENAS.name().read()?;
-    let millis =
-        configured.min(isize::try_from(limit / BYTES_PER_MILLISECOND).unwrap_or(isize::MAX));
+    let millis = (limit / BYTES_PER_MILLISECOND).min(MILLISECONDS_MAX) as isize;
     OF_NEW_ARENAS.name().write(millis)?;
-    OF_FIRST_ARENA.name().write(millis)
+    for arena in 0..tikv_jemalloc_ctl::arenas::narenas::read()? {
+        let setting = format!("arena.{arena}.dirty_decay_ms\0");
+        // An arena that no thread has used has no settings. jemalloc frees the pages of huge allocations at once.
+        if matches!(setting.as_str().name().read(), Ok(1_isize..)) {
+            setting.as_str().name().write(millis)?;
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -28,7 +34,7 @@ mod tests {
     fn a_small_limit_returns_freed_pages_sooner() {
         for (mebibytes, millis) in [(1 << 20, 10_000_isize), (1024, 4096), (256, 1024)] {
             fit_to(mebibytes << 20).unwrap();
-            for setting in [OF_NEW_ARENAS, OF_FIRST_ARENA] {
+            for setting in [OF_NEW_ARENAS, "arena.0.dirty_decay_ms\0"] {
                 assert_eq!(setting.name().read(), Ok(millis));
             }
         }

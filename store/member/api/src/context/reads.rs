@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use mainstay_apply::Outcome;
 use mainstay_mvcc::{Store, work::ReadMemory};
+use mainstay_threads::memory::Grant;
 use mainstay_threads::{Permit, cpu_time, run_in_own_task};
 use tonic::Status;
 
@@ -109,11 +110,11 @@ impl Context {
     {
         let Some(share) = self.share.as_ref().filter(|_| is_little) else {
             return self
-                .read_in_attempts(Payer::WorkAfterDebt, &self.response_limits, read)
+                .read_in_attempts(Payer::WorkAfterDebt, &self.response_limits, None, read)
                 .await;
         };
         self.wait_for_little_work(share).await;
-        self.read_in_attempts(Payer::LittleReads, &self.response_limits, read)
+        self.read_in_attempts(Payer::LittleReads, &self.response_limits, None, read)
             .await
     }
 
@@ -121,51 +122,59 @@ impl Context {
         &self,
         payer: Payer,
         limits: &ResponseLimits,
+        mut permit: Option<Grant>,
         read: F,
     ) -> Result<Reserved<T>, Status>
     where
         T: Send + 'static,
         F: Fn(&Store, &dyn ReadMemory) -> Result<T, Status> + Send + Sync + 'static,
     {
-        let (read, caller, mut permit) = (Arc::new(read), Arc::new(()), None);
+        let (read, caller) = (Arc::new(read), Arc::new(()));
         let allowance = self.allowance() as usize;
         loop {
-            let (read, caller, limits) = (read.clone(), Arc::downgrade(&caller), limits.clone());
+            let (read, caller, of_scan) = (read.clone(), Arc::downgrade(&caller), limits.clone());
             let attempt = self.scan_for(payer, move |store| {
-                let memory = limits.memory(permit).for_scan(store, allowance, caller);
+                let memory = of_scan.memory(permit).for_scan(store, allowance, caller);
                 let result = read(store, &memory);
                 Ok(memory.finish(result))
             });
             match attempt.await? {
                 Attempt::Done(result) => return result,
-                Attempt::Needs(bytes) => permit = Some(self.response_limits.wait_for(bytes).await),
+                Attempt::Needs(bytes) => permit = Some(limits.wait_for(bytes).await),
             }
         }
     }
 
-    /// Does the reads that apply has left to the request.
-    pub async fn complete(&self, outcome: Outcome) -> Result<Reserved<Outcome>, Status> {
+    /// Does the reads that apply has left to the request, with the memory that the write has reserved for them.
+    pub async fn complete(
+        &self,
+        (outcome, reserved): (Outcome, Reserved<()>),
+    ) -> Result<Reserved<Outcome>, Status> {
         match outcome {
             Outcome::Incomplete(incomplete) => {
-                Box::pin(
-                    self.read_late(move |memory| {
-                        Ok(incomplete.complete(memory).map_err(Error::from)?)
-                    }),
-                )
+                Box::pin(self.read_late(reserved, move |memory| {
+                    Ok(incomplete.complete(memory).map_err(Error::from)?)
+                }))
                 .await
             }
-            outcome => Ok(outcome.into()),
+            outcome => Ok(reserved.with(outcome)),
         }
     }
 
     /// Like [`Context::read`], for the response to a write that has succeeded.
     pub async fn read_late<T: Send + 'static>(
         &self,
+        mut reserved: Reserved<()>,
         read: impl Fn(&dyn ReadMemory) -> Result<T, Status> + Send + Sync + 'static,
     ) -> Result<Reserved<T>, Status> {
         let limits = self.response_limits.clone().after_write();
         // The write has waited for the debt before it was proposed.
-        let read = self.read_in_attempts(Payer::Work, &limits, move |_, memory| read(memory));
+        let read = self.read_in_attempts(
+            Payer::Work,
+            &limits,
+            reserved.split_off(usize::MAX),
+            move |_, memory| read(memory),
+        );
         let result = tokio::select! {
             result = read => result,
             () = self.wait_until_compactions_queue() => Err(Error::ResponseTooLate.into()),

@@ -1,31 +1,26 @@
-//! The memory of responses, from their first key until their last byte is sent. All stores share one pool of it.
+//! The memory of responses, from their first key until their last byte is sent.
 
 use std::cell::{Cell, RefCell};
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Weak};
+use std::sync::Weak;
 
 use bytes::Bytes;
 use mainstay_mvcc::{Error as StoreError, ListFormat, Store, work::ReadMemory};
-use mainstay_threads::{FairPool, Owner, Permit};
+use mainstay_threads::memory::{Account, Grant, SHORT_BYTES};
+use mainstay_threads::{Owner, Rank};
 use tonic::Status;
 
 use crate::error::Error;
 use crate::limits::INLINE_RESPONSE_BYTES;
+use crate::wire::budget::RequestGrant;
 
 /// A response is in memory twice while it is encoded, and twice as often for JSON.
 const COPIES: usize = 2;
-/// Up to this memory, a response needs nothing of the pool.
-const FREE_BYTES_OF_HOST: usize = 256 << 10;
-const FREE_BYTES_OF_STORE: usize = 32 << 10;
-/// Thousands of such responses can be in transit.
-const FREE_DIVISOR: usize = 2048;
+/// Up to this memory, a response needs no grant. On a large member, the default store has up to eight times as much.
+const FREE_BYTES: usize = 32 << 10;
 /// A piece of a long list has this part of the memory that is left, so many slow readers fit.
 const SPARE_DIVISOR: usize = 32;
-const SMALL_DIVISOR: usize = 8;
-const MARGIN_DIVISOR: usize = 8;
 /// Each part costs a read of the whole record.
 const PARTS_OF_RECORD_MAX: usize = 32;
-const PIECE_BYTES_MIN: usize = 8 << 10;
 const PIECE_BYTES_MAX: usize = 2 << 20;
 /// The ranges of a store's request may read this many allowances in addition to four times the store.
 const READ_ALLOWANCES: usize = 16;
@@ -33,28 +28,26 @@ const READ_ALLOWANCES: usize = 16;
 /// What the responses of one owner may take.
 #[derive(Clone)]
 pub struct ResponseLimits {
-    pool: FairPool,
-    owner: Owner,
-    free_bytes: usize,
-    bytes_max: Arc<AtomicUsize>,
-    /// Allowed above `bytes_max`, outside the pool.
-    margin_bytes: usize,
+    account: Account,
+    /// Set if the request of this call holds memory in transit.
+    pub request: Option<RequestGrant>,
+    is_after_write: bool,
     copies: usize,
 }
 
-/// Half of the part that the stores share. So what one store holds leaves room for the largest response of another.
-fn store_max(pool_bytes: usize) -> usize {
-    pool_bytes / 8 * 3
-}
-
 impl ResponseLimits {
-    pub fn new_pool(bytes: usize) -> FairPool {
-        FairPool::with_store_max(bytes, store_max(bytes))
+    pub fn new(account: Account) -> ResponseLimits {
+        ResponseLimits {
+            account,
+            request: None,
+            is_after_write: false,
+            copies: COPIES,
+        }
     }
 
     /// The most memory of one request.
     pub fn bytes_max(&self) -> usize {
-        self.bytes_max.load(Relaxed)
+        self.account.grant_max()
     }
 
     /// The largest response that is built whole.
@@ -62,36 +55,16 @@ impl ResponseLimits {
         self.bytes_max() / self.copies
     }
 
-    /// Only for the host, whose largest response is above the pool. The index needs room to grow too.
-    pub fn leave_room_for_index(&self, bytes: usize) {
-        let pool = self.pool.size();
-        let left = pool.saturating_mul(2).saturating_sub(bytes + bytes / 2);
-        self.bytes_max.store(left.max(store_max(pool)), Relaxed);
-    }
-
-    pub fn new(pool: FairPool, owner: Owner) -> ResponseLimits {
-        let (free_bytes, bytes_max) = match owner {
-            Owner::Host => (
-                (pool.size() / FREE_DIVISOR).clamp(FREE_BYTES_OF_STORE, FREE_BYTES_OF_HOST),
-                pool.size().saturating_mul(2),
-            ),
-            Owner::Store(_) => (FREE_BYTES_OF_STORE, store_max(pool.size())),
-        };
-        ResponseLimits {
-            pool,
-            owner,
-            free_bytes,
-            bytes_max: Arc::new(bytes_max.into()),
-            margin_bytes: 0,
-            copies: COPIES,
+    fn free_bytes(&self) -> usize {
+        match self.account.owner() {
+            Owner::Host => (self.account.memory().limit() / 6144).clamp(FREE_BYTES, 8 * FREE_BYTES),
+            Owner::Store(_) => FREE_BYTES,
         }
     }
 
-    /// What a response may take if it can choose. Half of the memory is left to those that cannot.
+    /// What a response may take if it can choose.
     pub fn spare_bytes(&self) -> usize {
-        let of_pool = (self.pool.size() / 2).saturating_sub(self.pool.used());
-        let of_owner = (self.bytes_max() / 2).saturating_sub(self.pool.held_by(self.owner));
-        (of_pool.min(of_owner) / SPARE_DIVISOR).max(PIECE_BYTES_MIN)
+        (self.account.spare_bytes() / SPARE_DIVISOR).max(SHORT_BYTES)
     }
 
     /// The gateway converts only whole records.
@@ -106,16 +79,15 @@ impl ResponseLimits {
             .max(longest_record_bytes / divisor)
     }
 
-    /// The longest response that needs at most two fifths of this owner's part of the pool. Two of them leave room for short ones.
+    /// The longest message of a stream that the gateway converts at once.
     pub fn whole_bytes_max(&self) -> usize {
-        self.bytes_max().min(self.pool.size()) / 5 * 2 / self.copies
+        self.bytes_max().min(self.account.memory().limit() / 3) / 5 * 2 / self.copies
     }
 
     pub fn list_format(&self, field: u32) -> ListFormat {
-        // A key without its value costs far less from the index than from its record.
         ListFormat {
             field,
-            key_bytes_max: 8 * self.spare_bytes(),
+            index_bytes_max: 4 * self.spare_bytes(),
         }
     }
 
@@ -129,15 +101,20 @@ impl ResponseLimits {
     /// A write is checked before it is proposed. Its ranges can grow after that, when a refusal would come too late.
     pub fn after_write(self) -> ResponseLimits {
         ResponseLimits {
-            margin_bytes: self.pool.size() / MARGIN_DIVISOR,
+            is_after_write: true,
             ..self
         }
     }
 
-    pub fn memory(&self, permit: Option<Permit>) -> ResponseMemory<'_> {
+    pub fn memory(&self, permit: Option<Grant>) -> ResponseMemory<'_> {
         ResponseMemory {
             limits: self,
-            covered: Cell::new(permit.as_ref().map_or(self.free_bytes, Permit::amount)),
+            covered: Cell::new(
+                permit
+                    .as_ref()
+                    .map_or(0, Grant::bytes)
+                    .max(self.free_bytes()),
+            ),
             permit: RefCell::new(permit),
             taken: Cell::new(0),
             read_bytes_left: Cell::new(usize::MAX),
@@ -155,28 +132,33 @@ impl ResponseLimits {
         }
     }
 
-    /// A small response does not wait behind large ones, which can wait for slow clients.
-    async fn take(&self, bytes: usize) -> Permit {
-        if bytes <= self.pool.size() / SMALL_DIVISOR
-            && let Some(permit) = self.pool.try_take(self.owner, bytes)
-        {
-            return permit;
+    /// A call whose request or write is under way goes first, because it holds more than this memory.
+    async fn take(&self, bytes: usize) -> Grant {
+        match &self.request {
+            Some(request) => request.take_more(&self.account, bytes).await,
+            None if self.is_after_write => self.account.take(bytes, Rank::First).await,
+            None => self.account.take(bytes, Rank::After(bytes)).await,
         }
-        self.pool.take(self.owner, bytes).await
     }
 
     /// Waits for a little more than an attempt has needed. Takes twice as much if it can, so that few attempts are enough.
-    pub async fn wait_for(&self, bytes: usize) -> Permit {
+    pub async fn wait_for(&self, bytes: usize) -> Grant {
         let least = bytes.saturating_add(bytes / 8).min(self.bytes_max());
         let mut permit = self.take(least).await;
         permit.try_resize(bytes.saturating_mul(2).min(self.bytes_max()));
         permit
     }
 
+    /// Memory that nobody waits for, if there is so much.
+    pub fn try_spare(&self, bytes: usize) -> Option<Grant> {
+        let mut grant = self.account.grant();
+        (bytes <= self.account.spare_bytes() && grant.try_resize(bytes)).then_some(grant)
+    }
+
     /// For a response whose size is known to be at most `bytes`.
     pub async fn reserve(&self, bytes: usize) -> Reserved<()> {
         let bytes = bytes.saturating_mul(self.copies).min(self.bytes_max());
-        let permit = match bytes > self.free_bytes {
+        let permit = match bytes > self.free_bytes() {
             true => Some(self.take(bytes).await),
             false => None,
         };
@@ -191,7 +173,7 @@ impl ResponseLimits {
 /// The memory of one attempt to read a response.
 pub struct ResponseMemory<'a> {
     limits: &'a ResponseLimits,
-    permit: RefCell<Option<Permit>>,
+    permit: RefCell<Option<Grant>>,
     /// The memory up to which the permit need not grow.
     covered: Cell<usize>,
     taken: Cell<usize>,
@@ -216,7 +198,7 @@ pub enum Attempt<T> {
 impl ResponseMemory<'_> {
     /// The read ends when `caller` is gone.
     pub fn for_scan(mut self, store: &Store, allowance: usize, caller: Weak<()>) -> Self {
-        if self.limits.owner != Owner::Host {
+        if self.limits.account.owner() != Owner::Host {
             let of_store = store
                 .list_bytes()
                 .max(store.logical_bytes().unsigned_abs() as usize);
@@ -276,7 +258,8 @@ impl ResponseMemory<'_> {
         if needed <= self.covered.get() {
             return Ok(());
         }
-        if needed.saturating_sub(limits.margin_bytes) > limits.bytes_max() {
+        let (bytes_max, limit) = (limits.bytes_max(), limits.account.memory().limit());
+        if needed > bytes_max + if limits.is_after_write { limit / 24 } else { 0 } {
             return Err(Shortage::Final(Error::ResponseTooLarge));
         }
         if self.takes_only_spare
@@ -285,10 +268,10 @@ impl ResponseMemory<'_> {
             return Err(Shortage::PoolIsBusy(needed));
         }
         // With some more, the next keys need no lock of the pool.
-        let wanted = (needed + needed / 8).min(limits.bytes_max());
+        let wanted = (needed + needed / 8).min(bytes_max);
         let mut permit = self.permit.borrow_mut();
         if !permit
-            .get_or_insert_with(|| limits.pool.empty_permit(limits.owner))
+            .get_or_insert_with(|| limits.account.grant())
             .try_resize(wanted)
         {
             return Err(Shortage::PoolIsBusy(needed));
@@ -318,14 +301,14 @@ impl ReadMemory for ResponseMemory<'_> {
     }
 }
 
-fn shrink(permit: &mut Permit, bytes: usize) {
-    permit.try_resize(bytes.min(permit.amount()));
+fn shrink(permit: &mut Grant, bytes: usize) {
+    permit.overdraw(bytes.min(permit.bytes()));
 }
 
 /// A response with its memory.
 pub struct Reserved<T> {
     pub value: T,
-    permit: Option<Permit>,
+    permit: Option<Grant>,
     is_json: bool,
 }
 
@@ -355,6 +338,11 @@ impl<T> Reserved<T> {
                 is_json,
             },
         )
+    }
+
+    /// Takes up to this much of the memory.
+    pub fn split_off(&mut self, bytes: usize) -> Option<Grant> {
+        self.permit.as_mut().map(|grant| grant.split_off(bytes))
     }
 
     pub fn with<U>(self, value: U) -> Reserved<U> {
@@ -416,9 +404,9 @@ mod tests {
 
     #[test]
     fn unread_responses_delay_only_their_own_store() {
-        let pool = ResponseLimits::new_pool(80 * MIB);
+        let memory = mainstay_threads::memory::Memory::new(240 * MIB);
         let [a, b, host] = [Owner::Store(1), Owner::Store(2), Owner::Host]
-            .map(|owner| ResponseLimits::new(pool.clone(), owner));
+            .map(|owner| ResponseLimits::new(Account::new(&memory, owner)));
         assert_eq!(
             sent(read(&a, 16 * MIB)),
             Err(Error::ResponseTooLarge.to_string())
@@ -428,34 +416,12 @@ mod tests {
             Err(Error::ResponseTooLarge.to_string())
         );
         let unread = Vec::from_iter(std::iter::from_fn(|| sent(read(&a, 5 * MIB)).ok()));
-        assert_eq!(pool.used(), unread.len() * 5 * MIB);
+        assert_eq!(a.account.bytes(), unread.len() * 5 * MIB);
         assert!(matches!(read(&a, 5 * MIB), Attempt::Needs(_)));
-        for (limits, bytes) in [(&a, 1000), (&b, 15 * MIB), (&host, 60 * MIB)] {
+        for (limits, bytes) in [(&a, 1000), (&b, 15 * MIB), (&host, 50 * MIB)] {
             assert!(sent(read(limits, bytes)).is_ok());
         }
         drop(unread);
-        assert_eq!(pool.used(), 0);
-    }
-
-    #[tokio::test]
-    async fn a_slow_reader_and_a_waiting_response_stop_no_other() {
-        let limits = ResponseLimits::new(ResponseLimits::new_pool(80 * MIB), Owner::Host);
-        let at_once = |mib| futures::FutureExt::now_or_never(limits.take(mib * MIB));
-        let _slow = at_once(3).unwrap();
-        assert!(at_once(90).is_some());
-        let _large = at_once(50).unwrap();
-        let mut waiting = std::pin::pin!(limits.take(50 * MIB));
-        assert!(futures::poll!(&mut waiting).is_pending());
-        assert!(at_once(1).is_some());
-    }
-
-    #[test]
-    fn the_largest_response_shrinks_as_the_index_grows() {
-        let limits = ResponseLimits::new(ResponseLimits::new_pool(80 * MIB), Owner::Host);
-        let of_json = limits.clone().for_json();
-        for (index, expected) in [(40, 100), (120, 30), (0, 160)] {
-            limits.leave_room_for_index(index * MIB);
-            assert_eq!(of_json.bytes_max(), expected * MIB);
-        }
+        assert_eq!(a.account.bytes(), 0);
     }
 }

@@ -8,7 +8,7 @@ use mainstay_mvcc::Format;
 use mainstay_threads::Owner;
 use tonic::Status;
 
-use super::shared::StoreParts;
+use super::shared::{StoreParts, event_bytes};
 use super::{Context, ResponseLimits};
 use crate::error::Error;
 use crate::fairness::Share;
@@ -39,11 +39,9 @@ impl Context {
                 ..Share::default()
             }),
             logins: Arc::new(self.logins.of_store(&tenant)),
-            budget: self.budget.of_store(
-                owner,
-                tenant.span(),
-                self.is_memory_needed(owner, &tenant),
-            ),
+            budget: self
+                .budget
+                .of_store(owner, tenant.span(), event_bytes(&tenant)),
         };
         let StoreParts {
             share,
@@ -54,8 +52,8 @@ impl Context {
             shared: self.shared.clone(),
             tenant,
             logins,
+            response_limits: ResponseLimits::new(budget.responses.clone()),
             budget,
-            response_limits: ResponseLimits::new(self.pools.responses.clone(), owner),
             share: Some(share),
             is_visit: false,
             former: None,

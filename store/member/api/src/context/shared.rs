@@ -9,14 +9,13 @@ use std::time::Duration;
 
 use mainstay_apply::{AppliedState, Tenant};
 use mainstay_raft::Node;
-use mainstay_threads::{ConnectionSpawner, FairPool, Owner, Pool, cores, names};
+use mainstay_threads::{ConnectionSpawner, FairPool, Pool, cores, names};
 use mainstay_transport::Tls;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::STORAGE_VERSION;
-use super::response_memory::ResponseLimits;
+use super::{Observed, STORAGE_VERSION};
 use crate::audit::AuditLog;
 use crate::fairness::Share;
 use crate::http::member::feed::MemberFeed;
@@ -32,7 +31,7 @@ use crate::metrics::{RefusalCounters, ServiceMetrics, StorageMetrics};
 use crate::rights;
 use crate::services::archive::Readers;
 use crate::spans::Spans;
-use crate::wire::budget::{Budget, IsMemoryNeeded};
+use crate::wire::budget::{Budget, EventBytes};
 use crate::wire::grpc::CallMetrics;
 
 /// The default quota, as in etcd.
@@ -59,8 +58,6 @@ pub struct ContextParts {
     /// Writes are refused above this many bytes of logical data. 0 means the default. A negative
     /// value means no quota.
     pub quota_bytes: i64,
-    /// Above this memory of the index of keys, the member raises NOSPACE.
-    pub index_bytes_max: Option<u64>,
     /// A directory on the disk of the data directory.
     pub scratch_dir: PathBuf,
     /// Metrics of the log, of the store, and of applying entries.
@@ -93,28 +90,25 @@ pub(super) struct StoreParts {
 
 /// What the stores take in their own name.
 pub struct Pools {
-    /// Bytes.
-    pub responses: FairPool,
     /// One permit for each scan thread.
     pub scans: FairPool,
     pub backups: FairPool,
-    /// Bytes of records that stay in memory while they are sent in parts.
-    pub split_records: FairPool,
     /// For the calls of `Top`.
     pub samples: FairPool,
-    pub streams: FairPool,
-    /// Apart from the others, because leaked watches must not let leases expire. These streams need far less memory.
-    pub renewal_streams: FairPool,
     /// The default store needs none of the next three.
     pub writes: FairPool,
     pub compactions: FairPool,
     pub lease_calls: FairPool,
 }
 
-impl Pools {
-    pub fn of_streams(&self) -> [&FairPool; 2] {
-        [&self.streams, &self.renewal_streams]
-    }
+pub(super) fn event_bytes(tenant: &Arc<Tenant>) -> EventBytes {
+    // The budget of a deleted store must not keep its data.
+    let tenant = Arc::downgrade(tenant);
+    Box::new(move || {
+        tenant
+            .upgrade()
+            .map_or(0, |tenant| tenant.hub.unsent_bytes())
+    })
 }
 
 pub struct Shared {
@@ -123,7 +117,8 @@ pub struct Shared {
     pub limits: Limits,
     pub client_threads: ConnectionSpawner,
     pub quota_bytes: i64,
-    pub index_bytes_max: Option<u64>,
+    /// The argument of the last [`super::Context::divide_memory`].
+    pub(super) observed: Mutex<Observed>,
     pub scratch_dir: PathBuf,
     pub storage_metrics: Arc<StorageMetrics>,
     pub log_dropped: Arc<AtomicU64>,
@@ -154,11 +149,7 @@ impl Shared {
     pub(super) fn new(parts: ContextParts) -> io::Result<Arc<Shared>> {
         let scan_threads = cores().clamp(SCAN_THREADS_MIN, SCAN_THREADS_MAX);
         let pools = Pools {
-            responses: ResponseLimits::new_pool(parts.limits.response_bytes()),
-            streams: FairPool::new(parts.limits.streams()),
-            renewal_streams: FairPool::new(parts.limits.streams()),
             scans: FairPool::new(scan_threads),
-            split_records: FairPool::new(parts.limits.memory_bytes / 32),
             backups: FairPool::with_store_max(CONCURRENT_BACKUPS, 1),
             samples: FairPool::with_store_max(SAMPLES_MAX, 1),
             writes: FairPool::with_store_max(WRITE_PERMITS, STORE_WRITE_PERMITS),
@@ -176,7 +167,7 @@ impl Shared {
             } else {
                 parts.quota_bytes
             },
-            index_bytes_max: parts.index_bytes_max,
+            observed: Mutex::default(),
             scratch_dir: parts.scratch_dir,
             storage_metrics: parts.storage_metrics,
             log_dropped: parts.log_dropped,
@@ -224,16 +215,6 @@ impl Shared {
         while self.active_scans() > 0 {
             sleep(SCAN_CHECK_INTERVAL).await;
         }
-    }
-
-    pub(super) fn is_memory_needed(&self, owner: Owner, tenant: &Arc<Tenant>) -> IsMemoryNeeded {
-        let responses = self.pools.responses.clone();
-        // The budget of a deleted store must not keep its data.
-        let tenant = Arc::downgrade(tenant);
-        Box::new(move || {
-            responses.is_blocked_by(owner)
-                || tenant.upgrade().is_some_and(|tenant| tenant.hub.is_full())
-        })
     }
 
     /// `None` for the default store, and if the store has had no client on this member.

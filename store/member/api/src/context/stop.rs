@@ -23,11 +23,10 @@ impl Context {
 
     /// True while a call is open, or a response is not sent.
     pub fn has_open_calls(&self) -> bool {
-        let stores = self.stores.lock();
-        let mut budgets = stores
-            .values()
-            .map(|store| &store.budget)
-            .chain([&self.budget]);
-        self.calls.is_any_open() || budgets.any(|budget| budget.has_unread_responses())
+        self.calls.is_any_open()
+            || self
+                .budgets()
+                .iter()
+                .any(|budget| budget.has_unread_responses())
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::{FutureExt as _, StreamExt};
 use mainstay_apply::limit;
-use mainstay_threads::Permit;
+use mainstay_threads::{Permit, memory::Grant};
 use tokio::time::Instant;
 
 use super::Context;
@@ -15,7 +15,7 @@ use crate::fairness::{Bucket, Share};
 use crate::gauge::Held;
 use crate::limits::{
     INLINE_RESPONSE_BYTES, STORE_BYTES_PER_SECOND, STORE_CALL_BYTES_MIN, STORE_EVENT_WORK,
-    STORE_RENEWAL_WORK, STORE_WATCH_STREAMS_MIN, WAITING_CALL_BYTES,
+    STORE_RENEWAL_WORK, STORE_WATCH_STREAMS_MIN, STREAM_BYTES, UPLOAD_BYTES, WAITING_CALL_BYTES,
 };
 use crate::rights::{Method, Rpc, RpcKind};
 use crate::wire::grpc::{MessageStream, Piece};
@@ -31,7 +31,7 @@ const LONG_DELAY: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub struct OpenCall {
     _held: [Option<Held>; 2],
-    _of_member: Option<Permit>,
+    _of_member: Option<Grant>,
 }
 
 impl Context {
@@ -42,6 +42,15 @@ impl Context {
     /// By default a quarter of a thread. A store with a lower rate of bytes does not get less.
     fn work_per_second(&self) -> usize {
         self.bytes_per_second().max(limit(STORE_BYTES_PER_SECOND))
+    }
+
+    /// Leaves the long requests at their clients that would be refused for the rate or the memory of the store.
+    pub fn limit_uploads(&self) {
+        let memory = limit(self.tenant.settings().memory_bytes);
+        let bytes = UPLOAD_BYTES.min(self.bytes_per_second()).min(memory / 2);
+        if self.share.is_some() {
+            self.budget.uploads.resize(bytes.max(1));
+        }
     }
 
     /// Waits until the rates of the store allow a request of this size. Fails at once if that would be after the time limit,
@@ -204,16 +213,19 @@ impl Context {
     /// `bytes` is the memory of the call. One that can last for ever also counts for the member.
     pub fn open_call(&self, rpc: &Rpc, bytes: impl FnOnce() -> usize) -> Result<OpenCall, Error> {
         let mut call = self.open_in_store(rpc.method, bytes)?;
-        let pool = match (rpc.method, rpc.kind) {
-            (Method::LeaseKeepAlive, _) => &self.pools.renewal_streams,
-            (Method::Lock | Method::Campaign, _) => &self.pools.streams,
+        let take = match (rpc.method, rpc.kind) {
+            // Leaked watches must not let leases expire.
+            (Method::LeaseKeepAlive, _) => Grant::try_set_aside,
+            (Method::Lock | Method::Campaign, _) => Grant::try_keep,
             (_, RpcKind::Unary) => return Ok(call),
-            _ => &self.pools.streams,
+            _ => Grant::try_keep,
         };
-        call._of_member = Some(
-            pool.try_take(self.budget.owner, 1)
-                .ok_or(Error::TooManyStreams)?,
-        );
+        if !take(
+            call._of_member.insert(self.budget.streams.grant()),
+            STREAM_BYTES,
+        ) {
+            return Err(Error::TooManyStreams);
+        }
         Ok(call)
     }
 

@@ -192,6 +192,27 @@ async fn check_incomplete<B: IncomingBody>(
     Ok(())
 }
 
+/// Reads a request that is incomplete or long. If it gets a grant, `context` gets it too.
+async fn read_in_turn<Q: Message + Default, B: IncomingBody>(
+    context: &mut Arc<Context>,
+    connection: &ConnectionState,
+    rpc: &Rpc,
+    parts: &http::request::Parts,
+    messages: &mut MessageReader<B>,
+) -> Result<Q, Status> {
+    check_incomplete(context, connection, rpc, parts, messages).await?;
+    if let Some(of_gateway) = context.response_limits.request.clone() {
+        messages.memory().share_grant(of_gateway);
+        return messages.single().await;
+    }
+    context.limit_uploads();
+    let message = messages.single_in_turn().await?;
+    if let Some(grant) = messages.memory().grant() {
+        *context = context.with_request(grant.clone());
+    }
+    Ok(message)
+}
+
 impl<B: IncomingBody> GrpcRequest<B> {
     fn request_limits(&self) -> RequestLimits {
         let limits = &self.context.limits;
@@ -286,7 +307,7 @@ impl<B: IncomingBody> GrpcRequest<B> {
         H: FnOnce(Arc<Context>, RequestMetadata, Q, Encoding) -> F,
     {
         let request_limits = self.request_limits();
-        let (context, connection, rpc) = (self.context, self.connection, self.rpc);
+        let (mut context, connection, rpc) = (self.context, self.connection, self.rpc);
         let (encoding, mut call, writes) = (self.response_encoding, self.call, self.writes);
         let (parts, body) = self.request.into_parts();
         // `messages` lives until this function returns, so that the memory of the request counts while it is served.
@@ -294,18 +315,16 @@ impl<B: IncomingBody> GrpcRequest<B> {
             MessageReader::new(body, self.encoding, call.received_counter(), request_limits);
         let message = match messages.single_if_complete::<Q>().await {
             Some(message) => message,
-            None => match Box::pin(check_incomplete(
-                &context,
-                &connection,
-                rpc,
-                &parts,
-                &mut messages,
-            ))
-            .await
-            {
-                Ok(()) => Box::pin(messages.single_in_turn()).await,
-                Err(status) => Err(status),
-            },
+            None => {
+                Box::pin(read_in_turn(
+                    &mut context,
+                    &connection,
+                    rpc,
+                    &parts,
+                    &mut messages,
+                ))
+                .await
+            }
         };
         let encoded_request = messages.take_decoded();
         let request_bytes = encoded_request.len();
@@ -314,6 +333,13 @@ impl<B: IncomingBody> GrpcRequest<B> {
             rpc,
             parts: &parts,
             message: encoded_request,
+        });
+        let message = message.and_then(|message| {
+            mark_if_auth_is_off(&context, rpc, &connection);
+            if connection.is_authenticated() {
+                messages.memory().count_served(request_bytes)?;
+            }
+            Ok(message)
         });
         let response = match message {
             // The request has too many operations. As in etcd, an error of `admit_and_authorize` comes first.
@@ -327,7 +353,6 @@ impl<B: IncomingBody> GrpcRequest<B> {
                 match admit_and_authorize(&context, rpc, &parts, request_bytes, &writes).await {
                     Err(status) => Err(status),
                     Ok((metadata, open_call)) => {
-                        mark_if_auth_is_off(&context, rpc, &connection);
                         let metadata = metadata.with_span(call.span());
                         let response = handler(context.clone(), metadata, message, encoding).await;
                         match response.map(A::into) {

@@ -110,11 +110,12 @@ impl GatewayCall {
         match self.rpc.kind {
             RpcKind::Unary => {
                 let writes = self.writes.clone();
-                let response = with_timeout(timeout, self.unary(input)).await;
+                let response =
+                    with_timeout(timeout, self.unary(input, content_length(headers))).await;
                 response.map_err(|error| writes.answer(error))
             }
             RpcKind::ServerStream => {
-                let message = self.read_message(&mut input).await?;
+                let message = self.first_message(input.next().await?).await?;
                 let input_error = Arc::default();
                 Ok(GatewayResponse::Stream(self.stream(
                     RequestBody::single(message),
@@ -134,8 +135,15 @@ impl GatewayCall {
         }
     }
 
-    async fn unary(self, mut input: JsonInput) -> Result<GatewayResponse, Status> {
-        let message = self.read_message(&mut input).await?;
+    async fn unary(
+        mut self,
+        mut input: JsonInput,
+        length: Option<usize>,
+    ) -> Result<GatewayResponse, Status> {
+        let message = self.first_message(input.single(length).await?).await?;
+        if let Some(grant) = input.grant() {
+            self.context = self.context.with_request(grant.clone());
+        }
         let mut responses =
             ResponseReader::new(self.dispatch(RequestBody::single(message)).await, None);
         let first = responses.next().await.ok_or(Error::Internal)??;
@@ -182,10 +190,9 @@ impl GatewayCall {
         }
     }
 
-    /// Reads the first JSON object and converts it to a message. As in etcd, an empty body means an
+    /// Converts the first JSON object to a message. As in etcd, an empty body means an
     /// empty message, and everything after the first object is ignored.
-    async fn read_message(&self, input: &mut JsonInput) -> Result<Bytes, Status> {
-        let object = input.next().await?;
+    async fn first_message(&self, object: Option<Bytes>) -> Result<Bytes, Status> {
         let object = object.unwrap_or_else(|| Bytes::from_static(b"{}"));
         to_message(&self.context, object, self.types.request.clone()).await
     }
@@ -281,6 +288,15 @@ impl GatewayCall {
         )
         .await
     }
+}
+
+fn content_length(headers: &HeaderMap) -> Option<usize> {
+    headers
+        .get(http::header::CONTENT_LENGTH)?
+        .to_str()
+        .ok()?
+        .parse()
+        .ok()
 }
 
 async fn with_timeout<T>(

@@ -1,6 +1,7 @@
 //! Reads the JSON objects of a request. Their memory counts against the limits of the connection,
 //! and only a short text is read before the client is authenticated.
 
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -15,7 +16,9 @@ use crate::context::Context;
 use crate::dispatch;
 use crate::error::Error;
 use crate::limits::{STALLED_REQUEST_TIME, UNAUTHENTICATED_MESSAGE_BYTES};
-use crate::wire::budget::{ClientClass, ConnectionState, RequestMemory, decoded_bytes, names};
+use crate::wire::budget::{
+    ClientClass, ConnectionState, RequestGrant, RequestMemory, decoded_bytes, names,
+};
 use crate::wire::grpc::Disconnected;
 
 /// The body of a request in chunks, or an error if the client disconnects.
@@ -31,6 +34,8 @@ pub struct JsonInput {
     unverified_credentials: Option<(HeaderMap, Extensions)>,
     /// Whether the time between two objects has no limit.
     client_can_pause: bool,
+    /// Set if a long object waits for its memory.
+    expected_bytes: Option<usize>,
 }
 
 /// Why the next object cannot be read.
@@ -79,7 +84,23 @@ impl JsonInput {
             memory: RequestMemory::new(connection.clone(), class, call_bytes),
             unverified_credentials: needs_authentication.then_some(credentials),
             client_can_pause,
+            expected_bytes: None,
         }
+    }
+
+    /// Returns the first object of a unary call, after a long one has waited for its memory. `length` is that of the body.
+    pub async fn single(&mut self, length: Option<usize>) -> Result<Option<Bytes>, InputError> {
+        let limits = &self.context.limits;
+        self.expected_bytes = Some(
+            length
+                .unwrap_or(limits.message_bytes())
+                .min(limits.json_bytes()),
+        );
+        self.next().await
+    }
+
+    pub fn grant(&self) -> Option<&RequestGrant> {
+        self.memory.grant()
     }
 
     /// Returns the next object, or `None` at the end of the body. Call this when the previous
@@ -96,6 +117,12 @@ impl JsonInput {
                 let bytes = decoded_bytes(object.len(), self.splitter.elements());
                 if bytes > UNAUTHENTICATED_MESSAGE_BYTES {
                     self.authenticate().await?;
+                }
+                if self.expected_bytes.is_some() {
+                    self.memory
+                        .wait_to_serve(object.len(), bytes)
+                        .await
+                        .map_err(Status::from)?;
                 }
                 self.memory.count_complete(bytes).map_err(Status::from)?;
                 return Ok(Some(object));
@@ -133,7 +160,10 @@ impl JsonInput {
     }
 
     async fn wait_for_chunk(&mut self) -> Result<Option<Result<Bytes, Disconnected>>, Status> {
-        let next = self.text.next();
+        let next = poll_fn(|cx| {
+            self.memory.poll_slow_upload(cx);
+            self.text.poll_next_unpin(cx)
+        });
         if self.client_can_pause && self.splitter.len() == 0 {
             return Ok(next.await);
         }
@@ -159,6 +189,20 @@ impl JsonInput {
             }
         }
         self.authenticate().await?;
+        // Without a length in the headers, the object can be longer than expected.
+        if let Some(expected) = self.expected_bytes
+            && bytes > UNAUTHENTICATED_MESSAGE_BYTES
+            && (self.memory.grant().is_none() || bytes > expected)
+        {
+            let length = if bytes > expected {
+                self.context.limits.json_bytes()
+            } else {
+                expected
+            };
+            self.expected_bytes = Some(length);
+            self.context.limit_uploads();
+            self.memory.wait_to_read(length).await?;
+        }
         Ok(self.memory.count_incomplete(bytes)?)
     }
 

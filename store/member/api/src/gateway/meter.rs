@@ -89,7 +89,6 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use super::*;
-    use crate::limits::REQUEST_CONNECTION_BYTES;
     use crate::metrics::RefusalCounters;
     use crate::wire::budget::Budget;
 
@@ -103,8 +102,9 @@ mod tests {
             io,
             meter: meter.clone(),
         };
+        let bytes_max = connection.windows.1 / 2;
         let mut other_request = Reservation::new(connection, ClientClass::Authenticated);
-        other_request.grow(REQUEST_CONNECTION_BYTES - 10).unwrap();
+        other_request.grow(bytes_max - 10).unwrap();
         let mut buffer = [0; 8];
         client.write_all(&[1; 32]).await.unwrap();
         socket.read_exact(&mut buffer).await.unwrap();

@@ -19,29 +19,6 @@ fn size(bytes: usize) -> String {
 }
 
 #[test]
-fn the_page_has_the_limits_that_follow_the_memory() {
-    let row = |name: &str, cell: fn(Limits) -> String| {
-        let cells = [256, 1024, 8192].map(|mib| {
-            cell(Limits {
-                memory_bytes: mib * MIB,
-                ..Limits::default()
-            })
-        });
-        assert_has(&format!("| {name} | {} |", cells.join(" | ")));
-    };
-    row("member", |limits| size(limits.memory_bytes));
-    row("responses", |limits| size(limits.response_bytes()));
-    row("unsent events", |limits| size(limits.event_bytes()));
-    row("`request_bytes`", |limits| size(limits.request_memory()));
-    row("`streams_of_member`", |limits| limits.streams().to_string());
-    row("`client_connections`", |limits| {
-        Limits::connections_in(limits.memory_bytes)
-            .min(limits.connections)
-            .to_string()
-    });
-}
-
-#[test]
 fn the_page_has_the_fixed_limits() {
     let limits = Limits::default();
     for text in [
@@ -83,14 +60,9 @@ fn the_page_has_the_fixed_limits() {
             size(UNAUTHENTICATED_CONNECTION_BYTES)
         ),
         format!("{} for each call", size(WAITING_CALL_BYTES)),
-        format!(
-            "up to {}, {}.",
-            size(REQUEST_BYTES),
-            size(REQUEST_CONNECTION_BYTES)
-        ),
         format!("`stalled_request` | {} s", STALLED_REQUEST_TIME.as_secs()),
         format!("`stalled_request_head` | {} s", REQUEST_HEAD_TIME.as_secs()),
-        format!("or {} unread", size(limits.unread_bytes())),
+        format!("or {} unread", size(Limits::unread_bytes(&limits.memory))),
         format!("read something within {} s", UNREAD_TIME.as_secs()),
         format!("of each stream within {} s", UNREAD_STREAM_TIME.as_secs()),
         format!("no more responses after {}", size(PAUSE_BYTES)),

@@ -46,7 +46,7 @@ async fn put_key(
     let metadata = metadata.in_span("put", || spans::put(&request));
     let encoded_bytes = request.encoded_len();
     let outcome = context
-        .propose(&metadata, Body::Put(request), encoded_bytes)
+        .propose_with_response(&metadata, (Body::Put(request), encoded_bytes), usize::MAX)
         .await?;
     let (outcome, memory) = context.complete(outcome).await?.split();
     match outcome {
@@ -106,14 +106,14 @@ pub async fn delete_range(
     request: DeleteRangeRequest,
     encoding: Encoding,
 ) -> Result<Reply, Status> {
-    let (response, unread) = delete(&context, metadata, request).await?;
+    let ((response, unread), reserved) = delete(&context, metadata, request).await?.split();
     let Some(unread) = unread else {
-        return large_response::encode(&context, response.into(), encoding)
+        return large_response::encode(&context, reserved.with(response), encoding)
             .await
             .map(Reply::Whole);
     };
     let limits = context.response_limits.clone();
-    let prepared = context.read_late(move |memory| {
+    let prepared = context.read_late(reserved, move |memory| {
         let records = unread
             .list(limits.list_format(PREV_KVS_FIELD), memory)
             .map_err(Error::from)?;
@@ -132,14 +132,15 @@ pub(super) async fn delete(
     context: &Context,
     metadata: RequestMetadata,
     request: DeleteRangeRequest,
-) -> Result<(DeleteRangeResponse, Option<Incomplete>), Status> {
+) -> Result<Reserved<(DeleteRangeResponse, Option<Incomplete>)>, Status> {
     let started = Instant::now();
     let result = delete_keys(context, metadata, request).await;
     context
         .metrics
         .delete_seconds
         .observe(started, result.is_ok());
-    let (outcome, unread) = match result? {
+    let (outcome, reserved) = result?;
+    let (outcome, unread) = match outcome {
         Outcome::Incomplete(unread) => (unread.outcome().clone(), Some(unread)),
         outcome => (outcome, None),
     };
@@ -147,19 +148,25 @@ pub(super) async fn delete(
         return Err(wrong_outcome("delete range"));
     };
     response.header = header::complete(&context.node, response.header);
-    Ok((response, unread))
+    Ok(reserved.with((response, unread)))
 }
 
 async fn delete_keys(
     context: &Context,
     metadata: RequestMetadata,
     request: DeleteRangeRequest,
-) -> Result<Outcome, Status> {
+) -> Result<(Outcome, Reserved<()>), Status> {
     check::delete_range(&request)?;
     let metadata = metadata.in_span("delete_range", || spans::delete_range(&request));
     let encoded_bytes = request.encoded_len();
+    // The response has some places of records in memory, a piece, and one whole record.
+    let bytes_max = 4 * context.response_limits.spare_bytes() + context.limits.request_bytes;
     context
-        .propose(&metadata, Body::DeleteRange(request), encoded_bytes)
+        .propose_with_response(
+            &metadata,
+            (Body::DeleteRange(request), encoded_bytes),
+            bytes_max,
+        )
         .await
 }
 
@@ -195,7 +202,7 @@ async fn run_txn(
     }
     let encoded_bytes = request.encoded_len();
     let outcome = context
-        .propose(&metadata, Body::Txn(request), encoded_bytes)
+        .propose_with_response(&metadata, (Body::Txn(request), encoded_bytes), usize::MAX)
         .await?;
     let (outcome, memory) = context.complete(outcome).await?.split();
     match outcome {

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use mainstay_apply::limit;
 use mainstay_mvcc::{Listing, work::ReadMemory};
-use mainstay_threads::{FairPool, Owner, Permit, client_task};
+use mainstay_threads::{FairPool, Owner, Permit, client_task, memory::Grant};
 use mainstay_watch::STALL_TIME;
 use tokio::{
     sync::{mpsc, watch},
@@ -22,9 +23,10 @@ use crate::wire::grpc::{self, Encoding, PREFIX_BYTES, Piece, Reply};
 
 /// The progress of a client shows in steps of this size.
 const STEP_BYTES: usize = 128 << 10;
-/// A response that splits its records begins with a turn, in which it reads each only once. A slow client loses it early.
-const TURN_TIME: Duration = Duration::from_secs(1);
-const PAUSE_IN_TURN: Duration = Duration::from_millis(100);
+/// A response that splits its records keeps each in memory, until its client pauses this long or needs a second for each.
+const PAUSE: Duration = Duration::from_millis(100);
+/// How often a list that waits for its client looks for a compaction.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A message that consists of records, and of encoded fields before and after them.
 pub struct List {
@@ -66,7 +68,8 @@ impl List {
             // The places of the records have no second copy.
             memory.keep(memory.taken() / 2);
             // This counts twice: one piece is sent while the next one is read.
-            memory.take(piece_bytes).map_err(Error::from)?;
+            let of_record = self.split_record_bytes(piece_bytes) / 2;
+            memory.take(piece_bytes + of_record).map_err(Error::from)?;
             return Ok(PreparedList::Long {
                 list: Box::new(self),
                 piece_bytes,
@@ -79,6 +82,14 @@ impl List {
             Encoding::Identity => prefixed,
             Encoding::Gzip => grpc::compress(prefixed.slice(PREFIX_BYTES..))?,
         }))
+    }
+
+    /// The memory for a record that is sent in parts.
+    fn split_record_bytes(&self, piece_bytes: usize) -> usize {
+        match self.records.longest_record_bytes() {
+            longest if longest > piece_bytes => longest,
+            _ => 0,
+        }
     }
 
     fn next_piece(&mut self, record_bytes: usize) -> Result<Vec<u8>, Error> {
@@ -105,7 +116,7 @@ pub fn reply(context: &Context, prepared: Reserved<PreparedList>) -> Reply {
     let context = context.clone();
     let read = async move {
         tokio::select! {
-            result = read_pieces(&context, list, piece_bytes, Arc::new(memory), sender) => result,
+            result = read_pieces(&context, list, piece_bytes, memory, sender) => result,
             () = wait_until_stalled(&context, changes) => {
                 context.refusals.count(names::UNREAD_RESPONSES);
                 tracing::warn!(parent: &context.budget.span, limit = names::UNREAD_RESPONSES, "a client exceeded a limit");
@@ -155,34 +166,56 @@ impl AsRef<[u8]> for InTransit {
     }
 }
 
+/// Lets a compaction go on, if there is memory for the places of all remaining records. Otherwise the list ends before the
+/// compacted records could stop writes.
+async fn leave_index(
+    context: &Context,
+    mut list: Box<List>,
+    bytes: usize,
+) -> Result<(Box<List>, Option<Grant>), Status> {
+    let Some(grant) = context.response_limits.try_spare(bytes) else {
+        let (_, quota) = context.size_and_quota();
+        let is_behind = context.store().own_removal_backlog().bytes > limit(quota) as u64 / 2;
+        return match is_behind {
+            true => Err(Error::ListStalled.into()),
+            false => Ok((list, None)),
+        };
+    };
+    let find = move |_: &_| {
+        list.records.find_all().map_err(Error::from)?;
+        Ok((list, Some(grant)))
+    };
+    context.scan(find).await
+}
+
 /// Needs a task of its own, because nothing polls a response whose client has stopped.
 async fn read_pieces(
     context: &Context,
     mut list: Box<List>,
     piece_bytes: usize,
-    memory: Arc<Reserved<()>>,
+    mut memory: Reserved<()>,
     pieces: mpsc::UnboundedSender<Bytes>,
 ) -> Result<(), Status> {
     let window = FairPool::new(2 * piece_bytes);
-    let pool = &context.pools.split_records;
-    let mut turn = match list.records.longest_record_bytes() {
-        longest if longest > piece_bytes => Some(
-            pool.take(context.budget.owner, longest.min(pool.size() / 4))
-                .await,
-        ),
-        _ => None,
-    };
-    let began = Instant::now();
+    let longest = list.split_record_bytes(piece_bytes);
+    let mut of_record = memory.split_off(longest);
+    let (memory, mut _of_entries) = (Arc::new(memory), None);
+    let (began, all_bytes) = (Instant::now(), list.remaining_bytes());
     while list.remaining_bytes() > 0 {
-        let record_bytes = list.records.next_bytes(piece_bytes);
-        let room = || window.take(Owner::Host, record_bytes);
-        if turn.is_some()
-            && (began.elapsed() > TURN_TIME || timeout(PAUSE_IN_TURN, room()).await.is_err())
-        {
-            turn = None;
+        if let Some(bytes) = list.records.delays_compaction() {
+            (list, _of_entries) = leave_index(context, list, bytes).await?;
         }
-        list.records.keep_begun_record(turn.is_some());
-        let _place = room().await;
+        let record_bytes = list.records.next_bytes(piece_bytes);
+        let patience = if of_record.is_some() {
+            PAUSE
+        } else {
+            CHECK_INTERVAL
+        };
+        let place = timeout(patience, window.take(Owner::Host, record_bytes)).await;
+        let sent_records = (all_bytes - list.remaining_bytes()) / longest.max(1);
+        of_record.take_if(|_| place.is_err() || began.elapsed().as_secs() > sent_records as u64);
+        list.records.keep_begun_record(of_record.is_some());
+        let Ok(_place) = place else { continue };
         let bytes;
         (bytes, list) = context
             .scan(move |_| Ok((list.next_piece(record_bytes)?, list)))

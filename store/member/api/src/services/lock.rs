@@ -54,7 +54,7 @@ pub async fn unlock(
                 ..Default::default()
             };
             let deleted = kv::delete(&context, metadata, delete).await;
-            deleted.map(|(response, _)| response.header)
+            deleted.map(|deleted| deleted.value.0.header)
         }
     };
     let header = released.map_err(with_code_unknown)?;

@@ -106,7 +106,8 @@ async fn export(
         .wait_for_work(context.store().logical_bytes().unsigned_abs() as usize)
         .await;
     // The memory of a small member is enough for half as many. A store has only one anyway.
-    let places = 1 + usize::from(context.limits.is_small() && context.share.is_none());
+    let places =
+        1 + usize::from(context.limits.memory.limit() <= 512 << 20 && context.share.is_none());
     let permit = context
         .pools
         .backups

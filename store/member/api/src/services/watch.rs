@@ -30,6 +30,7 @@ pub fn reasons() -> CancelReasons {
         // Not in etcd, which has no limit.
         too_many: "mainstay: too many watches on the stream".to_owned(),
         too_many_of_store: "mainstay: too many watches in the store on this member".to_owned(),
+        no_memory: "mainstay: the memory of this member allows no more watches".to_owned(),
     }
 }
 

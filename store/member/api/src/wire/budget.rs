@@ -5,7 +5,7 @@
 //! and does not count. Responses count until the client has read them; `unread.rs` closes the
 //! connection of a client that does not read.
 //!
-//! A request that does not fit is refused. Before that, long ones take turns (`uploads.rs`).
+//! A long request waits for its memory (`request_memory.rs`). Until then it is resident memory, and is refused if that is full.
 
 mod active_requests;
 mod cpu_limiter;
@@ -15,27 +15,26 @@ mod request_memory;
 mod stalled_streams;
 mod unauthenticated;
 mod unread;
-mod uploads;
 
 use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use mainstay_threads::{FairPool, Owner, Permit};
+use mainstay_threads::memory::{Account, Grant, Memory};
+use mainstay_threads::{FairPool, Owner};
 use mainstay_transport::RemoteAddress;
+use parking_lot::Mutex;
 use tracing::Span;
 
 pub use active_requests::{ActiveRequest, ActiveRequests};
 pub use cpu_limiter::{ConnectionExecutor, CpuLimiter};
 pub use pool::LimitExceeded;
-pub use request_memory::{RequestMemory, decoded_bytes};
+pub use request_memory::{RequestGrant, RequestMemory, decoded_bytes};
 pub use stalled_streams::UnreadStream;
 pub use unread::{UnreadBytes, UnreadResponses};
 
 use crate::gauge::Gauge;
-use crate::limits::{
-    CONCURRENT_DECOMPRESSIONS, Limits, REQUEST_CONNECTION_BYTES, UNAUTHENTICATED_BYTES,
-};
+use crate::limits::{CONCURRENT_DECOMPRESSIONS, Limits, UNAUTHENTICATED_BYTES, UPLOAD_BYTES};
 use crate::metrics::RefusalCounters;
 use pool::Pool;
 use stalled_streams::Streams;
@@ -102,24 +101,30 @@ pub fn log_limit(
     );
 }
 
-/// Whether a response or an event waits for memory that a store holds.
-pub type IsMemoryNeeded = Box<dyn Fn() -> bool + Send + Sync>;
+/// The grant of a connection changes in steps of this size, and half a step is a part of the connection itself. So most short
+/// calls take no lock that threads share.
+const GRANT_STEP: usize = 64 << 10;
+
+/// The memory of the events that the clients of a store have not received yet.
+pub type EventBytes = Box<dyn Fn() -> usize + Send + Sync>;
 
 /// The memory that the connections of one store use together. All stores share the pools.
 pub struct Budget {
     pub owner: Owner,
     /// See [`mainstay_apply::Tenant::span`].
     pub span: Span,
-    authenticated_pool: FairPool,
+    pub requests: Account,
+    pub responses: Account,
+    pub streams: Account,
     unauthenticated_pool: Arc<Pool>,
     unauthenticated_connections: Arc<UnauthenticatedConnections>,
     /// The responses that the clients of this store have not read yet.
     unread: AtomicUsize,
-    unread_bytes_max: usize,
     /// The part of `unread` that belongs to stalled streams.
     stalled: Gauge,
-    is_memory_needed: IsMemoryNeeded,
-    uploads: Option<uploads::Turns>,
+    event_bytes: EventBytes,
+    /// See [`UPLOAD_BYTES`].
+    pub uploads: FairPool,
     pub connections: Gauge,
     pub waiting_buffers: Gauge,
     refusals: RefusalCounters,
@@ -134,68 +139,66 @@ impl Budget {
 
     /// With the default limits.
     pub fn new(refusals: RefusalCounters) -> Arc<Budget> {
-        Budget::of_host(refusals, &Limits::default(), Box::new(|| false))
+        Budget::of_host(refusals, &Limits::default().memory, Box::new(|| 0))
     }
 
     pub fn of_host(
         refusals: RefusalCounters,
-        limits: &Limits,
-        is_memory_needed: IsMemoryNeeded,
+        memory: &Memory,
+        event_bytes: EventBytes,
     ) -> Arc<Budget> {
         for limit in names::ALL {
             refusals.counter(limit);
         }
+        Arc::new(Budget::of_owner(Owner::Host, refusals, memory, event_bytes))
+    }
+
+    pub fn of_store(&self, owner: Owner, span: Span, event_bytes: EventBytes) -> Arc<Budget> {
         Arc::new(Budget {
-            owner: Owner::Host,
+            span,
+            unauthenticated_pool: self.unauthenticated_pool.clone(),
+            unauthenticated_connections: self.unauthenticated_connections.clone(),
+            decompressions: self.decompressions.clone(),
+            ..Budget::of_owner(owner, self.refusals.clone(), self.memory(), event_bytes)
+        })
+    }
+
+    fn of_owner(
+        owner: Owner,
+        refusals: RefusalCounters,
+        memory: &Memory,
+        event_bytes: EventBytes,
+    ) -> Budget {
+        Budget {
+            owner,
             span: Span::none(),
-            authenticated_pool: FairPool::new(limits.request_memory()),
-            uploads: uploads::turns(limits),
-            unread_bytes_max: limits.unread_bytes(),
+            requests: Account::new(memory, owner),
+            responses: Account::new(memory, owner),
+            streams: Account::new(memory, owner),
+            uploads: FairPool::new(UPLOAD_BYTES),
             unauthenticated_pool: Arc::new(Pool::new(
                 names::UNAUTHENTICATED_BYTES,
-                UNAUTHENTICATED_BYTES.min(limits.memory_bytes / 16),
+                UNAUTHENTICATED_BYTES.min(memory.limit() / 16),
             )),
             unauthenticated_connections: Arc::default(),
             unread: AtomicUsize::default(),
             stalled: Gauge::default(),
-            is_memory_needed,
+            event_bytes,
             connections: Gauge::default(),
             waiting_buffers: Gauge::default(),
             refusals,
             decompressions: FairPool::new(CONCURRENT_DECOMPRESSIONS),
-        })
+        }
     }
 
-    pub fn of_store(
-        &self,
-        owner: Owner,
-        span: Span,
-        is_memory_needed: IsMemoryNeeded,
-    ) -> Arc<Budget> {
-        Arc::new(Budget {
-            owner,
-            span,
-            authenticated_pool: self.authenticated_pool.clone(),
-            uploads: self.uploads.clone(),
-            unread_bytes_max: self.unread_bytes_max,
-            unauthenticated_pool: self.unauthenticated_pool.clone(),
-            unauthenticated_connections: self.unauthenticated_connections.clone(),
-            unread: AtomicUsize::default(),
-            stalled: Gauge::default(),
-            is_memory_needed,
-            connections: Gauge::default(),
-            waiting_buffers: Gauge::default(),
-            refusals: self.refusals.clone(),
-            decompressions: self.decompressions.clone(),
-        })
+    pub fn memory(&self) -> &Memory {
+        self.requests.memory()
     }
 
-    pub fn own_request_bytes(&self) -> usize {
-        self.authenticated_pool.held_by(self.owner)
-    }
-
-    pub fn request_bytes(&self) -> usize {
-        self.authenticated_pool.used()
+    /// Whether somebody waits for memory of which the readers of this store hold more than its writers.
+    pub fn are_readers_in_the_way(&self) -> bool {
+        self.responses.bytes() + (self.event_bytes)() > self.requests.bytes()
+            && self.memory().is_needed_from(self.owner)
     }
 }
 
@@ -211,7 +214,12 @@ pub enum ClientClass {
 /// The memory that one connection uses, and whether its client is authenticated.
 pub struct ConnectionState {
     budget: Arc<Budget>,
+    /// See [`Limits::windows`].
+    pub windows: (usize, usize),
+    /// The requests that wait must not fill the window of their connection.
     authenticated_pool: Pool,
+    /// The resident memory for `authenticated_pool`.
+    grant: Mutex<Grant>,
     /// Shared with [`Budget`], which can close the connection through it.
     handle: Arc<ConnectionHandle>,
     pub responses: UnreadResponses,
@@ -226,12 +234,12 @@ impl ConnectionState {
     }
 
     pub fn of_client(budget: Arc<Budget>, remote: RemoteAddress) -> Arc<ConnectionState> {
+        let windows = Limits::windows(budget.memory());
         Arc::new(ConnectionState {
+            grant: Mutex::new(budget.requests.grant()),
             budget,
-            authenticated_pool: Pool::new(
-                names::REQUEST_CONNECTION_BYTES,
-                REQUEST_CONNECTION_BYTES,
-            ),
+            windows,
+            authenticated_pool: Pool::new(names::REQUEST_CONNECTION_BYTES, windows.1 / 2),
             handle: Arc::new(ConnectionHandle::new(remote)),
             streams: Streams::default(),
             responses: UnreadResponses::default(),
@@ -258,33 +266,46 @@ impl ConnectionState {
                 self.budget.unauthenticated_pool.used(),
             ],
             ClientClass::Authenticated => {
-                [self.authenticated_pool.used(), self.budget.request_bytes()]
+                [self.authenticated_pool.used(), self.budget.requests.bytes()]
             }
         }
     }
 
-    /// Reserves bytes in the pool of this connection and with the permit, or in neither.
-    fn reserve_authenticated(
-        &self,
-        permit: &mut Option<Permit>,
-        bytes: usize,
-    ) -> Result<(), LimitExceeded> {
-        let (own, budget) = (&self.authenticated_pool, &self.budget);
+    /// Reserves bytes in the pool of this connection and in the budget, or in neither.
+    fn reserve_authenticated(&self, bytes: usize) -> Result<(), LimitExceeded> {
+        let own = &self.authenticated_pool;
         if !own.reserve(bytes) {
             self.count_refusal(own.name);
             return Err(own.limit_error());
         }
-        let permit =
-            permit.get_or_insert_with(|| budget.authenticated_pool.empty_permit(budget.owner));
-        if permit.try_resize(permit.amount() + bytes) {
+        if self.fit_grant() {
             return Ok(());
         }
         own.release(bytes);
+        Err(self.refuse_for_memory())
+    }
+
+    fn release_authenticated(&self, bytes: usize) {
+        self.authenticated_pool.release(bytes);
+        self.fit_grant();
+    }
+
+    fn fit_grant(&self) -> bool {
+        let mut grant = self.grant.lock();
+        let bytes = self
+            .authenticated_pool
+            .used()
+            .saturating_sub(GRANT_STEP / 2);
+        let wanted = bytes.next_multiple_of(GRANT_STEP);
+        wanted == grant.bytes() || grant.try_set_aside(wanted)
+    }
+
+    fn refuse_for_memory(&self) -> LimitExceeded {
         self.count_refusal(names::REQUEST_BYTES);
-        Err(LimitExceeded {
+        LimitExceeded {
             limit: names::REQUEST_BYTES,
-            limit_bytes: budget.authenticated_pool.size(),
-        })
+            limit_bytes: self.budget.memory().limit(),
+        }
     }
 
     /// Reserves bytes in the pool of this connection and in the pool of all connections, or in
@@ -337,8 +358,6 @@ pub struct Reservation {
     connection: Arc<ConnectionState>,
     class: ClientClass,
     bytes: usize,
-    /// For an authenticated client.
-    permit: Option<Permit>,
 }
 
 impl Reservation {
@@ -348,7 +367,6 @@ impl Reservation {
             connection,
             class,
             bytes: 0,
-            permit: None,
         }
     }
 
@@ -368,9 +386,7 @@ impl Reservation {
     pub fn grow(&mut self, bytes: usize) -> Result<(), LimitExceeded> {
         match self.class {
             ClientClass::Unauthenticated => self.connection.reserve_unauthenticated(bytes)?,
-            ClientClass::Authenticated => self
-                .connection
-                .reserve_authenticated(&mut self.permit, bytes)?,
+            ClientClass::Authenticated => self.connection.reserve_authenticated(bytes)?,
         }
         self.bytes += bytes;
         Ok(())
@@ -399,12 +415,9 @@ impl Reservation {
     fn shrink(&mut self, bytes: usize) {
         match self.class {
             ClientClass::Unauthenticated => self.connection.release_unauthenticated(bytes),
-            ClientClass::Authenticated => self.connection.authenticated_pool.release(bytes),
+            ClientClass::Authenticated => self.connection.release_authenticated(bytes),
         }
         self.bytes -= bytes;
-        if let Some(permit) = &mut self.permit {
-            permit.try_resize(self.bytes);
-        }
     }
 }
 
@@ -419,7 +432,7 @@ impl Drop for Reservation {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::{REQUEST_BYTES, UNAUTHENTICATED_CONNECTION_BYTES};
+    use crate::limits::UNAUTHENTICATED_CONNECTION_BYTES;
 
     fn used(connection: &ConnectionState, class: ClientClass) -> [usize; 2] {
         connection.used(class)
@@ -435,7 +448,12 @@ mod tests {
         assert_eq!(used(&connection, ClientClass::Unauthenticated), [600, 600]);
         reservation.mark_authenticated().unwrap();
         assert_eq!(used(&connection, ClientClass::Unauthenticated), [0, 0]);
-        assert_eq!(used(&connection, ClientClass::Authenticated), [600, 600]);
+        assert_eq!(used(&connection, ClientClass::Authenticated), [600, 0]);
+        reservation.set(100_000).unwrap();
+        assert_eq!(
+            used(&connection, ClientClass::Authenticated),
+            [100_000, 2 * GRANT_STEP]
+        );
         drop(reservation);
         assert_eq!(used(&connection, ClientClass::Authenticated), [0, 0]);
     }
@@ -448,10 +466,9 @@ mod tests {
             let mut reservation = Reservation::new(connection, ClientClass::Authenticated);
             reservation.grow(1 << 20).ok().map(|()| reservation)
         };
-        let [a, b] =
-            [1, 2].map(|id| host.of_store(Owner::Store(id), Span::none(), Box::new(|| false)));
+        let [a, b] = [1, 2].map(|id| host.of_store(Owner::Store(id), Span::none(), Box::new(|| 0)));
         let held = Vec::from_iter(std::iter::from_fn(|| reserve(&a)));
-        assert_eq!(held.len() << 20, REQUEST_BYTES / 8 * 3);
+        assert!((1..host.memory().limit() / 4).contains(&(held.len() << 20)));
         assert!(reserve(&b).is_some() && reserve(&host).is_some());
     }
 

@@ -24,7 +24,7 @@ impl Position {
     }
 
     /// The last revision that is complete at this position.
-    fn complete_revision(self) -> i64 {
+    pub(super) fn complete_revision(self) -> i64 {
         self.0.main - i64::from(self != Position::after(self.0.main))
     }
 }
@@ -37,7 +37,7 @@ pub struct Hold {
 }
 
 impl Store {
-    /// `oldest` must not be compacted yet. So only the thread of the writer can call this safely.
+    /// `oldest` must not be compacted yet. Any thread but that of the writer must check this afterwards.
     pub fn hold(&self, oldest: Position) -> Hold {
         let revision = oldest.complete_revision();
         self.inner().compactor.hold(revision);
@@ -63,7 +63,7 @@ impl Hold {
         range::range(&self.reader(at, memory), request)
     }
 
-    /// Like [`Hold::range`]. The result does not need this hold.
+    /// Like [`Hold::range`]. The result has its own hold if it needs one.
     pub fn list(
         &self,
         request: &RangeRequest,
@@ -75,7 +75,7 @@ impl Hold {
             .list_with(&self.reader(at, memory), request, format)
     }
 
-    fn reader<'a>(&'a self, at: Position, memory: &'a dyn ReadMemory) -> Reader<'a> {
+    pub(super) fn reader<'a>(&'a self, at: Position, memory: &'a dyn ReadMemory) -> Reader<'a> {
         Reader {
             held: Some(at.0),
             memory,

@@ -1,10 +1,11 @@
 //! What the index knows about single keys, and whether their values are in the cache.
 
-use std::{collections::HashSet, ops::ControlFlow};
+use std::{collections::HashSet, ops::ControlFlow, sync::atomic::Ordering::Relaxed};
 
 use bytes::Bytes;
 
 use crate::{
+    error::Error,
     format::schema,
     index::{Latest, bounds::Bounds},
     shared::record_cache::entry_bytes,
@@ -97,6 +98,33 @@ impl Store {
         (size.keys <= keys_max).then_some(size)
     }
 
+    /// Like [`Store::measure`], but quick: it assumes that all keys are as long as the first few.
+    pub fn estimate(&self, key: &[u8], range_end: &[u8]) -> RangeSize {
+        const SAMPLED_KEYS: u64 = 16;
+        let (mut size, bounds) = (RangeSize::default(), Bounds::new(key, range_end));
+        let index = &self.inner().shared.read().index;
+        index.walk(&bounds, true, |key, latest| {
+            size.keys += 1;
+            size.key_bytes += key.len() as u64;
+            size.value_bytes += u64::from(latest.value_len);
+            match size.keys < SAMPLED_KEYS {
+                true => ControlFlow::Continue(()),
+                false => ControlFlow::Break(()),
+            }
+        });
+        match bounds {
+            Bounds::Span { from, end } if size.keys == SAMPLED_KEYS => {
+                let keys = index.tree.count(from, end);
+                RangeSize {
+                    keys,
+                    key_bytes: size.key_bytes * keys / SAMPLED_KEYS,
+                    value_bytes: size.value_bytes * keys / SAMPLED_KEYS,
+                }
+            }
+            _ => size,
+        }
+    }
+
     /// Whether the latest value of a key can be read without the disk; true if the key does not exist.
     pub fn is_cached(&self, key: &[u8]) -> bool {
         let row = self.uncached_record(key);
@@ -132,13 +160,23 @@ impl Store {
         chosen
     }
 
-    /// Makes the cache of records this much smaller than its option, but leaves a quarter.
-    pub fn reduce_record_cache(&self, bytes: usize) {
+    /// Changes the sizes that the options have set for all stores of this database.
+    pub fn resize_memory(
+        &self,
+        record_cache_bytes: usize,
+        write_buffer_bytes: usize,
+    ) -> Result<(), Error> {
         let database = self.inner().database();
-        let full = database.options.record_cache_bytes;
-        database
-            .records
-            .resize(full.saturating_sub(bytes).max(full / 4));
+        database.records.resize(record_cache_bytes);
+        // RocksDB writes a file for each change.
+        if database
+            .write_buffer_bytes
+            .swap(write_buffer_bytes, Relaxed)
+            != write_buffer_bytes
+        {
+            self.inner().db.resize_write_buffers(write_buffer_bytes)?;
+        }
+        Ok(())
     }
 
     /// The memory of the cached records of all stores in this database.

@@ -1,46 +1,36 @@
 //! The result of a range request, encoded piece by piece. The index gives the place and the length of each record.
+//!
+//! A long list in the order of keys has only some of these entries in memory, and finds the others when it needs them.
 
-use std::collections::VecDeque;
+mod entries;
+
+use std::{collections::VecDeque, ops::ControlFlow};
 
 use bytes::{Buf, Bytes};
 use mainstay_proto::{etcdserverpb::RangeRequest, mvccpb::KeyValue};
-use prost::{Message, encoding, length_delimiter_len};
+use prost::encoding;
 
+use self::entries::{Chunk, Entry};
 use crate::{
     error::Error,
-    format::{record::Record, revision::Revision},
+    format::record::Record,
+    index::bounds::Bounds,
     read::{
+        held::{Hold, Position},
         kept::KeptRecords,
-        pinned_read::PinnedRead,
         reader::Reader,
-        selection::{Item, Selection},
+        selection::Selection,
     },
     store::Store,
-    work::{KEY_MEMORY, ReadMemory},
+    work::{KEY_MEMORY, ReadMemory, Uncounted},
 };
 
 #[derive(Clone, Copy, Debug)]
 pub struct ListFormat {
     /// The number of the repeated field in the message; below 16.
     pub field: u32,
-    /// A list without values takes this many bytes from the index at once. It finds the other keys while they are sent.
-    pub key_bytes_max: usize,
-}
-
-/// With a `Revision` as a field, this would need half as much again.
-#[derive(Clone, Copy)]
-struct Entry {
-    main: i64,
-    sub: u32,
-    encoded_bytes: u32,
-}
-
-impl Item for Entry {}
-
-impl Entry {
-    fn revision(&self) -> Revision {
-        Revision::new(self.main, self.sub)
-    }
+    /// A list in the order of keys takes this many bytes from the index at a time.
+    pub index_bytes_max: usize,
 }
 
 /// No later write or compaction changes it. The public fields are those of [`crate::RangeResult`].
@@ -52,46 +42,29 @@ pub struct Listing {
     /// The first entries, if they are encoded already.
     encoded: Bytes,
     remaining_bytes: usize,
+    longest_record_bytes: usize,
     /// The part of the first entry that earlier pieces had.
     begun_bytes: usize,
     /// All of that entry, encoded.
     begun: Option<Vec<u8>>,
     keeps_begun: bool,
-    field: u32,
+    format: ListFormat,
     keys_only: bool,
     kept: KeptRecords,
-    unread_keys: Option<UnreadKeys>,
+    later: Option<Later>,
 }
 
-/// Where the index has the rest of a list without values.
-struct UnreadKeys {
+/// Where the index has the entries that are not in memory.
+struct Later {
+    hold: Hold,
+    at: Position,
     from: Bytes,
     range_end: Bytes,
-    revision: i64,
-}
-
-impl UnreadKeys {
-    /// Returns the rest. `None` if a compaction or a snapshot has taken the keys from the index; their records still have them.
-    fn read(self, store: &Store, unread: &mut [(Entry, KeyValue)]) -> Option<UnreadKeys> {
-        let pinned = store.pin(self.revision).ok()?;
-        let kvs = pinned
-            .range_chunk(&self.from, &self.range_end, unread.len(), true)
-            .ok()?;
-        let last = kvs.get(unread.len().checked_sub(1)?)?;
-        let from = PinnedRead::next_key(&last.key);
-        for ((_, place), kv) in unread.iter_mut().zip(kvs) {
-            *place = kv;
-        }
-        Some(UnreadKeys { from, ..self })
-    }
+    keys: usize,
 }
 
 fn differs() -> Error {
     Error::corrupt("records of a list differ from the index")
-}
-
-fn field_bytes(content_bytes: usize) -> usize {
-    1 + length_delimiter_len(content_bytes) + content_bytes
 }
 
 impl Store {
@@ -115,55 +88,52 @@ impl Store {
     ) -> Result<Listing, Error> {
         let at = reader.read_revision(request.revision)?;
         let selection = Selection::new(reader, request, &at);
-        let encodes_keys = request.keys_only && selection.is_plain();
-        let mut encoded = Vec::new();
-        let mut unread_keys = None;
-        let mut selected = selection.run(|hit| {
-            let kv = hit.latest.keys_only_kv(hit.key);
-            let of_value = match hit.latest.value_len as usize {
-                length if length > 0 && !request.keys_only => field_bytes(length),
-                _ => 0,
-            };
-            let bytes = field_bytes(kv.encoded_len() + of_value);
-            if encodes_keys && encoded.len() < format.key_bytes_max {
-                reader.memory.take(bytes)?;
-                encoding::message::encode(format.field, &kv, &mut encoded);
-            } else if encodes_keys && unread_keys.is_none() && reader.held.is_none() {
-                unread_keys = Some(UnreadKeys {
-                    from: kv.key,
-                    range_end: request.range_end.clone(),
-                    revision: at.upto.main,
-                });
-            }
-            Ok(Entry {
-                main: hit.latest.main,
-                sub: hit.latest.sub,
-                encoded_bytes: bytes as u32,
-            })
-        })?;
-        selected.items.shrink_to_fit();
-        encoded.shrink_to_fit();
+        let mut chunk = Chunk::new(format, request.keys_only);
+        let (mut keys, mut bytes, mut longest) = (0, 0, 0);
+        let mut add = |entry: &Entry| {
+            let length = entry.encoded_bytes as usize;
+            (keys, bytes, longest) = (keys + 1, bytes + length, length.max(longest));
+        };
+        let (count, more) = if selection.is_plain() {
+            let selected = selection.run(|hit| {
+                let entry = Entry::new(&hit, request.keys_only);
+                add(&entry);
+                chunk.add(hit, entry, reader.memory)
+            })?;
+            (selected.count, selected.more)
+        } else {
+            let selected = selection.run(|hit| Ok(Entry::new(&hit, request.keys_only)))?;
+            chunk.entries = selected.items;
+            chunk.entries.iter().for_each(add);
+            (selected.count, selected.more)
+        };
+        chunk.entries.shrink_to_fit();
+        chunk.encoded.shrink_to_fit();
         // In this order, no compaction can have removed a record before it is kept.
         let kept = self.keep_records();
+        let later = chunk.next.map(|from| Later {
+            hold: self.hold(Position(at.upto)),
+            at: Position(at.upto),
+            from,
+            range_end: request.range_end.clone(),
+            keys: keys - chunk.entries.len(),
+        });
         reader.ensure_not_compacted(&at)?;
         Ok(Listing {
-            count: selected.count,
-            more: selected.more,
+            count,
+            more,
             revision: at.current,
-            remaining_bytes: selected
-                .items
-                .iter()
-                .map(|entry| entry.encoded_bytes as usize)
-                .sum(),
-            entries: selected.items.into(),
-            encoded: encoded.into(),
+            remaining_bytes: bytes,
+            longest_record_bytes: longest,
+            entries: chunk.entries.into(),
+            encoded: chunk.encoded.into(),
             begun_bytes: 0,
             begun: None,
             keeps_begun: false,
-            field: format.field,
+            format,
             keys_only: request.keys_only,
             kept,
-            unread_keys,
+            later,
         })
     }
 }
@@ -180,7 +150,61 @@ impl Listing {
     }
 
     pub fn longest_record_bytes(&self) -> usize {
-        self.lengths().max().unwrap_or(0)
+        self.longest_record_bytes
+    }
+
+    /// If a compaction waits for this list: the memory that [`Listing::find_all`] needs.
+    pub fn delays_compaction(&self) -> Option<usize> {
+        let later = self.later.as_ref()?;
+        let is_passed = later.at.complete_revision() < self.kept.store().compact_revision();
+        is_passed.then_some(later.keys * size_of::<Entry>())
+    }
+
+    /// Afterwards the list does not need the index.
+    pub fn find_all(&mut self) -> Result<(), Error> {
+        let format = ListFormat {
+            index_bytes_max: usize::MAX,
+            ..self.format
+        };
+        self.find(Chunk::new(format, false))
+    }
+
+    fn find_next_if_empty(&mut self) -> Result<(), Error> {
+        match self.entries.is_empty() {
+            true => self.find(Chunk::new(self.format, self.keys_only)),
+            false => Ok(()),
+        }
+    }
+
+    fn find(&mut self, mut chunk: Chunk) -> Result<(), Error> {
+        let Some(later) = self.later.take() else {
+            return Ok(());
+        };
+        let bounds = Bounds::new(&later.from, &later.range_end);
+        let reader = later.hold.reader(later.at, &Uncounted);
+        reader.scan(&bounds, later.at.0, later.keys, |hit| {
+            let entry = Entry::new(&hit, self.keys_only);
+            chunk.add(hit, entry, &Uncounted)?;
+            Ok(match chunk.next {
+                Some(_) => ControlFlow::Break(()),
+                None => ControlFlow::Continue(()),
+            })
+        })?;
+        let keys = later.keys - chunk.entries.len();
+        if keys > 0 {
+            let from = chunk.next.ok_or_else(differs)?;
+            self.later = Some(Later {
+                from,
+                keys,
+                ..later
+            });
+        }
+        self.entries.reserve_exact(chunk.entries.len());
+        self.entries.extend(chunk.entries);
+        if chunk.encodes_keys {
+            self.encoded = chunk.encoded.into();
+        }
+        Ok(())
     }
 
     /// The length of the next records that fit into `bytes_max`, or of a part of the next one.
@@ -213,12 +237,11 @@ impl Listing {
     }
 
     fn encode_whole(&mut self, entry: Entry) -> Result<Vec<u8>, Error> {
-        self.unread_keys = None;
         let mut unread = [(entry, KeyValue::default())];
         self.read(&mut unread)?;
         let [(_, kv)] = unread;
         let mut whole = Vec::with_capacity(entry.encoded_bytes as usize);
-        encoding::message::encode(self.field, &kv, &mut whole);
+        encoding::message::encode(self.format.field, &kv, &mut whole);
         Ok(whole)
     }
 
@@ -237,7 +260,7 @@ impl Listing {
         self.begun_bytes = (self.begun_bytes + bytes) % whole.len();
         self.entries.pop_front_if(|_| self.begun_bytes == 0);
         self.begun = (self.keeps_begun && self.begun_bytes > 0).then_some(whole);
-        Ok(())
+        self.find_next_if_empty()
     }
 
     fn encode_records(&mut self, bytes: usize, out: &mut Vec<u8>) -> Result<(), Error> {
@@ -256,12 +279,16 @@ impl Listing {
                 unread.push((entry, KeyValue::default()));
             }
             // Short records need far more memory before they are encoded.
-            if unread.len() * KEY_MEMORY > bytes || self.remaining_bytes == rest {
+            if unread.len() * KEY_MEMORY > bytes
+                || self.remaining_bytes == rest
+                || self.entries.is_empty()
+            {
                 self.read(&mut unread)?;
                 for (_, kv) in unread.drain(..) {
-                    encoding::message::encode(self.field, &kv, out);
+                    encoding::message::encode(self.format.field, &kv, out);
                 }
             }
+            self.find_next_if_empty()?;
         }
         match out.len() == end {
             true => Ok(()),
@@ -269,13 +296,7 @@ impl Listing {
         }
     }
 
-    fn read(&mut self, unread: &mut [(Entry, KeyValue)]) -> Result<(), Error> {
-        if let Some(keys) = self.unread_keys.take_if(|_| !unread.is_empty()) {
-            self.unread_keys = keys.read(self.kept.store(), unread);
-        }
-        if self.unread_keys.is_some() {
-            return Ok(());
-        }
+    fn read(&self, unread: &mut [(Entry, KeyValue)]) -> Result<(), Error> {
         let place = |(entry, _): &(Entry, KeyValue)| (entry.revision(), entry.encoded_bytes);
         let take = |(entry, kv): &mut (Entry, KeyValue), found: Option<Record>| {
             *kv = found

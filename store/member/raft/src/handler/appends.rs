@@ -134,7 +134,7 @@ async fn read_appends(
     room_timeout: Duration,
 ) {
     // If the disk is slower than the network, unanswered appends accumulate, and a vote waits until all of them are written.
-    let kib_max = (handler.admission.queue_bytes >> 10) as u32;
+    let kib_max = (handler.admission.memory.log_queue_bytes() >> 10) as u32;
     let budget = Arc::new(Semaphore::new(kib_max as usize));
     let mut is_first = true;
     while let Ok(Some(frame)) = read_frame(&mut reader).await {

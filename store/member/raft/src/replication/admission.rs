@@ -25,8 +25,7 @@ pub struct Admission {
     pub health: Arc<Health>,
     pub applied_state: AppliedState,
     pub quota: Quota,
-    /// See [`crate::storage::raft_budget::queue_bytes`].
-    pub queue_bytes: usize,
+    pub memory: mainstay_threads::memory::Memory,
     /// The size above which `log_compaction` purges.
     pub log_bytes_max: Arc<AtomicU64>,
 }
@@ -55,7 +54,7 @@ impl Admission {
         // openraft reads all committed entries that it has not passed to apply into memory at once.
         while self
             .wal
-            .exceeds(self.unapplied(), self.queue_bytes as u64 / 2)
+            .exceeds(self.unapplied(), self.memory.log_queue_bytes() as u64 / 2)
         {
             sleep(CHECK_INTERVAL).await;
         }
@@ -77,7 +76,7 @@ impl Admission {
     }
 
     pub fn shortage(&self) -> Option<Shortage> {
-        if self.health.log.bytes() > UNWRITTEN_QUEUES_MAX * self.queue_bytes {
+        if self.health.log.bytes() > UNWRITTEN_QUEUES_MAX * self.memory.log_queue_bytes() {
             Some(Shortage::UnwrittenEntries)
         } else if self.is_log_full() {
             Some(Shortage::FullLog)

@@ -10,7 +10,6 @@
 mod leading;
 pub mod leaving;
 mod proposal_state;
-mod request_limits;
 mod room;
 mod sending;
 #[cfg(test)]
@@ -35,7 +34,6 @@ use tokio::sync::oneshot::error::TryRecvError;
 use tokio::time::{Instant, sleep_until};
 
 use self::proposal_state::{End, ProposalState, Stage};
-use self::request_limits::RequestLimits;
 use super::write_error::{Doubt, Refusal, WriteError};
 use crate::health::Health;
 use crate::leadership::Leadership;
@@ -57,7 +55,9 @@ const ETCD_HEADER_BYTES: usize = 14;
 /// The rows of a restore may be this much larger than a request: they come in groups, and each has more than its value.
 const RESTORE_EXTRA_BYTES: usize = 512 << 10;
 
-pub use self::request_limits::WAITING_REQUESTS_MAX;
+/// Maximum requests whose entry this member has not applied yet. More are refused ("too many requests"). etcd allows 5,000
+/// entries between commit and apply. The API counts their memory.
+pub const WAITING_REQUESTS_MAX: usize = 20_000;
 
 pub struct Proposer {
     own_id: u64,
@@ -75,7 +75,7 @@ pub struct Proposer {
     forwards: Arc<Semaphore>,
     budget: RaftBudget,
     next_request: AtomicU64,
-    limits: RequestLimits,
+    waiting: Semaphore,
     /// Number of requests that failed or timed out.
     failed: AtomicU64,
     removal_announced: Mutex<Option<Instant>>,
@@ -105,7 +105,7 @@ impl Proposer {
             raft: parts.raft,
             leadership: parts.leadership,
             health: parts.health,
-            budget: RaftBudget::new(parts.admission.queue_bytes),
+            budget: RaftBudget::new(parts.admission.memory.clone()),
             admission: parts.admission,
             members: parts.members,
             peers: parts.peers,
@@ -116,14 +116,14 @@ impl Proposer {
             // Random, because entries from before a restart may still be applied and must not match
             // a new waiter.
             next_request: AtomicU64::new(random::number()),
-            limits: RequestLimits::default(),
+            waiting: Semaphore::new(WAITING_REQUESTS_MAX),
             failed: AtomicU64::new(0),
             removal_announced: Mutex::default(),
         }
     }
 
     pub fn waiting_requests(&self) -> usize {
-        self.limits.requests.load(Ordering::Relaxed)
+        WAITING_REQUESTS_MAX - self.waiting.available_permits()
     }
 
     pub fn failed(&self) -> u64 {
@@ -154,7 +154,10 @@ impl Proposer {
         self.ensure_room(&body)?;
         let request = self.next_request.fetch_add(1, Ordering::Relaxed);
         let bytes = self.encode(store, request, caller, body)?;
-        let _permit = self.limits.acquire(bytes.len())?;
+        let _permit = self
+            .waiting
+            .try_acquire()
+            .map_err(|_| Refusal::TooManyRequests)?;
         let mut abandoned = pin!(abandoned.fuse());
         loop {
             if self.is_stranded() || self.expects_removal() {

@@ -44,7 +44,6 @@ use crate::start::{Parts, Settings, StartError};
 use crate::storage::apply_thread::ApplyThread;
 use crate::storage::log::Log;
 use crate::storage::log_compaction::LogCompaction;
-use crate::storage::raft_budget::queue_bytes;
 use crate::storage::snapshot::Source;
 use crate::storage::snapshot::pins::LogPins;
 use crate::storage::snapshot::transfers::Transfers;
@@ -98,12 +97,11 @@ impl Consensus {
             pins: pins.clone(),
         };
         let applied_log_id = parts.applier.applied().log.as_ref().map(applied::log_id);
-        let queue_bytes = queue_bytes(&settings.store);
         let apply_thread = ApplyThread::start(
             parts.applier,
             parts.observer.clone(),
             health.apply.clone(),
-            queue_bytes,
+            parts.memory.clone(),
         );
         let apply_thread = Arc::new(apply_thread.map_err(StartError::Apply)?);
         let transfers = Arc::new(Transfers::default());
@@ -131,7 +129,7 @@ impl Consensus {
             health: health.clone(),
             applied_state: applied_state.clone(),
             quota: Quota::new(settings.quota_bytes),
-            queue_bytes,
+            memory: parts.memory.clone(),
             log_bytes_max: Arc::new(settings.log_compaction.log_bytes_max.into()),
         };
         let shared = Shared {

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures::executor::block_on;
 use futures::future::join_all;
 use mainstay_apply::{Applier, CommittedEntry, DecodedEntries, EntryPayload};
+use mainstay_threads::memory::Memory;
 use mainstay_threads::{Pool, Queue, STACK_BYTES, Work, names, simulated, use_normal_priority};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
@@ -47,7 +48,7 @@ impl ApplyThread {
         applier: Applier,
         observer: Arc<dyn Observer>,
         backlog: Arc<Backlog>,
-        queue_bytes: usize,
+        memory: Memory,
     ) -> io::Result<ApplyThread> {
         let jobs = Arc::new(Queue::default());
         let (failure_sender, failure) = watch::channel(None);
@@ -66,7 +67,7 @@ impl ApplyThread {
         let thread = spawn(run)?;
         Ok(ApplyThread {
             jobs,
-            budget: RaftBudget::new(queue_bytes),
+            budget: RaftBudget::new(memory),
             failure,
             thread,
         })
@@ -220,7 +221,7 @@ mod tests {
 
     #[test]
     fn waiting_entries_form_one_batch_until_it_is_full_or_another_kind_of_job_follows() {
-        let budget = RaftBudget::new(1 << 20);
+        let budget = RaftBudget::new(Memory::new(64 << 20));
         let apply = |indices: std::ops::Range<u64>| {
             let entries = indices.map(|index| CommittedEntry {
                 term: 1,

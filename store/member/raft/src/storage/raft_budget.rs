@@ -7,43 +7,36 @@
 
 use std::sync::Arc;
 
+use mainstay_threads::memory::Memory;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Maximum entries inside raft. etcd refuses requests if more than 5,000 entries are not applied.
 const ENTRIES_MAX: u32 = 8192;
-/// A slow disk (50 MB/s) writes this in less than the default election timeout.
-const QUEUE_BYTES_MAX: usize = 16 << 20;
-const QUEUE_BYTES_MIN: usize = 4 << 20;
-
-/// The bytes of each queue of entries. Like the write buffers, they follow the memory limit.
-pub fn queue_bytes(store: &mainstay_mvcc::Options) -> usize {
-    (store.write_buffer_bytes / 2).clamp(QUEUE_BYTES_MIN, QUEUE_BYTES_MAX)
-}
 
 #[derive(Clone)]
 pub struct RaftBudget {
     units: Arc<Semaphore>,
-    /// A large entry counts as several.
-    bytes_per_unit: usize,
+    memory: Memory,
 }
 
 /// The part of the budget that one batch uses. Dropping the permit frees this part.
 pub type BudgetPermit = OwnedSemaphorePermit;
 
 impl RaftBudget {
-    pub fn new(bytes: usize) -> RaftBudget {
+    pub fn new(memory: Memory) -> RaftBudget {
         RaftBudget {
             units: Arc::new(Semaphore::new(ENTRIES_MAX as usize)),
-            bytes_per_unit: bytes / ENTRIES_MAX as usize,
+            memory,
         }
     }
 
     /// Waits until there is room for entries of these sizes. Returns `None` only if the semaphore
     /// is closed, which never happens.
     pub async fn acquire(&self, sizes: impl Iterator<Item = usize>) -> Option<BudgetPermit> {
+        // A large entry counts as several.
+        let bytes_per_unit = self.memory.log_queue_bytes() / ENTRIES_MAX as usize;
         let units = sizes.fold(0_usize, |sum, bytes| {
-            sum.saturating_add(1)
-                .saturating_add(bytes / self.bytes_per_unit)
+            sum.saturating_add(1).saturating_add(bytes / bytes_per_unit)
         });
         // A batch that is larger than the whole budget gets all of it.
         let units = u32::try_from(units).unwrap_or(u32::MAX).min(ENTRIES_MAX);
@@ -59,7 +52,7 @@ mod tests {
 
     #[test]
     fn many_or_large_entries_wait_until_others_are_applied() {
-        let budget = RaftBudget::new(QUEUE_BYTES_MAX);
+        let budget = RaftBudget::new(Memory::default());
         let try_acquire =
             |sizes: Vec<usize>| budget.acquire(sizes.into_iter()).now_or_never().flatten();
         let small = try_acquire(vec![100; 4096]).expect("room for half of the maximum entries");

@@ -3,8 +3,10 @@
 
 use std::sync::Arc;
 
-use super::{Stream, memory::list_bytes};
-use crate::{group::Group, held::Held, stats::add, watcher::LIVE};
+use mainstay_threads::memory::SHORT_BYTES;
+
+use super::{Stream, memory};
+use crate::{group::Group, held::Held, history::Read, stats::add, watcher::LIVE};
 
 impl Stream {
     /// Collects one batch of events from the ring for the live watches. Returns true if there is
@@ -35,15 +37,12 @@ impl Stream {
             true => self.pending_revisions.revisions(ring, bytes_max),
             false => Vec::new(),
         });
-        if self.hub.history.room.is_full() {
-            revisions.truncate(1);
-            let needed = revisions
-                .first()
-                .map(|first| list_bytes(&self.live_group, first));
-            if needed > Some(self.hub.history.room.spare_for_lists()) {
-                self.needs_room = needed;
-                return true;
-            }
+        let lists = (&mut self.grants.lists, self.list_bytes);
+        if bytes_max <= SHORT_BYTES
+            && let Err(needed) = memory::fit(&mut revisions, &self.live_group, lists)
+        {
+            self.needs_to_collect = Some(needed);
+            return true;
         }
         let collected = self.live_group.collect(
             &mut self.watchers,
@@ -80,14 +79,11 @@ impl Stream {
     pub(super) async fn send_held(&mut self, held: Arc<Held>) {
         let main = held.main;
         let watches = self.wanted(Some(&self.live_group), main);
-        match self
-            .hub
-            .history
-            .in_turn(move |_| Ok((held.locate(&watches)?, 0)))
-            .await
-        {
+        let locate = move |grant| Ok(Read::Done(held.locate(&watches)?, grant));
+        match self.hub.history.in_turn(0, locate).await {
             _ if self.is_paused() => {}
-            Ok(unread) => {
+            Ok(Read::Needs(_)) => {}
+            Ok(Read::Done(unread, _)) => {
                 self.send_unread(unread);
                 self.pass(main);
             }

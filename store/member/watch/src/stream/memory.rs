@@ -1,61 +1,170 @@
-//! Keeps a stream within the room of its store.
+//! Keeps the unsent responses of a stream within the memory budget.
 
-use std::{collections::VecDeque, mem::replace, sync::Arc};
+use std::{collections::VecDeque, sync::Arc};
+
+use mainstay_mvcc::Store;
+use mainstay_threads::memory::{Account, Grant, Loan, Rereadable, SHORT_BYTES};
 
 use super::Stream;
 use crate::{
     event::{Collected, Revision},
     group::{CollectSummary, Group},
+    history::{Error, Read},
+    hub::Inner,
+    keeper::Keeper,
     response::Outgoing,
-    room::SHORT_BYTES,
-    stats::{PendingBytesGuard, add},
+    stats::add,
+    unread::Source,
 };
 
-/// The responses of a stream while it waits for its client.
-pub(super) struct Unsent {
-    out: VecDeque<Outgoing>,
-    counted: [PendingBytesGuard; 2],
-    shared: Vec<Arc<PendingBytesGuard>>,
+/// The most bytes of frames that wait in the transport. A slow stream also reads this much at a time.
+pub(super) const SLICE_BYTES: usize = 64 << 10;
+
+/// The memory of `Stream::out`.
+pub(super) struct Grants {
+    /// For the lists of events, and for small revisions.
+    pub lists: Grant,
+    /// For the large revisions, perhaps together with other streams.
+    shared: Vec<Arc<Grant>>,
+    /// For the events that were read last.
+    pub read: Option<Grant>,
+    /// Set when the watchdog has taken the events. The stream then waits for no memory until `out` is sent.
+    pub is_slow: bool,
+}
+
+impl Grants {
+    pub fn new(events: &Account) -> Grants {
+        Grants {
+            lists: events.grant(),
+            shared: Vec::new(),
+            read: None,
+            is_slow: false,
+        }
+    }
+
+    pub fn are_empty(&self) -> bool {
+        self.lists.bytes() == 0 && self.shared.is_empty() && self.read.is_none()
+    }
+
+    /// Frees the events that can be read again. The rest becomes resident memory, if there is any.
+    pub fn free_events(&mut self, out: &mut VecDeque<Outgoing>, store: &Store) {
+        let kept = Arc::new(store.keep_records());
+        let compacted = store.compact_revision();
+        let new = Keeper::new(kept);
+        let mut bytes = SLICE_BYTES + out.len() * size_of::<Outgoing>();
+        for outgoing in out {
+            let (events, keeper) = match outgoing {
+                Outgoing::Response(_) => continue,
+                Outgoing::Events(batch) => (&mut batch.events, &mut batch.keeper),
+                Outgoing::Unread(unread) => match &mut unread.source {
+                    Source::Listed(events) => (Arc::make_mut(events), &mut unread.keeper),
+                    Source::Stored(_) => continue,
+                },
+            };
+            let is_readable = events
+                .first()
+                .is_some_and(|first| first.revision > compacted);
+            *keeper = keeper.take().or_else(|| is_readable.then(|| new.clone()));
+            for event in events {
+                if is_readable {
+                    event.keep_only(0);
+                }
+                bytes += size_of::<Collected>() + event.encoded.len();
+            }
+        }
+        if !self.lists.try_step_aside(bytes) {
+            self.lists.overdraw(bytes);
+        }
+        self.shared.clear();
+        self.read = None;
+    }
+}
+
+/// The responses of a stream while it does not run.
+pub(super) struct Parked {
+    hub: Arc<Inner>,
+    /// `None` if the watchdog has ended the stream.
+    unsent: Option<(VecDeque<Outgoing>, Grants)>,
+}
+
+impl Rereadable for Parked {
+    fn give_back(&mut self, has_stopped: bool) {
+        if let Some((out, grants)) = &mut self.unsent
+            && (!grants.is_slow || grants.read.is_some())
+        {
+            grants.free_events(out, &self.hub.store());
+            grants.is_slow = true;
+        }
+        self.unsent
+            .take_if(|(_, grants)| has_stopped && grants.lists.is_in_transit());
+    }
 }
 
 /// The memory that the group needs for this revision.
-pub(super) fn list_bytes(group: &Group, revision: &Revision) -> usize {
+fn list_bytes(group: &Group, revision: &Revision) -> usize {
     let is_counted = revision.counted.lock().strong_count() > 0;
-    let bytes = if is_counted { 0 } else { revision.bytes };
+    let bytes = if is_counted {
+        SLICE_BYTES.min(revision.bytes)
+    } else {
+        revision.bytes
+    };
     bytes + group.matches(revision) * size_of::<Collected>()
 }
 
+/// If memory is short, keeps only the revisions for which `lists` can grow. Fails with the memory that the first one needs.
+/// `held` is the part of `lists` that earlier responses need.
+pub(super) fn fit(
+    revisions: &mut Vec<Arc<Revision>>,
+    group: &Group,
+    (lists, held): (&mut Grant, usize),
+) -> Result<(), usize> {
+    let (mut count, mut needed) = (0, 0);
+    for revision in revisions.iter() {
+        let bytes = needed + list_bytes(group, revision);
+        if count > 0 && bytes > SHORT_BYTES {
+            break;
+        }
+        (count, needed) = (count + 1, bytes);
+    }
+    revisions.truncate(count);
+    match needed <= SHORT_BYTES || lists.try_resize(held + needed) {
+        true => Ok(()),
+        false => Err(needed),
+    }
+}
+
 impl Stream {
-    /// Counts collected events as pending until the client receives them. The ring and the cache can drop these revisions
+    /// Counts collected events until the client receives them. The ring and the cache can drop these revisions
     /// meanwhile, so their bytes count too.
     pub(super) fn count_pending(
         &mut self,
         collected: &CollectSummary,
         revisions: &[Arc<Revision>],
     ) {
-        if collected.events > 0 {
-            self.count_events(collected.events as i64);
-            self.pending_bytes.grow(collected.bytes);
-            let mut of_revisions = 0;
-            for revision in revisions {
-                match revision.bytes.min(collected.bytes) > SHORT_BYTES {
-                    true => self.count_shared(revision),
-                    false => of_revisions += revision.bytes,
-                }
-            }
-            let lists = collected.events * size_of::<Collected>()
-                + collected.responses * size_of::<Outgoing>();
-            self.list_bytes
-                .grow(lists + collected.bytes.min(of_revisions));
+        if collected.events == 0 {
+            return;
         }
-    }
-
-    fn count_shared(&mut self, revision: &Revision) {
-        let mut counted = revision.counted.lock();
-        let count = || Arc::new(self.hub.history.room.lists.reserve(revision.bytes));
-        let guard = counted.upgrade().unwrap_or_else(count);
-        *counted = Arc::downgrade(&guard);
-        self.shared_bytes.push(guard);
+        self.count_events(collected.events as i64);
+        let mut of_revisions = 0;
+        for revision in revisions {
+            if revision.bytes.min(collected.bytes) <= SHORT_BYTES {
+                of_revisions += revision.bytes;
+                continue;
+            }
+            let mut counted = revision.counted.lock();
+            let count = || Arc::new(self.grants.lists.sibling(revision.bytes));
+            let grant = counted.upgrade().unwrap_or_else(count);
+            *counted = Arc::downgrade(&grant);
+            self.grants.shared.push(grant);
+        }
+        self.list_bytes += collected.events * size_of::<Collected>()
+            + collected.responses * size_of::<Outgoing>()
+            + collected.bytes.min(of_revisions);
+        let is_short = self.list_bytes <= SHORT_BYTES;
+        self.grants
+            .lists
+            .overdraw(if is_short { 0 } else { self.list_bytes });
+        self.grants.is_slow = false;
     }
 
     pub(super) fn count_events(&mut self, change: i64) {
@@ -63,44 +172,48 @@ impl Stream {
         add(&self.hub.counters.pending_events, change);
     }
 
-    /// Nothing runs the stream while its client does not read. So it leaves its responses where others can drop them.
+    /// Call this only while `out` is empty.
+    pub(super) async fn wait_for_lists(&mut self, bytes: usize) -> Result<(), Error> {
+        let keep = async |grant| Ok(Read::Done((), grant));
+        if let Read::Done((), grant) = self.hub.history.with_grant(bytes, keep).await? {
+            self.grants.lists = grant;
+        }
+        Ok(())
+    }
+
+    pub(super) fn release_if_sent(&mut self) {
+        if self.out.is_empty() {
+            (self.list_bytes, self.loan) = (0, None);
+            self.out.shrink_to(super::IDLE_RESPONSES_MAX);
+            if !self.grants.are_empty() {
+                self.grants = Grants::new(&self.hub.history.events);
+            }
+        }
+    }
+
+    /// Nothing runs the stream while its client does not read. So it leaves its responses to the watchdog.
     pub(super) fn park(&mut self) {
-        let room = &self.hub.history.room;
-        let has_little = self.list_bytes.bytes() <= SHORT_BYTES && self.shared_bytes.is_empty();
-        if has_little || !room.is_quarter_full() {
+        if self.grants.are_empty() {
             return;
         }
-        let counted = [
-            replace(
-                &mut self.pending_bytes,
-                self.hub.counters.pending_bytes.reserve(0),
-            ),
-            replace(&mut self.list_bytes, room.lists.reserve(0)),
-        ];
-        let out = std::mem::take(&mut self.out);
-        let shared = std::mem::take(&mut self.shared_bytes);
-        self.parked = Some(room.park(Unsent {
-            out,
-            counted,
-            shared,
-        }));
+        let events = &self.hub.history.events;
+        let grants = std::mem::replace(&mut self.grants, Grants::new(events));
+        let parked = Parked {
+            hub: self.hub.clone(),
+            unsent: Some((std::mem::take(&mut self.out), grants)),
+        };
+        match &self.loan {
+            Some(loan) => loan.put(parked),
+            None => self.loan = Some(Loan::new(events, parked)),
+        }
     }
 
     /// If the responses were dropped, the stream ends. Its client continues after the last revision that it has got.
-    pub(super) fn take_back(&mut self) {
-        let Some(parked) = self.parked.take() else {
-            return;
-        };
-        match parked.take() {
-            Some(Unsent {
-                out,
-                counted,
-                shared,
-            }) => {
-                self.shared_bytes = shared;
-                (self.out, [self.pending_bytes, self.list_bytes]) = (out, counted)
-            }
-            None => self.failed = true,
+    pub(super) fn take_back(&mut self) -> Result<(), Error> {
+        if let Some(parked) = self.loan.as_ref().and_then(Loan::take) {
+            self.failed |= parked.unsent.is_none();
+            (self.out, self.grants) = parked.unsent.ok_or(Error::Stalled)?;
         }
+        Ok(())
     }
 }

@@ -14,6 +14,14 @@ use crate::{
 /// The watch id with which a client lets the server choose one.
 const PICK_ID: i64 = 0;
 
+/// The memory of a watch without its keys, as measured.
+const WATCH_BYTES: usize = 1200;
+
+fn watch_bytes(scope: &Scope) -> usize {
+    let (key, range_end) = scope.range();
+    WATCH_BYTES + key.len() + range_end.len()
+}
+
 impl Stream {
     /// Handles waiting requests. Stops after a progress request: later requests wait until it is done.
     pub(super) fn take_requests(&mut self) {
@@ -61,6 +69,13 @@ impl Stream {
         }
         if request.watch_id != PICK_ID && self.watchers.contains_key(&request.watch_id) {
             return self.refuse(reasons.duplicate_id.clone());
+        }
+        if !self
+            .watch_grant
+            .try_keep(self.watch_grant.bytes() + watch_bytes(&scope))
+        {
+            tracing::warn!(limit = "watches_of_member", "a client exceeded a limit");
+            return self.refuse(reasons.no_memory.clone());
         }
         let watch_id = match request.watch_id {
             PICK_ID => self.choose_id(),
@@ -133,6 +148,8 @@ impl Stream {
         } else {
             self.remove_slow_watch(watch_id, &watcher);
         }
+        self.watch_grant
+            .overdraw(self.watch_grant.bytes() - watch_bytes(&watcher.scope));
         self.hub.unregister(&self.mailbox, &watcher.scope);
         self.progress_watches -= usize::from(watcher.progress_notify);
         self.hub.prev_keys.remove(&watcher);

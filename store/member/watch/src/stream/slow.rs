@@ -3,13 +3,14 @@
 
 use std::{collections::btree_map::Entry, sync::Arc};
 
+use mainstay_threads::memory::SHORT_BYTES;
 use tracing::error;
 
-use super::{Stream, memory::list_bytes};
+use super::{Stream, memory};
 use crate::{
     event::Revision,
     group::Group,
-    history::{Error, window_end},
+    history::{Error, Read, Window, window_end},
     large_revision::Wanted,
     positions::Position,
     response::{Outgoing, empty_response},
@@ -17,6 +18,9 @@ use crate::{
     unread::UnreadEvents,
     watcher::LIVE,
 };
+
+/// A window has at most this many of the batches that a stream may collect now.
+const READ_AHEAD: usize = 16;
 
 /// The revisions that were read for a group. They have no gap up to revision `to`.
 struct ReadRevisions {
@@ -44,9 +48,10 @@ impl Stream {
             // The stream is paused, and the pause may have begun before these revisions were published.
             // So drop them; the stream reads them again after the pause.
             Ok(_) if self.is_paused() => {}
-            Ok(mut read) => match self.shorten_to_room(next, &mut read) {
+            Ok(None) => {}
+            Ok(Some(mut read)) => match self.shorten(next, &mut read) {
                 None => self.deliver(next, read),
-                needed => self.needs_room = needed,
+                needed => self.needs_to_collect = needed,
             },
             // The next call sees that the compact revision has passed `next`, and cancels these
             // watches.
@@ -58,7 +63,8 @@ impl Stream {
         }
     }
 
-    async fn read(&mut self, next: i64) -> Result<ReadRevisions, Error> {
+    /// `None` if the watchdog has dropped the result.
+    async fn read(&mut self, next: i64) -> Result<Option<ReadRevisions>, Error> {
         let to = window_end(next).min(self.hub.published());
         let bytes_max = self.hub.collect_bytes_max();
         let revisions = self.hub.with_ring(|ring| match ring.serves(next) {
@@ -67,39 +73,31 @@ impl Stream {
         });
         if let Some(last) = revisions.last() {
             let to = last.main;
-            return Ok(ReadRevisions {
+            return Ok(Some(ReadRevisions {
                 revisions,
                 to,
                 unread: Vec::new(),
-            });
+            }));
         }
-        let history = &self.hub.history;
-        let begin = || Position::new(history.positions.clone(), self.mailbox.stream);
-        let position = self.position.get_or_insert_with(begin);
-        position.move_to(next);
-        let is_cached = || history.cached(next).is_some();
-        position
-            .wait_for_turn(self.hub.published(), is_cached)
-            .await;
-        let store = self.hub.store();
-        let window = history
-            .window(
-                store.clone(),
-                next,
-                to,
-                self.hub.cache_bytes_max(self.hub.options.history_bytes_max),
-            )
-            .await?;
-        position.got_window(window.to);
+        let window = self.window(next, to).await?;
         if let Some(outline) = window.too_large.clone() {
-            let watches = self.wanted(self.slow_groups.get(&next), next);
-            let locate =
-                move |_| Ok((outline.locate(Arc::new(store.keep_records()), &watches)?, 0));
-            return Ok(ReadRevisions {
+            let (store, watches) = (
+                self.hub.store(),
+                self.wanted(self.slow_groups.get(&next), next),
+            );
+            let locate = move |grant| {
+                let unread = outline.locate(Arc::new(store.keep_records()), &watches)?;
+                Ok(Read::Done(unread, grant))
+            };
+            self.release_if_sent();
+            let Read::Done(unread, _) = self.hub.history.in_turn(0, locate).await? else {
+                return Ok(None);
+            };
+            return Ok(Some(ReadRevisions {
                 revisions: Vec::new(),
                 to: next,
-                unread: history.in_turn(locate).await?,
-            });
+                unread,
+            }));
         }
         let begin = window
             .revisions
@@ -116,21 +114,54 @@ impl Stream {
             Some(last) if revisions.len() < rest.len() => last.main,
             _ => window.to,
         };
-        Ok(ReadRevisions {
+        Ok(Some(ReadRevisions {
             revisions,
             to,
             unread: Vec::new(),
-        })
+        }))
     }
 
-    /// If not even the first revision fits, returns the memory that it needs.
-    fn shorten_to_room(&self, next: i64, read: &mut ReadRevisions) -> Option<usize> {
-        let room = &self.hub.history.room;
-        let first = read.revisions.first().filter(|_| room.is_full())?;
-        let needed = list_bytes(self.slow_groups.get(&next)?, first);
-        read.to = first.main;
-        read.revisions.truncate(1);
-        (needed > room.spare_for_lists()).then_some(needed)
+    async fn window(&mut self, next: i64, to: i64) -> Result<Arc<Window>, Error> {
+        let (hub, stream) = (&self.hub, self.mailbox.stream);
+        let history = &hub.history;
+        let begin = || Position::new(history.positions.clone(), stream);
+        let position = self.position.get_or_insert_with(begin);
+        position.move_to(next);
+        let window = match history.cached(next) {
+            Some(window) => window,
+            None => {
+                // The stream holds no memory while it waits.
+                let needed = self.grants.lists.split_off(usize::MAX).bytes();
+                let is_cached = || history.cached(next).is_some();
+                position.wait_for_turn(hub.published(), is_cached).await;
+                let cache_bytes_max = hub.cache_bytes_max(hub.options.history_bytes_max);
+                let limits = (READ_AHEAD * hub.collect_bytes_max(), cache_bytes_max);
+                let window;
+                (window, self.grants.lists) = history
+                    .window(hub.store(), (next, to), limits, needed)
+                    .await?;
+                window
+            }
+        };
+        position.got_window(window.to);
+        Ok(window)
+    }
+
+    /// If memory is short and not even the first revision fits, returns the memory that it needs.
+    fn shorten(&mut self, next: i64, read: &mut ReadRevisions) -> Option<usize> {
+        let is_short = self.hub.collect_bytes_max() <= SHORT_BYTES;
+        let group = self.slow_groups.get(&next).filter(|_| is_short)?;
+        let lists = (&mut self.grants.lists, self.list_bytes);
+        let count = read.revisions.len();
+        let result = memory::fit(&mut read.revisions, group, lists);
+        if let Some(last) = read
+            .revisions
+            .last()
+            .filter(|_| read.revisions.len() < count)
+        {
+            read.to = last.main;
+        }
+        result.err()
     }
 
     pub(super) fn wanted(&self, group: Option<&Group>, next: i64) -> Vec<Wanted> {

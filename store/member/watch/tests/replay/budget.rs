@@ -3,14 +3,18 @@
 use std::time::Duration;
 
 use mainstay_proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
+use mainstay_threads::memory::{Account, Memory};
+use mainstay_threads::{Owner, Rank};
+use mainstay_watch::Frame;
 use prost::Message;
+use tokio::time::timeout;
 
 use crate::support::{Client, Harness, all_from, options};
 
 const CLIENTS: usize = 150;
 const REVISIONS: i64 = 100;
 const VALUE_BYTES: usize = 10_000;
-const BUDGET_BYTES: usize = 16 << 20;
+const LIMIT: usize = 16 << 20;
 /// Bytes that a stream may collect when the budget is used up: 16 KiB, plus the revision that
 /// takes the batch over 16 KiB.
 const STREAM_BYTES_MAX: usize = (16 << 10) + 2 * VALUE_BYTES;
@@ -18,7 +22,7 @@ const STREAM_BYTES_MAX: usize = (16 << 10) + 2 * VALUE_BYTES;
 #[tokio::test]
 async fn slow_clients_share_one_memory_limit() {
     let mut harness = Harness::new(mainstay_watch::Options {
-        pending_bytes_max: BUDGET_BYTES,
+        memory: Memory::new(LIMIT),
         ..options()
     });
     let value = "v".repeat(VALUE_BYTES);
@@ -38,7 +42,7 @@ async fn slow_clients_share_one_memory_limit() {
         .map(|frame| frame.bytes.len() + frame.rest)
         .sum();
     assert!(
-        bytes <= BUDGET_BYTES + CLIENTS * STREAM_BYTES_MAX,
+        bytes <= LIMIT / 2 + CLIENTS * STREAM_BYTES_MAX,
         "the streams hold {bytes} bytes, more than the limit"
     );
     assert!(harness.hub.stats().pending_bytes > 0);
@@ -64,7 +68,7 @@ async fn slow_clients_share_one_memory_limit() {
 #[tokio::test]
 async fn a_large_revision_needs_no_room_and_each_watch_gets_its_own_events() {
     let mut harness = Harness::new(mainstay_watch::Options {
-        room_bytes_max: 1 << 20,
+        memory: Memory::new(4 << 20),
         ..options()
     });
     let names = Vec::from_iter((0..20_000).map(|number| format!("k{:05}", number * 7 % 20_000)));
@@ -103,42 +107,103 @@ async fn a_large_revision_needs_no_room_and_each_watch_gets_its_own_events() {
     }
 }
 
-#[tokio::test]
-async fn a_store_has_its_share_while_stopped_clients_of_others_fill_the_room() {
-    let options = mainstay_watch::Options {
-        room_bytes_max: 1 << 20,
-        ..options()
-    };
-    let mut other = Harness::new(options.clone());
-    let long = "v".repeat(900_000);
-    other.write(&[("k", Some(&long)), ("k", Some(&long))]);
-    let mut stopped = Client::new(&other);
-    stopped
-        .create(WatchCreateRequest {
-            prev_kv: true,
-            ..all_from(3)
-        })
-        .await;
-    assert!(stopped.next().await.created);
-    let head = stopped.stream.next().await.expect("a frame");
-    assert!(head.bytes.len() < 100 && head.rest > 1_800_000);
-    let _unsent = stopped.stream.next().await;
-    assert!(other.hub.is_full());
-
-    let mut own = Harness::new(options);
-    let value = "v".repeat(20_000);
-    own.write(&[("k", Some(value.as_str())); 100]);
-    let mut client = Client::new(&own);
-    client
-        .create(WatchCreateRequest {
-            prev_kv: true,
-            ..all_from(2)
-        })
-        .await;
-    let mut events = 0;
-    while events < 100 {
-        events += client.next().await.events.len();
+/// Reads a whole response. `between` runs after each frame.
+async fn read_response(client: &mut Client, begun: Frame, between: impl Fn()) -> WatchResponse {
+    let (mut whole, mut rest) = (begun.bytes.to_vec(), begun.rest);
+    drop(begun);
+    while rest > 0 {
+        between();
+        let frame = client.stream.next().await.expect("a frame");
+        assert_eq!(frame.bytes.len() + frame.rest, rest);
+        whole.extend(frame.bytes);
+        rest = frame.rest;
     }
-    own.write(&[("k", Some(&value))]);
-    assert_eq!(client.next().await.events.len(), 1);
+    WatchResponse::decode(&whole[..]).expect("a response")
+}
+
+#[tokio::test]
+async fn slow_clients_give_their_events_back_and_still_get_all_of_them() {
+    const SLOW: usize = 12;
+    for (is_live, prev_kv, fragment) in [
+        (true, false, false),
+        (true, true, true),
+        (false, false, true),
+        (false, true, false),
+    ] {
+        let memory = Memory::new(16 << 20);
+        let mut harness = Harness::new(mainstay_watch::Options {
+            memory: memory.clone(),
+            ..options()
+        });
+        let value = |number: usize, letter: char| format!("{number}{letter}").repeat(100_000);
+        let mut slow = Vec::new();
+        for number in 0..SLOW {
+            let key = format!("k{number}");
+            harness.write(&[(&key, Some(&value(number, 'a')))]);
+            let create = WatchCreateRequest {
+                key: key.clone().into(),
+                start_revision: harness.hub.published() + 1,
+                prev_kv,
+                fragment,
+                ..Default::default()
+            };
+            let mut client = Client::new(&harness);
+            let write = |harness: &mut Harness| harness.write(&[(&key, Some(&value(number, 'b')))]);
+            if !is_live {
+                write(&mut harness);
+            }
+            client.create(create).await;
+            assert!(client.next().await.created);
+            if is_live {
+                write(&mut harness);
+            }
+            let begun = client.stream.next().await.expect("a frame");
+            slow.push((client, begun));
+        }
+        assert!(harness.hub.unsent_bytes() > SLOW * 200_000);
+
+        // This waiter never fits, so the memory stays needed.
+        let other = Account::new(&memory, Owner::Host);
+        let mut waiter = std::pin::pin!(other.take(1 << 30, Rank::First));
+        assert!(timeout(Duration::ZERO, &mut waiter).await.is_err());
+        let reclaim = || (0..5).for_each(|_| memory.reclaim());
+        reclaim();
+        assert!(harness.hub.unsent_bytes() < SLOW * 100_000);
+
+        for (number, (mut client, begun)) in slow.into_iter().enumerate() {
+            let events = read_response(&mut client, begun, reclaim).await.events;
+            let [event] = &events[..] else {
+                panic!("{} events", events.len());
+            };
+            assert!(event.kv.as_ref().unwrap().value == value(number, 'b'));
+            let previous = event.prev_kv.as_ref().map(|kv| kv.value.clone());
+            assert!(previous == prev_kv.then(|| value(number, 'a').into()));
+        }
+        assert_eq!(harness.hub.unsent_bytes(), 0);
+    }
+}
+
+#[tokio::test]
+async fn watches_are_refused_when_they_fill_the_memory_and_accepted_when_one_ends() {
+    let harness = Harness::new(mainstay_watch::Options {
+        memory: Memory::new(1 << 20),
+        ..options()
+    });
+    let mut client = Client::new(&harness);
+    let mut created = 0;
+    let refusal = loop {
+        client.create(all_from(0)).await;
+        match client.next().await {
+            response if response.canceled => break response,
+            _ => created += 1,
+        }
+    };
+    assert_eq!(refusal.cancel_reason, "no memory");
+    assert!((300..600).contains(&created), "{created}");
+    client.control.cancel(0).await.unwrap();
+    assert!(client.next().await.canceled);
+    client.create(all_from(0)).await;
+    assert!(!client.next().await.canceled);
+    drop(client);
+    assert_eq!(harness.hub.watch_bytes(), 0);
 }

@@ -28,6 +28,7 @@ pub fn options() -> Options {
         empty_range: "empty".into(),
         compacted: "compacted".into(),
         too_many: "too many".into(),
+        no_memory: "no memory".into(),
         ..CancelReasons::default()
     };
     Options::new(Arc::new(move || ids), reasons)

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use mainstay_api::RefusalCounters;
+use mainstay_api::{Limits, RefusalCounters};
 use mainstay_transport::{ConnectionLimit, ConnectionLimiter};
 
 use super::handshake::OpenTimeouts;
@@ -24,13 +24,14 @@ pub struct ListenerLimits {
 }
 
 impl ListenerLimits {
-    /// `client_connections_max` is lowered if the process is not allowed to open enough files.
-    pub fn new(refusals: &RefusalCounters, client_connections_max: usize) -> ListenerLimits {
+    /// `--max-client-connections` is lowered if the process is not allowed to open enough files.
+    pub fn new(refusals: &RefusalCounters, limits: &Limits) -> ListenerLimits {
+        let in_memory = limits.memory.division().connections_max;
         let files = OpenFiles::of_this_process();
-        let pending = (client_connections_max / 2)
+        let pending = (limits.connections.min(in_memory) / 2)
             .clamp(CLIENT_PENDING_MAX / 8, CLIENT_PENDING_MAX)
             .min(files.clients / 4);
-        let active = client_connections_max.min(files.clients - pending);
+        let active = limits.connections.min(files.clients - pending);
         let limit = |name, max| ConnectionLimit {
             max,
             refused: refusals.counter(name),

@@ -71,7 +71,7 @@ fn index(context: &Context, text: &mut MetricsText) {
         "mainstay_index_limit_bytes",
         "Above this memory of the index of keys, the member raises NOSPACE. 0 if there is no limit.",
     )
-    .value(context.index_bytes_max.unwrap_or(0));
+    .value(context.observed().sizes.index_max.unwrap_or(0));
     text.gauge(
         "mainstay_index_full",
         "1 while the index of keys needs more memory than its limit allows.",

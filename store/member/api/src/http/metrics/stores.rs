@@ -37,10 +37,16 @@ pub fn write(context: &Context, text: &mut MetricsText) {
             text.gauge("mainstay_standby_lag_seconds", "How long ago the source of a standby had no later revision. Missing while that is unknown.").labelled(&[("store", name)], lag.as_secs_f64());
         }
     }
-    let pools = &context.pools;
+    let (pools, budgets) = (&context.pools, context.budgets());
     for (pool, used) in [
-        ("request_bytes", context.budget.request_bytes()),
-        ("response_bytes", pools.responses.used()),
+        (
+            "request_bytes",
+            budgets.iter().map(|budget| budget.requests.bytes()).sum(),
+        ),
+        (
+            "response_bytes",
+            budgets.iter().map(|budget| budget.responses.bytes()).sum(),
+        ),
         ("scans", pools.scans.used()),
         ("backups", pools.backups.used()),
         ("writes", pools.writes.used() + pools.compactions.used()),

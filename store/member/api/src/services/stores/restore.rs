@@ -149,7 +149,7 @@ fn check_index(context: &Context) -> Result<(), Status> {
         .loading()
         .map(|tenant| tenant.needed_index_bytes())
         .sum();
-    match context.index_bytes_max {
+    match context.observed().sizes.index_max {
         Some(limit) if tenants.needed_index_bytes() + loading > limit => Err(Error::NoSpace.with_text(
             "mainstay: the keys of the backup do not fit into the index beside those of the stores; give the members more memory",
         )),

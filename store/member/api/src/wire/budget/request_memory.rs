@@ -1,15 +1,61 @@
 //! Counts the memory of one request, by the same rules for gRPC and for JSON.
 
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::Context;
+
+use mainstay_threads::memory::{Account, Grant};
+use mainstay_threads::{Owner, Permit, Rank};
+use parking_lot::Mutex;
+use tokio::time::{Instant, Sleep, sleep};
 
 use super::{ClientClass, ConnectionState, LimitExceeded, Reservation};
-use crate::limits::{ELEMENT_BYTES, UNAUTHENTICATED_MESSAGE_BYTES};
+use crate::limits::{
+    ELEMENT_BYTES, UNAUTHENTICATED_MESSAGE_BYTES, UPLOAD_TIME, WAITING_CALL_BYTES,
+};
+
+/// A long request is in memory as it has arrived, as a command, and on its way through the log.
+const COPIES: usize = 3;
+
+/// The memory in transit of a long request. The handler has a clone, because it must not hold this while it waits for more.
+#[derive(Clone, Default)]
+pub struct RequestGrant(Arc<Mutex<Option<Grant>>>);
+
+impl RequestGrant {
+    pub fn is_held(&self) -> bool {
+        self.0.lock().is_some()
+    }
+
+    /// Waits for memory beside that of the request. Meanwhile the request is resident memory, and keeps nobody else waiting.
+    pub async fn take_more(&self, account: &Account, bytes: usize) -> Grant {
+        let mut more = account.grant();
+        if more.try_resize(bytes) {
+            return more;
+        }
+        let Some(mut grant) = self.0.lock().take() else {
+            return account.take(bytes, Rank::First).await;
+        };
+        let held = grant.bytes();
+        grant
+            .wait_for(held + bytes, Rank::First, held / COPIES)
+            .await;
+        let more = grant.split_off(bytes).move_to(account);
+        *self.0.lock() = Some(grant);
+        more
+    }
+}
 
 /// The memory of a call and of the message that it reads. Dropping this value releases the memory.
 pub struct RequestMemory {
     reservation: Reservation,
     /// Memory of the call itself while it waits for its first message.
     call_bytes: usize,
+    /// Created for a long request. With it, the message needs no reservation.
+    grant: Option<RequestGrant>,
+    /// The place of a long request among the uploads of its store.
+    turn: Option<Permit>,
+    /// Runs while the client sends a request that has its grant.
+    upload_timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl RequestMemory {
@@ -22,6 +68,104 @@ impl RequestMemory {
         RequestMemory {
             reservation: Reservation::new(connection, class),
             call_bytes,
+            grant: None,
+            turn: None,
+            upload_timer: None,
+        }
+    }
+
+    /// For a message that the gateway has converted, and still holds the memory of.
+    pub fn share_grant(&mut self, grant: RequestGrant) {
+        self.grant = Some(grant);
+    }
+
+    /// Counts the call itself while it is served, so that calls cannot pile up without a quorum.
+    pub fn count_served(&mut self, length: usize) -> Result<(), LimitExceeded> {
+        self.call_bytes = WAITING_CALL_BYTES;
+        self.count_incomplete(COPIES * length)
+    }
+
+    pub fn grant(&self) -> Option<&RequestGrant> {
+        self.grant.as_ref()
+    }
+
+    /// Waits until a message of this length may be read. Flow control keeps all but a window of it at the client.
+    pub async fn wait_to_read(&mut self, length: usize) -> Result<(), LimitExceeded> {
+        let connection = self.connection();
+        // A connection with many waiting requests lets those of other connections pass.
+        let rank = Rank::After(connection.authenticated_pool.used() * COPIES + length);
+        let arrived = length.min(connection.windows.0);
+        self.wait_for(length, arrived, rank).await?;
+        self.upload_timer = self.turn.is_some().then(|| Box::pin(sleep(UPLOAD_TIME)));
+        Ok(())
+    }
+
+    /// Waits until a message that has arrived may be decompressed to `length`.
+    pub async fn wait_to_expand(
+        &mut self,
+        arrived: usize,
+        length: usize,
+    ) -> Result<(), LimitExceeded> {
+        self.wait_for(length, arrived, Rank::After(length)).await
+    }
+
+    /// Waits until a complete message may be decoded and served. `decoded` is the result of [`decoded_bytes`].
+    pub async fn wait_to_serve(
+        &mut self,
+        length: usize,
+        decoded: usize,
+    ) -> Result<(), LimitExceeded> {
+        self.upload_timer = None;
+        if decoded - length > self.connection().budget.requests.grant_max() {
+            return Err(self.connection().refuse_for_memory());
+        }
+        let bytes =
+            decoded.min(length + (decoded - length) / COPIES + UNAUTHENTICATED_MESSAGE_BYTES);
+        self.wait_for(bytes, length, Rank::First).await
+    }
+
+    async fn wait_for(
+        &mut self,
+        bytes: usize,
+        arrived: usize,
+        rank: Rank,
+    ) -> Result<(), LimitExceeded> {
+        if bytes <= UNAUTHENTICATED_MESSAGE_BYTES || self.class() == ClientClass::Unauthenticated {
+            return Ok(());
+        }
+        let budget = self.connection().budget.clone();
+        if self.turn.is_none() {
+            self.count_incomplete(arrived)?;
+            let amount = bytes.min(budget.uploads.size());
+            self.turn = Some(budget.uploads.enqueue(Owner::Host, amount, rank).await);
+        }
+        let shared = self.grant.get_or_insert_default().clone();
+        let held = shared.0.lock().take();
+        let kept = if held.is_some() { arrived } else { 0 };
+        let mut grant = held.unwrap_or_else(|| budget.requests.grant());
+        let needed = (COPIES * bytes).min(budget.requests.grant_max());
+        grant.wait_for(needed, rank, kept).await;
+        *shared.0.lock() = Some(grant);
+        self.count_incomplete(0)
+    }
+
+    /// Call this whenever the client has nothing to read. A slow upload gives its grant to the next request, if the resident
+    /// memory has room for the whole message.
+    pub fn poll_slow_upload(&mut self, cx: &mut Context<'_>) {
+        while let Some((timer, turn)) = self.upload_timer.as_mut().zip(self.turn.as_ref())
+            && timer.as_mut().poll(cx).is_ready()
+        {
+            timer.as_mut().reset(Instant::now() + UPLOAD_TIME);
+            let length = turn.amount();
+            if let Some(grant) = &self.grant
+                && grant
+                    .0
+                    .lock()
+                    .as_mut()
+                    .is_some_and(|grant| grant.try_step_aside(length))
+            {
+                self.turn = None;
+            }
         }
     }
 
@@ -40,6 +184,11 @@ impl RequestMemory {
 
     /// Counts an incomplete message of this size, in addition to the call itself.
     pub fn count_incomplete(&mut self, bytes: usize) -> Result<(), LimitExceeded> {
+        let bytes = if self.grant.as_ref().is_some_and(RequestGrant::is_held) {
+            0
+        } else {
+            bytes
+        };
         self.reservation.set(self.call_bytes.saturating_add(bytes))
     }
 
@@ -59,6 +208,15 @@ impl RequestMemory {
     }
 }
 
+impl Drop for RequestMemory {
+    fn drop(&mut self) {
+        // A long response keeps its context, and with it a clone.
+        if let Some(grant) = &self.grant {
+            grant.0.lock().take();
+        }
+    }
+}
+
 /// The memory of a message with this length and this number of elements, after it is decoded.
 pub fn decoded_bytes(message_bytes: usize, elements: usize) -> usize {
     message_bytes.saturating_add(elements.saturating_mul(ELEMENT_BYTES))
@@ -67,7 +225,7 @@ pub fn decoded_bytes(message_bytes: usize, elements: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::{UNAUTHENTICATED_CONNECTION_BYTES, WAITING_CALL_BYTES};
+    use crate::limits::UNAUTHENTICATED_CONNECTION_BYTES;
     use crate::metrics::RefusalCounters;
     use crate::wire::budget::Budget;
 

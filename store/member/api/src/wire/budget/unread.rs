@@ -21,8 +21,8 @@ use super::stalled_streams::UnreadStream;
 use super::{Budget, ClientClass, ConnectionState, LimitExceeded, Reservation, names};
 use crate::gauge::Held;
 use crate::limits::{
-    MONITORED_BYTES, PAUSE_BYTES, PAUSE_BYTES_UNDER_PRESSURE, UNCOPIED_BYTES, UNREAD_STREAM_TIME,
-    UNREAD_TIME, WAITING_CALL_BYTES,
+    Limits, MONITORED_BYTES, PAUSE_BYTES, PAUSE_BYTES_UNDER_PRESSURE, UNCOPIED_BYTES,
+    UNREAD_STREAM_TIME, UNREAD_TIME, WAITING_CALL_BYTES,
 };
 
 /// How often the task checks whether a client reads.
@@ -221,7 +221,7 @@ impl Monitor {
         } else {
             return None;
         };
-        (budget.has_too_much_unread() || (budget.is_memory_needed)()).then_some(limit)
+        (budget.has_too_much_unread() || budget.are_readers_in_the_way()).then_some(limit)
     }
 }
 
@@ -236,7 +236,7 @@ impl Budget {
 
     /// Whether the unread responses of this store exceed their limit.
     fn has_too_much_unread(&self) -> bool {
-        self.unread.load(Relaxed) > self.unread_bytes_max
+        self.unread.load(Relaxed) > Limits::unread_bytes(self.memory())
     }
 }
 
@@ -252,11 +252,21 @@ mod tests {
         connection.check(&Context::from_waker(&waker)).is_err()
     }
 
-    fn connect(is_needed: &Arc<AtomicBool>) -> Arc<ConnectionState> {
-        let is_needed = is_needed.clone();
-        let is_needed = Box::new(move || is_needed.load(Relaxed));
+    /// While the result exists, somebody waits for the memory of this connection's responses.
+    fn make_needed(connection: &ConnectionState) -> impl Sized + use<> {
+        let responses = connection.budget().responses.clone();
+        let mut held = responses.grant();
+        held.overdraw(responses.memory().limit());
+        let wait = async move { responses.take(1 << 30, mainstay_threads::Rank::First).await };
+        (
+            held,
+            tokio_util::task::AbortOnDropHandle::new(tokio::spawn(wait)),
+        )
+    }
+
+    fn connect() -> Arc<ConnectionState> {
         let host = Budget::new(RefusalCounters::default());
-        ConnectionState::new(host.of_store(Owner::Store(1), tracing::Span::none(), is_needed))
+        ConnectionState::new(host.of_store(Owner::Store(1), tracing::Span::none(), Box::new(|| 0)))
     }
 
     fn of_stream(connection: &Arc<ConnectionState>, bytes: usize) -> UnreadBytes {
@@ -266,12 +276,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_client_that_does_not_read_stays_until_its_memory_is_needed() {
         for unread in [UnreadBytes::complete, of_stream] {
-            let is_needed = Arc::default();
-            let connection = connect(&is_needed);
+            let connection = connect();
             let response = unread(&connection, 1 << 20);
             tokio::time::sleep(100 * UNREAD_TIME).await;
             assert!(!must_close(&connection));
-            is_needed.store(true, Relaxed);
+            let _needed = make_needed(&connection);
             tokio::time::sleep(2 * CHECK_INTERVAL).await;
             assert!(must_close(&connection));
             drop(response);
@@ -282,7 +291,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_client_that_moves_stays_unless_it_leaves_a_stream_behind() {
-        let connection = connect(&Arc::new(true.into()));
+        let connection = connect();
+        let _needed = make_needed(&connection);
         let mut response = of_stream(&connection, 1 << 20);
         let mut read_for = async |time: Duration| {
             for _ in 0..time.as_secs() / 5 {
@@ -315,7 +325,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_client_on_a_thin_link_has_more_time_for_each_step() {
-        let connection = connect(&Arc::new(true.into()));
+        let connection = connect();
+        let _needed = make_needed(&connection);
         let mut response = of_stream(&connection, 1 << 20);
         for seconds in [5, 20, 50] {
             tokio::time::sleep(Duration::from_secs(seconds)).await;

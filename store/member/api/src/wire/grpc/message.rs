@@ -17,7 +17,7 @@ use tonic::{Code, Status};
 use super::{PREFIX_BYTES, ReceivedCounter, RequestLimits, gzip::Encoding};
 use crate::error::Error;
 use crate::limits::{QUOTED_BYTES, UNAUTHENTICATED_MESSAGE_BYTES};
-use crate::wire::budget::ClientClass;
+use crate::wire::budget::{ClientClass, RequestMemory};
 
 /// Reads the messages of one request body. Dropping a pending [`MessageReader::next`] loses no
 /// data.
@@ -113,20 +113,28 @@ where
         self.decode_single(message)
     }
 
-    /// Like `single`, but a long message waits while others use the memory for requests.
+    /// Like `single`, but a long message waits for its memory.
     pub async fn single_in_turn<T: Message + Default>(&mut self) -> Result<T, Status> {
         self.first_size().await?;
         if let Some((_, length)) = self.next_prefix() {
-            self.limits.wait_for_turn(length).await?;
+            self.limits.check_length(length)?;
+            self.limits.memory.wait_to_read(length).await?;
         }
-        if self.limits.turn.is_some() {
-            let end = self.limits.end_of_turn();
-            tokio::select! {
-                message = self.single() => return message,
-                () = end => self.limits.turn = None,
-            }
+        poll_fn(|cx| self.poll_end(cx)).await?;
+        if let Some(RawMessage { flag: 1, bytes }) = &self.unary_message {
+            self.limits.wait_to_decompress(bytes).await?;
         }
-        self.single().await
+        let message = poll_fn(|cx| self.poll_single(cx)).await?;
+        let decoded_bytes = self.limits.decoded_bytes(&message)?;
+        self.limits
+            .memory
+            .wait_to_serve(message.len(), decoded_bytes)
+            .await?;
+        self.decode_single(message)
+    }
+
+    pub fn memory(&mut self) -> &mut RequestMemory {
+        &mut self.limits.memory
     }
 
     /// Like `single`, but without waiting. Returns `None` if the request is not complete yet, or so
@@ -227,16 +235,7 @@ where
             if let Some(decompressed) = ready!(self.limits.poll_decompressed(cx)) {
                 return Poll::Ready(self.count_message(decompressed?));
             }
-            if self.unary_message.is_none() {
-                self.unary_message = ready!(self.poll_timed(cx))?;
-            }
-            let ended = self.available().is_empty() && (self.ended || self.body.is_end_stream());
-            if !ended && ready!(self.poll_timed(cx))?.is_some() {
-                return Poll::Ready(Err(Status::new(
-                    Code::Internal,
-                    "grpc: a unary request holds two messages",
-                )));
-            }
+            ready!(self.poll_end(cx))?;
             let Some(message) = self.unary_message.take() else {
                 return Poll::Ready(Err(Status::new(
                     Code::Internal,
@@ -247,6 +246,21 @@ where
                 return Poll::Ready(self.count_message(message));
             }
         }
+    }
+
+    /// Receives a unary request up to its end.
+    fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        if self.unary_message.is_none() {
+            self.unary_message = ready!(self.poll_timed(cx))?;
+        }
+        let ended = self.available().is_empty() && (self.ended || self.body.is_end_stream());
+        Poll::Ready(match !ended && ready!(self.poll_timed(cx))?.is_some() {
+            true => Err(Status::new(
+                Code::Internal,
+                "grpc: a unary request holds two messages",
+            )),
+            false => Ok(()),
+        })
     }
 
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Status>> {

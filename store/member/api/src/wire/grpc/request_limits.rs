@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use mainstay_threads::Permit;
 use tokio::time::{Instant, Sleep};
 use tonic::{Code, Status};
 
@@ -23,10 +22,9 @@ pub struct RequestLimits {
     /// The maximum size of a message in bytes, compressed and decompressed.
     limit: usize,
     count_mode: CountMode,
-    memory: RequestMemory,
+    pub memory: RequestMemory,
     decompression: Option<Decompression>,
     timeout: Option<Pin<Box<Sleep>>>,
-    pub turn: Option<Permit>,
 }
 
 impl RequestLimits {
@@ -43,7 +41,6 @@ impl RequestLimits {
             memory: RequestMemory::new(connection, ClientClass::Authenticated, 0),
             decompression: None,
             timeout: None,
-            turn: None,
         }
     }
 
@@ -86,20 +83,13 @@ impl RequestLimits {
         Err(Status::new(Code::ResourceExhausted, text))
     }
 
-    /// Waits until a message of this length may be read.
-    pub async fn wait_for_turn(&mut self, length: usize) -> Result<(), Status> {
-        self.check_length(length)?;
-        self.turn = self
-            .memory
-            .connection()
-            .clone()
-            .wait_to_read(length)
-            .await?;
-        Ok(())
-    }
-
-    pub fn end_of_turn(&self) -> impl Future<Output = ()> + use<> {
-        self.memory.connection().clone().wait_until_turn_ends()
+    /// Waits for the memory of a compressed message. Its trailer names its length; a false one only moves the wait.
+    pub async fn wait_to_decompress(&mut self, compressed: &[u8]) -> Result<(), Status> {
+        let named = compressed
+            .last_chunk()
+            .map_or(0, |length| u32::from_le_bytes(*length));
+        let length = (named as usize).min(self.limit).max(compressed.len());
+        Ok(self.memory.wait_to_expand(compressed.len(), length).await?)
     }
 
     /// Counts this many bytes for the current message, in addition to the memory of the call.
@@ -168,6 +158,7 @@ impl RequestLimits {
 
     /// Ready when the client has sent nothing for too long.
     pub fn poll_timeout(&mut self, cx: &mut Context<'_>) -> Poll<Status> {
+        self.memory.poll_slow_upload(cx);
         let timeout = self.timeout.get_or_insert_with(|| {
             Box::pin(tokio::time::sleep_until(
                 Instant::now() + STALLED_REQUEST_TIME,

@@ -59,7 +59,7 @@ impl Harness {
     fn list(&self, request: &RangeRequest) -> Result<RangeResult, Error> {
         let format = ListFormat {
             field: 2,
-            key_bytes_max: 40,
+            index_bytes_max: 40,
         };
         let mut list = self.store().list(request, format, &Uncounted)?;
         let mut encoded = Vec::new();

@@ -105,7 +105,7 @@ async fn short_responses_count_as_unread_only_in_a_store() {
     use crate::wire::budget::Budget;
     use mainstay_threads::Owner;
     let host = Budget::new(Default::default());
-    let store = host.of_store(Owner::Store(1), tracing::Span::none(), Box::new(|| false));
+    let store = host.of_store(Owner::Store(1), tracing::Span::none(), Box::new(|| 0));
     let message: fn() -> Body = || Body::message("m".into());
     let stream: fn() -> Body = || {
         let source = Box::pin(futures::stream::iter([Ok(Bytes::from("m").into())]));

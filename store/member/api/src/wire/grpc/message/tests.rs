@@ -11,16 +11,21 @@ use mainstay_proto::etcdserverpb::{AuthenticateRequest, PutRequest, TxnRequest};
 
 use super::*;
 use crate::check::CountMode;
-use crate::limits::{
-    REQUEST_CONNECTION_BYTES, STALLED_REQUEST_TIME, UNAUTHENTICATED_CONNECTION_BYTES,
-    WAITING_CALL_BYTES,
-};
+use crate::limits::{STALLED_REQUEST_TIME, UNAUTHENTICATED_CONNECTION_BYTES, WAITING_CALL_BYTES};
 use crate::metrics::RefusalCounters;
 use crate::wire::budget::{Budget, ConnectionState, Reservation};
 use crate::wire::grpc::{CallMetrics, encode};
 
+/// Half of the window of a connection.
+const REQUEST_CONNECTION_BYTES: usize = 64 << 20;
+
 fn connection() -> Arc<ConnectionState> {
-    ConnectionState::new(Budget::new(RefusalCounters::default()))
+    let memory = mainstay_threads::memory::Memory::new(2 * REQUEST_CONNECTION_BYTES);
+    ConnectionState::new(Budget::of_host(
+        RefusalCounters::default(),
+        &memory,
+        Box::new(|| 0),
+    ))
 }
 
 fn messages<B>(body: B, encoding: Encoding, limit: usize) -> MessageReader<B>

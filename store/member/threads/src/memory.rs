@@ -1,0 +1,105 @@
+//! The one memory budget of a member. `docs/internals/memory.md` explains it.
+//!
+//! Whatever a client makes the member hold is a [`Grant`] of an [`Account`]. [`Memory::divide`] decides how much there is to grant.
+
+mod division;
+mod grant;
+#[cfg(test)]
+mod tests;
+mod watchdog;
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+pub use self::division::{CONNECTION_BYTES, Division, Usage};
+pub use self::grant::{Account, Grant, SHORT_BYTES};
+use self::watchdog::Watchdog;
+pub use self::watchdog::{Loan, Rereadable};
+use crate::{FairPool, Owner};
+
+/// How often the member calls [`Memory::divide`] and [`Memory::reclaim`].
+pub const INTERVAL: Duration = Duration::from_millis(250);
+
+/// Clones share the budget.
+#[derive(Clone)]
+pub struct Memory(Arc<Inner>);
+
+struct Inner {
+    /// For streams, watches and calls that wait. A full pool refuses.
+    resident: FairPool,
+    /// For requests, responses and events. A full pool makes them wait.
+    queue: FairPool,
+    /// A part of the memory in transit that has no queue, so that no large waiter stops all others.
+    lane: FairPool,
+    division: Mutex<Division>,
+    /// These three repeat a part of `division`, for readers that must not take a lock.
+    limit: AtomicUsize,
+    cache_percent: AtomicUsize,
+    transit: AtomicUsize,
+    /// The bytes of all grants of `queue` and `lane`.
+    in_transit: AtomicUsize,
+    watchdog: Watchdog,
+}
+
+impl Memory {
+    pub fn new(limit: usize) -> Memory {
+        let memory = Memory(Arc::new(Inner {
+            resident: FairPool::new(0),
+            queue: FairPool::new(0),
+            lane: FairPool::new(0),
+            division: Mutex::default(),
+            limit: AtomicUsize::default(),
+            cache_percent: 100.into(),
+            transit: AtomicUsize::default(),
+            in_transit: AtomicUsize::default(),
+            watchdog: Watchdog::default(),
+        }));
+        memory.divide(Usage {
+            limit,
+            ..Usage::default()
+        });
+        memory
+    }
+
+    /// The limit of the member, or without one the memory of its machine.
+    pub fn limit(&self) -> usize {
+        self.0.limit.load(Relaxed)
+    }
+
+    pub fn division(&self) -> Division {
+        *self.0.division.lock()
+    }
+
+    /// The present size of a cache that has `full` bytes while there is enough memory.
+    pub fn cache_bytes(&self, full: usize) -> usize {
+        full.saturating_mul(self.0.cache_percent.load(Relaxed)) / 100
+    }
+
+    /// The size of each queue of log entries. A slow disk (50 MB/s) writes the largest in less than the default election timeout.
+    pub fn log_queue_bytes(&self) -> usize {
+        (self.limit() / 64).clamp(4 << 20, 16 << 20)
+    }
+
+    /// Whether somebody waits for memory that this owner holds.
+    pub fn is_needed_from(&self, owner: Owner) -> bool {
+        let Inner { queue, lane, .. } = &*self.0;
+        queue.is_blocked_by(owner) || (queue.next_amount().is_some() && lane.held_by(owner) > 0)
+    }
+}
+
+/// For tests and tools: more than any machine has.
+impl Default for Memory {
+    fn default() -> Memory {
+        Memory::new(1 << 46)
+    }
+}
+
+impl fmt::Debug for Memory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.division().fmt(f)
+    }
+}

@@ -1,0 +1,122 @@
+//! Reads the next events of a response, if they are not in memory.
+
+use mainstay_threads::memory::Grant;
+
+use super::{Stream, memory::SLICE_BYTES};
+use crate::{
+    event::Collected,
+    history::{Error, Read},
+    response::{Outgoing, WatchEvents},
+    unread::{UnreadEvents, read_again},
+};
+
+/// Only a whole read counts as progress of the client.
+const READ_BYTES_MAX: usize = 128 << 10;
+
+/// A slow stream does not wait. Without a grant, it keeps only a slice, and reads the rest again.
+fn keep(events: &mut [Collected], grant: &mut Grant, is_slow: bool) -> usize {
+    let bytes = events
+        .iter()
+        .map(|event| size_of::<Collected>() + event.encoded.len())
+        .sum();
+    if !is_slow || (bytes > SLICE_BYTES && grant.try_resize(bytes)) {
+        return bytes;
+    }
+    events.iter_mut().fold(SLICE_BYTES, |left, event| {
+        event.keep_only(left);
+        left - event.encoded.len()
+    });
+    0
+}
+
+impl Stream {
+    /// Tries to make the first response of `out` ready.
+    pub(super) async fn read_front(&mut self) -> Result<(), Error> {
+        let (hub, is_slow) = (self.hub.clone(), self.grants.is_slow);
+        let needed = std::mem::take(&mut self.needs_to_read);
+        self.grants.read = None;
+        if needed > 0 {
+            self.grants.free_events(&mut self.out, &hub.store());
+        }
+        let bytes_max = hub
+            .collect_bytes_max()
+            .clamp(SLICE_BYTES / 2, READ_BYTES_MAX);
+        let grant = match self.out.front_mut() {
+            Some(Outgoing::Events(batch)) => {
+                let kept = batch.keeper.as_ref().ok_or(Error::Stalled)?.records()?;
+                let mut events = next_events(batch, bytes_max);
+                let read = move |mut grant| {
+                    read_again(&mut events, &kept)?;
+                    let bytes = keep(&mut events, &mut grant, is_slow);
+                    Ok(Read::within(grant, events, bytes))
+                };
+                self.read_parked(needed, read, Stream::put_back).await?
+            }
+            Some(Outgoing::Unread(unread)) => {
+                let mut unread = unread.clone();
+                let read = move |mut grant| {
+                    let limits = (bytes_max, hub.options.fragment_bytes_max);
+                    let mut batch = unread.advance(&hub.store(), limits)?;
+                    let bytes = keep(&mut batch.events, &mut grant, is_slow);
+                    Ok(Read::within(grant, (batch, unread), bytes))
+                };
+                self.read_parked(needed, read, Stream::advance).await?
+            }
+            Some(Outgoing::Response(_)) | None => None,
+        };
+        // New memory is not slow yet.
+        if let Some(grant) = grant.filter(|grant| grant.bytes() > 0) {
+            (self.grants.read, self.loan) = (Some(grant), None);
+        }
+        Ok(())
+    }
+
+    async fn read_parked<T: Send + 'static>(
+        &mut self,
+        needed: usize,
+        read: impl FnOnce(Grant) -> Result<Read<T>, Error> + Send + 'static,
+        store: fn(&mut Stream, T),
+    ) -> Result<Option<Grant>, Error> {
+        self.park();
+        let result = self.hub.history.in_turn(needed, read).await;
+        self.take_back()?;
+        match result? {
+            Read::Done(value, grant) => {
+                store(self, value);
+                return Ok(Some(grant));
+            }
+            Read::Needs(bytes) => self.needs_to_read = bytes,
+        }
+        Ok(None)
+    }
+
+    fn put_back(&mut self, events: Vec<Collected>) {
+        if let Some(Outgoing::Events(batch)) = self.out.front_mut() {
+            for (place, event) in batch.unsent().iter_mut().zip(events) {
+                *place = event;
+            }
+        }
+    }
+
+    fn advance(&mut self, (batch, after): (WatchEvents, UnreadEvents)) {
+        // The source of `after` may still have the events that the watchdog has freed meanwhile.
+        if let Some(Outgoing::Unread(UnreadEvents { source, .. })) = self.out.pop_front()
+            && after.left > 0
+        {
+            self.out
+                .push_front(Outgoing::Unread(UnreadEvents { source, ..after }));
+        }
+        self.out.push_front(Outgoing::Events(batch));
+    }
+}
+
+/// The first unsent event, and more up to `bytes_max`.
+fn next_events(batch: &mut WatchEvents, bytes_max: usize) -> Vec<Collected> {
+    let mut bytes = 0;
+    let fits = |event: &&Collected| {
+        let is_first = bytes == 0;
+        bytes += event.unsent_bytes();
+        event.encoded.is_empty() && (is_first || bytes <= bytes_max)
+    };
+    batch.unsent().iter().take_while(fits).cloned().collect()
+}
