@@ -6,6 +6,7 @@ pub mod failed_calls;
 pub mod http;
 pub mod json;
 pub mod lock;
+pub mod memory_mix;
 pub mod random;
 pub mod script;
 pub mod tls;

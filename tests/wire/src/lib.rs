@@ -62,6 +62,11 @@ pub const SUITES: &[Suite] = &[
         cases: api::within_limits::cases,
     },
     Suite {
+        name: "memory-mix",
+        about: "a seeded mix of large writes, lists, watchers, backups and faults, with 256 MiB, 1 GiB and no limit",
+        cases: api::memory_mix::cases,
+    },
+    Suite {
         name: "failed-calls",
         about: "what an application sees of a call that fails or is abandoned",
         cases: api::failed_calls::cases,

@@ -23,19 +23,22 @@ pub struct Flags {
     /// Also fail if a login is slow while other clients guess passwords; needs an idle machine (auth)
     #[arg(long)]
     pub timed: bool,
-    /// Number of seeds (mainstay-client, random, json, within-limits, old-data, stores)
+    /// Number of seeds (mainstay-client, random, json, within-limits, memory-mix, old-data, stores)
     #[arg(long, default_value_t = 20)]
     pub seeds: u64,
-    /// First seed (random, json, old-data)
+    /// First seed (random, json, memory-mix, old-data)
     #[arg(long, default_value_t = 1)]
     pub start_seed: u64,
-    /// Run only this seed (random, json, old-data)
+    /// Run only this seed (random, json, memory-mix, old-data)
     #[arg(long, conflicts_with_all = ["seeds", "start_seed"])]
     pub seed: Option<u64>,
     /// Number of operations per seed (random, json)
     #[arg(long, default_value_t = 300)]
     pub ops: usize,
-    /// Print every request and response (random, json)
+    /// Duration of the loads for each size and seed; 40 by default, and 600 with --long (memory-mix)
+    #[arg(long)]
+    pub seconds: Option<u64>,
+    /// Print every request and response (random, json), or the loads of every round (memory-mix)
     #[arg(long)]
     pub trace: bool,
     /// Print what the requests covered (random, only with at least 15 seeds and 200 operations)

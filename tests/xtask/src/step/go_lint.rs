@@ -7,10 +7,15 @@ use anyhow::{Result, ensure};
 use mainstay_harness::command;
 use xtask::{go, paths, peers, tasks};
 
+const FOLDERS: [&str; 4] = [
+    "bench/go",
+    "chaos/go",
+    "wire/memory_mix",
+    "wire/within_limits",
+];
+
 pub fn run() -> Result<()> {
-    ["bench/go", "chaos/go", "wire/within_limits"]
-        .into_iter()
-        .try_for_each(check)
+    FOLDERS.into_iter().try_for_each(check)
 }
 
 fn check(folder: &str) -> Result<()> {

@@ -124,6 +124,10 @@ pub const SUITES: &[Suite] = &[
         .after("etcd api-server"),
     suite(Full, "stores", 15, 80, "mainstay-wire stores --seeds 2").long("mainstay-wire stores --seeds 30").after("etcd api-server old-servers"),
     suite(Full, "within-limits", 15, 80, "mainstay-wire within-limits --seeds 2").long("mainstay-wire within-limits --long").after("etcd api-server"),
+    demanding(Full, "memory-mix", 20, 200, "mainstay-wire memory-mix --seeds 1")
+        .long("mainstay-wire memory-mix --long --seeds 1")
+        .after("etcd")
+        .requires(Root),
     suite(Ci, "random", 15, 50, "mainstay-wire random --seeds 8")
         .long("mainstay-wire random --seeds 100 && mainstay-wire random --tls --seeds 20 --start-seed 101")
         .after("etcd"),
