@@ -32,7 +32,9 @@ pub use error::Error;
 pub use format::schema::{DEFAULT_STORE, Format, UNHASHED_META};
 pub use open::check::{CheckedStore, check};
 pub use open::inspect::{Inspector, RecordInfo};
-pub use options::{BlockCache, CACHE_BYTES, CompactionObserver, Options, WRITE_BUFFER_BYTES};
+pub use options::{
+    BlockCache, CACHE_BYTES, CompactionObserver, EarlyFlush, Options, WRITE_BUFFER_BYTES,
+};
 pub use read::held::{Hold, Position};
 pub use read::history::Change;
 pub use read::kept::KeptRecords;

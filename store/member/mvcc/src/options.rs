@@ -2,7 +2,7 @@
 
 use std::{fmt, path::PathBuf, sync::Arc};
 
-use mainstay_rocksdb::Cache;
+use mainstay_rocksdb::{Cache, WriteBufferManager};
 
 /// Default size of each of the two caches in bytes.
 pub const CACHE_BYTES: usize = 64 << 20;
@@ -24,6 +24,7 @@ pub struct Options {
     pub doubled_index_bytes_max: u64,
     /// Size of a memtable in bytes. RocksDB flushes a full one.
     pub write_buffer_bytes: usize,
+    pub early_flush: EarlyFlush,
     /// Threads that RocksDB uses for flushes and compactions; at least two.
     pub background_threads: usize,
     /// Files that RocksDB keeps open.
@@ -48,6 +49,7 @@ impl Options {
             record_cache_bytes: CACHE_BYTES,
             doubled_index_bytes_max: u64::MAX,
             write_buffer_bytes: WRITE_BUFFER_BYTES,
+            early_flush: EarlyFlush::default(),
             background_threads: 2,
             open_files_max: OPEN_FILES_MAX,
             manual_background: false,
@@ -84,6 +86,33 @@ impl BlockCache {
 impl fmt::Debug for BlockCache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("BlockCache")
+    }
+}
+
+/// Flushes write buffers before they are full. Their own size cannot change while the database is open (`db/tuning.rs`).
+#[derive(Clone)]
+pub struct EarlyFlush(pub(crate) WriteBufferManager);
+
+impl EarlyFlush {
+    const NEVER: usize = 1 << 50;
+
+    pub(crate) fn set(&self, bytes: Option<usize>) {
+        self.0.set_buffer_size(bytes.unwrap_or(EarlyFlush::NEVER));
+    }
+}
+
+impl Default for EarlyFlush {
+    fn default() -> Self {
+        EarlyFlush(WriteBufferManager::new_write_buffer_manager(
+            EarlyFlush::NEVER,
+            false,
+        ))
+    }
+}
+
+impl fmt::Debug for EarlyFlush {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("EarlyFlush")
     }
 }
 

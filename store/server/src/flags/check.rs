@@ -144,7 +144,10 @@ fn raft_timeouts(values: &Values) -> Result<(Duration, Duration), FlagError> {
 }
 
 /// Reads `--client-threads`. 0 means a number that fits the cores and the memory.
-fn client_threads(values: &Values, memory: &memory::MemoryFlags) -> Result<NonZeroUsize, FlagError> {
+fn client_threads(
+    values: &Values,
+    memory: &memory::MemoryFlags,
+) -> Result<NonZeroUsize, FlagError> {
     let count = size(values, "client-threads", CLIENT_THREADS_MAX)?;
     Ok(NonZeroUsize::new(count).unwrap_or_else(|| memory::client_threads(memory)))
 }

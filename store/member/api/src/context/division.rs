@@ -72,11 +72,7 @@ impl Context {
             full_caches: sizes.records + hubs().map(|hub| hub.full_recent_bytes()).sum::<usize>(),
         });
         *self.observed.lock() = observed;
-        if let Err(error) =
-            store.resize_memory(memory.cache_bytes(sizes.records), sizes.write_buffer)
-        {
-            tracing::warn!(%error, "cannot resize the write buffers");
-        }
+        store.resize_memory(memory.cache_bytes(sizes.records), sizes.write_buffer);
         if division.caches < before.caches {
             hubs().for_each(|hub| hub.trim_caches());
         }

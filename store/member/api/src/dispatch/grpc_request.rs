@@ -336,6 +336,9 @@ impl<B: IncomingBody> GrpcRequest<B> {
         });
         let message = message.and_then(|message| {
             mark_if_auth_is_off(&context, rpc, &connection);
+            if matches!(rpc.method, Method::Lock | Method::Campaign) {
+                messages.memory().leave_transit();
+            }
             if connection.is_authenticated() {
                 messages.memory().count_served(request_bytes)?;
             }

@@ -41,11 +41,6 @@ impl Db {
         .map(|(part, property)| (part, self.int_property(property)))
     }
 
-    pub fn resize_write_buffers(&self, bytes: usize) -> Result<(), crate::Error> {
-        let size = bytes.to_string();
-        Ok(self.rocks.set_options(&[("write_buffer_size", &size)])?)
-    }
-
     pub fn table_bytes(&self) -> u64 {
         self.int_property(properties::TOTAL_SST_FILES_SIZE)
     }

@@ -37,6 +37,7 @@ pub(super) fn rocks_options(options: &Options) -> Result<RocksOptions, Error> {
     ))?;
     rocks.create_if_missing(true);
     rocks.set_write_buffer_size(options.write_buffer_bytes);
+    rocks.set_write_buffer_manager(&options.early_flush.0);
     rocks.set_max_write_buffer_number(WRITE_BUFFERS);
     rocks.set_max_background_jobs(i32::try_from(options.background_threads).unwrap_or(i32::MAX));
     rocks.set_disable_auto_compactions(options.manual_background);

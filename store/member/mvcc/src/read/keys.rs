@@ -1,11 +1,10 @@
 //! What the index knows about single keys, and whether their values are in the cache.
 
-use std::{collections::HashSet, ops::ControlFlow, sync::atomic::Ordering::Relaxed};
+use std::{collections::HashSet, ops::ControlFlow};
 
 use bytes::Bytes;
 
 use crate::{
-    error::Error,
     format::schema,
     index::{Latest, bounds::Bounds},
     shared::record_cache::entry_bytes,
@@ -160,23 +159,15 @@ impl Store {
         chosen
     }
 
-    /// Changes the sizes that the options have set for all stores of this database.
-    pub fn resize_memory(
-        &self,
-        record_cache_bytes: usize,
-        write_buffer_bytes: usize,
-    ) -> Result<(), Error> {
+    /// Changes the sizes that the options have set for all stores of this database. The write buffers can only be smaller.
+    pub fn resize_memory(&self, record_cache_bytes: usize, write_buffer_bytes: usize) {
         let database = self.inner().database();
         database.records.resize(record_cache_bytes);
-        // RocksDB writes a file for each change.
-        if database
-            .write_buffer_bytes
-            .swap(write_buffer_bytes, Relaxed)
-            != write_buffer_bytes
-        {
-            self.inner().db.resize_write_buffers(write_buffer_bytes)?;
-        }
-        Ok(())
+        let is_lower = write_buffer_bytes < database.options.write_buffer_bytes;
+        database
+            .options
+            .early_flush
+            .set(is_lower.then_some(write_buffer_bytes));
     }
 
     /// The memory of the cached records of all stores in this database.

@@ -5,7 +5,7 @@ use std::{
     path::PathBuf,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     thread::{self, JoinHandle},
 };
@@ -37,8 +37,6 @@ pub(crate) struct Database {
     /// The space for a rewrite, in MiB, that was last reported as lacking.
     pub reported_need: AtomicU64,
     /// Set when another database has replaced this one. Its files are removed when the last reader is gone.
-    /// The present size, which can differ from that in `options`.
-    pub write_buffer_bytes: AtomicUsize,
     retired: AtomicBool,
     next_number: AtomicU64,
     turns: Mutex<Turns>,
@@ -96,7 +94,6 @@ impl Background {
         let database = Arc::new(Database {
             path,
             records: RecordCache::new(options.record_cache_bytes)?,
-            write_buffer_bytes: options.write_buffer_bytes.into(),
             options,
             helpers: Helpers::default(),
             removal_backlog: SharedBacklog::default(),

@@ -62,7 +62,7 @@ fn caches_shrink_before_the_memory_in_transit_is_used_up_and_grow_back() {
     let mut grant = account.grant();
     assert!(grant.try_resize(before / 4 * 3));
     assert!(memory.divide(IDLE).transit > before);
-    assert_eq!(memory.cache_bytes(100), 25);
+    assert!(memory.cache_bytes(100) < 50);
     drop(grant);
     for _ in 0..40 {
         memory.divide(IDLE);

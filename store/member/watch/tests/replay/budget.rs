@@ -15,9 +15,6 @@ const CLIENTS: usize = 150;
 const REVISIONS: i64 = 100;
 const VALUE_BYTES: usize = 10_000;
 const LIMIT: usize = 16 << 20;
-/// Bytes that a stream may collect when the budget is used up: 16 KiB, plus the revision that
-/// takes the batch over 16 KiB.
-const STREAM_BYTES_MAX: usize = (16 << 10) + 2 * VALUE_BYTES;
 
 #[tokio::test]
 async fn slow_clients_share_one_memory_limit() {
@@ -37,15 +34,11 @@ async fn slow_clients_share_one_memory_limit() {
         // Taken from the stream, but not received by the client yet.
         held_frames.push(client.stream.next().await.expect("events"));
     }
-    let bytes: usize = held_frames
-        .iter()
-        .map(|frame| frame.bytes.len() + frame.rest)
-        .sum();
+    let bytes = harness.hub.unsent_bytes();
     assert!(
-        bytes <= LIMIT / 2 + CLIENTS * STREAM_BYTES_MAX,
-        "the streams hold {bytes} bytes, more than the limit"
+        (1..LIMIT / 2).contains(&bytes),
+        "the streams hold {bytes} bytes"
     );
-    assert!(harness.hub.stats().pending_bytes > 0);
 
     for (client, frame) in clients.iter_mut().zip(held_frames) {
         let mut whole = frame.bytes.to_vec();

@@ -36,7 +36,7 @@ fn divide(context: &Context, before: MemoryFlags, clients: &ConnectionLimiter) -
     let measure = || memory_limit::used_by_this_process().unwrap_or(0) as usize;
     let mut measured = measure();
     // The pages that the allocator keeps are the first cache to go.
-    if is_resized || measured > limit / 3 * 2 {
+    if is_resized || measured > limit / 2 {
         fit_heap(flags.limit());
         measured = measure();
     }

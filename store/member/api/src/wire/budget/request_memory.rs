@@ -79,6 +79,15 @@ impl RequestMemory {
         self.grant = Some(grant);
     }
 
+    /// For a call that can wait for other clients for ever. [`RequestMemory::count_served`] then counts its message.
+    pub fn leave_transit(&mut self) {
+        self.turn = None;
+        // A long response keeps its context, and with it a clone of the grant.
+        if let Some(grant) = &self.grant {
+            grant.0.lock().take();
+        }
+    }
+
     /// Counts the call itself while it is served, so that calls cannot pile up without a quorum.
     pub fn count_served(&mut self, length: usize) -> Result<(), LimitExceeded> {
         self.call_bytes = WAITING_CALL_BYTES;
@@ -210,10 +219,7 @@ impl RequestMemory {
 
 impl Drop for RequestMemory {
     fn drop(&mut self) {
-        // A long response keeps its context, and with it a clone.
-        if let Some(grant) = &self.grant {
-            grant.0.lock().take();
-        }
+        self.leave_transit();
     }
 }
 
