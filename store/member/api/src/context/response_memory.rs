@@ -340,6 +340,13 @@ impl<T> Reserved<T> {
         )
     }
 
+    /// Gives back the memory for this many bytes of the response.
+    pub fn release(&mut self, bytes: usize) {
+        if bytes > 0 {
+            self.split_off(bytes * COPIES * (1 + usize::from(self.is_json)));
+        }
+    }
+
     /// Takes up to this much of the memory.
     pub fn split_off(&mut self, bytes: usize) -> Option<Grant> {
         self.permit.as_mut().map(|grant| grant.split_off(bytes))

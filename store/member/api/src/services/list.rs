@@ -9,6 +9,7 @@ use mainstay_apply::limit;
 use mainstay_mvcc::{Listing, work::ReadMemory};
 use mainstay_threads::{FairPool, Owner, Permit, client_task, memory::Grant};
 use mainstay_watch::STALL_TIME;
+use parking_lot::Mutex;
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, timeout},
@@ -157,7 +158,7 @@ async fn wait_until_stalled(context: &Context, mut progress: watch::Receiver<()>
 struct InTransit {
     bytes: Vec<u8>,
     _place: Permit,
-    _memory: Arc<Reserved<()>>,
+    _memory: Arc<Mutex<Reserved<()>>>,
 }
 
 impl AsRef<[u8]> for InTransit {
@@ -192,20 +193,26 @@ async fn leave_index(
 async fn read_pieces(
     context: &Context,
     mut list: Box<List>,
-    piece_bytes: usize,
+    mut piece_bytes: usize,
     mut memory: Reserved<()>,
     pieces: mpsc::UnboundedSender<Bytes>,
 ) -> Result<(), Status> {
     let window = FairPool::new(2 * piece_bytes);
     let longest = list.split_record_bytes(piece_bytes);
     let mut of_record = memory.split_off(longest);
-    let (memory, mut _of_entries) = (Arc::new(memory), None);
+    let (memory, mut _of_entries) = (Arc::new(Mutex::new(memory)), None);
     let (began, all_bytes) = (Instant::now(), list.remaining_bytes());
     while list.remaining_bytes() > 0 {
         if let Some(bytes) = list.records.delays_compaction() {
             (list, _of_entries) = leave_index(context, list, bytes).await?;
         }
-        let record_bytes = list.records.next_bytes(piece_bytes);
+        // The pieces shrink with the spare memory, but split no record that they had whole.
+        let fitting = context.response_limits.spare_bytes();
+        let smaller = fitting
+            .max(list.records.longest_record_bytes())
+            .min(piece_bytes);
+        window.resize(2 * smaller);
+        let record_bytes = list.records.next_bytes(smaller);
         let patience = if of_record.is_some() {
             PAUSE
         } else {
@@ -216,10 +223,15 @@ async fn read_pieces(
         of_record.take_if(|_| place.is_err() || began.elapsed().as_secs() > sent_records as u64);
         list.records.keep_begun_record(of_record.is_some());
         let Ok(_place) = place else { continue };
+        memory.lock().release(piece_bytes - smaller);
+        piece_bytes = smaller;
+        let is_in_memory = list.records.has_part_in_memory(record_bytes);
+        let encode = move || Ok((list.next_piece(record_bytes)?, list));
         let bytes;
-        (bytes, list) = context
-            .scan(move |_| Ok((list.next_piece(record_bytes)?, list)))
-            .await?;
+        (bytes, list) = match is_in_memory {
+            true => encode()?,
+            false => context.scan(move |_| encode()).await?,
+        };
         let bytes = Bytes::from_owner(InTransit {
             bytes,
             _place,

@@ -236,6 +236,13 @@ impl Listing {
         self.begun.take_if(|_| !keeps);
     }
 
+    /// Whether [`Listing::encode_next`] would only copy these bytes.
+    pub fn has_part_in_memory(&self, bytes: usize) -> bool {
+        self.begun
+            .as_ref()
+            .is_some_and(|whole| self.begun_bytes + bytes < whole.len())
+    }
+
     fn encode_whole(&mut self, entry: Entry) -> Result<Vec<u8>, Error> {
         let mut unread = [(entry, KeyValue::default())];
         self.read(&mut unread)?;

@@ -104,7 +104,13 @@ impl RequestMemory {
         // A connection with many waiting requests lets those of other connections pass.
         let rank = Rank::After(connection.authenticated_pool.used() * COPIES + length);
         let arrived = length.min(connection.windows.0);
-        self.wait_for(length, arrived, rank).await?;
+        // With some more, the decoded elements of most messages need no second wait.
+        let of_elements = if length > UNAUTHENTICATED_MESSAGE_BYTES {
+            UNAUTHENTICATED_MESSAGE_BYTES
+        } else {
+            0
+        };
+        self.wait_for(length + of_elements, arrived, rank).await?;
         self.upload_timer = self.turn.is_some().then(|| Box::pin(sleep(UPLOAD_TIME)));
         Ok(())
     }
