@@ -202,18 +202,13 @@ impl Context {
         result
     }
 
-    /// Like [`Context::propose`], but first it waits for the memory of the response. `bytes_max` bounds a response that is sent in pieces.
-    pub async fn propose_with_response(
-        &self,
-        metadata: &RequestMetadata,
-        (body, encoded_bytes): (Body, usize),
-        bytes_max: usize,
-    ) -> Result<(Outcome, Reserved<()>), Status> {
-        let memory = match self.tenant.response_bytes(&body).min(bytes_max) {
+    /// Waits for the memory of the response to a write, which is estimated at this many bytes.
+    pub async fn reserve_response(&self, bytes: usize) -> Reserved<()> {
+        match bytes {
             0 => ().into(),
-            bytes => Box::pin(self.response_limits.reserve(bytes)).await,
-        };
-        Ok((self.propose(metadata, body, encoded_bytes).await?, memory))
+            // Boxed. Otherwise the future of every write would be larger.
+            _ => Box::pin(self.response_limits.reserve(bytes)).await,
+        }
     }
 
     async fn propose_as(

@@ -277,15 +277,13 @@ async fn respond(
     listener: Listener,
     upgrade_task: &UpgradeTask,
 ) -> Result<Response<Body>, GrpcOnly> {
+    let mut request = request.map(RequestBody::from_network);
     if connection.is_paused()
-        && let Err(exceeded) = Box::pin(connection.wait_until_resumed()).await
+        && let Err(exceeded) =
+            Box::pin(connection.wait_until_resumed(request.body_mut().peek_length())).await
     {
         return Ok(match dispatch::is_grpc(&request) {
-            true => {
-                // Dropping a `RequestBody` reads the rest of the request.
-                drop(request.map(RequestBody::from_network));
-                grpc::error_response(&exceeded.into())
-            }
+            true => grpc::error_response(&exceeded.into()),
             false => grpc::text(StatusCode::SERVICE_UNAVAILABLE, format!("{exceeded}\n")),
         });
     }
@@ -293,7 +291,6 @@ async fn respond(
         Listener::Client { protocols, .. }
             if protocols != Protocols::Http && dispatch::is_grpc(&request) =>
         {
-            let request = request.map(RequestBody::from_network);
             dispatch::grpc(context, connection.clone(), request, &CallWrites::default()).await
         }
         Listener::Client {
@@ -329,7 +326,7 @@ fn count_unread(response: Response<Body>, connection: &Arc<ConnectionState>) -> 
 async fn http_response(
     context: &Arc<Context>,
     connection: &Arc<ConnectionState>,
-    request: Request<Incoming>,
+    request: Request<RequestBody>,
     listener: Listener,
     upgrade_task: &UpgradeTask,
 ) -> Response<Body> {

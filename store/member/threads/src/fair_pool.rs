@@ -93,6 +93,11 @@ impl FairPool {
         state.heads().map(|(_, _, amount)| amount).max()
     }
 
+    /// Whether somebody waits who has not used up its own share.
+    pub fn is_contended(&self) -> bool {
+        self.0.lock().next_waiter().is_some()
+    }
+
     pub fn used(&self) -> usize {
         self.0.lock().used
     }

@@ -16,7 +16,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 pub use self::division::{CONNECTION_BYTES, Division, Usage};
-pub use self::grant::{Account, Grant, SHORT_BYTES};
+pub use self::grant::{Account, Grant, Kind, SHORT_BYTES};
 use self::watchdog::Watchdog;
 pub use self::watchdog::{Loan, Rereadable};
 use crate::{FairPool, Owner};
@@ -35,6 +35,8 @@ struct Inner {
     queue: FairPool,
     /// A part of the memory in transit that has no queue, so that no large waiter stops all others.
     lane: FairPool,
+    /// Only counts: the part of `resident` whose owners wait for a larger grant.
+    growing: FairPool,
     division: Mutex<Division>,
     /// These three repeat a part of `division`, for readers that must not take a lock.
     limit: AtomicUsize,
@@ -51,6 +53,7 @@ impl Memory {
             resident: FairPool::new(0),
             queue: FairPool::new(0),
             lane: FairPool::new(0),
+            growing: FairPool::new(0),
             division: Mutex::default(),
             limit: AtomicUsize::default(),
             cache_percent: 100.into(),
@@ -70,6 +73,11 @@ impl Memory {
         self.0.limit.load(Relaxed)
     }
 
+    /// The part of [`Division::transit`] that is granted.
+    pub fn in_transit(&self) -> usize {
+        self.0.in_transit.load(Relaxed)
+    }
+
     pub fn division(&self) -> Division {
         *self.0.division.lock()
     }
@@ -87,7 +95,7 @@ impl Memory {
     /// Whether somebody waits for memory that this owner holds.
     pub fn is_needed_from(&self, owner: Owner) -> bool {
         let Inner { queue, lane, .. } = &*self.0;
-        queue.is_blocked_by(owner) || (queue.next_amount().is_some() && lane.held_by(owner) > 0)
+        queue.is_blocked_by(owner) || (queue.is_contended() && lane.held_by(owner) > 0)
     }
 }
 

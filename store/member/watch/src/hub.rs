@@ -161,6 +161,11 @@ impl Hub {
     /// Whether a new watch would be refused.
     pub fn has_most_watchers(&self) -> bool {
         self.0.has_most_watchers()
+            || !self
+                .0
+                .watches
+                .grant()
+                .try_keep(2 * crate::stream::WATCH_BYTES)
     }
 
     /// Publishes the changes of a commit, in order, with the new revision of the store. Call it

@@ -1,9 +1,12 @@
 //! Encodes the responses of a watch stream.
 
+use std::sync::Arc;
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use mainstay_proto::etcdserverpb::{ResponseHeader, WatchResponse};
 use mainstay_threads::memory::{Grant, SHORT_BYTES};
 use prost::Message;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::{HeaderIds, Options, event::Collected, keeper::Keeper, unread::UnreadEvents};
 
@@ -40,6 +43,19 @@ pub(crate) enum Outgoing {
 }
 
 impl Outgoing {
+    /// Whether this needs a [`Cover`].
+    pub(crate) fn is_long(&self) -> bool {
+        let Outgoing::Events(batch) = self else {
+            return false;
+        };
+        let mut sizes = batch
+            .events
+            .iter()
+            .skip(batch.sent)
+            .map(Collected::unsent_bytes);
+        sizes.try_fold(SHORT_BYTES, usize::checked_sub).is_none()
+    }
+
     /// Whether the next bytes are in memory.
     pub(crate) fn is_ready(&self) -> bool {
         match self {
@@ -122,6 +138,16 @@ pub(crate) struct Encoder {
     fragment_bytes_max: usize,
     /// The unsent bytes of the response that has begun.
     rest: usize,
+    /// Has one permit, for a frame without a grant.
+    turn: Arc<Semaphore>,
+}
+
+/// What pays for a long frame until the connection has sent it.
+pub(crate) enum Cover<'a> {
+    /// A grant beside this one.
+    Grant(&'a Grant),
+    /// The memory of the stream itself, which is enough for one short frame at a time.
+    Turn(Option<OwnedSemaphorePermit>),
 }
 
 impl Encoder {
@@ -131,7 +157,12 @@ impl Encoder {
             buffer_bytes: options.buffer_bytes,
             fragment_bytes_max: options.fragment_bytes_max,
             rest: 0,
+            turn: Arc::new(Semaphore::new(1)),
         }
+    }
+
+    pub(crate) fn turn(&self) -> Arc<Semaphore> {
+        self.turn.clone()
     }
 
     pub(crate) fn encode_response(&mut self, ids: HeaderIds, mut response: WatchResponse) -> Frame {
@@ -141,15 +172,18 @@ impl Encoder {
         self.buffer.split().freeze().into()
     }
 
-    /// Returns the next frame, and the number of events that end in it. A long frame counts beside `grant` until it is sent.
+    /// Returns the next frame, and the number of events that end in it.
     pub(crate) fn encode_events(
         &mut self,
         ids: HeaderIds,
         batch: &mut WatchEvents,
-        grant: &Grant,
+        cover: Cover<'_>,
     ) -> (Frame, usize) {
         let head = (self.rest == 0).then(|| self.begin_response(ids, batch));
-        let mut bytes = self.rest.min(FRAME_BYTES);
+        let mut bytes = self.rest.min(match cover {
+            Cover::Grant(_) => FRAME_BYTES,
+            Cover::Turn(_) => SHORT_BYTES,
+        });
         self.reserve(HEAD_BYTES_MAX + bytes);
         if let Some(head) = head {
             head.encode_raw(&mut self.buffer);
@@ -169,7 +203,7 @@ impl Encoder {
             self.rest -= part;
             batch.sent += usize::from(event.unsent_bytes() == 0);
         }
-        (self.take_frame(grant), batch.sent - before)
+        (self.take_frame(cover), batch.sent - before)
     }
 
     /// If the watch accepts fragments, the response has as many events as fit into a fragment, but at least one. Otherwise it
@@ -211,11 +245,14 @@ impl Encoder {
         }
     }
 
-    fn take_frame(&mut self, grant: &Grant) -> Frame {
+    fn take_frame(&mut self, cover: Cover<'_>) -> Frame {
         // An empty rest of the buffer would keep a large frame in memory.
-        let bytes = match self.buffer.len() > self.buffer_bytes.min(SHORT_BYTES) {
+        let bytes = match self.buffer.len() >= self.buffer_bytes.min(SHORT_BYTES) {
             true => Bytes::from_owner(CountedFrame {
-                _grant: grant.sibling(self.buffer.len()),
+                _cover: match cover {
+                    Cover::Grant(grant) => (Some(grant.sibling(self.buffer.len())), None),
+                    Cover::Turn(turn) => (None, turn),
+                },
                 frame: std::mem::take(&mut self.buffer),
             }),
             false => self.buffer.split().freeze(),
@@ -227,10 +264,10 @@ impl Encoder {
     }
 }
 
-/// A large frame. Its bytes count as pending until the connection has sent it.
+/// A long frame, until the connection has sent it.
 struct CountedFrame {
     frame: BytesMut,
-    _grant: Grant,
+    _cover: (Option<Grant>, Option<OwnedSemaphorePermit>),
 }
 
 impl AsRef<[u8]> for CountedFrame {
@@ -302,7 +339,7 @@ mod tests {
         let mut frames = Vec::new();
         let grant = Account::new(&Default::default(), Owner::Host).grant();
         while batch.sent < batch.events.len() {
-            let (frame, _) = encoder.encode_events(ids, &mut batch, &grant);
+            let (frame, _) = encoder.encode_events(ids, &mut batch, Cover::Grant(&grant));
             frames.push((
                 WatchResponse::decode(frame.bytes.clone()).expect("a valid frame"),
                 frame.bytes.len(),

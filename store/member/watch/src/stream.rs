@@ -6,6 +6,8 @@ mod reading;
 mod requests;
 mod slow;
 
+pub(crate) use requests::WATCH_BYTES;
+
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
     fmt,
@@ -13,7 +15,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use mainstay_threads::memory::{Grant, Loan};
+use mainstay_threads::memory::{Grant, Loan, SHORT_BYTES};
 use tokio::{sync::mpsc, time::Instant};
 use tracing::error;
 
@@ -27,7 +29,7 @@ use crate::{
     mailbox::Mailbox,
     pending_revisions::PendingRevisions,
     positions::Position,
-    response::{Encoder, NO_WATCH, Outgoing, empty_response},
+    response::{Cover, Encoder, NO_WATCH, Outgoing, empty_response},
     stats::add,
     watcher::{LIVE, Watcher},
 };
@@ -206,6 +208,15 @@ impl Stream {
     /// Builds the next response from `out`.
     async fn pop(&mut self) -> Result<Option<Frame>, Error> {
         self.take_back()?;
+        // While memory is short, the transport has one frame of each stream. So clients that do not read hold no grant.
+        let mut turn = None;
+        if self.out.front().is_some_and(Outgoing::is_long)
+            && (self.grants.is_slow || self.hub.collect_bytes_max() <= SHORT_BYTES)
+        {
+            self.park();
+            turn = Some(self.encoder.turn().acquire_owned().await.ok());
+            self.take_back()?;
+        }
         while self.out.front().is_some_and(|front| !front.is_ready()) {
             Box::pin(self.read_front()).await?;
         }
@@ -214,7 +225,8 @@ impl Stream {
             None | Some(Outgoing::Unread(_)) => return Ok(None),
             Some(Outgoing::Events(events)) => {
                 let grant = self.grants.read.as_ref().unwrap_or(&self.grants.lists);
-                let (frame, count) = self.encoder.encode_events(hub.ids(), events, grant);
+                let cover = turn.map_or(Cover::Grant(grant), Cover::Turn);
+                let (frame, count) = self.encoder.encode_events(hub.ids(), events, cover);
                 (frame, count, events.sent >= events.events.len())
             }
             Some(Outgoing::Response(response)) => {

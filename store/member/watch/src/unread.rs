@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mainstay_mvcc::{KeptRecords, PrevReader, Store};
+use mainstay_mvcc::{KeptRecords, PrevReader};
 use prost::Message;
 
 use crate::{
@@ -77,13 +77,9 @@ impl UnreadEvents {
     /// Reads the next events. A response ends with the revision that takes it above `bytes_max`. A fragment is read at once.
     pub(crate) fn advance(
         &mut self,
-        store: &Store,
+        keeper: Keeper,
         (bytes_max, fragment_bytes_max): (usize, usize),
     ) -> Result<WatchEvents, Error> {
-        let keeper = self
-            .keeper
-            .get_or_insert_with(|| Keeper::new(Arc::new(store.keep_records())))
-            .clone();
         let kept = keeper.records()?;
         let mut reader = kept.prev_reader();
         let mut batch = WatchEvents::new(self.watch_id, self.revision, Vec::new(), self.fragment);

@@ -1,5 +1,6 @@
 //! Work within the limits must end as it does with etcd, on a member with little memory. `tests/wire/within_limits` draws the work.
 
+mod budget;
 mod long_responses;
 mod queues;
 mod secrets;
@@ -39,6 +40,9 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         case("leases count for the index", queues::leases_fill_index),
         case("many short events as JSON", long_responses::short_events),
         case("slow readers of one large key", long_responses::large_key),
+        case("slow lists beside a fast one", long_responses::slow_lists),
+        case("a burst of large writes at each size", budget::burst),
+        case("a limit that changes", budget::resize),
         case("a delete of many keys", delete_many),
         case("renewals beside leaked watches", leaked_watches),
     ];

@@ -152,7 +152,7 @@ impl ResponseLimits {
     /// Memory that nobody waits for, if there is so much.
     pub fn try_spare(&self, bytes: usize) -> Option<Grant> {
         let mut grant = self.account.grant();
-        (bytes <= self.account.spare_bytes() && grant.try_resize(bytes)).then_some(grant)
+        grant.try_spare(bytes).then_some(grant)
     }
 
     /// For a response whose size is known to be at most `bytes`.

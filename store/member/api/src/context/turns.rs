@@ -15,7 +15,7 @@ use crate::fairness::{Bucket, Share};
 use crate::gauge::Held;
 use crate::limits::{
     INLINE_RESPONSE_BYTES, STORE_BYTES_PER_SECOND, STORE_CALL_BYTES_MIN, STORE_EVENT_WORK,
-    STORE_RENEWAL_WORK, STORE_WATCH_STREAMS_MIN, STREAM_BYTES, UPLOAD_BYTES, WAITING_CALL_BYTES,
+    STORE_RENEWAL_WORK, STORE_WATCH_STREAMS_MIN, STREAM_BYTES, WAITING_CALL_BYTES,
 };
 use crate::rights::{Method, Rpc, RpcKind};
 use crate::wire::grpc::{MessageStream, Piece};
@@ -47,10 +47,12 @@ impl Context {
     /// Leaves the long requests at their clients that would be refused for the rate or the memory of the store.
     pub fn limit_uploads(&self) {
         let memory = limit(self.tenant.settings().memory_bytes);
-        let bytes = UPLOAD_BYTES.min(self.bytes_per_second()).min(memory / 2);
-        if self.share.is_some() {
-            self.budget.uploads.resize(bytes.max(1));
-        }
+        let of_store = self
+            .share
+            .as_ref()
+            .map_or(usize::MAX, |_| self.bytes_per_second().min(memory / 2));
+        let bytes = of_store.min(self.limits.memory.limit() / 16);
+        self.budget.upload_bytes_max.store(bytes.max(1), Relaxed);
     }
 
     /// Waits until the rates of the store allow a request of this size. Fails at once if that would be after the time limit,

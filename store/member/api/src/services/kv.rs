@@ -45,10 +45,12 @@ async fn put_key(
     check::put(&request)?;
     let metadata = metadata.in_span("put", || spans::put(&request));
     let encoded_bytes = request.encoded_len();
-    let outcome = context
-        .propose_with_response(&metadata, (Body::Put(request), encoded_bytes), usize::MAX)
-        .await?;
-    let (outcome, memory) = context.complete(outcome).await?.split();
+    let body = Body::Put(request);
+    let reserved = context
+        .reserve_response(context.tenant.response_bytes(&body))
+        .await;
+    let outcome = context.propose(&metadata, body, encoded_bytes).await?;
+    let (outcome, memory) = context.complete((outcome, reserved)).await?.split();
     match outcome {
         Outcome::Put(mut response) => {
             response.header = header::complete(&context.node, response.header);
@@ -161,13 +163,14 @@ async fn delete_keys(
     let encoded_bytes = request.encoded_len();
     // The response has some places of records in memory, a piece, and one whole record.
     let bytes_max = 4 * context.response_limits.spare_bytes() + context.limits.request_bytes;
-    context
-        .propose_with_response(
-            &metadata,
-            (Body::DeleteRange(request), encoded_bytes),
-            bytes_max,
-        )
-        .await
+    let body = Body::DeleteRange(request);
+    let reserved = context
+        .reserve_response(context.tenant.response_bytes(&body).min(bytes_max))
+        .await;
+    Ok((
+        context.propose(&metadata, body, encoded_bytes).await?,
+        reserved,
+    ))
 }
 
 /// Runs a txn. All its operations have the same revision.
@@ -194,17 +197,23 @@ async fn run_txn(
         return read_txn::run(context, &metadata, request).await;
     }
     let bytes_max = context.response_limits.response_bytes_max();
-    if context
-        .tenant
-        .may_return_too_much(&request, context.limits.request_bytes, bytes_max)
-    {
-        Box::pin(read_txn::rehearse(context, &metadata, request.clone())).await?;
-    }
-    let encoded_bytes = request.encoded_len();
-    let outcome = context
-        .propose_with_response(&metadata, (Body::Txn(request), encoded_bytes), usize::MAX)
-        .await?;
-    let (outcome, memory) = context.complete(outcome).await?.split();
+    let (encoded_bytes, record_bytes) = (request.encoded_len(), context.limits.request_bytes);
+    let body = Body::Txn(request);
+    // The estimate has both branches. For a long response, a rehearsal finds the one that the compares select.
+    let estimate = context.tenant.response_bytes(&body);
+    let reserved = match &body {
+        Body::Txn(txn)
+            if estimate > 2 * record_bytes
+                || context
+                    .tenant
+                    .may_return_too_much(txn, record_bytes, bytes_max) =>
+        {
+            Box::pin(read_txn::rehearse(context, &metadata, txn.clone())).await?
+        }
+        _ => context.reserve_response(estimate).await,
+    };
+    let outcome = context.propose(&metadata, body, encoded_bytes).await?;
+    let (outcome, memory) = context.complete((outcome, reserved)).await?.split();
     match outcome {
         Outcome::Txn(mut response) => {
             response.header = header::complete(&context.node, response.header);

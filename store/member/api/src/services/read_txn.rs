@@ -45,12 +45,12 @@ pub async fn run(
     Ok(response)
 }
 
-/// Refuses a txn that writes if its response would be too large.
+/// Takes the memory for the response to a txn that writes. Refuses the txn if that response would be too large.
 pub async fn rehearse(
     context: &Context,
     metadata: &RequestMetadata,
     request: TxnRequest,
-) -> Result<(), Status> {
+) -> Result<Reserved<()>, Status> {
     context.read_barrier().await?;
     // The proposal refuses and audits such a txn. Its user must not learn what its compares find.
     if context
@@ -58,12 +58,12 @@ pub async fn rehearse(
         .await
         .is_err()
     {
-        return Ok(());
+        return Ok(().into());
     }
     let read = |store: &Store, request: &TxnRequest, memory: &dyn ReadMemory| {
         Ok(mainstay_apply::rehearse(store, request, memory).map_err(Error::from)?)
     };
-    scan(context, request, read).await.map(drop)
+    scan(context, request, read).await
 }
 
 async fn scan<T: Send + 'static>(

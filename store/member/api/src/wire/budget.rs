@@ -20,7 +20,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use mainstay_threads::memory::{Account, Grant, Memory};
+use mainstay_threads::memory::{Account, Grant, Kind, Memory};
 use mainstay_threads::{FairPool, Owner};
 use mainstay_transport::RemoteAddress;
 use parking_lot::Mutex;
@@ -123,8 +123,9 @@ pub struct Budget {
     /// The part of `unread` that belongs to stalled streams.
     stalled: Gauge,
     event_bytes: EventBytes,
-    /// See [`UPLOAD_BYTES`].
-    pub uploads: FairPool,
+    /// Has [`UPLOAD_BYTES`]. A store with a lower limit takes more of it for each byte.
+    uploads: FairPool,
+    pub upload_bytes_max: AtomicUsize,
     pub connections: Gauge,
     pub waiting_buffers: Gauge,
     refusals: RefusalCounters,
@@ -172,10 +173,11 @@ impl Budget {
         Budget {
             owner,
             span: Span::none(),
-            requests: Account::new(memory, owner),
-            responses: Account::new(memory, owner),
+            requests: Account::of_kind(memory, owner, Kind::Requests),
+            responses: Account::of_kind(memory, owner, Kind::Responses),
             streams: Account::new(memory, owner),
             uploads: FairPool::new(UPLOAD_BYTES),
+            upload_bytes_max: UPLOAD_BYTES.into(),
             unauthenticated_pool: Arc::new(Pool::new(
                 names::UNAUTHENTICATED_BYTES,
                 UNAUTHENTICATED_BYTES.min(memory.limit() / 16),

@@ -60,6 +60,11 @@ impl KeptRecords {
         self.rows.borrow_owner()
     }
 
+    /// The previous records of later revisions are kept.
+    pub fn compact_revision(&self) -> i64 {
+        self.compact_revision
+    }
+
     /// The changes of one revision from this sub revision on, without previous records.
     pub fn changes(
         &self,

@@ -20,6 +20,8 @@ pub struct Usage {
     pub measured: usize,
     pub index: usize,
     pub connections: usize,
+    /// The grants of streams and watches. Unlike other resident grants, they last.
+    pub streams: usize,
     /// What RocksDB uses now, and what it and the queues of the log can use.
     pub database: usize,
     pub fixed: usize,
@@ -28,7 +30,7 @@ pub struct Usage {
     pub full_caches: usize,
 }
 
-/// The first six numbers add up to the limit, unless the member is too small for its data.
+/// The first six numbers add up to the limit, unless the caches and the memory in transit are at their minimum.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Division {
     /// For the kernel, the program and the errors of estimates.
@@ -57,9 +59,15 @@ impl Memory {
         let margin = limit / 10;
         let left = limit.saturating_sub(margin + usage.fixed + resident + unexplained);
 
-        // The next waiter gets room, however large it is. A store can use three quarters of a pool.
+        // A final refusal depends only on memory that lasts.
         let lane = limit / 16;
-        let transit_min = 2 * lane + inner.queue.next_amount().unwrap_or(0) / 3 * 4;
+        let lasting = usage.index + usage.index / 2 + of_connections + usage.streams;
+        let grant_max = (limit / 3 * 2).saturating_sub(lasting).max(2 * lane);
+        // The next waiter gets room, however large it is, unless waiting calls have that memory. A store can use three quarters of a pool.
+        let passing = kept.saturating_sub(usage.streams);
+        let has_room = |next: &usize| passing <= 3 * lane || next + passing <= grant_max;
+        let next = inner.queue.next_amount().filter(has_room).unwrap_or(0);
+        let transit_min = 2 * lane + next + (next / 3).min(lane);
         let for_caches = left.saturating_sub(transit_min + in_transit + in_transit / 2);
         let percent = (for_caches.saturating_mul(100) / usage.full_caches.max(1))
             .min(inner.cache_percent.load(Relaxed) + CACHE_PERCENT_STEP)
@@ -67,10 +75,8 @@ impl Memory {
         let caches = usage.full_caches.saturating_mul(percent) / 100;
         let transit = left.saturating_sub(caches).max(transit_min);
 
-        // Refusals depend only on what is counted. So they do not come and go with the load.
         let for_clients = (limit / 16 * 9).saturating_sub(usage.index).max(2 * lane);
         let for_connections = (for_clients / 8 * 7).saturating_sub(kept).max(lane);
-        let grant_max = (limit / 3 * 2).saturating_sub(resident + usage.index / 2);
         let division = Division {
             margin,
             fixed: usage.fixed,
@@ -78,14 +84,18 @@ impl Memory {
             unexplained,
             caches,
             transit,
-            grant_max: grant_max.max(2 * lane),
+            grant_max,
             connections_max: for_connections / CONNECTION_BYTES,
         };
         *inner.division.lock() = division;
         inner.limit.store(limit, Relaxed);
         inner.cache_percent.store(percent, Relaxed);
         inner.transit.store(transit, Relaxed);
-        let for_grants = for_clients.saturating_sub(of_connections);
+        // Half of the clients' part is theirs under any load. The rest must not be in transit already.
+        let unused = (left + kept).saturating_sub(in_transit);
+        let for_grants = for_clients
+            .saturating_sub(of_connections)
+            .min(unused.max(for_clients / 2));
         inner.resident.resize(for_grants.max(for_clients / 8));
         inner.lane.resize(lane);
         inner.queue.resize(transit - lane);

@@ -24,7 +24,18 @@ pub struct Account(Arc<Holdings>);
 struct Holdings {
     memory: Memory,
     owner: Owner,
+    kind: Kind,
     bytes: AtomicUsize,
+}
+
+/// Decides how an account may use the lane.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    /// Not while many earlier requests wait for more memory. These have freed their grants, but not their bytes.
+    Requests,
+    /// Only half of it, because slow clients can hold this memory, and the watchdog cannot take it.
+    Responses,
+    Other,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -46,9 +57,14 @@ pub struct Grant {
 
 impl Account {
     pub fn new(memory: &Memory, owner: Owner) -> Account {
+        Account::of_kind(memory, owner, Kind::Other)
+    }
+
+    pub fn of_kind(memory: &Memory, owner: Owner, kind: Kind) -> Account {
         Account(Arc::new(Holdings {
             memory: memory.clone(),
             owner,
+            kind,
             bytes: AtomicUsize::default(),
         }))
     }
@@ -118,8 +134,23 @@ impl Grant {
             self.overdraw(bytes);
             return true;
         }
-        // In the lane, each grant leaves as much as it takes. So a smaller one always fits.
-        self.try_in(Place::Queue, bytes, 0) || self.try_in(Place::Lane, bytes, bytes)
+        self.try_in(Place::Queue, bytes, 0) || self.try_lane(bytes)
+    }
+
+    /// Like [`Grant::try_resize`], for work that can do without.
+    pub fn try_spare(&mut self, bytes: usize) -> bool {
+        bytes <= self.account.spare_bytes() && self.try_in(Place::Queue, bytes, 0)
+    }
+
+    /// In the lane, each grant leaves as much as it takes. So a smaller one always fits.
+    fn try_lane(&mut self, bytes: usize) -> bool {
+        let inner = &self.account.memory().0;
+        let size = inner.lane.size();
+        match self.account.0.kind {
+            Kind::Requests if inner.growing.used() > size => false,
+            Kind::Responses => self.try_in(Place::Lane, bytes, bytes + size / 2),
+            Kind::Requests | Kind::Other => self.try_in(Place::Lane, bytes, bytes),
+        }
     }
 
     /// Changes the grant to resident memory, for a call or a reader that waits.
@@ -134,7 +165,7 @@ impl Grant {
 
     /// Like [`Grant::try_set_aside`], for something that can also stay in transit. It leaves room for all that cannot.
     pub fn try_step_aside(&mut self, bytes: usize) -> bool {
-        self.try_leaving(bytes, 3)
+        self.try_leaving(bytes, 2)
     }
 
     fn try_leaving(&mut self, bytes: usize, divisor: usize) -> bool {
@@ -149,10 +180,12 @@ impl Grant {
         }
         let (memory, owner) = (self.account.memory().clone(), self.account.owner());
         let mut queued = pin!(memory.0.queue.enqueue(owner, bytes, rank));
-        let mut aside = memory.0.resident.empty_permit(owner);
+        let [mut aside, mut growing] =
+            [&memory.0.resident, &memory.0.growing].map(|pool| pool.empty_permit(owner));
+        growing.overdraw(kept);
         aside.overdraw(kept);
         self.replace(Place::Resident, aside);
-        while !self.try_in(Place::Lane, bytes, bytes) {
+        while !self.try_lane(bytes) {
             if let Ok(permit) = timeout(LANE_INTERVAL, &mut queued).await {
                 return self.replace(Place::Queue, permit);
             }

@@ -11,6 +11,7 @@ const IDLE: Usage = Usage {
     measured: 30 * MIB,
     index: 10 * MIB,
     connections: 10,
+    streams: 0,
     database: 5 * MIB,
     fixed: 50 * MIB,
     caches: 0,
@@ -83,6 +84,14 @@ async fn a_large_waiter_gets_room_and_stops_no_small_one() {
     assert_eq!(account.bytes(), 0);
 }
 
+#[test]
+fn unread_responses_leave_room_for_the_longest_request() {
+    let (memory, requests) = start();
+    let responses = Account::of_kind(&memory, Owner::Host, Kind::Responses);
+    let _unread = fill(&responses, |grant| grant.try_resize(40_000));
+    assert!(requests.grant().try_resize(4 * MIB));
+}
+
 #[tokio::test]
 async fn grants_that_all_must_grow_do_not_block_each_other() {
     let (memory, account) = start();
@@ -94,6 +103,33 @@ async fn grants_that_all_must_grow_do_not_block_each_other() {
     let tasks = tokio::task::JoinSet::from_iter(grants.into_iter().map(grow));
     assert!(tasks.join_all().await.len() > 20);
     assert_eq!(memory.0.in_transit.load(Relaxed) + account.bytes(), 0);
+}
+
+#[tokio::test]
+async fn requests_that_wait_for_more_let_only_few_new_ones_in() {
+    let (memory, other) = start();
+    let requests = Account::of_kind(&memory, Owner::Host, Kind::Requests);
+    let _held = fill(&other, |grant| grant.try_resize(20 * MIB));
+    let mut waiting = Vec::new();
+    loop {
+        let mut grant = requests.grant();
+        if !grant.try_resize(3 * MIB) {
+            break;
+        }
+        let mut grow = Box::pin(async move { grant.wait_for(30 * MIB, Rank::First, MIB).await });
+        assert!(poll(grow.as_mut()).is_none());
+        waiting.push(grow);
+    }
+    assert_eq!(waiting.len(), 17);
+    assert!(other.grant().try_resize(MIB));
+}
+
+#[test]
+fn the_largest_response_does_not_depend_on_the_calls_that_wait() {
+    let (memory, account) = start();
+    let before = account.grant_max();
+    let _waiting = fill(&account, |grant| grant.try_set_aside(MIB));
+    assert_eq!(memory.divide(IDLE).grant_max, before);
 }
 
 #[test]

@@ -17,9 +17,6 @@ use crate::{
     unread::Source,
 };
 
-/// The most bytes of frames that wait in the transport. A slow stream also reads this much at a time.
-pub(super) const SLICE_BYTES: usize = 64 << 10;
-
 /// The memory of `Stream::out`.
 pub(super) struct Grants {
     /// For the lists of events, and for small revisions.
@@ -48,10 +45,8 @@ impl Grants {
 
     /// Frees the events that can be read again. The rest becomes resident memory, if there is any.
     pub fn free_events(&mut self, out: &mut VecDeque<Outgoing>, store: &Store) {
-        let kept = Arc::new(store.keep_records());
-        let compacted = store.compact_revision();
-        let new = Keeper::new(kept);
-        let mut bytes = SLICE_BYTES + out.len() * size_of::<Outgoing>();
+        let new = Keeper::new(Arc::new(store.keep_records()));
+        let mut bytes = out.len() * size_of::<Outgoing>();
         for outgoing in out {
             let (events, keeper) = match outgoing {
                 Outgoing::Response(_) => continue,
@@ -61,16 +56,7 @@ impl Grants {
                     Source::Stored(_) => continue,
                 },
             };
-            let is_readable = events
-                .first()
-                .is_some_and(|first| first.revision > compacted);
-            *keeper = keeper.take().or_else(|| is_readable.then(|| new.clone()));
-            for event in events {
-                if is_readable {
-                    event.keep_only(0);
-                }
-                bytes += size_of::<Collected>() + event.encoded.len();
-            }
+            bytes += keeper.get_or_insert_with(|| new.clone()).free(events, 0);
         }
         if !self.lists.try_step_aside(bytes) {
             self.lists.overdraw(bytes);
@@ -90,7 +76,7 @@ pub(super) struct Parked {
 impl Rereadable for Parked {
     fn give_back(&mut self, has_stopped: bool) {
         if let Some((out, grants)) = &mut self.unsent
-            && (!grants.is_slow || grants.read.is_some())
+            && (!grants.is_slow || grants.read.as_ref().is_some_and(Grant::is_in_transit))
         {
             grants.free_events(out, &self.hub.store());
             grants.is_slow = true;
@@ -103,11 +89,7 @@ impl Rereadable for Parked {
 /// The memory that the group needs for this revision.
 fn list_bytes(group: &Group, revision: &Revision) -> usize {
     let is_counted = revision.counted.lock().strong_count() > 0;
-    let bytes = if is_counted {
-        SLICE_BYTES.min(revision.bytes)
-    } else {
-        revision.bytes
-    };
+    let bytes = if is_counted { 0 } else { revision.bytes };
     bytes + group.matches(revision) * size_of::<Collected>()
 }
 
@@ -164,7 +146,6 @@ impl Stream {
         self.grants
             .lists
             .overdraw(if is_short { 0 } else { self.list_bytes });
-        self.grants.is_slow = false;
     }
 
     pub(super) fn count_events(&mut self, change: i64) {
@@ -183,7 +164,7 @@ impl Stream {
 
     pub(super) fn release_if_sent(&mut self) {
         if self.out.is_empty() {
-            (self.list_bytes, self.loan) = (0, None);
+            (self.list_bytes, self.loan, self.grants.is_slow) = (0, None, false);
             self.out.shrink_to(super::IDLE_RESPONSES_MAX);
             if !self.grants.are_empty() {
                 self.grants = Grants::new(&self.hub.history.events);

@@ -1,11 +1,14 @@
 //! Reads the next events of a response, if they are not in memory.
 
-use mainstay_threads::memory::Grant;
+use std::sync::Arc;
 
-use super::{Stream, memory::SLICE_BYTES};
+use mainstay_threads::memory::{Grant, SHORT_BYTES};
+
+use super::Stream;
 use crate::{
     event::Collected,
     history::{Error, Read},
+    keeper::Keeper,
     response::{Outgoing, WatchEvents},
     unread::{UnreadEvents, read_again},
 };
@@ -13,20 +16,25 @@ use crate::{
 /// Only a whole read counts as progress of the client.
 const READ_BYTES_MAX: usize = 128 << 10;
 
-/// A slow stream does not wait. Without a grant, it keeps only a slice, and reads the rest again.
-fn keep(events: &mut [Collected], grant: &mut Grant, is_slow: bool) -> usize {
-    let bytes = events
-        .iter()
-        .map(|event| size_of::<Collected>() + event.encoded.len())
-        .sum();
-    if !is_slow || (bytes > SLICE_BYTES && grant.try_resize(bytes)) {
+/// What a slow stream keeps of a long event, if there is resident memory for it.
+const SLICE_BYTES: usize = 64 << 10;
+
+/// Returns the memory in transit that the events need. A slow stream takes only spare memory. Without that, it keeps a slice, and
+/// reads the rest again.
+fn keep(events: &mut [Collected], keeper: &Keeper, grant: &mut Grant, is_slow: bool) -> usize {
+    let bytes = keeper.free(events, usize::MAX);
+    if !is_slow || bytes <= SHORT_BYTES || grant.try_spare(bytes) {
         return bytes;
     }
-    events.iter_mut().fold(SLICE_BYTES, |left, event| {
-        event.keep_only(left);
-        left - event.encoded.len()
-    });
-    0
+    let has_slice = grant.try_step_aside(bytes.min(SLICE_BYTES) + size_of_val(events));
+    keeper.free(
+        events,
+        if has_slice {
+            SLICE_BYTES
+        } else {
+            SHORT_BYTES / 2
+        },
+    )
 }
 
 impl Stream {
@@ -43,21 +51,23 @@ impl Stream {
             .clamp(SLICE_BYTES / 2, READ_BYTES_MAX);
         let grant = match self.out.front_mut() {
             Some(Outgoing::Events(batch)) => {
-                let kept = batch.keeper.as_ref().ok_or(Error::Stalled)?.records()?;
+                let keeper = batch.keeper.clone().ok_or(Error::Stalled)?;
                 let mut events = next_events(batch, bytes_max);
                 let read = move |mut grant| {
-                    read_again(&mut events, &kept)?;
-                    let bytes = keep(&mut events, &mut grant, is_slow);
+                    read_again(&mut events, &*keeper.records()?)?;
+                    let bytes = keep(&mut events, &keeper, &mut grant, is_slow);
                     Ok(Read::within(grant, events, bytes))
                 };
                 self.read_parked(needed, read, Stream::put_back).await?
             }
             Some(Outgoing::Unread(unread)) => {
+                let keep_records = || Keeper::new(Arc::new(hub.store().keep_records()));
+                let keeper = unread.keeper.get_or_insert_with(keep_records).clone();
                 let mut unread = unread.clone();
                 let read = move |mut grant| {
                     let limits = (bytes_max, hub.options.fragment_bytes_max);
-                    let mut batch = unread.advance(&hub.store(), limits)?;
-                    let bytes = keep(&mut batch.events, &mut grant, is_slow);
+                    let mut batch = unread.advance(keeper.clone(), limits)?;
+                    let bytes = keep(&mut batch.events, &keeper, &mut grant, is_slow);
                     Ok(Read::within(grant, (batch, unread), bytes))
                 };
                 self.read_parked(needed, read, Stream::advance).await?

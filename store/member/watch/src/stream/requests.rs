@@ -15,7 +15,7 @@ use crate::{
 const PICK_ID: i64 = 0;
 
 /// The memory of a watch without its keys, as measured.
-const WATCH_BYTES: usize = 1200;
+pub(crate) const WATCH_BYTES: usize = 1200;
 
 fn watch_bytes(scope: &Scope) -> usize {
     let (key, range_end) = scope.range();

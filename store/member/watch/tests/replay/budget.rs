@@ -41,8 +41,9 @@ async fn slow_clients_share_one_memory_limit() {
     );
 
     for (client, frame) in clients.iter_mut().zip(held_frames) {
-        let mut whole = frame.bytes.to_vec();
-        if frame.rest > 0 {
+        let (mut whole, rest) = (frame.bytes.to_vec(), frame.rest);
+        drop(frame);
+        if rest > 0 {
             whole.extend(client.stream.next_whole().await.expect("the rest"));
         }
         let mut events = WatchResponse::decode(&whole[..])
@@ -173,6 +174,41 @@ async fn slow_clients_give_their_events_back_and_still_get_all_of_them() {
             assert!(previous == prev_kv.then(|| value(number, 'a').into()));
         }
         assert_eq!(harness.hub.unsent_bytes(), 0);
+    }
+}
+
+#[tokio::test]
+async fn streams_that_stop_while_memory_is_short_hold_no_frames_and_outlive_a_compaction() {
+    let memory = Memory::new(16 << 20);
+    let mut harness = Harness::new(mainstay_watch::Options {
+        memory: memory.clone(),
+        ..options()
+    });
+    let mut clients: Vec<_> = (0..CLIENTS).map(|_| Client::new(&harness)).collect();
+    for client in &mut clients {
+        client.create(all_from(0)).await;
+        assert!(client.next().await.created);
+    }
+    let value = "v".repeat(200_000);
+    harness.write(&[("k", Some(&value))]);
+    let other = Account::new(&memory, Owner::Host);
+    let mut taken = other.grant();
+    assert!(taken.try_resize(memory.division().transit / 2));
+    let mut frames = Vec::new();
+    for client in &mut clients {
+        frames.push(client.stream.next().await.expect("a frame"));
+        assert!(timeout(Duration::ZERO, client.stream.next()).await.is_err());
+    }
+    assert!(harness.hub.unsent_bytes() < 2 * value.len());
+
+    harness.write(&[("k", Some("later"))]);
+    harness.compact(harness.hub.published());
+    let mut waiter = std::pin::pin!(other.take(1 << 30, Rank::First));
+    assert!(timeout(Duration::ZERO, &mut waiter).await.is_err());
+    (0..5).for_each(|_| memory.reclaim());
+    for (client, frame) in clients.iter_mut().zip(frames) {
+        let events = read_response(client, frame, || ()).await.events;
+        assert!(events[0].kv.as_ref().unwrap().value == value);
     }
 }
 

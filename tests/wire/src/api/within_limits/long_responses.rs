@@ -219,3 +219,37 @@ pub async fn large_key(options: &Options) -> Result<()> {
     }
     Ok(())
 }
+
+/// The places of all records of these lists would need more than the member has.
+pub async fn slow_lists(options: &Options) -> Result<()> {
+    const SHORT_KEYS: usize = 100_000;
+    let plan = Plan::new(options.subject(), "subject", 1).flag("--memory-bytes=67108864");
+    let cluster = Cluster::start(&plan).await?;
+    let fast = cluster.connect(0).await?;
+    put_many(&fast, "k", 0..SHORT_KEYS, 1, 0).await?;
+    let mut slow = Vec::new();
+    for _ in 0..40 {
+        slow.push(Paused::call(&cluster, "/etcdserverpb.KV/Range", prefix("k")).await?);
+    }
+    let mut kv = fast.kv.clone().max_decoding_message_size(usize::MAX);
+    let pb::RangeRequest { key, range_end, .. } = prefix("k");
+    let prev_kv = true;
+    let deleted = kv
+        .delete_range(pb::DeleteRangeRequest {
+            key,
+            range_end,
+            prev_kv,
+        })
+        .await?
+        .into_inner();
+    ensure!(deleted.prev_kvs.len() == SHORT_KEYS);
+    let compaction = pb::CompactionRequest {
+        revision: deleted.header.context("no header")?.revision,
+        physical: false,
+    };
+    kv.compact(compaction).await?;
+    for list in slow.iter_mut().step_by(39) {
+        ensure!(list.message::<pb::RangeResponse>().await?.kvs == deleted.prev_kvs);
+    }
+    Ok(())
+}

@@ -58,7 +58,7 @@ fn write_budget(context: &Context, text: &mut MetricsText) {
     ] {
         text.gauge(
             "mainstay_memory_budget_bytes",
-            "How the member divides its limit. The parts exceed the limit only if the member is too small.",
+            "How the member divides its limit. The parts can exceed the limit, because some have a minimum.",
         )
         .labelled(&[("part", part)], bytes);
     }

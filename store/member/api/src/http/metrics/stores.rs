@@ -47,6 +47,7 @@ pub fn write(context: &Context, text: &mut MetricsText) {
             "response_bytes",
             budgets.iter().map(|budget| budget.responses.bytes()).sum(),
         ),
+        ("transit_bytes", context.limits.memory.in_transit()),
         ("scans", pools.scans.used()),
         ("backups", pools.backups.used()),
         ("writes", pools.writes.used() + pools.compactions.used()),

@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::Context;
 
 use mainstay_threads::memory::{Account, Grant};
@@ -11,7 +12,7 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use super::{ClientClass, ConnectionState, LimitExceeded, Reservation};
 use crate::limits::{
-    ELEMENT_BYTES, UNAUTHENTICATED_MESSAGE_BYTES, UPLOAD_TIME, WAITING_CALL_BYTES,
+    ELEMENT_BYTES, UNAUTHENTICATED_MESSAGE_BYTES, UPLOAD_BYTES, UPLOAD_TIME, WAITING_CALL_BYTES,
 };
 
 /// A long request is in memory as it has arrived, as a command, and on its way through the log.
@@ -19,11 +20,18 @@ const COPIES: usize = 3;
 
 /// The memory in transit of a long request. The handler has a clone, because it must not hold this while it waits for more.
 #[derive(Clone, Default)]
-pub struct RequestGrant(Arc<Mutex<Option<Grant>>>);
+pub struct RequestGrant(Arc<Mutex<Upload>>);
+
+#[derive(Default)]
+struct Upload {
+    grant: Option<Grant>,
+    /// The place of the request among the uploads of its store, and the length that it is for.
+    turn: Option<(Permit, usize)>,
+}
 
 impl RequestGrant {
     pub fn is_held(&self) -> bool {
-        self.0.lock().is_some()
+        self.0.lock().grant.is_some()
     }
 
     /// Waits for memory beside that of the request. Meanwhile the request is resident memory, and keeps nobody else waiting.
@@ -32,7 +40,7 @@ impl RequestGrant {
         if more.try_resize(bytes) {
             return more;
         }
-        let Some(mut grant) = self.0.lock().take() else {
+        let Some(mut grant) = self.0.lock().grant.take() else {
             return account.take(bytes, Rank::First).await;
         };
         let held = grant.bytes();
@@ -40,7 +48,7 @@ impl RequestGrant {
             .wait_for(held + bytes, Rank::First, held / COPIES)
             .await;
         let more = grant.split_off(bytes).move_to(account);
-        *self.0.lock() = Some(grant);
+        self.0.lock().grant = Some(grant);
         more
     }
 }
@@ -52,8 +60,6 @@ pub struct RequestMemory {
     call_bytes: usize,
     /// Created for a long request. With it, the message needs no reservation.
     grant: Option<RequestGrant>,
-    /// The place of a long request among the uploads of its store.
-    turn: Option<Permit>,
     /// Runs while the client sends a request that has its grant.
     upload_timer: Option<Pin<Box<Sleep>>>,
 }
@@ -69,7 +75,6 @@ impl RequestMemory {
             reservation: Reservation::new(connection, class),
             call_bytes,
             grant: None,
-            turn: None,
             upload_timer: None,
         }
     }
@@ -81,10 +86,9 @@ impl RequestMemory {
 
     /// For a call that can wait for other clients for ever. [`RequestMemory::count_served`] then counts its message.
     pub fn leave_transit(&mut self) {
-        self.turn = None;
         // A long response keeps its context, and with it a clone of the grant.
         if let Some(grant) = &self.grant {
-            grant.0.lock().take();
+            *grant.0.lock() = Upload::default();
         }
     }
 
@@ -111,7 +115,7 @@ impl RequestMemory {
             0
         };
         self.wait_for(length + of_elements, arrived, rank).await?;
-        self.upload_timer = self.turn.is_some().then(|| Box::pin(sleep(UPLOAD_TIME)));
+        self.upload_timer = self.grant.is_some().then(|| Box::pin(sleep(UPLOAD_TIME)));
         Ok(())
     }
 
@@ -149,38 +153,36 @@ impl RequestMemory {
             return Ok(());
         }
         let budget = self.connection().budget.clone();
-        if self.turn.is_none() {
-            self.count_incomplete(arrived)?;
-            let amount = bytes.min(budget.uploads.size());
-            self.turn = Some(budget.uploads.enqueue(Owner::Host, amount, rank).await);
-        }
         let shared = self.grant.get_or_insert_default().clone();
-        let held = shared.0.lock().take();
+        if shared.0.lock().turn.is_none() {
+            self.count_incomplete(arrived)?;
+            let factor = UPLOAD_BYTES.div_ceil(budget.upload_bytes_max.load(Relaxed));
+            let amount = bytes.saturating_mul(factor).min(UPLOAD_BYTES);
+            let turn = budget.uploads.enqueue(Owner::Host, amount, rank).await;
+            shared.0.lock().turn = Some((turn, bytes));
+        }
+        let held = shared.0.lock().grant.take();
         let kept = if held.is_some() { arrived } else { 0 };
         let mut grant = held.unwrap_or_else(|| budget.requests.grant());
         let needed = (COPIES * bytes).min(budget.requests.grant_max());
         grant.wait_for(needed, rank, kept).await;
-        *shared.0.lock() = Some(grant);
+        shared.0.lock().grant = Some(grant);
         self.count_incomplete(0)
     }
 
     /// Call this whenever the client has nothing to read. A slow upload gives its grant to the next request, if the resident
     /// memory has room for the whole message.
     pub fn poll_slow_upload(&mut self, cx: &mut Context<'_>) {
-        while let Some((timer, turn)) = self.upload_timer.as_mut().zip(self.turn.as_ref())
+        while let Some((timer, shared)) = self.upload_timer.as_mut().zip(self.grant.as_ref())
             && timer.as_mut().poll(cx).is_ready()
         {
             timer.as_mut().reset(Instant::now() + UPLOAD_TIME);
-            let length = turn.amount();
-            if let Some(grant) = &self.grant
-                && grant
-                    .0
-                    .lock()
+            let Upload { grant, turn } = &mut *shared.0.lock();
+            turn.take_if(|(_, length)| {
+                grant
                     .as_mut()
-                    .is_some_and(|grant| grant.try_step_aside(length))
-            {
-                self.turn = None;
-            }
+                    .is_some_and(|grant| grant.try_step_aside(*length))
+            });
         }
     }
 

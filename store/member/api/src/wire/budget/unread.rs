@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::task::Context;
 use std::time::Duration;
 
+use futures::FutureExt;
 use mainstay_threads::Owner;
 use tokio::sync::Notify;
 use tracing::Instrument;
@@ -135,9 +136,12 @@ impl ConnectionState {
     }
 
     /// Waits until the client has read something. Each waiting request uses memory, and many requests
-    /// can wait. So the request counts against the memory limit of its connection. An unauthenticated
+    /// can wait. So the request counts, with the part of its `length` that the transport receives meanwhile. An unauthenticated
     /// connection does not wait: it is closed.
-    pub async fn wait_until_resumed(self: &Arc<Self>) -> Result<(), LimitExceeded> {
+    pub async fn wait_until_resumed(
+        self: &Arc<Self>,
+        length: impl Future<Output = usize>,
+    ) -> Result<(), LimitExceeded> {
         if !self.is_authenticated() {
             self.count_refusal(names::UNREAD_RESPONSES);
             self.handle.close();
@@ -145,12 +149,16 @@ impl ConnectionState {
         }
         let mut reservation = Reservation::new(self.clone(), ClientClass::Authenticated);
         reservation.grow(WAITING_CALL_BYTES)?;
+        let mut length = std::pin::pin!(length.fuse());
         loop {
             let progress = self.responses.progress.notified();
             if !self.is_paused() {
                 return Ok(());
             }
-            progress.await;
+            tokio::select! {
+                () = progress => {}
+                length = &mut length => reservation.grow(length.min(self.windows.0))?,
+            }
         }
     }
 }
@@ -316,11 +324,14 @@ mod tests {
             responses.push(UnreadBytes::complete(&connection, 100_000));
         }
         assert_eq!(responses.len(), PAUSE_BYTES / 100_000 + 1);
-        let waiting = tokio::time::timeout(CHECK_INTERVAL, connection.wait_until_resumed());
+        let waiting =
+            tokio::time::timeout(CHECK_INTERVAL, connection.wait_until_resumed(async { 0 }));
+        let many = (0..1000).map(|_| connection.wait_until_resumed(async { usize::MAX }));
+        assert!(futures::future::try_join_all(many).await.is_err());
         assert!(waiting.await.is_err());
         responses[0].record_written(1);
         assert!(!connection.is_paused());
-        assert_eq!(connection.wait_until_resumed().await, Ok(()));
+        assert_eq!(connection.wait_until_resumed(async { 0 }).await, Ok(()));
     }
 
     #[tokio::test(start_paused = true)]

@@ -4,10 +4,11 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use futures::Stream;
+use futures::{Stream, stream::BoxStream};
 use http_body::{Body as _, Frame};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
@@ -26,15 +27,16 @@ where
 {
 }
 
-/// The body of a request. It is one type, so that every handler is compiled only once.
-pub struct RequestBody(Kind);
+/// The body of a request. It is one type, so that every handler is compiled only once. The second field is
+/// what [`RequestBody::peek_length`] has read.
+pub struct RequestBody(Kind, Option<Result<Bytes, Disconnected>>);
 
 enum Kind {
     Network(Incoming),
     /// One message with its gRPC length prefix.
     Single(Option<Bytes>),
-    /// Messages with their prefixes, created on demand.
-    Stream(Pin<Box<dyn Stream<Item = Result<Bytes, Disconnected>> + Send>>),
+    /// Messages with their prefixes, created on demand. The mutex only makes the body `Sync`.
+    Stream(Mutex<BoxStream<'static, Result<Bytes, Disconnected>>>),
 }
 
 /// The client disconnected before its request was complete.
@@ -51,17 +53,38 @@ impl std::error::Error for Disconnected {}
 
 impl RequestBody {
     pub fn from_network(body: Incoming) -> RequestBody {
-        RequestBody(Kind::Network(body))
+        RequestBody(Kind::Network(body), None)
     }
 
     pub fn single(message: Bytes) -> RequestBody {
-        RequestBody(Kind::Single(Some(message)))
+        RequestBody(Kind::Single(Some(message)), None)
     }
 
     pub fn stream(
         messages: impl Stream<Item = Result<Bytes, Disconnected>> + Send + 'static,
     ) -> RequestBody {
-        RequestBody(Kind::Stream(Box::pin(messages)))
+        RequestBody(Kind::Stream(Mutex::new(Box::pin(messages))), None)
+    }
+
+    /// Waits for the first bytes, and returns the length that they or the headers announce. The bytes are read again later.
+    pub async fn peek_length(&mut self) -> usize {
+        if let Kind::Network(body) = &self.0
+            && let Some(length) = body.size_hint().exact()
+        {
+            return length as usize;
+        }
+        let frame = self.frame().await;
+        self.1 = frame.and_then(|frame| frame.map(|frame| frame.into_data().ok()).transpose());
+        match self
+            .1
+            .as_ref()
+            .and_then(|data| data.as_ref().ok())
+            .map(|data| &data[..])
+        {
+            Some(&[0 | 1, a, b, c, d, ..]) => u32::from_be_bytes([a, b, c, d]) as usize,
+            Some(_) => usize::MAX,
+            None => 0,
+        }
     }
 }
 
@@ -100,6 +123,9 @@ impl http_body::Body for RequestBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Disconnected>>> {
+        if let Some(peeked) = self.1.take() {
+            return Poll::Ready(Some(peeked.map(Frame::data)));
+        }
         match &mut self.0 {
             Kind::Network(body) => {
                 let frame = ready!(Pin::new(body).poll_frame(cx));
@@ -109,7 +135,7 @@ impl http_body::Body for RequestBody {
                 Poll::Ready(message.take().map(|bytes| Ok(Frame::data(bytes))))
             }
             Kind::Stream(messages) => {
-                let message = ready!(messages.as_mut().poll_next(cx));
+                let message = ready!(messages.get_mut().as_mut().poll_next(cx));
                 Poll::Ready(message.map(|message| message.map(Frame::data)))
             }
         }
@@ -117,6 +143,7 @@ impl http_body::Body for RequestBody {
 
     fn is_end_stream(&self) -> bool {
         match &self.0 {
+            _ if self.1.is_some() => false,
             Kind::Network(body) => body.is_end_stream(),
             Kind::Single(message) => message.is_none(),
             Kind::Stream(_) => false,
