@@ -29,13 +29,14 @@ pub const INTERVAL: Duration = Duration::from_millis(250);
 pub struct Memory(Arc<Inner>);
 
 struct Inner {
-    /// For streams, watches and calls that wait. A full pool refuses.
-    resident: FairPool,
+    /// Resident memory for streams and watches, and for calls and readers that wait. A full pool refuses.
+    kept: FairPool,
+    aside: FairPool,
     /// For requests, responses and events. A full pool makes them wait.
     queue: FairPool,
     /// A part of the memory in transit that has no queue, so that no large waiter stops all others.
     lane: FairPool,
-    /// Only counts: the part of `resident` whose owners wait for a larger grant.
+    /// Only counts: the part of `aside` whose owners wait for a larger grant.
     growing: FairPool,
     division: Mutex<Division>,
     /// These three repeat a part of `division`, for readers that must not take a lock.
@@ -50,7 +51,8 @@ struct Inner {
 impl Memory {
     pub fn new(limit: usize) -> Memory {
         let memory = Memory(Arc::new(Inner {
-            resident: FairPool::new(0),
+            kept: FairPool::new(0),
+            aside: FairPool::new(0),
             queue: FairPool::new(0),
             lane: FairPool::new(0),
             growing: FairPool::new(0),

@@ -247,7 +247,8 @@ impl Encoder {
 
     fn take_frame(&mut self, cover: Cover<'_>) -> Frame {
         // An empty rest of the buffer would keep a large frame in memory.
-        let bytes = match self.buffer.len() >= self.buffer_bytes.min(SHORT_BYTES) {
+        let is_long = self.buffer.len() >= self.buffer_bytes.min(SHORT_BYTES);
+        let bytes = match is_long || matches!(cover, Cover::Turn(_)) {
             true => Bytes::from_owner(CountedFrame {
                 _cover: match cover {
                     Cover::Grant(grant) => (Some(grant.sibling(self.buffer.len())), None),

@@ -53,13 +53,11 @@ impl Context {
         let [write_buffers, blocks, tables] =
             store.database_memory().map(|(_, bytes)| bytes as usize);
         let (before, budgets) = (memory.division(), self.budgets());
-        let of_streams: usize = budgets.iter().map(|budget| budget.streams.bytes()).sum();
         let division = memory.divide(Usage {
             limit: observed.limit,
             measured: observed.measured,
             index: tenants.index_bytes() as usize,
             connections: budgets.iter().map(|budget| budget.connections.get()).sum(),
-            streams: of_streams + hubs().map(|hub| hub.watch_bytes()).sum::<usize>(),
             database: write_buffers + blocks + tables,
             fixed: write_buffers.max(WRITE_BUFFERS * sizes.write_buffer)
                 + blocks.max(sizes.blocks)

@@ -334,12 +334,17 @@ impl<B: IncomingBody> GrpcRequest<B> {
             parts: &parts,
             message: encoded_request,
         });
+        let mut _of_lock = None;
         let message = message.and_then(|message| {
             mark_if_auth_is_off(&context, rpc, &connection);
             if matches!(rpc.method, Method::Lock | Method::Campaign) {
-                messages.memory().leave_transit();
-            }
-            if connection.is_authenticated() {
+                _of_lock = Some(
+                    messages
+                        .memory()
+                        .keep(request_bytes)
+                        .ok_or(Error::TooManyStreams)?,
+                );
+            } else if connection.is_authenticated() {
                 messages.memory().count_served(request_bytes)?;
             }
             Ok(message)

@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::Memory;
 
-/// The memory of a connection with TLS, as measured.
-pub const CONNECTION_BYTES: usize = 60 << 10;
+/// The memory of a connection with TLS and without a stream, as measured.
+pub const CONNECTION_BYTES: usize = 40 << 10;
 
 /// A cache never shrinks below this share of its full size.
 const CACHE_PERCENT_MIN: usize = 25;
@@ -20,8 +20,6 @@ pub struct Usage {
     pub measured: usize,
     pub index: usize,
     pub connections: usize,
-    /// The grants of streams and watches. Unlike other resident grants, they last.
-    pub streams: usize,
     /// What RocksDB uses now, and what it and the queues of the log can use.
     pub database: usize,
     pub fixed: usize,
@@ -51,9 +49,10 @@ impl Memory {
     /// Resizes the pools, and sets the result of [`Memory::cache_bytes`].
     pub fn divide(&self, usage: Usage) -> Division {
         let (inner, limit) = (&*self.0, usage.limit);
-        let (kept, in_transit) = (inner.resident.used(), inner.in_transit.load(Relaxed));
+        let (kept, aside) = (inner.kept.used(), inner.aside.used());
+        let in_transit = inner.in_transit.load(Relaxed);
         let of_connections = usage.connections * CONNECTION_BYTES;
-        let resident = usage.index + of_connections + kept;
+        let resident = usage.index + of_connections + kept + aside;
         let counted = usage.database + usage.caches + resident + in_transit;
         let unexplained = usage.measured.saturating_sub(counted);
         let margin = limit / 10;
@@ -61,11 +60,10 @@ impl Memory {
 
         // A final refusal depends only on memory that lasts.
         let lane = limit / 16;
-        let lasting = usage.index + usage.index / 2 + of_connections + usage.streams;
+        let lasting = usage.index + usage.index / 2 + of_connections + kept;
         let grant_max = (limit / 3 * 2).saturating_sub(lasting).max(2 * lane);
         // The next waiter gets room, however large it is, unless waiting calls have that memory. A store can use three quarters of a pool.
-        let passing = kept.saturating_sub(usage.streams);
-        let has_room = |next: &usize| passing <= 3 * lane || next + passing <= grant_max;
+        let has_room = |next: &usize| aside <= 3 * lane || next + aside <= grant_max;
         let next = inner.queue.next_amount().filter(has_room).unwrap_or(0);
         let transit_min = 2 * lane + next + (next / 3).min(lane);
         let for_caches = left.saturating_sub(transit_min + in_transit + in_transit / 2);
@@ -76,7 +74,17 @@ impl Memory {
         let transit = left.saturating_sub(caches).max(transit_min);
 
         let for_clients = (limit / 16 * 9).saturating_sub(usage.index).max(2 * lane);
-        let for_connections = (for_clients / 8 * 7).saturating_sub(kept).max(lane);
+        // What lasts leaves an eighth to calls. Connections leave some room for streams, and the other way round.
+        let for_lasting = for_clients / 8 * 7;
+        let for_connections = for_lasting.saturating_sub(kept.max(lane / 2)).max(lane / 2);
+        let for_kept = for_lasting.saturating_sub(of_connections).max(lane / 2);
+        // Calls get more than three lanes only if that memory is not in transit already.
+        let unused = (left + aside)
+            .saturating_sub(in_transit)
+            .clamp(3 * lane, 6 * lane);
+        let for_aside = for_clients
+            .saturating_sub(of_connections + kept)
+            .min(unused);
         let division = Division {
             margin,
             fixed: usage.fixed,
@@ -91,12 +99,8 @@ impl Memory {
         inner.limit.store(limit, Relaxed);
         inner.cache_percent.store(percent, Relaxed);
         inner.transit.store(transit, Relaxed);
-        // Half of the clients' part is theirs under any load. The rest must not be in transit already.
-        let unused = (left + kept).saturating_sub(in_transit);
-        let for_grants = for_clients
-            .saturating_sub(of_connections)
-            .min(unused.max(for_clients / 2));
-        inner.resident.resize(for_grants.max(for_clients / 8));
+        inner.kept.resize(for_kept);
+        inner.aside.resize(for_aside.max(for_clients / 8));
         inner.lane.resize(lane);
         inner.queue.resize(transit - lane);
         division

@@ -42,7 +42,14 @@ pub enum Kind {
 enum Place {
     Queue,
     Lane,
-    Resident,
+    Kept,
+    Aside,
+}
+
+impl Place {
+    fn is_transit(self) -> bool {
+        matches!(self, Place::Queue | Place::Lane)
+    }
 }
 
 /// Dropping it gives the memory back.
@@ -125,12 +132,12 @@ impl Grant {
     }
 
     pub fn is_in_transit(&self) -> bool {
-        self.place != Place::Resident && self.bytes > 0
+        self.place.is_transit() && self.bytes > 0
     }
 
     /// Changes the grant to this much memory in transit, if that needs no wait. Such a grant can always shrink.
     pub fn try_resize(&mut self, bytes: usize) -> bool {
-        if bytes <= self.bytes && self.place != Place::Resident {
+        if bytes <= self.bytes && self.place.is_transit() {
             self.overdraw(bytes);
             return true;
         }
@@ -155,22 +162,18 @@ impl Grant {
 
     /// Changes the grant to resident memory, for a call or a reader that waits.
     pub fn try_set_aside(&mut self, bytes: usize) -> bool {
-        self.try_in(Place::Resident, bytes, 0)
+        self.try_in(Place::Aside, bytes, 0)
     }
 
-    /// Like [`Grant::try_set_aside`], for something that can stay for ever. It leaves room for calls and renewals of leases.
+    /// Like [`Grant::try_set_aside`], for something that can stay for ever. It has its own pool, so leaks refuse no call.
     pub fn try_keep(&mut self, bytes: usize) -> bool {
-        self.try_leaving(bytes, 8)
+        self.try_in(Place::Kept, bytes, 0)
     }
 
     /// Like [`Grant::try_set_aside`], for something that can also stay in transit. It leaves room for all that cannot.
     pub fn try_step_aside(&mut self, bytes: usize) -> bool {
-        self.try_leaving(bytes, 2)
-    }
-
-    fn try_leaving(&mut self, bytes: usize, divisor: usize) -> bool {
-        let reserve = self.account.memory().0.resident.size() / divisor;
-        self.try_in(Place::Resident, bytes, reserve)
+        let reserve = self.account.memory().0.aside.size() / 2;
+        self.try_in(Place::Aside, bytes, reserve)
     }
 
     /// Like [`Grant::try_resize`], but it waits. Meanwhile the grant is `kept` bytes of resident memory.
@@ -181,10 +184,10 @@ impl Grant {
         let (memory, owner) = (self.account.memory().clone(), self.account.owner());
         let mut queued = pin!(memory.0.queue.enqueue(owner, bytes, rank));
         let [mut aside, mut growing] =
-            [&memory.0.resident, &memory.0.growing].map(|pool| pool.empty_permit(owner));
+            [&memory.0.aside, &memory.0.growing].map(|pool| pool.empty_permit(owner));
         growing.overdraw(kept);
         aside.overdraw(kept);
-        self.replace(Place::Resident, aside);
+        self.replace(Place::Aside, aside);
         while !self.try_lane(bytes) {
             if let Ok(permit) = timeout(LANE_INTERVAL, &mut queued).await {
                 return self.replace(Place::Queue, permit);
@@ -235,7 +238,8 @@ impl Grant {
         let pool = match place {
             Place::Queue => &inner.queue,
             Place::Lane => &inner.lane,
-            Place::Resident => &inner.resident,
+            Place::Kept => &inner.kept,
+            Place::Aside => &inner.aside,
         };
         let mut permit = pool.empty_permit(self.account.owner());
         let fits = permit.try_grow(bytes, reserve);
@@ -256,7 +260,7 @@ impl Grant {
                 sum.fetch_add(to.wrapping_sub(from), Relaxed);
             }
         };
-        let in_transit = |place: Place, bytes: usize| bytes * usize::from(place != Place::Resident);
+        let in_transit = |place: Place, bytes: usize| bytes * usize::from(place.is_transit());
         change(&self.account.0.bytes, self.bytes, bytes);
         change(
             &self.account.memory().0.in_transit,

@@ -11,7 +11,6 @@ const IDLE: Usage = Usage {
     measured: 30 * MIB,
     index: 10 * MIB,
     connections: 10,
-    streams: 0,
     database: 5 * MIB,
     fixed: 50 * MIB,
     caches: 0,
@@ -125,11 +124,12 @@ async fn requests_that_wait_for_more_let_only_few_new_ones_in() {
 }
 
 #[test]
-fn the_largest_response_does_not_depend_on_the_calls_that_wait() {
+fn streams_and_the_largest_response_do_not_depend_on_the_calls_that_wait() {
     let (memory, account) = start();
     let before = account.grant_max();
     let _waiting = fill(&account, |grant| grant.try_set_aside(MIB));
     assert_eq!(memory.divide(IDLE).grant_max, before);
+    assert!(account.grant().try_keep(MIB));
 }
 
 #[test]
@@ -139,8 +139,8 @@ fn what_stays_for_ever_leaves_room_for_calls_and_for_other_stores() {
     let _of_a = fill(&a, |grant| grant.try_keep(20_000));
     assert!(a.grant().try_set_aside(MIB) && b.grant().try_keep(20_000));
     let _of_host = fill(&host, |grant| grant.try_keep(20_000));
-    assert!(host.grant().try_set_aside(MIB));
     let division = memory.divide(IDLE);
+    assert!(host.grant().try_set_aside(MIB));
     assert!(division.resident < IDLE.limit / 16 * 9 && division.connections_max > 200);
 }
 

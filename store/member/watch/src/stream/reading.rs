@@ -23,7 +23,7 @@ const SLICE_BYTES: usize = 64 << 10;
 /// reads the rest again.
 fn keep(events: &mut [Collected], keeper: &Keeper, grant: &mut Grant, is_slow: bool) -> usize {
     let bytes = keeper.free(events, usize::MAX);
-    if !is_slow || bytes <= SHORT_BYTES || grant.try_spare(bytes) {
+    if !is_slow || bytes <= grant.bytes().max(SHORT_BYTES) || grant.try_spare(bytes) {
         return bytes;
     }
     let has_slice = grant.try_step_aside(bytes.min(SLICE_BYTES) + size_of_val(events));

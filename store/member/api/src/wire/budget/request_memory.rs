@@ -84,8 +84,14 @@ impl RequestMemory {
         self.grant = Some(grant);
     }
 
-    /// For a call that can wait for other clients for ever. [`RequestMemory::count_served`] then counts its message.
-    pub fn leave_transit(&mut self) {
+    /// For a call that can wait for other clients for ever. Keep the result until it ends.
+    pub fn keep(&mut self, length: usize) -> Option<Grant> {
+        let mut kept = self.connection().budget.streams.grant();
+        self.leave_transit();
+        kept.try_keep(COPIES * length).then_some(kept)
+    }
+
+    fn leave_transit(&mut self) {
         // A long response keeps its context, and with it a clone of the grant.
         if let Some(grant) = &self.grant {
             *grant.0.lock() = Upload::default();
