@@ -25,8 +25,8 @@ func (r *round) drawWatchers() {
 		r.watch(watchers{topic: r.events, link: r.link(events), clients: draw(r, 80, 160), overJSON: overJSON})
 	}
 	r.watch(watchers{topic: r.events, link: r.drawSlowLink(events), clients: 10, overJSON: r.drawJSON(events)})
-	r.watch(watchers{topic: r.secrets, link: r.link(secrets), clients: draw(r, 5, 12)})
-	r.watch(watchers{topic: r.blobs, link: r.link(blobs), clients: draw(r, 1, 2)})
+	r.watch(watchers{topic: r.secrets, link: r.link(secrets), clients: draw(r, 5, 12), overJSON: r.drawJSON(secrets)})
+	r.watch(watchers{topic: r.blobs, link: r.link(blobs), clients: draw(r, 1, 2), overJSON: r.drawJSON(blobs)})
 	large := draw(r, r.secrets, r.blobs)
 	slow := r.drawSlowLink(large.store)
 	r.watch(watchers{topic: large, link: slow, clients: draw(r, 10, 40), overJSON: r.drawJSON(large.store), leaveEarly: true})

@@ -101,15 +101,6 @@ impl Context {
         }))
     }
 
-    /// The context of a call whose response becomes JSON.
-    pub(crate) fn for_json(&self) -> Arc<Context> {
-        let response_limits = self.response_limits.clone().for_json();
-        Arc::new(Context {
-            response_limits,
-            ..self.clone()
-        })
-    }
-
     /// The context of a call whose request holds memory in transit.
     pub(crate) fn with_request(&self, request: RequestGrant) -> Arc<Context> {
         let mut context = self.clone();

@@ -11,6 +11,7 @@ mod input;
 mod json;
 mod meter;
 pub mod object_splitter;
+mod output;
 mod response_reader;
 mod routes;
 mod websocket;
@@ -27,7 +28,7 @@ use crate::wire::budget::ConnectionState;
 use crate::wire::grpc::{Body, Disconnected, IncomingBody};
 use call::{GatewayCall, GatewayResponse, ObjectStream};
 use input::TextStream;
-use response_reader::Part;
+use output::Part;
 
 pub use websocket::UpgradeTask;
 
@@ -156,8 +157,8 @@ mod tests {
     #[tokio::test]
     async fn errors_of_rpcs_differ_from_errors_of_the_gateway() {
         let rpc_response = crate::wire::grpc::error_response(&Status::not_found("x"));
-        let mut messages = response_reader::ResponseReader::new(rpc_response, None);
-        let error = messages.next().await.unwrap().err().unwrap();
+        let mut messages = response_reader::ResponseReader::new(rpc_response);
+        let error = messages.begin_message().await.unwrap_err();
         assert!(is_from_rpc(&error));
         assert!(!is_from_rpc(&Status::not_found("x")));
     }

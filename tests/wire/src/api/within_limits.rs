@@ -41,6 +41,10 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         case("many short events as JSON", long_responses::short_events),
         case("slow readers of one large key", long_responses::large_key),
         case("slow lists beside a fast one", long_responses::slow_lists),
+        case(
+            "slow JSON watchers beside a fast one",
+            long_responses::slow_json_watchers,
+        ),
         case("a burst of large writes at each size", budget::burst),
         case("a limit that changes", budget::resize),
         case("a delete of many keys", delete_many),

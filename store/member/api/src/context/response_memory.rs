@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::limits::INLINE_RESPONSE_BYTES;
 use crate::wire::budget::RequestGrant;
 
-/// A response is in memory twice while it is encoded, and twice as often for JSON.
+/// A response is in memory twice while it is encoded.
 const COPIES: usize = 2;
 /// Up to this memory, a response needs no grant. On a large member, the default store has up to eight times as much.
 const FREE_BYTES: usize = 32 << 10;
@@ -32,7 +32,6 @@ pub struct ResponseLimits {
     /// Set if the request of this call holds memory in transit.
     pub request: Option<RequestGrant>,
     is_after_write: bool,
-    copies: usize,
 }
 
 impl ResponseLimits {
@@ -41,7 +40,6 @@ impl ResponseLimits {
             account,
             request: None,
             is_after_write: false,
-            copies: COPIES,
         }
     }
 
@@ -52,7 +50,7 @@ impl ResponseLimits {
 
     /// The largest response that is built whole.
     pub fn response_bytes_max(&self) -> usize {
-        self.bytes_max() / self.copies
+        self.bytes_max() / COPIES
     }
 
     fn free_bytes(&self) -> usize {
@@ -67,34 +65,21 @@ impl ResponseLimits {
         (self.account.spare_bytes() / SPARE_DIVISOR).max(SHORT_BYTES)
     }
 
-    /// The gateway converts only whole records.
     pub fn piece_bytes(&self, longest_record_bytes: usize) -> usize {
-        let divisor = if self.copies > COPIES {
-            1
-        } else {
-            PARTS_OF_RECORD_MAX
-        };
         self.spare_bytes()
             .min(PIECE_BYTES_MAX)
-            .max(longest_record_bytes / divisor)
+            .max(longest_record_bytes / PARTS_OF_RECORD_MAX)
     }
 
     /// The longest message of a stream that the gateway converts at once.
     pub fn whole_bytes_max(&self) -> usize {
-        self.bytes_max().min(self.account.memory().limit() / 3) / 5 * 2 / self.copies
+        self.bytes_max().min(self.account.memory().limit() / 3) / 10
     }
 
     pub fn list_format(&self, field: u32) -> ListFormat {
         ListFormat {
             field,
             index_bytes_max: 4 * self.spare_bytes(),
-        }
-    }
-
-    pub fn for_json(self) -> ResponseLimits {
-        ResponseLimits {
-            copies: 2 * COPIES,
-            ..self
         }
     }
 
@@ -157,16 +142,12 @@ impl ResponseLimits {
 
     /// For a response whose size is known to be at most `bytes`.
     pub async fn reserve(&self, bytes: usize) -> Reserved<()> {
-        let bytes = bytes.saturating_mul(self.copies).min(self.bytes_max());
+        let bytes = bytes.saturating_mul(COPIES).min(self.bytes_max());
         let permit = match bytes > self.free_bytes() {
             true => Some(self.take(bytes).await),
             false => None,
         };
-        Reserved {
-            value: (),
-            permit,
-            is_json: self.copies > COPIES,
-        }
+        Reserved { value: (), permit }
     }
 }
 
@@ -213,21 +194,14 @@ impl ResponseMemory<'_> {
     }
 
     pub fn finish<T>(self, result: Result<T, Status>) -> Attempt<T> {
-        let (bytes, is_json) = (
-            self.taken.get() * self.limits.copies,
-            self.limits.copies > COPIES,
-        );
+        let bytes = self.taken.get() * COPIES;
         match self.shortage.get() {
             Some(Shortage::PoolIsBusy(bytes)) => Attempt::Needs(bytes),
             Some(Shortage::Final(error)) => Attempt::Done(Err(error.into())),
             None => {
                 let mut permit = self.permit.into_inner();
                 permit.iter_mut().for_each(|permit| shrink(permit, bytes));
-                Attempt::Done(result.map(|value| Reserved {
-                    value,
-                    permit,
-                    is_json,
-                }))
+                Attempt::Done(result.map(|value| Reserved { value, permit }))
             }
         }
     }
@@ -254,7 +228,7 @@ impl ResponseMemory<'_> {
     fn try_take(&self, bytes: usize) -> Result<(), Shortage> {
         self.try_visit(bytes)?;
         self.taken.set(self.taken.get() + bytes);
-        let (needed, limits) = (self.taken.get() * self.limits.copies, self.limits);
+        let (needed, limits) = (self.taken.get() * COPIES, self.limits);
         if needed <= self.covered.get() {
             return Ok(());
         }
@@ -309,7 +283,6 @@ fn shrink(permit: &mut Grant, bytes: usize) {
 pub struct Reserved<T> {
     pub value: T,
     permit: Option<Grant>,
-    is_json: bool,
 }
 
 impl<T> From<T> for Reserved<T> {
@@ -317,7 +290,6 @@ impl<T> From<T> for Reserved<T> {
         Reserved {
             value,
             permit: None,
-            is_json: false,
         }
     }
 }
@@ -325,25 +297,14 @@ impl<T> From<T> for Reserved<T> {
 impl<T> Reserved<T> {
     /// Separates the value from its memory, so that [`Reserved::with`] can give the memory to another value.
     pub fn split(self) -> (T, Reserved<()>) {
-        let Reserved {
-            value,
-            permit,
-            is_json,
-        } = self;
-        (
-            value,
-            Reserved {
-                value: (),
-                permit,
-                is_json,
-            },
-        )
+        let Reserved { value, permit } = self;
+        (value, Reserved { value: (), permit })
     }
 
     /// Gives back the memory for this many bytes of the response.
     pub fn release(&mut self, bytes: usize) {
         if bytes > 0 {
-            self.split_off(bytes * COPIES * (1 + usize::from(self.is_json)));
+            self.split_off(bytes * COPIES);
         }
     }
 
@@ -356,27 +317,26 @@ impl<T> Reserved<T> {
         Reserved {
             value,
             permit: self.permit,
-            is_json: self.is_json,
         }
     }
 }
 
 impl Reserved<Bytes> {
-    /// Like [`Reserved::into_bytes`], for the result of a conversion.
-    pub fn into_json(self) -> Bytes {
-        Reserved {
-            is_json: false,
-            ..self
+    /// Changes the grant to the length of the text, also if that is more.
+    pub fn count(mut text: Vec<u8>, mut permit: Option<Grant>) -> Bytes {
+        if let Some(permit) = &mut permit {
+            text.shrink_to_fit();
+            permit.overdraw(text.len());
         }
-        .into_bytes()
+        let value = Bytes::from(text);
+        Reserved { value, permit }.into_bytes()
     }
 
     /// The memory stays taken until the bytes are dropped.
     pub fn into_bytes(mut self) -> Bytes {
         match &mut self.permit {
             None => return self.value,
-            Some(permit) if !self.is_json => shrink(permit, self.value.len()),
-            Some(_) => {}
+            Some(permit) => shrink(permit, self.value.len()),
         }
         Bytes::from_owner(self)
     }
@@ -416,10 +376,6 @@ mod tests {
             .map(|owner| ResponseLimits::new(Account::new(&memory, owner)));
         assert_eq!(
             sent(read(&a, 16 * MIB)),
-            Err(Error::ResponseTooLarge.to_string())
-        );
-        assert_eq!(
-            sent(read(&a.clone().for_json(), 8 * MIB)),
             Err(Error::ResponseTooLarge.to_string())
         );
         let unread = Vec::from_iter(std::iter::from_fn(|| sent(read(&a, 5 * MIB)).ok()));

@@ -16,7 +16,7 @@ use tonic::Status;
 
 use super::input::{InputError, JsonInput, TextStream};
 use super::json::{self, MessageTypes};
-use super::response_reader::{Part, ResponseReader};
+use super::output::{JsonOutput, Part};
 use super::{headers, routes};
 use crate::context::Context;
 use crate::dispatch;
@@ -59,7 +59,7 @@ impl GatewayCall {
     ) -> Option<GatewayCall> {
         let rpc = routes::find(path)?;
         Some(GatewayCall {
-            context: context.for_json(),
+            context: context.clone(),
             connection: connection.clone(),
             rpc,
             types: MessageTypes::for_rpc(rpc)?,
@@ -144,50 +144,25 @@ impl GatewayCall {
         if let Some(grant) = input.grant() {
             self.context = self.context.with_request(grant.clone());
         }
-        let mut responses =
-            ResponseReader::new(self.dispatch(RequestBody::single(message)).await, None);
-        let first = responses.next().await.ok_or(Error::Internal)??;
-        let first = self.convert(first).await?;
+        let response = self.dispatch(RequestBody::single(message)).await;
+        let mut output = self.output(response);
+        let first = output.next().await?.ok_or(Error::Internal)?;
         if first.is_last {
             return Ok(GatewayResponse::Object(first.bytes));
         }
         Ok(GatewayResponse::Stream(Box::pin(
             async_stream::try_stream! {
                 yield first;
-                while let Some(part) = responses.next().await {
-                    yield self.convert(part?).await?;
+                while let Some(part) = output.next().await? {
+                    yield part;
                 }
             },
         )))
     }
 
-    /// A message of a stream becomes a line.
-    async fn convert(&self, part: Part) -> Result<Part, Status> {
-        let is_short = part.bytes.len() <= INLINE_JSON_BYTES;
-        let message_type = self.types.response.clone();
-        let ends = match self.rpc.kind {
-            RpcKind::Unary => ["", ""],
-            _ => ["{\"result\":", "}\n"],
-        };
-        let convert = move || {
-            let text = json::from_part(&part, message_type, ends)?;
-            let bytes = match part.memory {
-                Some(memory) => memory.with(text).into_json(),
-                None => Bytes::from_owner(Converted {
-                    text,
-                    _message: part.bytes,
-                }),
-            };
-            Ok(Part {
-                bytes,
-                memory: None,
-                ..part
-            })
-        };
-        match is_short {
-            true => convert(),
-            false => self.context.scan(move |_| convert()).await,
-        }
+    fn output(&self, response: Response<Body>) -> JsonOutput {
+        let (kind, has_lines) = (self.types.response.clone(), self.rpc.kind != RpcKind::Unary);
+        JsonOutput::new(self.context.clone(), response, kind, has_lines)
     }
 
     /// Converts the first JSON object to a message. As in etcd, an empty body means an
@@ -243,8 +218,8 @@ impl GatewayCall {
             };
             tokio::pin!(timer);
             let response = self.dispatch(body);
-            let mut responses = tokio::select! {
-                response = response => ResponseReader::new(response, Some(self.context.response_limits.clone())),
+            let mut output = tokio::select! {
+                response = response => self.output(response),
                 () = &mut timer => {
                     yield Err(Error::DeadlineExceeded.into());
                     return;
@@ -253,12 +228,12 @@ impl GatewayCall {
             let mut is_in_message = false;
             loop {
                 let next = tokio::select! {
-                    next = responses.next() => next,
+                    next = output.next() => next.transpose(),
                     () = &mut timer, if !is_in_message => Some(Err(Error::DeadlineExceeded.into())),
                 };
                 let object = match next {
                     None => break,
-                    Some(Ok(part)) => self.convert(part).await,
+                    Some(Ok(part)) => Ok(part),
                     Some(Err(status)) => Err(input_error.lock().take().unwrap_or(status)),
                 };
                 let is_last = object.is_err();
@@ -322,16 +297,4 @@ async fn to_message(
     context
         .scan(move |_| json::to_message(&object, message_type))
         .await
-}
-
-/// JSON with its message, which has the permit for the memory of both.
-struct Converted {
-    text: Bytes,
-    _message: Bytes,
-}
-
-impl AsRef<[u8]> for Converted {
-    fn as_ref(&self) -> &[u8] {
-        &self.text
-    }
 }

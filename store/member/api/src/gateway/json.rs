@@ -15,8 +15,7 @@ use prost::Message;
 use prost_reflect::{DescriptorPool, DeserializeOptions, DynamicMessage, MessageDescriptor};
 use tonic::{Code, Status};
 
-use super::response_reader::Part;
-use crate::error::Error;
+pub use self::writer::Writer;
 use crate::rights::Rpc;
 use crate::shorten::shorten;
 use crate::wire::grpc::PREFIX_BYTES;
@@ -64,43 +63,6 @@ pub fn to_message(text: &[u8], message_type: MessageDescriptor) -> Result<Bytes,
     Ok(out.freeze())
 }
 
-/// Converts a message without its prefix to a JSON object.
-pub fn from_message(message: Bytes, message_type: MessageDescriptor) -> Result<Vec<u8>, Status> {
-    let mut out = Vec::with_capacity(message.len().saturating_mul(2));
-    writer::write_object(message, message_type, &mut out).map_err(|error| {
-        Status::new(Code::Internal, format!("grpc: error marshalling: {error}"))
-    })?;
-    Ok(out)
-}
-
-/// The texts of the parts of a message together are its object, between `before` and `after`. A message with several parts has
-/// no text fields, so the only brackets are those of its list.
-pub fn from_part(
-    part: &Part,
-    message_type: MessageDescriptor,
-    [before, after]: [&str; 2],
-) -> Result<Bytes, Status> {
-    let mut object = from_message(part.bytes.clone(), message_type)?;
-    let (before, start) = match part.is_first {
-        true => (before, Some(0)),
-        false => (
-            ",",
-            object
-                .iter()
-                .position(|byte| *byte == b'[')
-                .map(|at| at + 1),
-        ),
-    };
-    let (after, end) = match part.is_last {
-        true => (after, Some(object.len())),
-        false => ("", object.iter().rposition(|byte| *byte == b']')),
-    };
-    let (start, end) = start.zip(end).ok_or(Error::Internal)?;
-    object.splice(end.., after.bytes());
-    object.splice(..start, before.bytes());
-    Ok(object.into())
-}
-
 /// The error for an invalid request. An error of the JSON parser can quote names and values of any
 /// length, so the error text is shortened.
 pub fn invalid_request(error: impl std::fmt::Display) -> Status {
@@ -133,8 +95,11 @@ mod tests {
     }
 
     fn response(path: &str, message: &impl Message) -> Value {
-        let message = message.encode_to_vec().into();
-        let text = from_message(message, message_types(path).response).unwrap();
+        let mut writer = Writer::new(message_types(path).response, message.encoded_len());
+        let mut text = Vec::new();
+        writer
+            .write(message.encode_to_vec().into(), &mut text)
+            .unwrap();
         serde_json::from_slice(&text).unwrap()
     }
 

@@ -3,112 +3,62 @@
 use bytes::{Buf, Bytes, BytesMut};
 use http::{HeaderMap, Response};
 use http_body_util::BodyExt;
-use prost::encoding::{DecodeContext, decode_key, skip_field};
 use tonic::{Code, Status};
 
-use crate::context::{Reserved, ResponseLimits};
 use crate::error::Error;
 use crate::wire::grpc::{Body, PREFIX_BYTES};
 
-/// The fields before and after the list of a long message are shorter than this.
-const OTHER_FIELDS_BYTES: usize = 128;
-
-/// A message, or some fields of one that arrives in pieces. Such a message has one list, and each part has items of it.
-pub struct Part {
-    pub bytes: Bytes,
-    pub is_first: bool,
-    pub is_last: bool,
-    /// For its conversion, unless `bytes` has that memory.
-    pub memory: Option<Reserved<()>>,
-}
-
-impl From<Bytes> for Part {
-    fn from(bytes: Bytes) -> Part {
-        Part {
-            bytes,
-            is_first: true,
-            is_last: true,
-            memory: None,
-        }
-    }
-}
-
-/// Reads one response. It reads no further than the next part.
+/// Reads one response, and no further than its caller asks.
 pub struct ResponseReader {
     body: Body,
     /// Received bytes that are not returned yet.
     buffer: Bytes,
-    long: Option<LongMessage>,
-    /// `None` if the RPC has taken the memory for JSON itself.
-    limits: Option<ResponseLimits>,
     /// The status, once the response has ended.
     end: Option<Result<(), Status>>,
 }
 
-struct LongMessage {
-    received: BytesMut,
-    /// The length of the whole fields at the start of `received`.
-    whole_bytes: usize,
-    /// The length of all that is not returned yet.
-    rest: usize,
-    is_first: bool,
-    memory: Option<Reserved<()>>,
-}
-
-impl LongMessage {
-    fn take_part(&mut self, bytes_min: usize) -> Option<Part> {
-        while let Some(end) = end_of_field(&self.received, self.whole_bytes)
-            && end + OTHER_FIELDS_BYTES < self.rest
-        {
-            self.whole_bytes = end;
-        }
-        let is_last = self.received.len() == self.rest;
-        let length = if is_last { self.rest } else { self.whole_bytes };
-        if !is_last && length < bytes_min {
-            return None;
-        }
-        self.rest -= length;
-        self.whole_bytes = 0;
-        let bytes = self.received.split_to(length).freeze();
-        self.received = BytesMut::from(&self.received[..]);
-        Some(Part {
-            bytes,
-            memory: self.memory.take(),
-            is_first: std::mem::take(&mut self.is_first),
-            is_last,
-        })
-    }
-}
-
-/// `None` if the field is not complete.
-fn end_of_field(message: &[u8], start: usize) -> Option<usize> {
-    let mut rest = message.get(start..)?;
-    let (number, kind) = decode_key(&mut rest).ok()?;
-    skip_field(kind, number, &mut rest, DecodeContext::default()).ok()?;
-    Some(message.len() - rest.len())
-}
-
 impl ResponseReader {
-    pub fn new(response: Response<Body>, limits: Option<ResponseLimits>) -> ResponseReader {
+    pub fn new(response: Response<Body>) -> ResponseReader {
         let (head, body) = response.into_parts();
         ResponseReader {
             body,
             buffer: Bytes::new(),
-            long: None,
-            limits,
             // A response without messages has its status in the headers.
             end: status(&head.headers),
         }
     }
 
-    /// After the last part, this returns the error of the call, or `None`.
-    pub async fn next(&mut self) -> Option<Result<Part, Status>> {
-        loop {
-            if let Some(part) = self.take_part().await {
-                return Some(Ok(part));
+    /// The length of the next message. After the last one, this returns the error of the call, or `None`.
+    pub async fn begin_message(&mut self) -> Result<Option<usize>, Status> {
+        if !self.fill_buffer().await? {
+            return Ok(None);
+        }
+        let mut prefix = self.read(PREFIX_BYTES).await?;
+        prefix.advance(1);
+        Ok(Some(prefix.get_u32() as usize))
+    }
+
+    /// The next bytes of the message.
+    pub async fn read(&mut self, length: usize) -> Result<Bytes, Status> {
+        if self.buffer.len() >= length {
+            return Ok(self.buffer.split_to(length));
+        }
+        let mut piece = BytesMut::with_capacity(length);
+        while piece.len() < length {
+            if !self.fill_buffer().await? {
+                return Err(Error::Internal.into());
             }
+            let missing = length - piece.len();
+            piece.extend_from_slice(&self.buffer.split_to(missing.min(self.buffer.len())));
+        }
+        Ok(piece.freeze())
+    }
+
+    /// Returns false at the end of the response.
+    async fn fill_buffer(&mut self) -> Result<bool, Status> {
+        while self.buffer.is_empty() {
             if let Some(end) = &mut self.end {
-                return std::mem::replace(end, Ok(())).err().map(Err);
+                return std::mem::replace(end, Ok(())).map(|()| false);
             }
             match self.body.frame().await {
                 None => self.end = Some(Err(Error::Internal.into())),
@@ -122,44 +72,7 @@ impl ResponseReader {
                 },
             }
         }
-    }
-
-    /// Returns `None` only with an empty buffer, because no chunk ends within a prefix.
-    async fn take_part(&mut self) -> Option<Part> {
-        if self.long.is_none() {
-            let &[_, a, b, c, d] = self.buffer.first_chunk::<PREFIX_BYTES>()?;
-            let length = u32::from_be_bytes([a, b, c, d]) as usize;
-            self.buffer.advance(PREFIX_BYTES);
-            if self.buffer.len() >= length {
-                return Some(self.buffer.split_to(length).into());
-            }
-            self.long = Some(LongMessage {
-                received: BytesMut::new(),
-                whole_bytes: 0,
-                rest: length,
-                is_first: true,
-                memory: None,
-            });
-        }
-        let long = self.long.as_mut()?;
-        if let (Some(limits), None) = (&self.limits, &long.memory) {
-            long.memory = Some(
-                limits
-                    .reserve(long.rest.min(limits.whole_bytes_max()))
-                    .await,
-            );
-        }
-        // The next message begins in a chunk of its own.
-        long.received
-            .extend_from_slice(&std::mem::take(&mut self.buffer));
-        // Clients such as etcd3gw expect each message of a stream in one HTTP chunk.
-        let part = long.take_part(
-            self.limits
-                .as_ref()
-                .map_or(OTHER_FIELDS_BYTES, ResponseLimits::whole_bytes_max),
-        )?;
-        self.long.take_if(|_| part.is_last);
-        Some(part)
+        Ok(true)
     }
 }
 
@@ -178,15 +91,15 @@ mod tests {
     use crate::wire::grpc::{self, CallMetrics, Encoding};
 
     async fn read_all(response: Response<Body>) -> (Vec<Bytes>, Option<Status>) {
-        let mut reader = ResponseReader::new(response, None);
+        let mut reader = ResponseReader::new(response);
         let mut messages = Vec::new();
-        while let Some(message) = reader.next().await {
-            match message {
-                Ok(message) => messages.push(message.bytes),
+        while let Some(length) = reader.begin_message().await.transpose() {
+            match length {
+                Ok(length) => messages.push(reader.read(length).await.unwrap()),
                 Err(status) => return (messages, Some(status)),
             }
         }
-        assert!(reader.next().await.is_none());
+        assert!(reader.begin_message().await.unwrap().is_none());
         (messages, None)
     }
 

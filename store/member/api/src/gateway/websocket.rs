@@ -30,7 +30,7 @@ use tonic::{Code, Status};
 
 use super::call::{GatewayCall, GatewayResponse};
 use super::meter::{Meter, MeteredIo};
-use super::response_reader::Part;
+use super::output::Part;
 use super::{error_response, errors};
 use crate::context::Context;
 use crate::dispatch;

@@ -6,7 +6,8 @@ use anyhow::{Context, Result, ensure};
 use mainstay_proto::etcdserverpb::{self as pb, watch_request::RequestUnion};
 use prost::Message;
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
 use tokio::process::Command;
 
 use super::{MEMORY_BYTES, metric, peak};
@@ -250,6 +251,38 @@ pub async fn slow_lists(options: &Options) -> Result<()> {
     kv.compact(compaction).await?;
     for list in slow.iter_mut().step_by(39) {
         ensure!(list.message::<pb::RangeResponse>().await?.kvs == deleted.prev_kvs);
+    }
+    Ok(())
+}
+
+/// The lines of all these watchers would need more than the member has. Yet none of them must lose its connection.
+pub async fn slow_json_watchers(options: &Options) -> Result<()> {
+    let plan = Plan::new(options.subject(), "subject", 1).flag("--memory-bytes=67108864");
+    let cluster = Cluster::start(&plan).await?;
+    put_many(&cluster.connect(0).await?, "k", 0..1, 1_400_000, 0).await?;
+    let request = json!({"key": "aw==", "range_end": "bA==", "start_revision": 1});
+    let body = json!({"create_request": request}).to_string();
+    // A response in HTTP/1.0 has no chunks.
+    let head = "POST /v3/watch HTTP/1.0\r\nHost: localhost\r\nContent-Length";
+    let call = format!("{head}: {}\r\n\r\n{body}", body.len());
+    let mut slow = Vec::new();
+    for _ in 0..40 {
+        let mut socket = TcpStream::connect(("127.0.0.1", cluster.members[0].client_port)).await?;
+        socket.write_all(call.as_bytes()).await?;
+        let mut lines = BufReader::new(socket).lines();
+        while !lines
+            .next_line()
+            .await?
+            .context("no watch")?
+            .contains("created")
+        {}
+        slow.push(lines);
+    }
+    let fast = first_events(&cluster, request).await?;
+    ensure!(fast["result"]["events"][0]["kv"]["value"].is_string());
+    for mut lines in slow {
+        let line = lines.next_line().await?.context("no events")?;
+        ensure!(serde_json::from_str::<Value>(&line)? == fast);
     }
     Ok(())
 }
