@@ -139,6 +139,9 @@ fn build(commit: &str, program: &str, source: &Path) -> Result<PathBuf> {
         false => "store/rocksdb/build.rs",
     };
     fs::write(source.join(of_release), paths::read(script)?)?;
+    // With other flags of the compiler, all dependencies would be compiled again.
+    let configuration = ".cargo/config.toml";
+    fs::write(source.join(configuration), paths::read(configuration)?)?;
     let folder = if program == "mainstay" {
         "store/server"
     } else {
