@@ -13,7 +13,7 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use rustix::fs::{FlockOperation, flock};
+use rustix::fs::{AtFlags, CWD, FlockOperation, StatxFlags, flock, statx};
 
 use self::foreign_data::is_own_segment;
 
@@ -232,6 +232,22 @@ pub fn parent(path: &Path) -> &Path {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
     }
+}
+
+/// `None` if the path does not exist, or the kernel does not tell.
+pub fn mount_id(path: &Path) -> Option<u64> {
+    let found = statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::MNT_ID);
+    found.ok().map(|found| found.stx_mnt_id)
+}
+
+/// The root directory does not count as one.
+pub fn is_mount_point(path: &Path) -> bool {
+    let above = match path.file_name() {
+        Some(_) => parent(path).join("."),
+        None => path.join(".."),
+    };
+    let ids = mount_id(path).zip(mount_id(&above));
+    ids.is_some_and(|(own, of_parent)| own != of_parent)
 }
 
 /// Makes the file names in a directory durable.

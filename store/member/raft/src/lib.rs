@@ -57,6 +57,7 @@ pub use node::Node;
 pub use node::status::{NodeMetrics, NodeStatus};
 pub use offline::describe;
 pub use offline::imported_log::ImportedLog;
+pub use offline::roll_call::RollCall;
 pub use peer::first_data::{ADVICE as RESTORE_ADVICE, FirstData};
 #[doc(hidden)]
 pub use peer::fuzzing;

@@ -13,7 +13,8 @@ use mainstay_transport::Side;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::bootstrap::{first_start, force_once, intent, restoration, takeover};
+use super::bootstrap::takeover::{self, Import};
+use super::bootstrap::{first_start, force_once, intent, restoration};
 use super::listeners::{ClientListeners, bind_each};
 use super::not_ready;
 use super::running::{self, StopReason, WatchedIntent};
@@ -43,10 +44,19 @@ pub async fn run(settings: Settings, log: &logging::Guard) -> Result<()> {
         return follow_intent(settings, &file, &tls, &mut signals, log).await;
     }
     let had_data_dir = settings.data_dir.exists();
-    // Signals are handled after the import.
-    import_etcd_data(&settings).await?;
+    // Signals are handled after the keys are imported.
+    let import = prepare_directory(&settings).await?;
+    let tls = import.as_ref().map(|_| tls::open(&settings)).transpose()?;
+    if let Some((import, tls)) = import.zip(tls.as_ref()) {
+        tokio::select! {
+            biased;
+            signal = signals.recv() => return import.give_up().and(log_shutdown(signal)),
+            waited = takeover::majority::wait(&import, &settings, tls) => waited?,
+        }
+        spawn_blocking(move || import.complete()).await??;
+    }
     let dir = DataDir::open(&settings.data_dir, settings.wal_dir.as_deref())?;
-    let outcome = follow_flags(settings.clone(), dir, &mut signals).await;
+    let outcome = follow_flags(settings.clone(), dir, tls, &mut signals).await;
     if outcome.is_err()
         && let Err(error) = undo_first_start(&settings, had_data_dir)
     {
@@ -61,6 +71,7 @@ pub async fn run(settings: Settings, log: &logging::Guard) -> Result<()> {
 async fn follow_flags(
     mut settings: Settings,
     dir: DataDir,
+    tls: Option<TlsConfigs>,
     signals: &mut ShutdownSignals,
 ) -> Result<()> {
     // While no cluster exists, the flags may be corrected. Missing flags would name only this member.
@@ -68,7 +79,7 @@ async fn follow_flags(
         first_start::undo(&dir)?;
     }
     settings.force_new_cluster = force_once::is_due(&dir.member, settings.force_new_cluster)?;
-    let tls = tls::open(&settings)?;
+    let tls = tls.map_or_else(|| tls::open(&settings), Ok)?;
     match running::run(&settings, dir, &tls, signals, None).await? {
         // A removed member exits with code 0, as in etcd.
         StopReason::Signal | StopReason::Removed | StopReason::IntentChanged => Ok(()),
@@ -88,7 +99,7 @@ fn undo_first_start(settings: &Settings, had_data_dir: bool) -> Result<()> {
 }
 
 /// Answers probes meanwhile, because an import can take long.
-async fn import_etcd_data(settings: &Settings) -> Result<()> {
+async fn prepare_directory(settings: &Settings) -> Result<Option<Import>> {
     let own_settings = settings.clone();
     let importing = spawn_blocking(move || takeover::prepare(&own_settings, own_settings.join));
     let probes = async {
@@ -261,7 +272,8 @@ fn prepare_and_decide(settings: &Settings, intent: &Intent) -> Result<Decision> 
         return Ok(intent.decide_after_loss(incarnation, reason));
     }
     let prepared = new_dir::remove_incomplete(&settings.data_dir)
-        .and_then(|()| takeover::prepare(settings, intent.mode == Mode::Join));
+        .and_then(|()| takeover::prepare(settings, intent.mode == Mode::Join))
+        .and_then(|import| import.map_or(Ok(()), Import::complete));
     if let Err(error) = prepared {
         return Ok(Decision::Wait(format!("{error:#}").into()));
     }

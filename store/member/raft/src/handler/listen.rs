@@ -15,7 +15,7 @@ use crate::peer::connection::Connection;
 use crate::peer::simulated::SimulatedNetwork;
 
 /// Pause after `accept` has failed. The usual cause is that the process has too many open files.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// So many bytes show the protocol of a connection.
 const FIRST_BYTES: usize = 4;

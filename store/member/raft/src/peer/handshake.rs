@@ -59,7 +59,7 @@ impl Dialler {
 }
 
 /// Connects and agrees on a version of the protocol. Returns the other side's preamble too.
-pub(super) async fn negotiate(
+pub(crate) async fn negotiate(
     dialler: &Dialler,
     url: &str,
     mut offer: Preamble,

@@ -73,7 +73,7 @@ fn check_resolved_urls(
         .build()?;
     runtime.block_on(async {
         let resolver = Resolver::system()?;
-        cluster::check_resolved_urls(name, members, advertised, &resolver).await
+        cluster::check_resolved_urls(name, members, advertised, &[], &resolver).await
     })
 }
 

@@ -10,52 +10,51 @@
 //!
 //! `member` and `member.importing` swap names in one step, if the file system supports that. So after a crash,
 //! `member` is never incomplete: it is either the old directory or the new one. The next start finishes the import
-//! or starts it again.
+//! or starts it again. Before the swap, a member waits until it can have a quorum (`takeover/majority.rs`).
 
+mod import;
 mod log_dir;
+pub mod majority;
 pub mod rehearsal;
 mod room;
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use mainstay_raft::{FirstData, Identity, ImportedLog, RESTORE_ADVICE, identity};
-use mainstay_snapshot::{EtcdFiles, EtcdMigration, v2_warning};
-use mainstay_wal::Wal;
-use rustix::fs::{
-    AtFlags, CWD, FlockOperation, RenameFlags, StatxFlags, flock, renameat_with, statx,
-};
+use mainstay_raft::{FirstData, RESTORE_ADVICE, identity};
+use mainstay_snapshot::{EtcdFiles, EtcdMigration};
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 
+pub use self::import::Import;
 use self::log_dir::Log;
 use crate::data_dir::foreign_data::{
     self, ETCD_DB, ETCD_SNAP, ForeignData, is_etcd_segment, is_own_segment,
 };
-use crate::data_dir::{LOG_MARK, MEMBER, MODE, STORE, WAL, etcd_guard, parent, sync, sync_parent};
-use crate::flags::memory::offline_store;
+use crate::data_dir::{
+    LOG_MARK, MEMBER, MODE, WAL, etcd_guard, is_mount_point, parent, sync, sync_parent,
+};
 use crate::settings::Settings;
 
 const IMPORTING_SUFFIX: &str = "importing";
 const ETCD_SUFFIX: &str = "etcd";
 
-/// Checks the directories before anything is created in them, and imports etcd's data if `--import-etcd-data` is
+/// Checks the directories before anything is created in them, and begins to import etcd's data if `--import-etcd-data` is
 /// set. The error is the reason why the member must not start.
-pub fn prepare(settings: &Settings, joins: bool) -> Result<()> {
+pub fn prepare(settings: &Settings, joins: bool) -> Result<Option<Import>> {
     let dirs = Dirs::of(settings)?;
     dirs.finish()?;
     etcd_guard::clean(&dirs.member, settings.wal_dir.as_deref())?;
     match find_data(settings, joins)? {
-        Data::Own => Ok(()),
-        Data::OfEtcd => dirs.import(settings).context("--import-etcd-data"),
-        Data::None => {
-            if settings.import_etcd_data {
-                tracing::info!("--import-etcd-data: there is no etcd data to import");
-            }
-            Ok(())
+        Data::OfEtcd => return Import::begin(dirs, settings).map(Some),
+        Data::None if settings.import_etcd_data => {
+            tracing::info!("--import-etcd-data: there is no etcd data to import");
         }
+        Data::None | Data::Own => {}
     }
+    Ok(None)
 }
 
 /// What a member can start with.
@@ -87,7 +86,7 @@ pub fn find_data(settings: &Settings, joins: bool) -> Result<Data> {
             dir.display()
         ),
         None => Ok(Data::None),
-        Some(ForeignData::Etcd { .. }) if settings.import_etcd_data => {
+        Some(ForeignData::Etcd { .. }) if settings.import_etcd_data || dirs.has_begun_import() => {
             dirs.check_not_mounted().context("--import-etcd-data")?;
             dirs.check_no_other_log().context("--import-etcd-data")?;
             Ok(Data::OfEtcd)
@@ -120,7 +119,10 @@ struct Dirs {
 /// Refuses an import after which each member would serve a cluster of its own. `etcd` is `None` if it could not be read.
 pub fn check_members(settings: &Settings, etcd: Option<&EtcdMigration>) -> Result<()> {
     // The flag is often left over from a recovery.
-    if settings.force_new_cluster && etcd.is_none_or(|etcd| etcd.members.len() > 1) {
+    if settings.force_new_cluster
+        && etcd.is_none_or(|etcd| etcd.members.len() > 1)
+        && !Dirs::of(settings)?.has_begun_import()
+    {
         bail!(
             "with --force-new-cluster, this member would drop the others and serve alone; remove that flag. If they are lost, import without it, and add it for the next start"
         );
@@ -185,18 +187,10 @@ impl Dirs {
     /// Fails if the member's directory is a mount point, which cannot be renamed. Also fails if a log below it is one:
     /// that volume would move away with the old directory, and hide the new log when it is mounted again.
     fn check_not_mounted(&self) -> Result<()> {
-        let mount_id = |path: &Path| {
-            let found = statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::MNT_ID);
-            found.ok().map(|found| found.stx_mnt_id)
-        };
-        let is_mounted = |path: &Path| {
-            let ids = mount_id(path).zip(mount_id(parent(path)));
-            ids.is_some_and(|(own, of_parent)| own != of_parent)
-        };
-        ensure!(!is_mounted(&self.member), self.cannot_replace_message());
+        ensure!(!is_mount_point(&self.member), self.cannot_replace_message());
         let log = self.log.dir(&self.member);
         ensure!(
-            matches!(self.log, Log::Outside(_)) || !is_mounted(&log),
+            matches!(self.log, Log::Outside(_)) || !is_mount_point(&log),
             "{} is a mount point; mount it outside of {}, and give it as --wal-dir",
             log.display(),
             self.member.display()
@@ -204,74 +198,11 @@ impl Dirs {
         Ok(())
     }
 
-    /// After a failure, the directories are as before.
-    fn import(&self, settings: &Settings) -> Result<()> {
-        let database = open_locked(&self.database())?;
-        self.remove_incomplete_import()?;
-        if let Err(error) = self.build(&database, settings) {
-            if let Err(left) = self.remove_incomplete_import() {
-                tracing::warn!(
-                    error = format!("{left:#}"),
-                    "cannot remove the files of the failed import"
-                );
-            }
-            return Err(error);
-        }
-        self.swap_directories()?;
-        self.finish()
-    }
-
-    /// Fills the new directory.
-    fn build(&self, database: &File, settings: &Settings) -> Result<()> {
-        let path_for_error = || self.database().display().to_string();
-        let etcd_log = self.log.dir(&self.member);
-        tracing::info!(database = path_for_error(), "importing the data of etcd");
-        let (files, migration) = self.read(database, settings).with_context(path_for_error)?;
-        check_members(settings, Some(&migration))?;
-        if let Some(warning) = v2_warning(&self.member.join(ETCD_SNAP), &etcd_log) {
-            tracing::warn!("{warning}");
-        }
-        create_private(&self.importing).with_context(|| self.cannot_replace_message())?;
-        let store = self.importing.join(STORE);
-        let imported = migration.import(&files, &offline_store(&store));
-        let imported = imported.with_context(path_for_error)?;
-        fs::set_permissions(&store, fs::Permissions::from_mode(MODE))
-            .with_context(path_for_error)?;
-        self.write_log(&migration)?;
-        room::check_after_import(&store)?;
-        imported
-            .warnings
-            .iter()
-            .for_each(|warning| tracing::warn!("{warning}"));
-        match migration.is_just_restored {
-            true => {
-                FirstData::save_restored(&self.importing, imported.digest.0, files.applied.index)?
-            }
-            false => FirstData::save_ran_as_etcd(
-                &self.importing,
-                &migration.describe(&files, &imported)?,
-            )?,
-        }
-        let id = Identity {
-            member: migration.member,
-            cluster: migration.cluster,
-        };
-        // The member already has a cluster and must not form a new one.
-        identity::save(&self.importing, id, true)?;
-        etcd_guard::place(&self.importing);
-        for dir in [&store, &self.importing] {
-            sync(dir)?;
-        }
-        tracing::info!(
-            member = format!("{:x}", migration.member),
-            cluster = format!("{:x}", migration.cluster),
-            keys = imported.keys,
-            leases = imported.leases,
-            revision = imported.revision,
-            log_entries = migration.entries.len(),
-            "imported the data of etcd"
-        );
-        Ok(())
+    /// Whether an earlier start has imported the keys, and etcd has not run since.
+    fn has_begun_import(&self) -> bool {
+        let changed = |path: PathBuf| fs::metadata(path).and_then(|file| file.modified()).ok();
+        let times = changed(self.importing.join(import::MARK)).zip(changed(self.database()));
+        times.is_some_and(|(of_mark, of_etcd)| of_mark > of_etcd)
     }
 
     fn database(&self) -> PathBuf {
@@ -320,32 +251,6 @@ impl Dirs {
         }
     }
 
-    fn write_log(&self, migration: &EtcdMigration) -> Result<()> {
-        let dir = self.log.dir(&self.importing);
-        create_private(&dir)?;
-        let wal = Wal::open(mainstay_wal::Options::new(&dir)).context("raft log")?;
-        let log = ImportedLog {
-            applied: migration
-                .applied
-                .log
-                .context("the database does not contain its position in the log")?,
-            entries: &migration.entries,
-            term: migration.term,
-            // openraft cannot store a term without a vote. If the member has not voted in this term, record that it
-            // voted for itself. This vote does no harm, because the next election has a later term.
-            vote: match migration.vote {
-                0 => migration.member,
-                vote => vote,
-            },
-            commit: migration.commit,
-        };
-        let written = log.write(&wal).context("raft log");
-        let written = written.and_then(|()| Ok(mainstay_raft::make_room_for_start(&wal)?));
-        wal.close();
-        written?;
-        sync(&dir)
-    }
-
     /// Puts the new directory in place of the old one.
     fn swap_directories(&self) -> Result<()> {
         let (new, old) = (&self.importing, &self.member);
@@ -379,18 +284,6 @@ impl Dirs {
             }
         }
         sync(dir)
-    }
-}
-
-/// Locks the database, as etcd does while it runs.
-fn open_locked(path: &Path) -> Result<File> {
-    let file = File::open(path).with_context(|| path.display().to_string())?;
-    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(file),
-        Err(rustix::io::Errno::WOULDBLOCK) => {
-            bail!("{} is in use: stop etcd first", path.display())
-        }
-        Err(error) => Err(error).with_context(|| path.display().to_string()),
     }
 }
 

@@ -87,7 +87,7 @@ async fn rehearsed(options: &Options) -> Result<()> {
         copy.start()?;
         eventually(async || {
             copy.log_since_start()?
-                .find("raft log opened")
+                .find("waits until a majority")
                 .context("not imported")
         })
         .await?;
@@ -97,9 +97,10 @@ async fn rehearsed(options: &Options) -> Result<()> {
         become_subject(options, member);
         member.start()?;
         eventually(async || {
-            member
-                .log_since_start()?
-                .find("raft log opened")
+            let log = member.log_since_start()?;
+            let waits = log.find("waits until a majority");
+            waits
+                .or(log.find("raft log opened"))
                 .context("not imported")
         })
         .await?;

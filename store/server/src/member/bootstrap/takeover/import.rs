@@ -1,0 +1,167 @@
+//! Builds the new directory in two steps. The first is slow, and leaves etcd able to start. The second shuts etcd out.
+
+use std::fs::{self, File};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use anyhow::{Context as _, Result, bail};
+use mainstay_raft::{FirstData, Identity, ImportedLog, identity};
+use mainstay_snapshot::{EtcdMigration, ImportSummary, v2_warning};
+use mainstay_wal::Wal;
+use rustix::fs::{FlockOperation, flock};
+
+use super::{Dirs, check_members, create_private, room};
+use crate::data_dir::foreign_data::ETCD_SNAP;
+use crate::data_dir::{MODE, STORE, etcd_guard, sync};
+use crate::flags::memory::offline_store;
+use crate::settings::Settings;
+
+/// This file is in the new directory between the two steps.
+pub const MARK: &str = "keys-imported";
+
+/// An import after its first step.
+pub struct Import {
+    dirs: Dirs,
+    pub migration: EtcdMigration,
+    summary: ImportSummary,
+    /// Locked, so that etcd cannot start meanwhile.
+    _database: File,
+}
+
+impl Import {
+    /// Imports the keys. After a failure, the files of etcd are as before.
+    pub(super) fn begin(dirs: Dirs, settings: &Settings) -> Result<Import> {
+        let database = open_locked(&dirs.database()).context("--import-etcd-data")?;
+        let (migration, summary) = or_undo(&dirs, import_keys(&dirs, &database, settings))?;
+        Ok(Import {
+            dirs,
+            migration,
+            summary,
+            _database: database,
+        })
+    }
+
+    pub fn identity(&self) -> Identity {
+        Identity {
+            member: self.migration.member,
+            cluster: self.migration.cluster,
+        }
+    }
+
+    /// Frees the space of the keys. The next start imports them again, because etcd may run before it.
+    pub fn give_up(self) -> Result<()> {
+        let store = self.dirs.importing.join(STORE);
+        fs::remove_dir_all(&store).with_context(|| store.display().to_string())
+    }
+
+    /// Imports the log, and replaces the directory of etcd.
+    pub fn complete(self) -> Result<()> {
+        or_undo(&self.dirs, self.fill_directory())?;
+        tracing::info!(
+            member = format!("{:x}", self.migration.member),
+            cluster = format!("{:x}", self.migration.cluster),
+            keys = self.summary.keys,
+            leases = self.summary.leases,
+            revision = self.summary.revision,
+            log_entries = self.migration.entries.len(),
+            "imported the data of etcd"
+        );
+        let swapped = self.dirs.swap_directories();
+        swapped
+            .and_then(|()| self.dirs.finish())
+            .context("--import-etcd-data")
+    }
+
+    fn fill_directory(&self) -> Result<()> {
+        let new = &self.dirs.importing;
+        self.write_log()?;
+        room::check_after_import(&new.join(STORE))?;
+        fs::remove_file(new.join(MARK)).context(MARK)?;
+        // The member already has a cluster and must not form a new one.
+        identity::save(new, self.identity(), true)?;
+        etcd_guard::place(new);
+        sync(&new.join(STORE))?;
+        sync(new)
+    }
+
+    fn write_log(&self) -> Result<()> {
+        let (dir, migration) = (self.dirs.log.dir(&self.dirs.importing), &self.migration);
+        create_private(&dir)?;
+        let wal = Wal::open(mainstay_wal::Options::new(&dir)).context("raft log")?;
+        let log = ImportedLog {
+            applied: migration
+                .applied
+                .log
+                .context("the database does not contain its position in the log")?,
+            entries: &migration.entries,
+            term: migration.term,
+            // openraft cannot store a term without a vote. If the member has not voted in this term, record that it
+            // voted for itself. This vote does no harm, because the next election has a later term.
+            vote: match migration.vote {
+                0 => migration.member,
+                vote => vote,
+            },
+            commit: migration.commit,
+        };
+        let written = log.write(&wal).context("raft log");
+        let written = written.and_then(|()| Ok(mainstay_raft::make_room_for_start(&wal)?));
+        wal.close();
+        written?;
+        sync(&dir)
+    }
+}
+
+fn import_keys(
+    dirs: &Dirs,
+    database: &File,
+    settings: &Settings,
+) -> Result<(EtcdMigration, ImportSummary)> {
+    let path_for_error = || dirs.database().display().to_string();
+    let (new, store) = (&dirs.importing, dirs.importing.join(STORE));
+    tracing::info!(database = path_for_error(), "importing the data of etcd");
+    let (files, migration) = dirs.read(database, settings).with_context(path_for_error)?;
+    check_members(settings, Some(&migration))?;
+    if let Some(warning) = v2_warning(&dirs.member.join(ETCD_SNAP), &dirs.log.dir(&dirs.member)) {
+        tracing::warn!("{warning}");
+    }
+    dirs.remove_incomplete_import()?;
+    create_private(new).with_context(|| dirs.cannot_replace_message())?;
+    let summary = migration.import(&files, &offline_store(&store));
+    let summary = summary.with_context(path_for_error)?;
+    fs::set_permissions(&store, fs::Permissions::from_mode(MODE)).with_context(path_for_error)?;
+    room::check_after_import(&store)?;
+    for warning in &summary.warnings {
+        tracing::warn!("{warning}");
+    }
+    match migration.is_just_restored {
+        true => FirstData::save_restored(new, summary.digest.0, files.applied.index)?,
+        false => FirstData::save_ran_as_etcd(new, &migration.describe(&files, &summary)?)?,
+    }
+    File::create(new.join(MARK)).context(MARK)?;
+    Ok((migration, summary))
+}
+
+/// Removes the new directory if a step has failed.
+fn or_undo<T>(dirs: &Dirs, step: Result<T>) -> Result<T> {
+    if step.is_err()
+        && let Err(left) = dirs.remove_incomplete_import()
+    {
+        tracing::warn!(
+            error = format!("{left:#}"),
+            "cannot remove the files of the failed import"
+        );
+    }
+    step.context("--import-etcd-data")
+}
+
+/// Locks the database, as etcd does while it runs.
+fn open_locked(path: &Path) -> Result<File> {
+    let file = File::open(path).with_context(|| path.display().to_string())?;
+    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+        Ok(()) => Ok(file),
+        Err(rustix::io::Errno::WOULDBLOCK) => {
+            bail!("{} is in use: stop etcd first", path.display())
+        }
+        Err(error) => Err(error).with_context(|| path.display().to_string()),
+    }
+}

@@ -1,0 +1,174 @@
+//! Delays the end of an import until a majority of the voters runs Mainstay.
+//!
+//! Without that majority the member can accept no write, so it leaves its directory to etcd. A rolling update that stops at its
+//! first pod can then be rolled back.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use mainstay_api::{RefusalCounters, Start};
+use mainstay_raft::{Dialler, RollCall};
+use mainstay_snapshot::Member;
+
+use super::Import;
+use crate::flags::urls;
+use crate::member::listeners::{self, ClientListeners};
+use crate::member::not_ready;
+use crate::member::tls::TlsConfigs;
+use crate::settings::Settings;
+
+/// The other members answer within this time, if they run Mainstay.
+const FIRST_ADVICE_DELAY: Duration = Duration::from_secs(1);
+const ADVICE_INTERVAL: Duration = Duration::from_secs(30);
+const REASON: &str = "the member waits until a majority of its cluster runs Mainstay";
+
+pub async fn wait(import: &Import, settings: &Settings, tls: &TlsConfigs) -> Result<()> {
+    let members = import.migration.members.iter();
+    let voters = Vec::from_iter(members.filter(|member| !member.is_learner));
+    if settings.force_new_cluster || voters.is_empty() {
+        return Ok(());
+    }
+    // As in any member without a quorum, the client URLs accept connections and stay silent.
+    let clients = ClientListeners::bind(settings, tls.client.as_ref())?;
+    let limiter = listeners::peer_limiter(&RefusalCounters::default());
+    let resolver = tls.resolver.with_source(urls::peer_source(settings));
+    let roll_call = RollCall {
+        own: import.identity(),
+        advertised_urls: settings.advertised_peer_urls.clone(),
+        voters: voters
+            .iter()
+            .map(|voter| (voter.id, voter.peer_urls.clone()))
+            .collect(),
+        listeners: listeners::bind_peers(settings, tls.peer.as_ref(), &limiter)?,
+        dialler: Dialler::new(resolver, tls.peer.clone(), settings.election_timeout),
+    };
+    let mut advice_due = Instant::now() + FIRST_ADVICE_DELAY;
+    let waiting = roll_call.wait_for_majority(|missing| {
+        if Instant::now() >= advice_due {
+            advice_due = Instant::now() + ADVICE_INTERVAL;
+            tracing::warn!("{}", advice(&voters, missing));
+        }
+    });
+    let (_, metrics) = clients.split();
+    tokio::select! {
+        () = waiting => {}
+        () = not_ready::serve_start(&metrics, REASON, Start::BeforeRaft) => {}
+    }
+    Ok(())
+}
+
+fn advice(voters: &[&Member], missing: &BTreeSet<u64>) -> String {
+    let others = voters.iter().filter(|voter| missing.contains(&voter.id));
+    let mut pods = Vec::from_iter(others.map(|voter| Pod::of(voter)));
+    // A StatefulSet replaces its pods from the highest number down.
+    pods.sort_by_key(|pod| (pod.name.len(), pod.name.clone()));
+    let names = Vec::from_iter(pods.iter().map(|pod| pod.name.as_str())).join(", ");
+    let needed = voters.len() / 2 + 1 + missing.len() - voters.len();
+    let command = pods.last().map(Pod::delete_command).unwrap_or_default();
+    format!(
+        "{REASON}. Start Mainstay on {needed} more of these members, which run etcd or do not answer: {names}. In a StatefulSet, \
+         run `{command}`. Until then the files of etcd are unchanged, so you can stop this member and start etcd again"
+    )
+}
+
+/// The pod of a member, if the member is in a StatefulSet.
+struct Pod {
+    name: String,
+    namespace: Option<String>,
+}
+
+impl Pod {
+    /// The host name of such a pod is `POD.SERVICE.NAMESPACE.svc`, or a beginning of that.
+    fn of(member: &Member) -> Pod {
+        let url = member.peer_urls.first();
+        let host = url
+            .and_then(|url| urls::host_and_port(url).ok())
+            .unwrap_or_default()
+            .0;
+        let labels = Vec::from_iter(host.split('.'));
+        let has_ordinal = |name: &str| {
+            name.rsplit_once('-')
+                .is_some_and(|(_, end)| end.parse::<u32>().is_ok())
+        };
+        match labels[..] {
+            [name, _, namespace] | [name, _, namespace, "svc", ..] if has_ordinal(name) => Pod {
+                name: name.to_owned(),
+                namespace: Some(namespace.to_owned()),
+            },
+            [name, ..] if has_ordinal(name) => Pod {
+                name: name.to_owned(),
+                namespace: None,
+            },
+            _ if member.name.is_empty() => Pod {
+                name: host.clone(),
+                namespace: None,
+            },
+            _ => Pod {
+                name: member.name.clone(),
+                namespace: None,
+            },
+        }
+    }
+
+    /// The names come from the member list, and an administrator pastes the command into a shell.
+    fn delete_command(&self) -> String {
+        let is_plain = |name: &&String| {
+            name.starts_with(|first: char| first.is_ascii_alphanumeric())
+                && name
+                    .chars()
+                    .all(|letter| letter.is_ascii_alphanumeric() || "-.".contains(letter))
+        };
+        let name = Some(&self.name)
+            .filter(is_plain)
+            .map_or("NAME", String::as_str);
+        match self.namespace.as_ref().filter(is_plain) {
+            Some(namespace) => format!("kubectl delete pod {name} --namespace {namespace}"),
+            None => format!("kubectl delete pod {name}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn advice_for(members: &[(&str, &str)]) -> String {
+        let member = |(id, (name, host)): (u64, &(&str, &str))| Member {
+            id,
+            peer_urls: vec![format!("http://{host}:2380")],
+            is_learner: false,
+            name: (*name).to_owned(),
+            client_urls: Vec::new(),
+        };
+        let members = Vec::from_iter((0..).zip(members).map(member));
+        advice(
+            &Vec::from_iter(&members),
+            &(1..members.len() as u64).collect(),
+        )
+    }
+
+    #[test]
+    fn the_advice_names_the_pod_with_the_highest_number() {
+        for (members, command) in [
+            (
+                [
+                    ("a", "db-9.db.prod.svc.cluster.local"),
+                    ("b", "db-10.db.prod.svc"),
+                ],
+                "db-10 --namespace prod`",
+            ),
+            ([("a", "db-1.db"), ("b", "db-0.db")], "db-1`"),
+            ([("db-0", "10.0.0.1"), ("db-1", "10.0.0.2")], "db-1`"),
+            ([("a", "10.0.0.1"), ("x; reboot", "10.0.0.2")], "NAME`"),
+        ] {
+            let text = advice_for(&[("own", "own"), members[0], members[1]]);
+            assert!(
+                text.contains(&format!("`kubectl delete pod {command}")),
+                "{text}"
+            );
+            assert!(text.contains("on 1 more"), "{text}");
+        }
+        assert!(advice_for(&[("a", "a"); 5]).contains("on 2 more"));
+    }
+}
