@@ -6,6 +6,7 @@
 
 mod access;
 mod auth;
+mod bitnami;
 mod check;
 pub mod cluster;
 mod command_line;
@@ -31,8 +32,10 @@ pub mod urls;
 mod values;
 
 use std::io::Write;
+use std::path::PathBuf;
 
 use self::error::FlagError;
+use self::values::Values;
 use crate::settings::Settings;
 
 /// What `main` must do.
@@ -61,10 +64,7 @@ pub fn from_process(commands: clap::Command) -> Action {
             }
         }
     }
-    // Skip variables that are not UTF-8. The variables of etcd are always UTF-8.
-    let environment = std::env::vars_os()
-        .filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?)));
-    match read(&arguments, environment, commands) {
+    match read(&arguments, variables(), commands) {
         Ok(ParsedArguments::Settings(settings)) => Action::Run(settings),
         Ok(ParsedArguments::Check(settings)) => Action::Check(settings),
         Ok(ParsedArguments::Text(text)) => {
@@ -89,7 +89,7 @@ fn read(
     environment: impl Iterator<Item = (String, String)>,
     commands: clap::Command,
 ) -> Result<ParsedArguments, FlagError> {
-    let (mut values, action): (_, fn(_) -> _) = match command_line::read(arguments, &commands)? {
+    let (values, action): (_, fn(_) -> _) = match command_line::read(arguments, &commands)? {
         command_line::CommandLine::Summary => {
             return Ok(ParsedArguments::Text(help::summary(commands)));
         }
@@ -99,16 +99,40 @@ fn read(
         command_line::CommandLine::Check(values) => (values, ParsedArguments::Check),
     };
     let environment: Vec<(String, String)> = environment.collect();
-    let file = config_file::path(&values, &environment);
-    if let Some(path) = file {
-        values = config_file::load(&values, &path)?;
-    } else {
-        env::read(&mut values, environment.into_iter())?;
-    }
+    let values = with_variables_or_file(values, &environment)?;
+    bitnami::check(&values, &environment)?;
     Ok(action(Box::new(removed::translated(
         values,
         check::settings,
     )?)))
+}
+
+fn with_variables_or_file(
+    mut given: Values,
+    environment: &[(String, String)],
+) -> Result<Values, FlagError> {
+    match config_file::path(&given, environment) {
+        Some(path) => config_file::load(&given, &path, environment),
+        None => env::read(&mut given, environment.iter().cloned()).map(|()| given),
+    }
+}
+
+/// The data directory of a member with these arguments. `None` if they are wrong, or those of a command.
+pub fn data_dir(arguments: &[String], commands: &clap::Command) -> Option<PathBuf> {
+    use command_line::CommandLine;
+    let (CommandLine::Values(given) | CommandLine::Check(given)) =
+        command_line::read(arguments, commands).ok()?
+    else {
+        return None;
+    };
+    let values = with_variables_or_file(given, &Vec::from_iter(variables())).ok()?;
+    Some(check::data_dir(&values))
+}
+
+/// Skips variables that are not UTF-8. The variables of etcd are always UTF-8.
+pub fn variables() -> impl Iterator<Item = (String, String)> {
+    std::env::vars_os()
+        .filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?)))
 }
 
 fn print_error(error: &FlagError) -> Action {

@@ -7,6 +7,7 @@
 mod commands;
 mod data_dir;
 mod flags;
+mod image;
 mod logging;
 mod member;
 mod process;
@@ -14,6 +15,10 @@ mod progress;
 mod settings;
 
 fn main() {
+    if let Err(error) = image::run_named_program().and_then(|()| image::choose_working_dir()) {
+        eprintln!("mainstay: {error:#}");
+        std::process::exit(2);
+    }
     process::fit_heap(flags::memory_limit::of_this_process());
     if let Some(code) = commands::run_if_requested() {
         std::process::exit(code);

@@ -39,7 +39,7 @@ pub fn settings(mut values: Values) -> Result<Settings, FlagError> {
     }
     let (heartbeat, election_timeout) = raft_timeouts(&values)?;
     let name = values.text("name").to_owned();
-    let data_dir = data_dir(&values, &name);
+    let data_dir = data_dir(&values);
     let has_data = foreign_data::has_member(&data_dir);
     let join = joins_existing_cluster(&values)?;
     let listen_client = urls::listeners(&values, "listen-client-urls")?;
@@ -53,17 +53,18 @@ pub fn settings(mut values: Values) -> Result<Settings, FlagError> {
         &[&listen_client, &listen_client_http, &listen_metrics],
     )?;
     let peer_tls = tls::peer(&mut values, &protocol, &listen_peer)?;
+    let advertised_peer_urls = cluster::advertised_urls(&values, &listen_peer)?;
     let memory = memory::read(&values, memory_limit::of_this_process())?;
     Ok(Settings {
         advertise_client_urls: urls::advertised_to_clients(&values, &listen_client)?,
         listen_client,
         listen_client_http,
+        initial_cluster: cluster::members(&values, has_data, &advertised_peer_urls, &listen_peer)?,
         listen_peer,
         listen_metrics,
         client_tls,
         peer_tls,
-        initial_cluster: cluster::members(&values, has_data)?,
-        advertised_peer_urls: urls::list(&values, "initial-advertise-peer-urls")?,
+        advertised_peer_urls,
         initial_cluster_token: values.text("initial-cluster-token").to_owned(),
         join,
         discovery: discovery::read(&values, has_data)?,
@@ -152,9 +153,9 @@ fn client_threads(
     Ok(NonZeroUsize::new(count).unwrap_or_else(|| memory::client_threads(memory)))
 }
 
-fn data_dir(values: &Values, name: &str) -> PathBuf {
+pub fn data_dir(values: &Values) -> PathBuf {
     match values.text("data-dir") {
-        "" => PathBuf::from(format!("{name}.etcd")),
+        "" => PathBuf::from(format!("{}.etcd", values.text("name"))),
         given => PathBuf::from(given),
     }
 }

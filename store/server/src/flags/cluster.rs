@@ -8,16 +8,39 @@ use tokio::time::Instant;
 use super::error::FlagError;
 use super::urls;
 use super::values::Values;
-use crate::settings::{DEFAULT_INITIAL_CLUSTER, DEFAULT_NAME};
+use crate::settings::{DEFAULT_INITIAL_CLUSTER, DEFAULT_NAME, DEFAULT_PEER_URL, ListenUrl};
 
 /// Members with their peer URLs, sorted by name.
 pub type Members = Vec<(String, Vec<String>)>;
 
+/// `--initial-advertise-peer-urls`. The cluster keeps the peer URLs, and the address of the default route can change. So unlike in
+/// etcd, that address replaces the default only if `--initial-cluster` has it.
+///
+/// With the default, a member is at whichever URL of its member list leads to it (`membership/own_urls.rs` of `mainstay-raft`).
+pub fn advertised_urls(values: &Values, listeners: &[ListenUrl]) -> Result<Vec<String>, FlagError> {
+    let given = urls::list(values, "initial-advertise-peer-urls")?;
+    let members = parse(values.text("initial-cluster")).unwrap_or_default();
+    let own = members.iter().find(|(name, _)| name == values.text("name"));
+    let is_listed = |urls: &Vec<String>| own.is_some_and(|(_, listed)| listed == urls);
+    Ok(other_meaning(&given, listeners)
+        .filter(is_listed)
+        .unwrap_or(given))
+}
+
+/// What the advertised URLs may stand for in `--initial-cluster`.
+fn other_meaning(advertised: &[String], listeners: &[ListenUrl]) -> Option<Vec<String>> {
+    (advertised == [DEFAULT_PEER_URL]).then(|| urls::of_default_route(listeners))?
+}
+
 /// The members of the initial cluster. If the flag is not set, this member is the only one. A member with data already
 /// knows its cluster, so it ignores errors in `--initial-cluster`, as in etcd.
-pub fn members(values: &Values, has_data: bool) -> Result<Members, FlagError> {
+pub fn members(
+    values: &Values,
+    has_data: bool,
+    advertised: &[String],
+    listeners: &[ListenUrl],
+) -> Result<Members, FlagError> {
     let name = values.text("name");
-    let advertised = urls::list(values, "initial-advertise-peer-urls")?;
     let given = values.text("initial-cluster");
     // With discovery, the flag is not set, and the other members are found later. If the flag has its default value
     // but this member does not have the default name, the flag also counts as not set, as in etcd.
@@ -26,15 +49,18 @@ pub fn members(values: &Values, has_data: bool) -> Result<Members, FlagError> {
     let listed = match is_given {
         true => parse_with_member(name, given).and_then(|members| {
             // The check is skipped for a joining member: it was already added to the cluster with its URLs.
-            if values.text("initial-cluster-state") != "existing" {
-                check_advertised_urls(name, &members, &advertised)?;
+            let may_fit = |urls: Vec<String>| check_advertised_urls(name, &members, &urls).is_ok();
+            if values.text("initial-cluster-state") != "existing"
+                && !other_meaning(advertised, listeners).is_some_and(may_fit)
+            {
+                check_advertised_urls(name, &members, advertised)?;
             }
             Ok(members)
         }),
-        false => Ok(vec![(name.to_owned(), advertised.clone())]),
+        false => Ok(vec![(name.to_owned(), advertised.to_vec())]),
     };
     match listed {
-        Err(_) if has_data => Ok(vec![(name.to_owned(), advertised)]),
+        Err(_) if has_data => Ok(vec![(name.to_owned(), advertised.to_vec())]),
         listed => listed,
     }
 }
@@ -77,11 +103,17 @@ pub async fn check_resolved_urls(
     name: &str,
     members: &Members,
     advertised: &[String],
+    listeners: &[ListenUrl],
     resolver: &Resolver,
 ) -> anyhow::Result<()> {
     let listed = members.iter().find(|(member, _)| member == name);
     let listed = listed.map_or(&[][..], |(_, urls)| urls);
     let deadline = Instant::now() + RESOLVE_TIMEOUT;
+    if let Some(urls) = other_meaning(advertised, listeners)
+        && same_urls(listed, &urls, resolver, deadline).await == Ok(true)
+    {
+        return Ok(());
+    }
     match same_urls(listed, advertised, resolver, deadline).await {
         Ok(true) => Ok(()),
         Ok(false) => bail!(url_mismatch(name, listed, advertised)),
@@ -137,7 +169,8 @@ mod tests {
         for (name, value) in flags {
             values.set(find(name).unwrap(), value).unwrap();
         }
-        members(&values, false).map_err(|error| error.to_string())
+        members(&values, false, &advertised_urls(&values, &[]).unwrap(), &[])
+            .map_err(|error| error.to_string())
     }
 
     #[test]
@@ -151,8 +184,9 @@ mod tests {
         ] {
             let mut values = Values::default();
             values.set(find("initial-cluster").unwrap(), given).unwrap();
-            assert!(members(&values, false).is_err(), "{given}");
-            let alone = members(&values, true).unwrap();
+            let default = [DEFAULT_PEER_URL.to_owned()];
+            assert!(members(&values, false, &default, &[]).is_err(), "{given}");
+            let alone = members(&values, true, &default, &[]).unwrap();
             assert_eq!(alone[0].1, ["http://localhost:2380"], "{given}");
         }
     }

@@ -1,6 +1,6 @@
 //! `--config-file`: the settings in a YAML file, in the format of etcd.
 //!
-//! A file replaces all flags and environment variables, as in etcd. Each ignored flag causes a warning; an ignored
+//! A file replaces all flags and environment variables, as in etcd, except those that ask for an import. Each ignored flag causes a warning; an ignored
 //! variable does not. Most keys are the names of the flags. Some flags are keys inside a section, and may have another
 //! name there (`keys.rs`). A list has the same meaning as a flag value with commas. A duration is a number of
 //! nanoseconds, as in etcd, or a text as on the command line, such as `5s`. The case of keys does not matter.
@@ -43,6 +43,9 @@ const UNCHECKED: [&str; 4] = [
     "v2-deprecation",
 ];
 
+/// These say how the program replaces etcd. An image or a unit sets them, while another product writes the file.
+const BESIDE_FILE: [&str; 2] = ["import-etcd-data", "require-etcd-data"];
+
 const FLAG: &str = "config-file";
 const ADVERTISE: &str = "advertise-client-urls";
 const INVALID: &str = "is not a valid value";
@@ -61,13 +64,31 @@ pub fn path(given: &Values, environment: &[(String, String)]) -> Option<String> 
 }
 
 /// Reads the file. The result replaces the flags in `given`.
-pub fn load(given: &Values, path: &str) -> Result<Values, FlagError> {
+pub fn load(
+    given: &Values,
+    path: &str,
+    environment: &[(String, String)],
+) -> Result<Values, FlagError> {
     let invalid = |reason: String| FlagError::new(format!("--{FLAG} {path}: {reason}"));
     let bytes = read_file(Path::new(path)).map_err(|error| invalid(error.to_string()))?;
     let mut values = read(&bytes).map_err(invalid)?;
+    let mut kept = vec![FLAG];
+    for flag in BESIDE_FILE.into_iter().filter_map(find) {
+        if values.is_set(flag.name) {
+            continue;
+        }
+        kept.push(flag.name);
+        let variable = environment
+            .iter()
+            .filter(|(name, _)| *name == env::variable_of(flag.name));
+        match given.is_set(flag.name) {
+            true => values.set(flag, given.text(flag.name))?,
+            false => env::read(&mut values, variable.cloned())?,
+        }
+    }
     let names = given
         .names()
-        .filter(|name| *name != FLAG)
+        .filter(|name| !kept.contains(name))
         .map(str::to_owned);
     for name in names.chain(given.old.keys().cloned()) {
         let warning = format!("--{name} is ignored: --{FLAG} replaces it");

@@ -17,26 +17,26 @@ pub fn list(values: &Values, flag: &str) -> Result<Vec<String>, FlagError> {
     }
 }
 
-/// `--advertise-client-urls`. As in etcd, a member that listens on `0.0.0.0` replaces the default with the address of its
-/// default route. Each start publishes the client URLs again. Peer URLs are not replaced, because the cluster keeps them.
+/// `--advertise-client-urls`. Each start publishes the client URLs again, so they can follow the default route.
 pub fn advertised_to_clients(
     values: &Values,
     listeners: &[ListenUrl],
 ) -> Result<Vec<String>, FlagError> {
     const FLAG: &str = "advertise-client-urls";
     let urls = list(values, FLAG)?;
-    let replaced = match listeners.first().map(|url| &url.address) {
-        Some(ListenAddress::Tcp(address))
-            if address.ip() == Ipv4Addr::UNSPECIFIED && urls == [default(FLAG)] =>
-        {
-            // A machine without a default route keeps `localhost`.
-            address_of_default_route()
-                .ok()
-                .map(|ip| vec![format!("http://{ip}:{}", address.port())])
+    let replaced = (urls == [default(FLAG)]).then(|| of_default_route(listeners));
+    Ok(replaced.flatten().unwrap_or(urls))
+}
+
+/// What etcd advertises instead of its default URL if it listens on `0.0.0.0`. `None` on a machine without a default route.
+pub fn of_default_route(listeners: &[ListenUrl]) -> Option<Vec<String>> {
+    match listeners.first()?.address {
+        ListenAddress::Tcp(address) if address.ip() == Ipv4Addr::UNSPECIFIED => {
+            let ip = address_of_default_route().ok()?;
+            Some(vec![format!("http://{ip}:{}", address.port())])
         }
         _ => None,
-    };
-    Ok(replaced.unwrap_or(urls))
+    }
 }
 
 /// To connect a UDP socket sends nothing. The target is reserved for examples, so no network has its own route to it.

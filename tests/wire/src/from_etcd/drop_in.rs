@@ -5,8 +5,10 @@
 mod backup;
 mod certificates;
 mod config_file;
+mod container;
 mod etcd_by_mistake;
 mod etcd_data;
+mod exchange;
 mod file_permissions;
 mod listeners;
 pub mod log_texts;
@@ -78,6 +80,8 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         case("values of all flags", values::values).needs("--long", flags.long),
     ];
     cases.extend(etcd_by_mistake::cases(flags.long));
+    cases.extend(exchange::cases());
+    cases.extend(container::cases());
     cases.extend(way_back::cases());
     cases.extend(listeners::cases());
     cases.extend(log_texts::cases());

@@ -79,8 +79,14 @@ pub async fn determine(
             if is_from_flags && use_saved_list {
                 let advertised = &settings.advertised_peer_urls;
                 let listed = &settings.initial_cluster;
-                cluster::check_resolved_urls(&settings.name, listed, advertised, &dialler.resolver)
-                    .await?;
+                cluster::check_resolved_urls(
+                    &settings.name,
+                    listed,
+                    advertised,
+                    &settings.listen_peer,
+                    &dialler.resolver,
+                )
+                .await?;
             }
             let identity = initial.identity(&settings.name);
             identity.context("initial cluster")?

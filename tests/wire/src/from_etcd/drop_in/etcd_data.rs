@@ -26,7 +26,7 @@ use crate::support::cluster::{Cluster, Plan};
 use crate::support::command;
 use crate::support::options::Options;
 
-const IMPORT_FLAG: &str = "--import-etcd-data";
+pub const IMPORT_FLAG: &str = "--import-etcd-data";
 /// Number of clients that write while members are killed.
 const CLIENTS: usize = 8;
 /// How long the clients write before the kill.
@@ -86,7 +86,7 @@ async fn take_over(cluster: &mut Cluster) -> Result<()> {
 }
 
 /// Starts an etcd cluster with all kinds of data.
-async fn start_etcd(options: &Options, size: usize, separate_log: bool) -> Result<Cluster> {
+pub async fn start_etcd(options: &Options, size: usize, separate_log: bool) -> Result<Cluster> {
     let plan = Plan::new(&options.etcd(), "etcd", size);
     let mut cluster = Cluster::start(&plan).await?;
     if separate_log {
@@ -113,7 +113,10 @@ type Written = (String, usize);
 
 /// Kills members while clients write. The clients connect to the members with the index `killed.start`
 /// or higher.
-async fn kill_during_writes(cluster: &mut Cluster, killed: Range<usize>) -> Result<Vec<Written>> {
+pub async fn kill_during_writes(
+    cluster: &mut Cluster,
+    killed: Range<usize>,
+) -> Result<Vec<Written>> {
     let stop = Arc::new(AtomicBool::new(false));
     let mut clients = JoinSet::new();
     let mut progress = Vec::new();
@@ -173,7 +176,7 @@ fn key(prefix: &str, number: usize) -> String {
 }
 
 /// Checks on every member that all acknowledged writes exist.
-async fn check_writes(cluster: &Cluster, written: &[Written]) -> Result<()> {
+pub async fn check_writes(cluster: &Cluster, written: &[Written]) -> Result<()> {
     for at in 0..cluster.members.len() {
         let mut kv = cluster.connect(at).await?.kv;
         for (prefix, count) in written {
