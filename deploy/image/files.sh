@@ -10,6 +10,12 @@ install --directory --mode=1777 "$3/tmp" "$3/data"
 if [ "$1" = kubeadm ]; then
   install -D "$2" "$3/usr/local/bin/mainstay"
   ln --symbolic mainstay "$3/usr/local/bin/etcd"
+  install --directory --mode=755 "$3/var/etcd" "$3/var/lib/etcd"
+  if command -v go >/dev/null; then
+    sh "$(dirname "$0")/etcd-tools.sh" "$2" "$3"
+  else
+    echo "warning: the image will lack etcdctl and etcdutl, because Go is not installed" >&2
+  fi
 else
   install -D "$2" "$3/usr/local/bin/$1"
 fi

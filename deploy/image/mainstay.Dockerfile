@@ -1,6 +1,6 @@
-# An image that contains only the server. Run this in the root of the checkout:
+# The standard image, which contains only the server. Run this in the root of the checkout:
 #   docker build --file deploy/image/mainstay.Dockerfile --tag mainstay:0.3.0 .
-# The image for kubeadm (docs/kubeadm.md):
+# The replacement for etcd's image (docs/etcd-image.md):
 #   docker build --file deploy/image/mainstay.Dockerfile --target kubeadm --tag localhost/mainstay/etcd:3.7.0-mainstay.0.3.0 .
 FROM docker.io/library/rust:1.95-bookworm AS build
 # bindgen needs clang for the RocksDB bindings.
@@ -12,19 +12,27 @@ ENV AARCH64_UNKNOWN_LINUX_GNU_JEMALLOC_SYS_WITH_LG_PAGE=16
 # .cargo/config.toml links the program statically. Each job of RocksDB needs up to 2 GB.
 RUN jobs=$(awk -v cores="$(nproc)" '/MemTotal/ { n = int($2 / 2000000); print (n < 1 ? 1 : n < cores ? n : cores) }' /proc/meminfo) \
     && cargo build --jobs "$jobs" --release --locked --package mainstay-server --bin mainstay \
-    && sh deploy/image/files.sh mainstay target/*/release/mainstay /out/mainstay \
-    && sh deploy/image/files.sh kubeadm target/*/release/mainstay /out/kubeadm
+    && sh deploy/image/files.sh mainstay target/*/release/mainstay /out/mainstay
 
-# kubeadm's manifest runs the command `etcd`, on files that only root can read.
+FROM docker.io/library/golang:1.26-bookworm AS build-with-go
+WORKDIR /src
+COPY . .
+COPY --from=build /out/mainstay/usr/local/bin/mainstay /mainstay
+RUN sh deploy/image/files.sh kubeadm /mainstay /out/kubeadm
+
+# This image has the programs, the working directory and the user of etcd's image. Only root can open what that image has written.
 FROM scratch AS kubeadm
-COPY --from=build /out/kubeadm/ /
+COPY --from=build-with-go /out/kubeadm/ /
 ENV PATH=/usr/local/bin:/bin
-WORKDIR /
+WORKDIR /var/lib/etcd
+# Relative paths may also refer to this directory; see store/server/src/image.rs.
+ENV MAINSTAY_EARLIER_WORKDIR=/
+EXPOSE 2379 2380
 USER 0:0
 ENV ETCD_IMPORT_ETCD_DATA=true
 ENTRYPOINT ["/usr/local/bin/mainstay"]
 LABEL org.opencontainers.image.title="mainstay-kubeadm" \
-      org.opencontainers.image.description="Mainstay under the name etcd, for the static pod of kubeadm" \
+      org.opencontainers.image.description="Mainstay as a replacement for the image of etcd, with etcdctl and etcdutl" \
       org.opencontainers.image.licenses="Apache-2.0"
 
 FROM scratch AS mainstay

@@ -82,12 +82,18 @@ pub fn other(name: &str, version: &str, binary: &Path) -> Result<Image> {
     ))
 }
 
-/// An image like those of etcd, with this full name.
-pub fn etcd(name: &str, binary: &Path) -> Result<Image> {
-    let mut image = other("etcd", "", binary)?;
-    image.name = name.into();
-    image.settings["User"] = json!(ROOT);
-    Ok(image)
+/// An image like that of etcd, with this full name. `peers` is the folder with its programs.
+pub fn etcd(name: &str, peers: &Path) -> Result<Image> {
+    let mut entries = recipe::files("etcd", &peers.join("etcd"))?;
+    entries.push((
+        "usr/local/bin/etcdctl".into(),
+        read_program(&peers.join("etcdctl"))?,
+    ));
+    Ok(Image {
+        name: name.into(),
+        entries,
+        settings: json!({"User": ROOT, "Env": ["PATH=/usr/local/bin"], "Cmd": ["/usr/local/bin/etcd"], "WorkingDir": "/var/lib/etcd"}),
+    })
 }
 
 /// Like [`program`], for a program that was built for arm64. The image runs it in QEMU.

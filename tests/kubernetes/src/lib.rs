@@ -14,6 +14,7 @@ mod cgroup;
 pub mod chart;
 mod control_plane;
 mod copy;
+pub mod etcd_image;
 mod expect;
 mod folder;
 pub mod gitops;

@@ -8,7 +8,8 @@ use clap::{Args, Parser, Subcommand};
 use mainstay_harness::interrupt;
 use mainstay_kubernetes::operator::{self, Platform, Programs, TestScope};
 use mainstay_kubernetes::{
-    Folder, Node, Options, chart, gitops, image, init, kubeadm, provisioner, quick_start, suite,
+    Folder, Node, Options, chart, etcd_image, gitops, image, init, kubeadm, provisioner,
+    quick_start, suite,
 };
 use xtask::paths;
 
@@ -80,6 +81,8 @@ enum Command {
         #[command(flatten)]
         node: NodeArguments,
     },
+    /// Test the replacement for etcd's image in the definitions of other products
+    EtcdImage,
     /// Test docs/kubeadm.md on a node whose datastore is the static pod of kubeadm
     Kubeadm,
     /// Test docs/kubernetes/quick-start.md with an archive of the images of the server and the operator
@@ -215,6 +218,10 @@ fn run(command: Command) -> Result<bool> {
         Command::Gitops { only, node } => {
             let options = node.options()?;
             return gitops::run(&options, &programs(&options)?, &only);
+        }
+        Command::EtcdImage => {
+            interrupt::listen()?;
+            return etcd_image::run(&Options::of_cache()?, &server()?);
         }
         Command::Kubeadm => {
             interrupt::listen()?;

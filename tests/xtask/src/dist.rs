@@ -4,6 +4,7 @@
 //! was built. `push` uploads the images and the charts to a registry. `.github/workflows/release.yml` runs all three.
 
 mod publish;
+mod sbom;
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -136,7 +137,7 @@ fn compile(name: &str, package: &str, target: &str, compiler: &str) -> Result<()
 }
 
 /// Fills `dist/release`. Packs the built programs as images and archives, and packs the charts. Then writes the lists of
-/// dependencies (SBOM) of the server and the operator, and the checksums of all files.
+/// dependencies (SBOM) of the images, and the checksums of all files.
 fn pack() -> Result<()> {
     let folder = folder()?;
     let builds_of = |name: &str| {
@@ -178,7 +179,7 @@ fn pack() -> Result<()> {
         deb::pack(path, architecture, &local_server, &release)?;
     }
     publish::pack_charts(&release, None)?;
-    write_sboms(&release)?;
+    sbom::write_all(&release)?;
     write_checksums(&release)?;
     println!("{}", release.display());
     Ok(())
@@ -200,37 +201,6 @@ pub fn pack_archive(
         .arg("-C");
     tasks::run_command(tar.arg(program.parent().unwrap_or(folder)).arg(name))?;
     Ok(archive)
-}
-
-/// Writes the dependencies of the server and the operator in the CycloneDX format.
-fn write_sboms(release: &Path) -> Result<()> {
-    // cargo-cyclonedx writes a file next to the Cargo.toml of every package in the workspace.
-    const FILE: &str = "sbom.cdx";
-    let checkout = paths::checkout()?;
-    let mut command = Command::new(setup::ensure_cargo_cyclonedx()?);
-    command.args(["cyclonedx", "--quiet", "--format", "json"]);
-    command.args(["--target", "all", "--spec-version", "1.5"]);
-    command.args(["--override-filename", FILE]);
-    let result = tasks::run_command(command.current_dir(&checkout));
-    let groups = ["store/member", "store/tools", "store/common"];
-    for folder in groups.into_iter().chain(["store", "operator", "tests"]) {
-        for package in fs::read_dir(checkout.join(folder))? {
-            let sbom = package?.path().join(format!("{FILE}.json"));
-            if !sbom.exists() {
-                continue;
-            }
-            for (name, folder) in [
-                ("mainstay", "store/server"),
-                ("mainstay-operator", "operator/controller"),
-            ] {
-                if sbom.parent() == Some(&checkout.join(folder)) {
-                    fs::copy(&sbom, release.join(format!("{name}.cdx.json")))?;
-                }
-            }
-            fs::remove_file(&sbom)?;
-        }
-    }
-    result
 }
 
 fn image_path(release: &Path, name: &str) -> PathBuf {

@@ -27,6 +27,14 @@ pub fn command() -> Result<Command> {
     Ok(go)
 }
 
+/// Lets a script find the Go of [`command`].
+pub fn add_to_path(script: &mut Command) -> Result<()> {
+    let root = command::output(command()?.args(["env", "GOROOT"]))?;
+    let path = std::env::var("PATH").unwrap_or_default();
+    script.env("PATH", format!("{}/bin:{path}", root.trim()));
+    Ok(())
+}
+
 /// Downloads a module in the version of `tests/peers/definitions`, and returns its folder.
 pub fn definitions(module: &str) -> Result<PathBuf> {
     let pins = paths::checkout()?.join("tests/peers/definitions");

@@ -1,6 +1,6 @@
 //! The names of our container images.
 
-/// The image for kubeadm: the server under the name `etcd`.
+/// The replacement for etcd's image, also under kubeadm: the server under the name `etcd`, with etcd's tools.
 pub const KUBEADM: &str = "mainstay-kubeadm";
 
 /// The version of etcd whose API the server has.

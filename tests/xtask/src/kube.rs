@@ -25,7 +25,7 @@ pub enum Task {
     Down,
     /// Load one of our images, or an archive, into the running node
     Load { image: String },
-    /// Test the node; `test operator`, `test chart` and `test gitops` test these on the node; `test kubeadm` and `test quick-start` follow these pages of the manual
+    /// Test the node; `test operator`, `test chart` and `test gitops` test these on the node; `test etcd-image`, `test kubeadm` and `test quick-start` follow these pages of the manual
     Test {
         /// Another version of Kubernetes in `tests/peers`, such as 1.37; must come before the other arguments
         #[arg(long)]
@@ -81,6 +81,7 @@ fn test(kubernetes: Option<&str>, flags: &[String]) -> Result<()> {
             let names = [peers::NODE, peers::KUBEADM].concat();
             test_page("kubeadm", kubernetes, &names, None)
         }
+        [first] if first == "etcd-image" => test_page("etcd-image", kubernetes, peers::NODE, None),
         [first] if first == "quick-start" => {
             server::test_program("kubectl-mainstay")?;
             let archive = image::write(&image::path_in_cache("quick-start")?, &[])?;

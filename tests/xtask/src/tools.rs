@@ -36,7 +36,7 @@ pub enum Tool {
     /// For the crate `etcd-client`, which only tests use.
     Protoc,
     Python,
-    /// With it, pods run the server for arm64 on other machines.
+    /// With it, pods run the server for arm64 on other machines, and a test imitates an old processor.
     Qemu,
     Runc,
     Strace,

@@ -8,20 +8,18 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 use mainstay_harness::command;
 use serde_json::{Value, json};
-use xtask::paths;
+use xtask::{go, paths};
 
 use super::Entry;
 
 pub(super) fn files(stage: &str, program: &Path) -> Result<Vec<(String, Entry)>> {
     let root = tempfile::tempdir()?;
     let script = paths::checkout()?.join("deploy/image/files.sh");
-    command::output(
-        Command::new("sh")
-            .arg(script)
-            .arg(stage)
-            .arg(program)
-            .arg(root.path()),
-    )?;
+    let mut shell = Command::new("sh");
+    if stage == "kubeadm" {
+        go::add_to_path(&mut shell)?;
+    }
+    command::output(shell.arg(script).arg(stage).arg(program).arg(root.path()))?;
     let mut entries = read_folder(root.path(), "")?;
     entries.sort_by(|one, other| one.0.cmp(&other.0));
     Ok(entries)
@@ -52,7 +50,12 @@ fn read_folder(root: &Path, folder: &str) -> Result<Vec<(String, Entry)>> {
 /// Fails for an instruction that only Docker would follow, so the two ways cannot give different images.
 pub(super) fn settings(dockerfile: &str, stage: &str) -> Result<Value> {
     let text = dockerfile.replace("\\\n", " ");
-    let start = format!("FROM scratch AS {stage}\nCOPY --from=build /out/{stage}/ /\n");
+    let builder = if stage == "kubeadm" {
+        "build-with-go"
+    } else {
+        "build"
+    };
+    let start = format!("FROM scratch AS {stage}\nCOPY --from={builder} /out/{stage}/ /\n");
     let (_, rest) = text
         .split_once(&start)
         .with_context(|| format!("the Dockerfile lacks {start:?}"))?;
@@ -106,6 +109,11 @@ fn each_image_has_the_program_and_the_folder_that_its_dockerfile_names() {
         ));
         assert!(matches!(find("/tmp"), Some(Entry::Folder(0o1777))));
         let folder = find(settings["WorkingDir"].as_str().unwrap());
+        assert!(folder.is_some());
+        let licences = "/usr/share/licenses/go.etcd.io/etcd/etcdctl";
+        for path in ["/usr/local/bin/etcdctl", "/usr/local/bin/etcdutl", licences] {
+            assert_eq!(find(path).is_some(), name == "mainstay-kubeadm", "{path}");
+        }
         assert!(settings["User"] == "0:0" || matches!(folder, Some(Entry::Folder(0o1777))));
     }
     assert!(

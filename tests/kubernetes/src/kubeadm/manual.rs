@@ -134,7 +134,7 @@ impl Story {
         let list = command::output(&mut list)?;
         let etcd_image = list.lines().find(|name| name.contains("/etcd:"));
         let etcd_image = etcd_image.context("kubeadm names no image of etcd")?;
-        let etcd = image::etcd(etcd_image, &options.peers.join("etcd"))?.write_temporary()?;
+        let etcd = image::etcd(etcd_image, &options.peers)?.write_temporary()?;
         options.images.push(etcd.to_path_buf());
         options.has_static_datastore = true;
         let mut node = Node::up(&options)?;

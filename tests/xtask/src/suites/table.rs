@@ -7,7 +7,7 @@
 //! column. Loads that are too small slow the run down: idle members and nodes use CPU time for as long as they wait.
 
 use xtask::tools::CLIENTS;
-use xtask::tools::Tool::{Git, Ip, Jq, Micromamba, Mkfs, Openssl, Perf, Protoc, Strace};
+use xtask::tools::Tool::{Git, Ip, Jq, Micromamba, Mkfs, Openssl, Perf, Protoc, Qemu, Strace};
 
 use super::Programs::{Core, Optimised, Quick};
 use super::Requirement::{History, Root};
@@ -82,9 +82,9 @@ pub const SUITES: &[Suite] = &[
         .long("mainstay-wire drop-in --long")
         .after("etcd")
         .long_after("other-clients")
-        .root_part("volumes of other owners, full disks")
-        .with(&[Openssl])
-        .long_with(&[Ip, Micromamba, Strace]),
+        .root_part("volumes of other owners, full disks, containers")
+        .with(&[Ip, Openssl, Qemu])
+        .long_with(&[Micromamba, Strace]),
     suite(Full, "backup-resources", 20, 50, "mainstay-charts backups").after("etcd api-server helm"),
     suite(Full, "resources", 25, 100, "mainstay-charts mistakes && mainstay-charts releases").after("etcd api-server helm"),
     suite(Full, "upgrade", 20, 100, "mainstay-chaos upgrade").after("old-servers"),
@@ -203,6 +203,9 @@ pub const SUITES: &[Suite] = &[
         .after("etcd api-server node-peers")
         .on_node(),
     // The first run also builds the previous operator.
+    demanding(Full, "etcd-image", 20, 100, "xtask kube test etcd-image")
+        .after("etcd api-server node-peers")
+        .on_node(),
     demanding(Full, "gitops", 45, 100, "xtask kube test gitops")
         .after("etcd api-server node-peers old-servers")
         .requires(History)
