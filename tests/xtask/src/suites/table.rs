@@ -202,10 +202,10 @@ pub const SUITES: &[Suite] = &[
         .long("xtask kube test chart --long")
         .after("etcd api-server node-peers")
         .on_node(),
-    // The first run also builds the previous operator.
     demanding(Full, "etcd-image", 20, 100, "xtask kube test etcd-image")
         .after("etcd api-server node-peers")
         .on_node(),
+    // The first run also builds the previous operator.
     demanding(Full, "gitops", 45, 100, "xtask kube test gitops")
         .after("etcd api-server node-peers old-servers")
         .requires(History)
