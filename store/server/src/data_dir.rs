@@ -235,7 +235,7 @@ pub fn parent(path: &Path) -> &Path {
 }
 
 /// `None` if the path does not exist, or the kernel does not tell.
-pub fn mount_id(path: &Path) -> Option<u64> {
+fn mount_id(path: &Path) -> Option<u64> {
     let found = statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::MNT_ID);
     found.ok().map(|found| found.stx_mnt_id)
 }
@@ -248,6 +248,12 @@ pub fn is_mount_point(path: &Path) -> bool {
     };
     let ids = mount_id(path).zip(mount_id(&above));
     ids.is_some_and(|(own, of_parent)| own != of_parent)
+}
+
+/// Whether the path is, or would be created, on another mount than `/`. In a container, only such files outlive the container.
+pub fn is_on_volume(path: &Path) -> bool {
+    let existing = path.ancestors().find_map(|dir| mount_id(&dir.join(".")));
+    existing != mount_id(Path::new("/"))
 }
 
 /// Makes the file names in a directory durable.

@@ -32,7 +32,6 @@ pub mod urls;
 mod values;
 
 use std::io::Write;
-use std::path::PathBuf;
 
 use self::error::FlagError;
 use self::values::Values;
@@ -117,8 +116,8 @@ fn with_variables_or_file(
     }
 }
 
-/// The data directory of a member with these arguments. `None` if they are wrong, or those of a command.
-pub fn data_dir(arguments: &[String], commands: &clap::Command) -> Option<PathBuf> {
+/// The data directory and all given values of a member with these arguments. `None` if they are wrong, or those of a command.
+pub fn all_values(arguments: &[String], commands: &clap::Command) -> Option<Vec<String>> {
     use command_line::CommandLine;
     let (CommandLine::Values(given) | CommandLine::Check(given)) =
         command_line::read(arguments, commands).ok()?
@@ -126,11 +125,13 @@ pub fn data_dir(arguments: &[String], commands: &clap::Command) -> Option<PathBu
         return None;
     };
     let values = with_variables_or_file(given, &Vec::from_iter(variables())).ok()?;
-    Some(check::data_dir(&values))
+    let data_dir = check::data_dir(&values).display().to_string();
+    let given = values.names().map(|name| values.text(name).to_owned());
+    Some(given.chain([data_dir]).collect())
 }
 
 /// Skips variables that are not UTF-8. The variables of etcd are always UTF-8.
-pub fn variables() -> impl Iterator<Item = (String, String)> {
+fn variables() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os()
         .filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?)))
 }

@@ -1,5 +1,6 @@
 //! What the program does as the entry point of the image that replaces etcd's image (`docs/etcd-image.md`).
 
+use std::collections::BTreeSet;
 use std::env;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -7,7 +8,8 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result};
 
-use crate::data_dir::{foreign_data, mount_id};
+use crate::data_dir::foreign_data::{find_file, has_member, is_etcd_segment, is_own_segment};
+use crate::data_dir::is_on_volume;
 use crate::{commands, flags};
 
 /// The working directory of etcd's image, and of ours.
@@ -34,65 +36,48 @@ pub fn run_named_program() -> Result<()> {
     Err(error).with_context(|| format!("cannot run {}", program.display()))
 }
 
-/// What speaks for a working directory. The fields are in the order of their weight.
-#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Evidence {
-    has_data: bool,
-    has_volume_for_data: bool,
-    /// The number of relative paths in the arguments and variables that lead somewhere.
-    paths: usize,
-}
-
-/// A definition with relative paths may be written for etcd's image, or for an earlier release of ours.
+/// A definition with relative paths may be written for etcd's image, or for an earlier release of ours. The directory in which more
+/// of its paths lead to files wins. In a tie, [`WORKING_DIR`] wins only if it is in use: otherwise no path below it is on a volume.
 pub fn choose_working_dir() -> Result<()> {
     let Some(earlier) = env::var_os(EARLIER_DIR_VARIABLE) else {
         return Ok(());
     };
-    if !env::current_dir().is_ok_and(|dir| dir == Path::new(WORKING_DIR)) {
+    let usual = Path::new(WORKING_DIR);
+    if !env::current_dir().is_ok_and(|dir| dir == usual) {
         return Ok(());
     }
     let enter = |dir: &Path| {
         env::set_current_dir(dir).with_context(|| format!("cannot enter {}", dir.display()))
     };
-    let for_etcd = evidence();
+    let is_in_use = is_on_volume(usual)
+        || usual
+            .read_dir()
+            .is_ok_and(|mut names| names.next().is_some());
+    let for_usual = (count_found_paths(), is_in_use);
     enter(Path::new(&earlier))?;
-    let for_earlier = evidence();
-    if for_earlier < for_etcd || for_earlier == Evidence::default() {
-        enter(Path::new(WORKING_DIR))?;
+    if for_usual > (count_found_paths(), false) {
+        enter(usual)?;
     }
     Ok(())
 }
 
-/// For the present working directory.
-fn evidence() -> Evidence {
-    let arguments = Vec::from_iter(
-        env::args_os()
-            .skip(1)
-            .filter_map(|word| word.into_string().ok()),
-    );
-    let data_dir = flags::data_dir(&arguments, &commands::definitions());
-    let data_dir = data_dir.filter(|dir| dir.is_relative());
-    let variables = flags::variables().filter(|(name, _)| name.starts_with("ETCD"));
+/// Any value may be a path. A directory counts only with the files of a member, because `--name dev` does not mean `/dev`.
+fn count_found_paths() -> usize {
+    let arguments = env::args_os()
+        .skip(1)
+        .filter_map(|word| word.into_string().ok());
+    let arguments = Vec::from_iter(arguments);
+    let values = flags::all_values(&arguments, &commands::definitions()).unwrap_or_default();
     let words = arguments
+        .iter()
+        .chain(&values)
+        .flat_map(|text| text.split(['=', ',']));
+    let paths = BTreeSet::from_iter(words.filter(|word| !word.is_empty()).map(Path::new));
+    let is_segment = |name: &str| is_own_segment(name) || is_etcd_segment(name);
+    let is_found =
+        |path: &Path| path.is_file() || has_member(path) || find_file(path, is_segment).is_some();
+    paths
         .into_iter()
-        .chain(variables.map(|(_, value)| value));
-    let leads_somewhere = |word: &String| {
-        let path = Path::new(
-            word.split_once('=')
-                .map_or(word.as_str(), |(_, value)| value),
-        );
-        // A new file needs only its directory.
-        let is_found = path.exists() || path.parent().is_some_and(Path::is_dir);
-        is_found && path.is_relative() && path.file_name().is_some()
-    };
-    Evidence {
-        has_data: data_dir.as_deref().is_some_and(foreign_data::has_member),
-        has_volume_for_data: data_dir.as_deref().is_some_and(is_on_volume),
-        paths: words.filter(leads_somewhere).count(),
-    }
-}
-
-fn is_on_volume(relative: &Path) -> bool {
-    let existing = Path::new(".").join(relative).ancestors().find_map(mount_id);
-    existing != mount_id(Path::new("/"))
+        .filter(|path| path.is_relative() && is_found(path))
+        .count()
 }

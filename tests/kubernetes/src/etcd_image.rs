@@ -113,13 +113,31 @@ fn programs(kubectl: &Kubectl) -> Result<()> {
     Ok(())
 }
 
-/// The image had the working directory `/`, and was started with flags only.
+/// The image had the working directory `/`, and was started with flags only. The last two definitions are for etcd's image.
 fn earlier_directory(kubectl: &Kubectl) -> Result<()> {
+    let definitions = [
+        ("/data", json!({"args": ["--data-dir=data/etcd"]})),
+        (
+            "/data",
+            json!({"args": ["--data-dir=data/etcd"], "workingDir": "/"}),
+        ),
+        (
+            "/var/lib/etcd",
+            json!({"args": ["--data-dir=var/lib/etcd/data"], "workingDir": "/"}),
+        ),
+        (
+            "/var/lib/etcd",
+            json!({"args": ["--data-dir=data", "--name=dev"]}),
+        ),
+        (
+            "/var/lib/etcd",
+            json!({"args": ["--data-dir=/var/lib/etcd/data", "--wal-dir=./wal"]}),
+        ),
+    ];
     let mut installations = Vec::new();
-    for (suffix, working_dir) in [("new", Value::Null), ("old", json!("/"))] {
-        let container = json!({"args": ["--data-dir=data/etcd"], "workingDir": working_dir});
-        let definition = Definition::new("relative", "/data", container);
-        installations.push(definition.install(kubectl, suffix, &our_image())?);
+    for (number, (volume, container)) in definitions.into_iter().enumerate() {
+        let definition = Definition::new("relative", volume, container);
+        installations.push(definition.install(kubectl, &number.to_string(), &our_image())?);
     }
     restart_with_key(&installations)?;
     installations.iter().try_for_each(Installation::delete)
@@ -140,13 +158,24 @@ fn bitnami(kubectl: &Kubectl) -> Result<()> {
             &our_image(),
         )
     };
-    let refused = install("refused", &variables)?;
-    let names_guide = |log: &str| log.contains("docs/etcd-image.md");
-    refused
-        .kubectl
-        .wait_until("the member refuses to start", "logs etcd-0", names_guide)?;
-    refused.delete()?;
-    variables.push(json!({"name": "ETCD_DATA_DIR", "value": "/bitnami/etcd/data"}));
+    let variable = |name: &str, value: &str| json!({"name": name, "value": value});
+    let data_dir = variable("ETCD_DATA_DIR", "/bitnami/etcd/data");
+    for (suffix, added, text) in [
+        ("unset", vec![], "has no data"),
+        (
+            "password",
+            vec![data_dir.clone(), variable("ETCD_ROOT_PASSWORD", "secret")],
+            "open to everybody",
+        ),
+    ] {
+        let refused = install(suffix, &[variables.clone(), added].concat())?;
+        let names_guide = |log: &str| log.contains(text) && log.contains("docs/etcd-image.md");
+        refused
+            .kubectl
+            .wait_until("the member refuses to start", "logs etcd-0", names_guide)?;
+        refused.delete()?;
+    }
+    variables.push(data_dir);
     let corrected = [install("corrected", &variables)?];
     restart_with_key(&corrected)?;
     corrected.iter().try_for_each(Installation::delete)

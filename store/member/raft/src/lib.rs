@@ -57,7 +57,7 @@ pub use node::Node;
 pub use node::status::{NodeMetrics, NodeStatus};
 pub use offline::describe;
 pub use offline::imported_log::ImportedLog;
-pub use offline::roll_call::RollCall;
+pub use offline::roll_call::{Absence, RollCall};
 pub use peer::first_data::{ADVICE as RESTORE_ADVICE, FirstData};
 #[doc(hidden)]
 pub use peer::fuzzing;
@@ -80,5 +80,7 @@ pub use start::stored_data::loss::is_unfinished as is_being_forced;
 pub use start::stored_data::{DataError, check_data, is_unused, remove_first_files};
 pub use start::{Parts, Settings, StartError, start};
 pub use storage::log_compaction::Limits as LogCompactionLimits;
-pub use storage::volume::{free_bytes, make_room_for_start, release_start_space, room_for_writes};
+pub use storage::volume::{
+    RESERVE_MIN, free_bytes, make_room_for_start, release_start_space, room_for_writes,
+};
 pub use types::Peer;

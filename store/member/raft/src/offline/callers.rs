@@ -4,13 +4,16 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::io;
 
+use bytes::BytesMut;
 use futures::future::join_all;
+use mainstay_proto::peer::MembersResponse;
 use mainstay_transport::{RemoteAddress, Socket, Tls};
 use tokio::time::{sleep, timeout};
 
 use crate::handler::listen::{ACCEPT_PAUSE, PeerListener};
 use crate::membership::own_urls::ANSWER_TIMEOUT;
 use crate::peer::connection::Connection;
+use crate::peer::frame::{self, MessageKind, Preamble};
 
 /// A request that has arrived is answered even after this future is dropped: a closed connection would look like a lost member.
 pub async fn answer_callers<A, F>(listeners: &[PeerListener], answer: A) -> Infallible
@@ -25,6 +28,20 @@ where
     )
     .await;
     pending().await
+}
+
+/// Answers a caller whose preamble has asked for the member list.
+pub async fn send_members(
+    mut connection: Connection,
+    own: &Preamble,
+    response: &MembersResponse,
+) -> io::Result<()> {
+    frame::write_preamble(&mut connection.writer, own).await?;
+    let request = frame::read_frame(&mut connection.reader).await?;
+    let request = request.ok_or(io::ErrorKind::UnexpectedEof)?;
+    let mut out = BytesMut::new();
+    frame::put_frame(&mut out, MessageKind::Members, request.id, response);
+    frame::send(&mut connection.writer, &out).await
 }
 
 async fn accept<A, F>(listener: &PeerListener, answer: A)

@@ -1,145 +1,130 @@
 //! Finds out, without raft, whether a majority of the voters runs Mainstay. The others may still run etcd.
 //!
-//! A call is the preamble of a request for the member list. So a running member of any release answers it.
+//! A call is a request for the member list, so a running member of any release answers it. Only an answer at a voter's listed URL
+//! counts. A caller proves nothing, because it may be a copy or a removed member.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
-use std::future::pending;
+use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use mainstay_proto::peer::MembersResponse;
 use mainstay_transport::RemoteAddress;
-use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
-use super::callers::answer_callers;
+use super::callers::{answer_callers, send_members};
 use crate::handler::listen::PeerListener;
 use crate::membership::identity::Identity;
 use crate::membership::own_urls::ANSWER_TIMEOUT;
-use crate::membership::same_urls::{UrlComparison, compare_text};
 use crate::peer::connection::Connection;
+use crate::peer::first_data::EMPTY;
 use crate::peer::frame::{self, ConnectionKind, Preamble};
-use crate::peer::handshake::{Dialler, negotiate};
+use crate::peer::handshake::{Dialler, negotiate, request_members, runs_etcd};
 use crate::peer::protocol::PROTOCOLS;
 
-const CALL_INTERVAL: Duration = Duration::from_millis(500);
-/// A member that has not answered for this long may run etcd again.
-const ANSWER_LIFETIME: Duration = Duration::from_secs(2);
+const ROUND_PAUSE: Duration = Duration::from_millis(250);
 
 pub struct RollCall {
     pub own: Identity,
-    pub advertised_urls: Vec<String>,
     /// The peer URLs of each voter.
     pub voters: BTreeMap<u64, Vec<String>>,
     pub listeners: Vec<PeerListener>,
     pub dialler: Dialler,
 }
 
-enum Sign {
-    Present(u64),
-    /// Raft calls only after its member has found a majority, perhaps in a newer member list.
-    RaftRuns,
+/// Why a voter does not count.
+#[derive(Debug, thiserror::Error)]
+pub enum Absence {
+    #[error("runs etcd")]
+    RunsEtcd,
+    #[error("has started without the data of this cluster")]
+    LacksData,
+    #[error("does not answer ({0})")]
+    Silent(#[from] io::Error),
 }
 
 impl RollCall {
-    /// Until then, `report` regularly gets the voters that are missing.
-    pub async fn wait_for_majority(self, report: impl FnMut(&BTreeSet<u64>)) {
-        let (signs, received) = unbounded_channel();
-        let (own, of_callers) = (self.own, signs.clone());
+    /// After each round without a majority, `report` gets the voters that are absent.
+    pub async fn wait_for_majority(self, mut report: impl FnMut(&BTreeMap<u64, Absence>)) {
+        let own = self.own;
         let answering = answer_callers(&self.listeners, move |connection, from| {
-            answer(connection, from, own, of_callers)
+            answer(connection, from, own)
         });
+        let calling = async {
+            while let Err(absent) = self.call_all().await {
+                report(&absent);
+                sleep(ROUND_PAUSE).await;
+            }
+        };
         tokio::select! {
-            () = self.count(received, report) => {}
+            () = calling => {}
             never = answering => match never {},
-            never = self.call_all(&signs) => match never {},
         }
     }
 
-    async fn count(
-        &self,
-        mut signs: UnboundedReceiver<Sign>,
-        mut report: impl FnMut(&BTreeSet<u64>),
-    ) {
-        let mut last_seen: BTreeMap<u64, Instant> = BTreeMap::new();
-        loop {
-            last_seen.retain(|_, at| at.elapsed() < ANSWER_LIFETIME);
-            let is_missing = |id: &u64| *id != self.own.member && !last_seen.contains_key(id);
-            let missing = BTreeSet::from_iter(self.voters.keys().copied().filter(is_missing));
-            if 2 * missing.len() < self.voters.len() {
-                return;
-            }
-            report(&missing);
-            match timeout(CALL_INTERVAL, signs.recv()).await {
-                Ok(Some(Sign::RaftRuns)) => return,
-                Ok(Some(Sign::Present(member))) => {
-                    last_seen.insert(member, Instant::now());
-                }
-                Ok(None) | Err(_) => {}
-            }
-        }
-    }
-
-    async fn call_all(&self, signs: &UnboundedSender<Sign>) -> Infallible {
+    async fn call_all(&self) -> Result<(), BTreeMap<u64, Absence>> {
         let others = self.voters.iter().filter(|(id, _)| **id != self.own.member);
+        let mut unconfirmed = BTreeMap::from_iter(others.clone().map(|(id, _)| (*id, None)));
         let urls = others.flat_map(|(id, urls)| urls.iter().map(move |url| (*id, url)));
-        join_all(urls.map(|(member, url)| self.keep_calling(member, url, signs))).await;
-        pending().await
+        let mut calls = FuturesUnordered::from_iter(
+            urls.map(|(id, url)| async move { (id, self.call(id, url).await) }),
+        );
+        while 2 * unconfirmed.len() >= self.voters.len() {
+            match calls.next().await {
+                Some((id, Ok(()))) => drop(unconfirmed.remove(&id)),
+                Some((id, Err(absence))) => {
+                    unconfirmed
+                        .entry(id)
+                        .and_modify(|reason| *reason = Some(absence));
+                }
+                None => {
+                    let reasons = unconfirmed.into_iter();
+                    return Err(reasons.filter_map(|(id, why)| Some((id, why?))).collect());
+                }
+            }
+        }
+        Ok(())
     }
 
-    async fn keep_calling(&self, member: u64, url: &str, signs: &UnboundedSender<Sign>) {
-        // A copy of the directory, which has other URLs, must not count as this member.
-        let listed = self.voters.get(&self.own.member);
-        let is_listed = listed
-            .is_some_and(|urls| compare_text(urls, &self.advertised_urls) == UrlComparison::Same);
+    async fn call(&self, member: u64, url: &str) -> Result<(), Absence> {
         let offer = Preamble {
             version: PROTOCOLS.newest,
             kind: ConnectionKind::MemberList,
             cluster: self.own.cluster,
-            from: if is_listed { self.own.member } else { 0 },
+            from: 0,
             to: member,
         };
-        loop {
-            let call = negotiate(&self.dialler, url, offer, PROTOCOLS);
-            match timeout(self.dialler.pace.stretch(ANSWER_TIMEOUT), call).await {
-                Ok(Ok((_, other))) if (other.cluster, other.from) == (offer.cluster, member) => {
-                    if signs.send(Sign::Present(member)).is_err() {
-                        return;
-                    }
-                }
-                Ok(Ok((_, other))) => tracing::debug!(url, ?other, "another member has answered"),
-                Ok(Err(error)) => {
-                    tracing::debug!(url, %error, "no member of Mainstay has answered")
-                }
-                Err(_) => tracing::debug!(url, "no member has answered in time"),
+        let asking = async {
+            if runs_etcd(&self.dialler, url).await? {
+                return Err(Absence::RunsEtcd);
             }
-            sleep(CALL_INTERVAL).await;
-        }
+            let (connection, other) = negotiate(&self.dialler, url, offer, PROTOCOLS).await?;
+            let list = request_members(connection).await?;
+            let is_voter = (other.cluster, other.from) == (offer.cluster, member);
+            match is_voter && list.first_data != Some(EMPTY) {
+                true => Ok(()),
+                false => Err(Absence::LacksData),
+            }
+        };
+        let answer = timeout(self.dialler.pace.stretch(ANSWER_TIMEOUT), asking).await;
+        answer.unwrap_or(Err(Absence::Silent(io::ErrorKind::TimedOut.into())))
     }
 }
 
-async fn answer(
-    mut connection: Connection,
-    from: RemoteAddress,
-    own: Identity,
-    signs: UnboundedSender<Sign>,
-) -> io::Result<()> {
+async fn answer(mut connection: Connection, from: RemoteAddress, own: Identity) -> io::Result<()> {
     let offer = frame::read_preamble(&mut connection.reader).await?;
-    if (offer.cluster, offer.to) != (own.cluster, own.member) {
+    // Only a roll call names both. Any other caller would take the answer for a cluster without members.
+    if (offer.kind, offer.cluster, offer.to)
+        != (ConnectionKind::MemberList, own.cluster, own.member)
+    {
         return Ok(());
     }
-    if offer.kind != ConnectionKind::MemberList {
-        return signs.send(Sign::RaftRuns).map_err(io::Error::other);
-    }
-    let response = Preamble {
+    let preamble = Preamble {
         version: PROTOCOLS.respond(offer.version, &from.to_string()),
         from: own.member,
         to: offer.from,
         ..offer
     };
-    frame::write_preamble(&mut connection.writer, &response).await?;
-    signs
-        .send(Sign::Present(offer.from))
-        .map_err(io::Error::other)
+    send_members(connection, &preamble, &MembersResponse::default()).await
 }

@@ -13,6 +13,7 @@ use mainstay_transport::{
     BoxedReader, BoxedWriter, HostUrl, Resolver, Socket, Tls, unix_host, unix_path,
 };
 use prost::Message;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _};
 
 use super::connection::Connection;
 use super::first_data::FirstData;
@@ -146,6 +147,11 @@ pub(crate) async fn fetch_members_of(
         to,
     };
     let (connection, _) = negotiate(dialler, url, offer, PROTOCOLS).await?;
+    request_members(connection).await
+}
+
+/// Follows the preambles of a connection for the member list.
+pub(crate) async fn request_members(connection: Connection) -> io::Result<peer::MembersResponse> {
     let Connection {
         mut reader,
         mut writer,
@@ -162,6 +168,23 @@ pub(crate) async fn fetch_members_of(
     let response = frame::read_frame(&mut reader).await?;
     let response = response.ok_or(io::ErrorKind::UnexpectedEof)?;
     peer::MembersResponse::decode(response.payload).map_err(io::Error::other)
+}
+
+/// etcd needs five seconds to refuse a preamble, but it answers this request at once, and with a header that Mainstay never sends.
+pub(crate) async fn runs_etcd(dialler: &Dialler, url: &str) -> io::Result<bool> {
+    const HEAD_BYTES_MAX: u64 = 1024;
+    let mut connection = dialler.connect(url, ConnectionKind::MemberList).await?;
+    frame::send(&mut connection.writer, b"GET /members HTTP/1.0\r\n\r\n").await?;
+    let mut lines = connection.reader.take(HEAD_BYTES_MAX).lines();
+    // A member without raft closes the connection.
+    while let Ok(Some(line)) = lines.next_line().await
+        && !line.is_empty()
+    {
+        if line.to_ascii_lowercase().starts_with("x-etcd-cluster-id:") {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 async fn open(

@@ -15,8 +15,8 @@ use mainstay_threads::Work;
 use mainstay_wal::Wal;
 use tokio::time::sleep;
 
-use self::space::{RESERVE_MIN, SCARCE_BYTES, Space, hold_start_space, reserve};
-pub use self::space::{START_FILE, free_bytes, release_start_space, room_for_writes};
+pub use self::space::{RESERVE_MIN, START_FILE, free_bytes, release_start_space, room_for_writes};
+use self::space::{SCARCE_BYTES, Space, hold_start_space, reserve};
 use crate::health::Room;
 use crate::leadership::{Leadership, quorum_of_each};
 

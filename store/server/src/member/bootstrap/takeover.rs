@@ -5,7 +5,8 @@
 //! <data-dir>/member            etcd's data, until the new directory is complete
 //! <data-dir>/member.importing  the new directory while it is built
 //! <data-dir>/member.etcd       etcd's data after the last import; never deleted
-//! <wal-dir>/etcd/              etcd's log after the import, if `--wal-dir` is outside of `member`
+//! <wal-dir>/importing/         the new log while it is built, if `--wal-dir` is outside of `member`
+//! <wal-dir>/etcd/              etcd's log after such an import
 //! ```
 //!
 //! `member` and `member.importing` swap names in one step, if the file system supports that. So after a crash,
@@ -159,13 +160,17 @@ impl Dirs {
         let path_for_error = || self.importing.display().to_string();
         if !self.member.exists() && identity::load(&self.importing)?.is_some() {
             // The file system could not swap the names in one step, and only the old directory was renamed so far.
-            self.move_etcd_log()?;
+            self.swap_logs()?;
             fs::rename(&self.importing, &self.member).with_context(path_for_error)?;
             return Ok(sync_parent(&self.member)?);
         }
         if identity::load(&self.member)?.is_some() {
+            if !self.importing.join(ETCD_SNAP).join(ETCD_DB).exists() {
+                // An import was rolled back, and the member has been replaced since.
+                return self.remove_new_directories();
+            }
             // The names were swapped, so `member.importing` now holds the data of etcd.
-            self.move_etcd_log()?;
+            self.swap_logs()?;
             let new_name = free_old_name(&self.member)?;
             fs::rename(&self.importing, &new_name).with_context(path_for_error)?;
             sync_parent(&new_name)?;
@@ -223,7 +228,7 @@ impl Dirs {
         Ok((files, migration))
     }
 
-    /// Only an interrupted import explains a log of Mainstay beside that of etcd.
+    /// Only an interrupted import of an earlier release explains a log of Mainstay beside that of etcd.
     fn check_no_other_log(&self) -> Result<()> {
         if let Log::Outside(dir) = &self.log
             && let Some(path) = foreign_data::find_file(dir, is_own_segment)
@@ -243,12 +248,12 @@ impl Dirs {
             mainstay_wal::remove_files(dir).with_context(|| dir.display().to_string())?;
             sync(dir)?;
         }
-        match fs::remove_dir_all(&self.importing) {
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                Err(error).with_context(|| self.importing.display().to_string())
-            }
-            _ => Ok(()),
-        }
+        self.remove_new_directories()
+    }
+
+    fn remove_new_directories(&self) -> Result<()> {
+        remove_dir(&self.log.new_dir(&self.importing))?;
+        remove_dir(&self.importing)
     }
 
     /// Puts the new directory in place of the old one.
@@ -270,20 +275,35 @@ impl Dirs {
         Ok(sync_parent(old)?)
     }
 
-    /// Moves etcd's log to a subdirectory if the new log is in the same directory.
-    fn move_etcd_log(&self) -> Result<()> {
+    /// If the logs are outside of `member`, moves that of etcd into a subdirectory, and the new one out of its subdirectory.
+    fn swap_logs(&self) -> Result<()> {
         let Log::Outside(dir) = &self.log else {
             return Ok(());
         };
-        let etcd_log = dir.join(ETCD_SUFFIX);
-        for path in files(dir, is_etcd_segment)? {
-            create_private(&etcd_log)?;
-            if let Some(name) = path.file_name() {
-                fs::rename(&path, etcd_log.join(name))
-                    .with_context(|| path.display().to_string())?;
-            }
+        let new_log = self.log.new_dir(&self.importing);
+        move_files(files(dir, is_etcd_segment)?, &dir.join(ETCD_SUFFIX))?;
+        move_files(files(&new_log, |_| true)?, dir)?;
+        sync(dir)?;
+        remove_dir(&new_log)
+    }
+}
+
+fn move_files(paths: Vec<PathBuf>, to: &Path) -> Result<()> {
+    for path in paths {
+        create_private(to)?;
+        if let Some(name) = path.file_name() {
+            fs::rename(&path, to.join(name)).with_context(|| path.display().to_string())?;
         }
-        sync(dir)
+    }
+    Ok(())
+}
+
+fn remove_dir(dir: &Path) -> Result<()> {
+    match fs::remove_dir_all(dir) {
+        Err(error) if error.kind() != ErrorKind::NotFound => {
+            Err(error).with_context(|| dir.display().to_string())
+        }
+        _ => Ok(()),
     }
 }
 

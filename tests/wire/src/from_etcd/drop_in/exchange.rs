@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use mainstay_harness::member::Member;
 use mainstay_harness::process::wait_async;
+use tokio::process::Command;
 use tokio::time::sleep;
 
 use super::etcd_data::{IMPORT_FLAG, check_writes, kill_during_writes, start_etcd};
 use crate::support::case::{Case, case};
 use crate::support::cluster::{Cluster, Plan, stop};
+use crate::support::command;
 use crate::support::options::Options;
 
 const WAIT: Duration = Duration::from_secs(60);
@@ -28,6 +30,10 @@ pub fn cases() -> Vec<Case> {
         case(
             "etcd data: a member that has waited in vain is forced",
             forced,
+        ),
+        case(
+            "etcd data: a copy and a member without data make no majority",
+            false_majority,
         ),
     ]
 }
@@ -60,7 +66,7 @@ async fn roll_back(options: &Options, size: usize, separate_log: bool) -> Result
         for member in &mut cluster.members[..minority] {
             member.kill()?;
             start_subject(options, member)?;
-            wait_for_log(member, WAITS).await?;
+            wait_for_log(member, "kubectl delete pod").await?;
         }
         for member in &mut cluster.members[..minority] {
             match is_killed {
@@ -90,6 +96,45 @@ async fn roll_back(options: &Options, size: usize, separate_log: bool) -> Result
         ensure!(!member.wait_exit(WAIT, sleep).await?.success());
     }
     Ok(())
+}
+
+/// Each stands in for the second member, while the first one waits.
+async fn false_majority(options: &Options) -> Result<()> {
+    let mut cluster = start_etcd(options, 3, false).await?;
+    let written = kill_during_writes(&mut cluster, 0..2).await?;
+    let (real, copy) = (cluster.members[1].data(), cluster.dir().join("copy"));
+    command::output(Command::new("cp").arg("--archive").arg(&real).arg(&copy)).await?;
+    let elsewhere = format!(
+        "--listen-peer-urls=unix://{}",
+        cluster.dir().join("peer:1").display()
+    );
+    let empty = format!("--data-dir={}", cluster.dir().join("empty").display());
+    let [first, second, third] = &mut cluster.members[..] else {
+        bail!("the cluster does not have three members");
+    };
+    // Otherwise its calls would stop the member without data.
+    third.kill()?;
+    first.kill()?;
+    start_subject(options, first)?;
+    wait_for_log(first, WAITS).await?;
+    let flags = second.flags.clone();
+    second.kill()?;
+    second.set_flags([format!("--data-dir={}", copy.display()), elsewhere]);
+    start_subject(options, second)?;
+    wait_for_log(second, "imported the data of etcd").await?;
+    second.kill()?;
+    second.flags.clone_from(&flags);
+    second.set_flags([empty]);
+    start_subject(options, second)?;
+    wait_for_log(first, "has started without the data").await?;
+    second.kill()?;
+    second.flags = flags;
+    first.kill()?;
+    for member in &mut cluster.members {
+        start_etcd_again(options, member)?;
+    }
+    cluster.wait_ready().await?;
+    check_writes(&cluster, &written).await
 }
 
 /// `--force-new-cluster` may be a leftover, so it counts only at the start after an import.

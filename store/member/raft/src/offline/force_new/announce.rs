@@ -5,14 +5,13 @@
 use std::convert::Infallible;
 use std::io;
 
-use bytes::BytesMut;
 use mainstay_proto::peer::MembersResponse;
 use mainstay_transport::RemoteAddress;
 
 use crate::handler::listen::PeerListener;
-use crate::offline::callers::answer_callers;
+use crate::offline::callers::{answer_callers, send_members};
 use crate::peer::connection::Connection;
-use crate::peer::frame::{self, ConnectionKind, MessageKind, Preamble};
+use crate::peer::frame::{self, ConnectionKind, Preamble};
 use crate::peer::protocol::PROTOCOLS;
 
 pub async fn announce(listeners: &[PeerListener], response: &MembersResponse) -> Infallible {
@@ -24,16 +23,11 @@ pub async fn announce(listeners: &[PeerListener], response: &MembersResponse) ->
 }
 
 async fn answer(
-    connection: Connection,
+    mut connection: Connection,
     from: RemoteAddress,
     response: MembersResponse,
 ) -> io::Result<()> {
-    let Connection {
-        mut reader,
-        mut writer,
-        ..
-    } = connection;
-    let offer = frame::read_preamble(&mut reader).await?;
+    let offer = frame::read_preamble(&mut connection.reader).await?;
     // Any other caller would take the answer for a cluster without members.
     if offer.kind != ConnectionKind::MemberList || offer.from == 0 {
         return Ok(());
@@ -43,11 +37,5 @@ async fn answer(
         cluster: response.cluster,
         ..offer
     };
-    frame::write_preamble(&mut writer, &own).await?;
-    let request = frame::read_frame(&mut reader)
-        .await?
-        .ok_or(io::ErrorKind::UnexpectedEof)?;
-    let mut out = BytesMut::new();
-    frame::put_frame(&mut out, MessageKind::Members, request.id, &response);
-    frame::send(&mut writer, &out).await
+    send_members(connection, &own, &response).await
 }

@@ -1,4 +1,5 @@
-//! Builds the new directory in two steps. The first is slow, and leaves etcd able to start. The second shuts etcd out.
+//! Builds the new directory in two steps. The first does all that takes time or space, and leaves etcd able to start. The second shuts
+//! etcd out.
 
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
@@ -10,14 +11,14 @@ use mainstay_snapshot::{EtcdMigration, ImportSummary, v2_warning};
 use mainstay_wal::Wal;
 use rustix::fs::{FlockOperation, flock};
 
-use super::{Dirs, check_members, create_private, room};
+use super::{Dirs, check_members, create_private, remove_dir, room};
 use crate::data_dir::foreign_data::ETCD_SNAP;
-use crate::data_dir::{MODE, STORE, etcd_guard, sync};
+use crate::data_dir::{MODE, STORE, etcd_guard, sync, sync_parent};
 use crate::flags::memory::offline_store;
 use crate::settings::Settings;
 
 /// This file is in the new directory between the two steps.
-pub const MARK: &str = "keys-imported";
+pub const MARK: &str = "waiting";
 
 /// An import after its first step.
 pub struct Import {
@@ -29,10 +30,10 @@ pub struct Import {
 }
 
 impl Import {
-    /// Imports the keys. After a failure, the files of etcd are as before.
+    /// Imports the keys and the log. After a failure, the files of etcd are as before.
     pub(super) fn begin(dirs: Dirs, settings: &Settings) -> Result<Import> {
         let database = open_locked(&dirs.database()).context("--import-etcd-data")?;
-        let (migration, summary) = or_undo(&dirs, import_keys(&dirs, &database, settings))?;
+        let (migration, summary) = or_undo(&dirs, fill_directory(&dirs, &database, settings))?;
         Ok(Import {
             dirs,
             migration,
@@ -48,15 +49,16 @@ impl Import {
         }
     }
 
-    /// Frees the space of the keys. The next start imports them again, because etcd may run before it.
+    /// Frees the space, and keeps only the mark. The next start imports again, because etcd may run before it.
     pub fn give_up(self) -> Result<()> {
-        let store = self.dirs.importing.join(STORE);
-        fs::remove_dir_all(&store).with_context(|| store.display().to_string())
+        let new = &self.dirs.importing;
+        remove_dir(&new.join(STORE))?;
+        mainstay_wal::remove_files(&self.dirs.log.new_dir(new)).context("raft log")
     }
 
-    /// Imports the log, and replaces the directory of etcd.
+    /// Replaces the directory of etcd.
     pub fn complete(self) -> Result<()> {
-        or_undo(&self.dirs, self.fill_directory())?;
+        or_undo(&self.dirs, self.seal())?;
         tracing::info!(
             member = format!("{:x}", self.migration.member),
             cluster = format!("{:x}", self.migration.cluster),
@@ -72,10 +74,8 @@ impl Import {
             .context("--import-etcd-data")
     }
 
-    fn fill_directory(&self) -> Result<()> {
+    fn seal(&self) -> Result<()> {
         let new = &self.dirs.importing;
-        self.write_log()?;
-        room::check_after_import(&new.join(STORE))?;
         fs::remove_file(new.join(MARK)).context(MARK)?;
         // The member already has a cluster and must not form a new one.
         identity::save(new, self.identity(), true)?;
@@ -83,35 +83,35 @@ impl Import {
         sync(&new.join(STORE))?;
         sync(new)
     }
-
-    fn write_log(&self) -> Result<()> {
-        let (dir, migration) = (self.dirs.log.dir(&self.dirs.importing), &self.migration);
-        create_private(&dir)?;
-        let wal = Wal::open(mainstay_wal::Options::new(&dir)).context("raft log")?;
-        let log = ImportedLog {
-            applied: migration
-                .applied
-                .log
-                .context("the database does not contain its position in the log")?,
-            entries: &migration.entries,
-            term: migration.term,
-            // openraft cannot store a term without a vote. If the member has not voted in this term, record that it
-            // voted for itself. This vote does no harm, because the next election has a later term.
-            vote: match migration.vote {
-                0 => migration.member,
-                vote => vote,
-            },
-            commit: migration.commit,
-        };
-        let written = log.write(&wal).context("raft log");
-        let written = written.and_then(|()| Ok(mainstay_raft::make_room_for_start(&wal)?));
-        wal.close();
-        written?;
-        sync(&dir)
-    }
 }
 
-fn import_keys(
+fn write_log(dir: &Path, migration: &EtcdMigration) -> Result<()> {
+    create_private(dir)?;
+    let wal = Wal::open(mainstay_wal::Options::new(dir)).context("raft log")?;
+    let log = ImportedLog {
+        applied: migration
+            .applied
+            .log
+            .context("the database does not contain its position in the log")?,
+        entries: &migration.entries,
+        term: migration.term,
+        // openraft cannot store a term without a vote. If the member has not voted in this term, record that it
+        // voted for itself. This vote does no harm, because the next election has a later term.
+        vote: match migration.vote {
+            0 => migration.member,
+            vote => vote,
+        },
+        commit: migration.commit,
+    };
+    let written = log.write(&wal).context("raft log");
+    let written = written.and_then(|()| Ok(mainstay_raft::make_room_for_start(&wal)?));
+    wal.close();
+    written?;
+    sync(dir)?;
+    Ok(sync_parent(dir)?)
+}
+
+fn fill_directory(
     dirs: &Dirs,
     database: &File,
     settings: &Settings,
@@ -129,7 +129,9 @@ fn import_keys(
     let summary = migration.import(&files, &offline_store(&store));
     let summary = summary.with_context(path_for_error)?;
     fs::set_permissions(&store, fs::Permissions::from_mode(MODE)).with_context(path_for_error)?;
-    room::check_after_import(&store)?;
+    let log = dirs.log.new_dir(new);
+    write_log(&log, &migration)?;
+    room::check_after_import(&store, &log)?;
     for warning in &summary.warnings {
         tracing::warn!("{warning}");
     }

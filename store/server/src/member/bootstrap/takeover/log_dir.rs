@@ -3,13 +3,14 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use super::IMPORTING_SUFFIX;
 use crate::data_dir::WAL;
 
 /// Where the log is, before and after the import.
 pub enum Log {
     /// At this path below `member`, with which it swaps.
     Inside(PathBuf),
-    /// Both logs are in this directory until the import is complete.
+    /// The new log is built in a subdirectory, and then takes the place of etcd's log.
     Outside(PathBuf),
 }
 
@@ -33,6 +34,14 @@ impl Log {
         match self {
             Log::Inside(path) => member.join(path),
             Log::Outside(dir) => dir.clone(),
+        }
+    }
+
+    /// Where the new log is built. `importing` is the new directory of the member.
+    pub fn new_dir(&self, importing: &Path) -> PathBuf {
+        match self {
+            Log::Inside(path) => importing.join(path),
+            Log::Outside(dir) => dir.join(IMPORTING_SUFFIX),
         }
     }
 }

@@ -3,12 +3,12 @@
 //! Without that majority the member can accept no write, so it leaves its directory to etcd. A rolling update that stops at its
 //! first pod can then be rolled back.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use mainstay_api::{RefusalCounters, Start};
-use mainstay_raft::{Dialler, RollCall};
+use mainstay_raft::{Absence, Dialler, RollCall};
 use mainstay_snapshot::Member;
 
 use super::Import;
@@ -18,9 +18,8 @@ use crate::member::not_ready;
 use crate::member::tls::TlsConfigs;
 use crate::settings::Settings;
 
-/// The other members answer within this time, if they run Mainstay.
-const FIRST_ADVICE_DELAY: Duration = Duration::from_secs(1);
-const ADVICE_INTERVAL: Duration = Duration::from_secs(30);
+const NEW_ADVICE_PAUSE: Duration = Duration::from_secs(3);
+const SAME_ADVICE_PAUSE: Duration = Duration::from_secs(30);
 const REASON: &str = "the member waits until a majority of its cluster runs Mainstay";
 
 pub async fn wait(import: &Import, settings: &Settings, tls: &TlsConfigs) -> Result<()> {
@@ -35,7 +34,6 @@ pub async fn wait(import: &Import, settings: &Settings, tls: &TlsConfigs) -> Res
     let resolver = tls.resolver.with_source(urls::peer_source(settings));
     let roll_call = RollCall {
         own: import.identity(),
-        advertised_urls: settings.advertised_peer_urls.clone(),
         voters: voters
             .iter()
             .map(|voter| (voter.id, voter.peer_urls.clone()))
@@ -43,11 +41,20 @@ pub async fn wait(import: &Import, settings: &Settings, tls: &TlsConfigs) -> Res
         listeners: listeners::bind_peers(settings, tls.peer.as_ref(), &limiter)?,
         dialler: Dialler::new(resolver, tls.peer.clone(), settings.election_timeout),
     };
-    let mut advice_due = Instant::now() + FIRST_ADVICE_DELAY;
-    let waiting = roll_call.wait_for_majority(|missing| {
-        if Instant::now() >= advice_due {
-            advice_due = Instant::now() + ADVICE_INTERVAL;
-            tracing::warn!("{}", advice(&voters, missing));
+    let mut last_advice: Option<(String, Instant)> = None;
+    let waiting = roll_call.wait_for_majority(|absent| {
+        let text = advice(&voters, absent);
+        let is_due = |(last, at): &(String, Instant)| {
+            at.elapsed()
+                >= if *last == text {
+                    SAME_ADVICE_PAUSE
+                } else {
+                    NEW_ADVICE_PAUSE
+                }
+        };
+        if last_advice.as_ref().is_none_or(is_due) {
+            tracing::warn!("{text}");
+            last_advice = Some((text, Instant::now()));
         }
     });
     let (_, metrics) = clients.split();
@@ -58,17 +65,24 @@ pub async fn wait(import: &Import, settings: &Settings, tls: &TlsConfigs) -> Res
     Ok(())
 }
 
-fn advice(voters: &[&Member], missing: &BTreeSet<u64>) -> String {
-    let others = voters.iter().filter(|voter| missing.contains(&voter.id));
-    let mut pods = Vec::from_iter(others.map(|voter| Pod::of(voter)));
+fn advice(voters: &[&Member], absent: &BTreeMap<u64, Absence>) -> String {
+    let with_reason = |voter: &&Member| Some((Pod::of(voter), absent.get(&voter.id)?));
+    let mut pods = Vec::from_iter(voters.iter().filter_map(with_reason));
     // A StatefulSet replaces its pods from the highest number down.
-    pods.sort_by_key(|pod| (pod.name.len(), pod.name.clone()));
-    let names = Vec::from_iter(pods.iter().map(|pod| pod.name.as_str())).join(", ");
-    let needed = voters.len() / 2 + 1 + missing.len() - voters.len();
-    let command = pods.last().map(Pod::delete_command).unwrap_or_default();
+    pods.sort_by_key(|(pod, _)| (pod.name.len(), pod.name.clone()));
+    let states =
+        Vec::from_iter(pods.iter().map(|(pod, why)| format!("{} {why}", pod.name))).join("; ");
+    let needed = (voters.len() / 2 + 1 + absent.len()).saturating_sub(voters.len());
+    // A member that does not answer may be importing.
+    let next = pods
+        .iter()
+        .rfind(|(_, why)| matches!(why, Absence::RunsEtcd));
+    let command =
+        next.map(|(pod, _)| format!(" In a StatefulSet, run `{}`.", pod.delete_command()));
     format!(
-        "{REASON}. Start Mainstay on {needed} more of these members, which run etcd or do not answer: {names}. In a StatefulSet, \
-         run `{command}`. Until then the files of etcd are unchanged, so you can stop this member and start etcd again"
+        "{REASON}. It needs {needed} more of these members: {states}.{} Until then the files of etcd are unchanged, so you can stop \
+         this member and start etcd again",
+        command.unwrap_or_default()
     )
 }
 
@@ -133,7 +147,7 @@ impl Pod {
 mod tests {
     use super::*;
 
-    fn advice_for(members: &[(&str, &str)]) -> String {
+    fn advice_for(members: &[(&str, &str)], silent: &[u64]) -> String {
         let member = |(id, (name, host)): (u64, &(&str, &str))| Member {
             id,
             peer_urls: vec![format!("http://{host}:2380")],
@@ -142,10 +156,29 @@ mod tests {
             client_urls: Vec::new(),
         };
         let members = Vec::from_iter((0..).zip(members).map(member));
+        let reason = |id| match silent.contains(&id) {
+            true => (
+                id,
+                Absence::Silent(std::io::Error::other("bad certificate")),
+            ),
+            false => (id, Absence::RunsEtcd),
+        };
         advice(
             &Vec::from_iter(&members),
-            &(1..members.len() as u64).collect(),
+            &(1..members.len() as u64).map(reason).collect(),
         )
+    }
+
+    #[test]
+    fn the_advice_deletes_no_pod_that_may_be_importing() {
+        let members = [("a", "db-2.db"), ("b", "db-1.db"), ("c", "db-0.db")];
+        let text = advice_for(&members, &[1]);
+        assert!(
+            text.contains("db-0 runs etcd; db-1 does not answer (bad certificate)"),
+            "{text}"
+        );
+        assert!(text.contains("delete pod db-0"), "{text}");
+        assert!(!advice_for(&members, &[1, 2]).contains("kubectl"));
     }
 
     #[test]
@@ -162,13 +195,13 @@ mod tests {
             ([("db-0", "10.0.0.1"), ("db-1", "10.0.0.2")], "db-1`"),
             ([("a", "10.0.0.1"), ("x; reboot", "10.0.0.2")], "NAME`"),
         ] {
-            let text = advice_for(&[("own", "own"), members[0], members[1]]);
+            let text = advice_for(&[("own", "own"), members[0], members[1]], &[]);
             assert!(
                 text.contains(&format!("`kubectl delete pod {command}")),
                 "{text}"
             );
-            assert!(text.contains("on 1 more"), "{text}");
+            assert!(text.contains("needs 1 more"), "{text}");
         }
-        assert!(advice_for(&[("a", "a"); 5]).contains("on 2 more"));
+        assert!(advice_for(&[("a", "a"); 5], &[]).contains("needs 2 more"));
     }
 }

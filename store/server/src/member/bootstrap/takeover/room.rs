@@ -5,8 +5,10 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use mainstay_client::text::size;
-use mainstay_raft::{free_bytes, room_for_writes};
+use mainstay_raft::{RESERVE_MIN, free_bytes, room_for_writes};
 use mainstay_wal::SEGMENT_BYTES;
+
+use crate::data_dir::parent;
 
 /// The warning of a check before the import. The new store is usually smaller than etcd's database, so it may still fit.
 pub fn warning(member: &Path, database_bytes: u64) -> Option<String> {
@@ -21,14 +23,20 @@ pub fn warning(member: &Path, database_bytes: u64) -> Option<String> {
 }
 
 /// Fails if the member would refuse writes, although etcd has accepted them.
-pub fn check_after_import(store: &Path) -> Result<()> {
-    let missing =
-        room_for_writes(bytes_in(store)?).saturating_sub(free_bytes(store).unwrap_or(u64::MAX));
-    ensure!(
-        missing == 0,
-        "after the import, the volume would be too full for writes; free {} more, or enlarge the volume. The data of etcd is unchanged",
-        size(missing)
-    );
+pub fn check_after_import(store: &Path, log: &Path) -> Result<()> {
+    for (dir, needed) in [
+        (store, room_for_writes(bytes_in(store)?)),
+        (log, RESERVE_MIN),
+    ] {
+        let missing = needed.saturating_sub(free_bytes(dir).unwrap_or(u64::MAX));
+        ensure!(
+            missing == 0,
+            "after the import, the volume would be too full for writes; free {} more beside {}, or enlarge the volume. The data of etcd \
+             is unchanged",
+            size(missing),
+            parent(dir).display()
+        );
+    }
     Ok(())
 }
 
