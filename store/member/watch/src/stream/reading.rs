@@ -16,7 +16,7 @@ use crate::{
 /// Only a whole read counts as progress of the client.
 const READ_BYTES_MAX: usize = 128 << 10;
 
-/// What a slow stream keeps of a long event, if there is resident memory for it.
+/// What a slow stream keeps of a long event, if there is memory for it. Each slice costs a read of the whole event.
 const SLICE_BYTES: usize = 64 << 10;
 
 /// Returns the memory in transit that the events need. A slow stream takes only spare memory. Without that, it keeps a slice, and
@@ -26,7 +26,8 @@ fn keep(events: &mut [Collected], keeper: &Keeper, grant: &mut Grant, is_slow: b
     if !is_slow || bytes <= grant.bytes().max(SHORT_BYTES) || grant.try_spare(bytes) {
         return bytes;
     }
-    let has_slice = grant.try_step_aside(bytes.min(SLICE_BYTES) + size_of_val(events));
+    let slice = bytes.min(SLICE_BYTES) + size_of_val(events);
+    let has_slice = grant.try_step_aside(slice) || grant.try_resize(slice);
     keeper.free(
         events,
         if has_slice {

@@ -1,5 +1,6 @@
 //! When many clients do not read their events, the memory for all these clients together must stay limited.
 
+use std::cell::RefCell;
 use std::time::Duration;
 
 use mainstay_proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
@@ -175,6 +176,35 @@ async fn slow_clients_give_their_events_back_and_still_get_all_of_them() {
         }
         assert_eq!(harness.hub.unsent_bytes(), 0);
     }
+}
+
+/// With short slices, each event would be read hundreds of times, and other streams would wait for these reads.
+#[tokio::test]
+async fn a_slow_stream_keeps_a_whole_slice_also_without_resident_memory() {
+    let memory = Memory::new(16 << 20);
+    let mut harness = Harness::new(mainstay_watch::Options {
+        memory: memory.clone(),
+        ..options()
+    });
+    let mut client = Client::new(&harness);
+    client.create(all_from(0)).await;
+    assert!(client.next().await.created);
+    let value = "v".repeat(900_000);
+    harness.write(&[("k", Some(&value))]);
+    let begun = client.stream.next().await.expect("a frame");
+    let other = Account::new(&memory, Owner::Host);
+    let mut resident = other.grant();
+    while resident.try_set_aside(resident.bytes() + 4096) {}
+    let mut waiter = std::pin::pin!(other.take(1 << 30, Rank::First));
+    assert!(timeout(Duration::ZERO, &mut waiter).await.is_err());
+    (0..5).for_each(|_| memory.reclaim());
+
+    let held = RefCell::new(Vec::new());
+    let observe = || held.borrow_mut().push(harness.hub.unsent_bytes());
+    let events = read_response(&mut client, begun, observe).await.events;
+    assert!(events[0].kv.as_ref().unwrap().value == value);
+    let usual = held.borrow()[held.borrow().len() / 2];
+    assert!((60_000..100_000).contains(&usual), "{held:?}");
 }
 
 #[tokio::test]
