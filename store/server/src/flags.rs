@@ -32,6 +32,7 @@ pub mod urls;
 mod values;
 
 use std::io::Write;
+use std::path::PathBuf;
 
 use self::error::FlagError;
 use self::values::Values;
@@ -117,7 +118,10 @@ fn with_variables_or_file(
 }
 
 /// The data directory and all given values of a member with these arguments. `None` if they are wrong, or those of a command.
-pub fn all_values(arguments: &[String], commands: &clap::Command) -> Option<Vec<String>> {
+pub fn data_dir_and_values(
+    arguments: &[String],
+    commands: &clap::Command,
+) -> Option<(PathBuf, Vec<String>)> {
     use command_line::CommandLine;
     let (CommandLine::Values(given) | CommandLine::Check(given)) =
         command_line::read(arguments, commands).ok()?
@@ -125,9 +129,8 @@ pub fn all_values(arguments: &[String], commands: &clap::Command) -> Option<Vec<
         return None;
     };
     let values = with_variables_or_file(given, &Vec::from_iter(variables())).ok()?;
-    let data_dir = check::data_dir(&values).display().to_string();
     let given = values.names().map(|name| values.text(name).to_owned());
-    Some(given.chain([data_dir]).collect())
+    Some((check::data_dir(&values), given.collect()))
 }
 
 /// Skips variables that are not UTF-8. The variables of etcd are always UTF-8.

@@ -36,8 +36,17 @@ pub fn run_named_program() -> Result<()> {
     Err(error).with_context(|| format!("cannot run {}", program.display()))
 }
 
-/// A definition with relative paths may be written for etcd's image, or for an earlier release of ours. The directory in which more
-/// of its paths lead to files wins. In a tie, [`WORKING_DIR`] wins only if it is in use: otherwise no path below it is on a volume.
+/// What speaks for a working directory. The fields are in the order of their weight.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Evidence {
+    /// The number of relative paths that lead to files, or into a directory of a volume.
+    found_paths: usize,
+    is_data_on_volume: bool,
+    /// Never set for `/`. So that directory wins a tie unless something is mounted at or below [`WORKING_DIR`].
+    is_in_use: bool,
+}
+
+/// A definition with relative paths may be written for etcd's image, or for an earlier release of ours.
 pub fn choose_working_dir() -> Result<()> {
     let Some(earlier) = env::var_os(EARLIER_DIR_VARIABLE) else {
         return Ok(());
@@ -49,35 +58,42 @@ pub fn choose_working_dir() -> Result<()> {
     let enter = |dir: &Path| {
         env::set_current_dir(dir).with_context(|| format!("cannot enter {}", dir.display()))
     };
-    let is_in_use = is_on_volume(usual)
-        || usual
-            .read_dir()
-            .is_ok_and(|mut names| names.next().is_some());
-    let for_usual = (count_found_paths(), is_in_use);
+    let has_files = usual
+        .read_dir()
+        .is_ok_and(|mut names| names.next().is_some());
+    let for_usual = evidence(has_files || is_on_volume(usual));
     enter(Path::new(&earlier))?;
-    if for_usual > (count_found_paths(), false) {
+    if for_usual > evidence(false) {
         enter(usual)?;
     }
     Ok(())
 }
 
-/// Any value may be a path. A directory counts only with the files of a member, because `--name dev` does not mean `/dev`.
-fn count_found_paths() -> usize {
+/// For the present working directory. Any value may be a path.
+fn evidence(is_in_use: bool) -> Evidence {
     let arguments = env::args_os()
         .skip(1)
         .filter_map(|word| word.into_string().ok());
     let arguments = Vec::from_iter(arguments);
-    let values = flags::all_values(&arguments, &commands::definitions()).unwrap_or_default();
-    let words = arguments
-        .iter()
-        .chain(&values)
-        .flat_map(|text| text.split(['=', ',']));
-    let paths = BTreeSet::from_iter(words.filter(|word| !word.is_empty()).map(Path::new));
+    let (data_dir, values) =
+        flags::data_dir_and_values(&arguments, &commands::definitions()).unzip();
+    let texts = arguments.iter().chain(values.iter().flatten());
+    let words = texts.flat_map(|text| text.split(['=', ','])).map(Path::new);
+    let paths = BTreeSet::from_iter(words.chain(data_dir.as_deref()));
+    Evidence {
+        found_paths: paths.into_iter().filter(|path| is_found(path)).count(),
+        is_data_on_volume: data_dir.as_deref().is_some_and(is_on_volume),
+        is_in_use,
+    }
+}
+
+/// A directory counts only with the files of a member, because `--name dev` does not mean `/dev`.
+fn is_found(path: &Path) -> bool {
     let is_segment = |name: &str| is_own_segment(name) || is_etcd_segment(name);
-    let is_found =
-        |path: &Path| path.is_file() || has_member(path) || find_file(path, is_segment).is_some();
-    paths
-        .into_iter()
-        .filter(|path| path.is_relative() && is_found(path))
-        .count()
+    let is_prepared = |dir: &Path| dir.file_name().is_some() && dir.is_dir() && is_on_volume(dir);
+    path.is_relative()
+        && (path.is_file()
+            || has_member(path)
+            || find_file(path, is_segment).is_some()
+            || path.parent().is_some_and(is_prepared))
 }

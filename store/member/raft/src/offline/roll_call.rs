@@ -18,7 +18,6 @@ use crate::handler::listen::PeerListener;
 use crate::membership::identity::Identity;
 use crate::membership::own_urls::ANSWER_TIMEOUT;
 use crate::peer::connection::Connection;
-use crate::peer::first_data::EMPTY;
 use crate::peer::frame::{self, ConnectionKind, Preamble};
 use crate::peer::handshake::{Dialler, negotiate, request_members, runs_etcd};
 use crate::peer::protocol::PROTOCOLS;
@@ -30,6 +29,7 @@ pub struct RollCall {
     /// The peer URLs of each voter.
     pub voters: BTreeMap<u64, Vec<String>>,
     pub listeners: Vec<PeerListener>,
+    /// It must have the first data of this member.
     pub dialler: Dialler,
 }
 
@@ -38,7 +38,7 @@ pub struct RollCall {
 pub enum Absence {
     #[error("runs etcd")]
     RunsEtcd,
-    #[error("has started without the data of this cluster")]
+    #[error("has started without the data of this member: empty, or from another backup")]
     LacksData,
     #[error("does not answer ({0})")]
     Silent(#[from] io::Error),
@@ -47,9 +47,9 @@ pub enum Absence {
 impl RollCall {
     /// After each round without a majority, `report` gets the voters that are absent.
     pub async fn wait_for_majority(self, mut report: impl FnMut(&BTreeMap<u64, Absence>)) {
-        let own = self.own;
+        let (own, first_data) = (self.own, self.dialler.first_data.mark());
         let answering = answer_callers(&self.listeners, move |connection, from| {
-            answer(connection, from, own)
+            answer(connection, from, own, first_data)
         });
         let calling = async {
             while let Err(absent) = self.call_all().await {
@@ -102,7 +102,7 @@ impl RollCall {
             let (connection, other) = negotiate(&self.dialler, url, offer, PROTOCOLS).await?;
             let list = request_members(connection).await?;
             let is_voter = (other.cluster, other.from) == (offer.cluster, member);
-            match is_voter && list.first_data != Some(EMPTY) {
+            match is_voter && self.dialler.first_data.fits(list.first_data)? {
                 true => Ok(()),
                 false => Err(Absence::LacksData),
             }
@@ -112,7 +112,12 @@ impl RollCall {
     }
 }
 
-async fn answer(mut connection: Connection, from: RemoteAddress, own: Identity) -> io::Result<()> {
+async fn answer(
+    mut connection: Connection,
+    from: RemoteAddress,
+    own: Identity,
+    first_data: Option<u64>,
+) -> io::Result<()> {
     let offer = frame::read_preamble(&mut connection.reader).await?;
     // Only a roll call names both. Any other caller would take the answer for a cluster without members.
     if (offer.kind, offer.cluster, offer.to)
@@ -126,5 +131,9 @@ async fn answer(mut connection: Connection, from: RemoteAddress, own: Identity) 
         to: offer.from,
         ..offer
     };
-    send_members(connection, &preamble, &MembersResponse::default()).await
+    let response = MembersResponse {
+        first_data,
+        ..MembersResponse::default()
+    };
+    send_members(connection, &preamble, &response).await
 }

@@ -41,7 +41,7 @@ pub const ADVICE: &str = "A restore makes a new cluster, so all members need the
 /// The upper half of the mark of a forced copy. The lower half is random.
 const COPY: u64 = 0x636f_7079 << 32;
 /// Any other number is the digest of restored data.
-pub(crate) const EMPTY: u64 = 0;
+const EMPTY: u64 = 0;
 const RAN_AS_ETCD: u64 = 1;
 
 /// The mark of this member. Clones share it.

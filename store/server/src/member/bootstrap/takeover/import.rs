@@ -49,6 +49,11 @@ impl Import {
         }
     }
 
+    pub fn first_data(&self) -> Result<FirstData> {
+        let new = &self.dirs.importing;
+        FirstData::load(new).with_context(|| new.display().to_string())
+    }
+
     /// Frees the space, and keeps only the mark. The next start imports again, because etcd may run before it.
     pub fn give_up(self) -> Result<()> {
         let new = &self.dirs.importing;

@@ -32,6 +32,8 @@ pub async fn wait(import: &Import, settings: &Settings, tls: &TlsConfigs) -> Res
     let clients = ClientListeners::bind(settings, tls.client.as_ref())?;
     let limiter = listeners::peer_limiter(&RefusalCounters::default());
     let resolver = tls.resolver.with_source(urls::peer_source(settings));
+    let mut dialler = Dialler::new(resolver, tls.peer.clone(), settings.election_timeout);
+    dialler.first_data = import.first_data()?;
     let roll_call = RollCall {
         own: import.identity(),
         voters: voters
@@ -39,7 +41,7 @@ pub async fn wait(import: &Import, settings: &Settings, tls: &TlsConfigs) -> Res
             .map(|voter| (voter.id, voter.peer_urls.clone()))
             .collect(),
         listeners: listeners::bind_peers(settings, tls.peer.as_ref(), &limiter)?,
-        dialler: Dialler::new(resolver, tls.peer.clone(), settings.election_timeout),
+        dialler,
     };
     let mut last_advice: Option<(String, Instant)> = None;
     let waiting = roll_call.wait_for_majority(|absent| {
