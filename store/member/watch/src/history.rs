@@ -96,6 +96,8 @@ impl<T> Read<T> {
 /// clients restart, because their watches begin at nearly the same revision.
 pub(crate) struct History {
     cache: Mutex<VecDeque<Arc<Window>>>,
+    /// What the newest window needs beyond the size of the cache.
+    oversize: Mutex<Grant>,
     read_lock: Arc<tokio::sync::Mutex<()>>,
     pub shared: Arc<Shared>,
     pub positions: Arc<Positions>,
@@ -108,12 +110,14 @@ pub(crate) struct History {
 impl History {
     pub(crate) fn new(options: &Options, owner: Owner) -> History {
         options.shared.hubs.fetch_add(1, Relaxed);
+        let events = Account::new(&options.memory, owner);
         History {
             cache: Mutex::default(),
+            oversize: Mutex::new(events.grant()),
             read_lock: Arc::default(),
             shared: options.shared.clone(),
             positions: Arc::default(),
-            events: Account::new(&options.memory, owner),
+            events,
             bytes_total: AtomicU64::default(),
         }
     }
@@ -142,7 +146,7 @@ impl History {
                 let bytes = window.bytes;
                 history.bytes_total.fetch_add(bytes as u64, Relaxed);
                 history.cache.lock().push_back(window.clone());
-                history.trim(cache_bytes_max);
+                history.trim(cache_bytes_max, bytes);
                 history.positions.window_read.notify_waiters();
                 Ok(Read::within(grant, window, bytes))
             };
@@ -200,8 +204,12 @@ impl History {
         self.cache.lock().iter().find(holds).cloned()
     }
 
-    pub(crate) fn trim(&self, cache_bytes_max: usize) {
+    /// Keeps `newest_bytes` too, if the budget has them. Otherwise each stream that waits for this window would read it again.
+    pub(crate) fn trim(&self, cache_bytes_max: usize, newest_bytes: usize) {
         let mut cache = self.cache.lock();
+        let mut oversize = self.oversize.lock();
+        oversize.try_resize(newest_bytes.saturating_sub(cache_bytes_max));
+        let cache_bytes_max = cache_bytes_max + oversize.bytes();
         let mut bytes: usize = cache.iter().map(|window| window.bytes).sum();
         while bytes > cache_bytes_max
             && let Some(oldest) = cache.pop_front()

@@ -135,13 +135,13 @@ impl Hub {
             + self.0.full_cache_bytes(options.history_bytes_max)
     }
 
-    /// Call this after the budget has made the caches smaller.
+    /// Call this after each division of the budget.
     pub fn trim_caches(&self) {
         let inner = &self.0;
         inner.fit_ring(&mut inner.ring.write());
         inner
             .history
-            .trim(inner.cache_bytes_max(inner.options.history_bytes_max));
+            .trim(inner.cache_bytes_max(inner.options.history_bytes_max), 0);
     }
 
     /// The memory of the events that watches can get without reading the store.

@@ -52,7 +52,7 @@ impl Context {
         let hubs = || tenants.all().map(|tenant| &tenant.hub);
         let [write_buffers, blocks, tables] =
             store.database_memory().map(|(_, bytes)| bytes as usize);
-        let (before, budgets) = (memory.division(), self.budgets());
+        let budgets = self.budgets();
         let division = memory.divide(Usage {
             limit: observed.limit,
             measured: observed.measured,
@@ -69,9 +69,7 @@ impl Context {
         });
         *self.observed.lock() = observed;
         store.resize_memory(memory.cache_bytes(sizes.records), sizes.write_buffer);
-        if division.caches < before.caches {
-            hubs().for_each(|hub| hub.trim_caches());
-        }
+        hubs().for_each(|hub| hub.trim_caches());
         memory.reclaim();
         division
     }

@@ -38,6 +38,35 @@ async fn streams_that_resume_read_the_history_together() {
     assert!((1.0..=2.0).contains(&times), "read {times:.1} times");
 }
 
+#[tokio::test(start_paused = true)]
+async fn streams_share_revisions_that_are_larger_than_the_cache() {
+    const COUNT: usize = 40;
+    let mut harness = Harness::new(mainstay_watch::Options {
+        history_bytes_max: 500_000,
+        ring_bytes_max: 500_000,
+        ring_extra_bytes: 0,
+        ..options()
+    });
+    let value = "v".repeat(1 << 20);
+    harness.write(&[("busy", Some(value.as_str())); COUNT]);
+    harness.write(&[("quiet", Some("v"))]);
+    let resume = async |_| {
+        let mut client = Client::new(&harness);
+        let request = WatchCreateRequest {
+            start_revision: 2,
+            ..key("quiet")
+        };
+        client.create(request).await;
+        assert!(client.next().await.created);
+        assert_eq!(client.next().await.events.len(), 1);
+    };
+    join_all((0..20).map(resume)).await;
+    let times = harness.hub.stats().history_bytes_total as usize / (COUNT * value.len());
+    assert!(times <= 3, "read {times} times");
+    harness.hub.trim_caches();
+    assert_eq!(harness.hub.unsent_bytes(), 0);
+}
+
 #[tokio::test]
 async fn a_client_that_resumes_after_a_header_misses_nothing() {
     for (count, bytes, prev_kv) in [(30, 10_000, true), (300, 10_000, false), (1200, 1, false)] {
