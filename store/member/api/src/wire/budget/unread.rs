@@ -250,6 +250,8 @@ impl Budget {
 
 #[cfg(test)]
 mod tests {
+    use futures::StreamExt as _;
+    use futures::stream::FuturesUnordered;
     use futures::task::noop_waker;
 
     use super::*;
@@ -327,7 +329,8 @@ mod tests {
         let waiting =
             tokio::time::timeout(CHECK_INTERVAL, connection.wait_until_resumed(async { 0 }));
         let many = (0..1000).map(|_| connection.wait_until_resumed(async { usize::MAX }));
-        assert!(futures::future::try_join_all(many).await.is_err());
+        let first_result = FuturesUnordered::from_iter(many).next().await;
+        assert!(matches!(first_result, Some(Err(_))));
         assert!(waiting.await.is_err());
         responses[0].record_written(1);
         assert!(!connection.is_paused());

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use mainstay_api::{RefusalCounters, Start};
-use mainstay_raft::{Absence, Dialler, RollCall};
+use mainstay_raft::{Absence, Dialler, RESTORE_ADVICE, RollCall};
 use mainstay_snapshot::Member;
 
 use super::Import;
@@ -81,10 +81,16 @@ fn advice(voters: &[&Member], absent: &BTreeMap<u64, Absence>) -> String {
         .rfind(|(_, why)| matches!(why, Absence::RunsEtcd));
     let command =
         next.map(|(pod, _)| format!(" In a StatefulSet, run `{}`.", pod.delete_command()));
+    let lacks_data = |why: &Absence| matches!(why, Absence::LacksData);
+    let repair = absent
+        .values()
+        .any(lacks_data)
+        .then(|| format!(". {RESTORE_ADVICE}"));
     format!(
         "{REASON}. It needs {needed} more of these members: {states}.{} Until then the files of etcd are unchanged, so you can stop \
-         this member and start etcd again",
-        command.unwrap_or_default()
+         this member and start etcd again{}",
+        command.unwrap_or_default(),
+        repair.unwrap_or_default()
     )
 }
 

@@ -16,11 +16,12 @@ use crate::metrics::RefusalCounters;
 use crate::wire::budget::{Budget, ConnectionState, Reservation};
 use crate::wire::grpc::{CallMetrics, encode};
 
-/// Half of the window of a connection.
-const REQUEST_CONNECTION_BYTES: usize = 64 << 20;
+const MEMORY_BYTES: usize = 128 << 20;
+/// The resident memory for calls that wait.
+const WAITING_BYTES: usize = MEMORY_BYTES / 16 * 6;
 
 fn connection() -> Arc<ConnectionState> {
-    let memory = mainstay_threads::memory::Memory::new(2 * REQUEST_CONNECTION_BYTES);
+    let memory = mainstay_threads::memory::Memory::new(MEMORY_BYTES);
     ConnectionState::new(Budget::of_host(
         RefusalCounters::default(),
         &memory,
@@ -219,7 +220,7 @@ async fn unauthenticated_clients_do_not_use_the_memory_of_others() {
     assert_eq!(messages.first_size().await.unwrap(), RequestSize::Long);
     messages.single::<AuthenticateRequest>().await.unwrap();
     let reserve = |class, bytes| Reservation::new(connection.clone(), class).grow(bytes);
-    assert!(reserve(ClientClass::Authenticated, REQUEST_CONNECTION_BYTES).is_ok());
+    assert!(reserve(ClientClass::Authenticated, WAITING_BYTES).is_ok());
     let rest = UNAUTHENTICATED_CONNECTION_BYTES - 2_000_000;
     assert!(reserve(ClientClass::Unauthenticated, rest).is_err());
 }
@@ -234,7 +235,7 @@ async fn operations_are_counted_before_they_are_decoded() {
 }
 
 #[tokio::test]
-async fn incomplete_requests_share_the_limit_of_their_connection() {
+async fn incomplete_requests_share_the_resident_memory() {
     const SENT: usize = 1 << 20;
     let connection = connection();
     let whole = encode(&put(2 * SENT), Encoding::Identity).unwrap();
@@ -256,10 +257,10 @@ async fn incomplete_requests_share_the_limit_of_their_connection() {
         readers.push(messages);
     }
     assert_eq!(refusal.unwrap().code(), Code::ResourceExhausted);
-    let accepted_requests = REQUEST_CONNECTION_BYTES / (SENT + WAITING_CALL_BYTES);
+    let accepted_requests = WAITING_BYTES / (SENT + WAITING_CALL_BYTES);
     assert_eq!(readers.len(), accepted_requests + 1);
     // Finished requests release their memory.
     readers.clear();
     let mut reservation = Reservation::new(connection, ClientClass::Authenticated);
-    assert!(reservation.grow(REQUEST_CONNECTION_BYTES).is_ok());
+    assert!(reservation.grow(WAITING_BYTES).is_ok());
 }
