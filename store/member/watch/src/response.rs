@@ -6,7 +6,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use mainstay_proto::etcdserverpb::{ResponseHeader, WatchResponse};
 use mainstay_threads::memory::{Grant, SHORT_BYTES};
 use prost::Message;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use crate::{HeaderIds, Options, event::Collected, keeper::Keeper, unread::UnreadEvents};
 
@@ -138,8 +138,8 @@ pub(crate) struct Encoder {
     fragment_bytes_max: usize,
     /// The unsent bytes of the response that has begun.
     rest: usize,
-    /// Has one permit, for a frame without a grant.
-    turn: Arc<Semaphore>,
+    /// Locked by a frame without a grant, until the connection has sent it.
+    turn: Arc<Mutex<()>>,
 }
 
 /// What pays for a long frame until the connection has sent it.
@@ -147,7 +147,7 @@ pub(crate) enum Cover<'a> {
     /// A grant beside this one.
     Grant(&'a Grant),
     /// The memory of the stream itself, which is enough for one short frame at a time.
-    Turn(Option<OwnedSemaphorePermit>),
+    Turn(OwnedMutexGuard<()>),
 }
 
 impl Encoder {
@@ -157,11 +157,11 @@ impl Encoder {
             buffer_bytes: options.buffer_bytes,
             fragment_bytes_max: options.fragment_bytes_max,
             rest: 0,
-            turn: Arc::new(Semaphore::new(1)),
+            turn: Arc::default(),
         }
     }
 
-    pub(crate) fn turn(&self) -> Arc<Semaphore> {
+    pub(crate) fn turn(&self) -> Arc<Mutex<()>> {
         self.turn.clone()
     }
 
@@ -252,7 +252,7 @@ impl Encoder {
             true => Bytes::from_owner(CountedFrame {
                 _cover: match cover {
                     Cover::Grant(grant) => (Some(grant.sibling(self.buffer.len())), None),
-                    Cover::Turn(turn) => (None, turn),
+                    Cover::Turn(turn) => (None, Some(turn)),
                 },
                 frame: std::mem::take(&mut self.buffer),
             }),
@@ -268,7 +268,7 @@ impl Encoder {
 /// A long frame, until the connection has sent it.
 struct CountedFrame {
     frame: BytesMut,
-    _cover: (Option<Grant>, Option<OwnedSemaphorePermit>),
+    _cover: (Option<Grant>, Option<OwnedMutexGuard<()>>),
 }
 
 impl AsRef<[u8]> for CountedFrame {

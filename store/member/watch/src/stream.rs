@@ -214,7 +214,7 @@ impl Stream {
             && (self.grants.is_slow || self.hub.collect_bytes_max() <= SHORT_BYTES)
         {
             self.park();
-            turn = Some(self.encoder.turn().acquire_owned().await.ok());
+            turn = Some(self.encoder.turn().lock_owned().await);
             self.take_back()?;
         }
         while self.out.front().is_some_and(|front| !front.is_ready()) {
