@@ -301,6 +301,13 @@ impl<T> Reserved<T> {
         (value, Reserved { value: (), permit })
     }
 
+    /// Makes the memory resident, if there is room. Then no other work waits for it.
+    pub fn step_aside(&mut self) {
+        if let Some(permit) = self.permit.as_mut().filter(|permit| permit.is_in_transit()) {
+            permit.try_step_aside(permit.bytes());
+        }
+    }
+
     /// Gives back the memory for this many bytes of the response.
     pub fn release(&mut self, bytes: usize) {
         if bytes > 0 {

@@ -222,7 +222,10 @@ async fn read_pieces(
         let sent_records = (all_bytes - list.remaining_bytes()) / longest.max(1);
         of_record.take_if(|_| place.is_err() || began.elapsed().as_secs() > sent_records as u64);
         list.records.keep_begun_record(of_record.is_some());
-        let Ok(_place) = place else { continue };
+        let Ok(_place) = place else {
+            memory.lock().step_aside();
+            continue;
+        };
         memory.lock().release(piece_bytes - smaller);
         piece_bytes = smaller;
         let is_in_memory = list.records.has_part_in_memory(record_bytes);
