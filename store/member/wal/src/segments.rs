@@ -250,6 +250,7 @@ impl Segments {
         file.write_at(batch, self.end)
             .map_err(|e| Error::io("write", path, e))?;
         self.end += batch.len() as u64;
+        self.spares.set_free_bytes(self.free_bytes());
         self.recorded_durable_offset = self.durable_offset;
         Ok(())
     }

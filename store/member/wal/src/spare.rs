@@ -9,7 +9,8 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 use crate::segment::FileName;
 use crate::storage::{File, Storage};
@@ -20,7 +21,7 @@ use crate::{Error, Options};
 pub(crate) const SPARES_MAX: usize = 2;
 
 /// How the helper thread zeroes a file. The log's own syncs wait for each chunk.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 struct Pace {
     chunk_bytes: usize,
     pause: Duration,
@@ -35,8 +36,17 @@ const SLOW: Pace = Pace {
     chunk_bytes: 256 << 10,
     pause: Duration::from_millis(10),
 };
-/// If no spare file was needed for this time, there is time for [`SLOW`].
-const SLOW_AFTER: Duration = Duration::from_secs(10);
+
+impl Pace {
+    /// Hurries only as far as the file must be ready when the log has used half of a segment. `free_bytes` is what the
+    /// active segment has left.
+    fn needed(segment_bytes: u64, zeroed_bytes: u64, free_bytes: u64) -> Pace {
+        match 2 * segment_bytes.saturating_sub(free_bytes) > zeroed_bytes {
+            true => FAST,
+            false => SLOW,
+        }
+    }
+}
 
 /// A file with the size of a segment.
 pub(crate) struct Spare {
@@ -54,6 +64,8 @@ pub(crate) struct Spares {
     sync: bool,
     pool: Mutex<Pool>,
     wake: Condvar,
+    /// See [`Pace::needed`].
+    free_bytes: AtomicU64,
 }
 
 #[derive(Default)]
@@ -83,6 +95,7 @@ impl Spares {
                 saves_space: false,
             }),
             wake: Condvar::new(),
+            free_bytes: AtomicU64::new(0),
         }
     }
 
@@ -106,6 +119,11 @@ impl Spares {
         })
     }
 
+    /// Reports how much room the active segment has left.
+    pub fn set_free_bytes(&self, bytes: usize) {
+        self.free_bytes.store(bytes as u64, Relaxed);
+    }
+
     /// Whether [`Spares::take`] would find a spare file.
     pub fn has_spare(&self) -> bool {
         !self.pool.lock().ready.is_empty()
@@ -115,6 +133,7 @@ impl Spares {
     pub fn take(&self) -> Option<Spare> {
         let mut pool = self.pool.lock();
         let spare = pool.ready.pop();
+        self.free_bytes.store(self.segment_bytes, Relaxed);
         if pool.ready.is_empty() {
             pool.check_requested = true;
             self.wake.notify_one();
@@ -173,7 +192,6 @@ impl Spares {
     /// The main function of the helper thread: creates a zeroed file whenever there is no spare file.
     pub fn run(&self) {
         loop {
-            let idle_since = Instant::now();
             let mut pool = self.pool.lock();
             while !pool.check_requested && !pool.closing {
                 self.wake.wait(&mut pool);
@@ -185,15 +203,14 @@ impl Spares {
             let needed = pool.ready.is_empty() && !pool.saves_space;
             drop(pool);
             if needed {
-                let has_time = idle_since.elapsed() > SLOW_AFTER;
-                self.add_zeroed(if has_time { SLOW } else { FAST });
+                self.add_zeroed();
             }
         }
     }
 
-    fn add_zeroed(&self, pace: Pace) {
+    fn add_zeroed(&self) {
         let path = self.new_path();
-        match self.create_zeroed(&path, pace) {
+        match self.create_zeroed(&path) {
             Ok(Some(file)) => {
                 self.pool.lock().ready.push(Spare {
                     path,
@@ -210,9 +227,9 @@ impl Spares {
         }
     }
 
-    fn create_zeroed(&self, path: &Path, pace: Pace) -> std::io::Result<Option<Arc<dyn File>>> {
+    fn create_zeroed(&self, path: &Path) -> std::io::Result<Option<Arc<dyn File>>> {
         let file = self.storage.create(path)?;
-        let zeros = vec![0; pace.chunk_bytes];
+        let zeros = vec![0; FAST.chunk_bytes];
         let mut offset = 0;
         while offset < self.segment_bytes {
             if self.pool.lock().closing {
@@ -221,6 +238,7 @@ impl Spares {
             if self.saves_space() {
                 return self.storage.remove(path).map(|()| None);
             }
+            let pace = Pace::needed(self.segment_bytes, offset, self.free_bytes.load(Relaxed));
             let left = usize::try_from(self.segment_bytes - offset).unwrap_or(pace.chunk_bytes);
             let chunk = zeros.get(..left.min(pace.chunk_bytes)).unwrap_or(&zeros);
             file.write_at(chunk, offset)?;
@@ -232,5 +250,19 @@ impl Spares {
         }
         file.drop_from_cache();
         Ok(Some(file))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn zeroing_hurries_only_while_the_log_gains_on_it() {
+        let pace = |zeroed_mib: u64, free_mib: u64| {
+            Pace::needed(64 << 20, zeroed_mib << 20, free_mib << 20)
+        };
+        assert_eq!([pace(0, 64), pace(8, 60), pace(63, 33)], [SLOW; 3]);
+        assert_eq!([pace(7, 60), pace(63, 32), pace(63, 1)], [FAST; 3]);
     }
 }
