@@ -3,7 +3,7 @@
 //! hyper does not report pings, floods of frames, or unusual headers, so this file reads the head
 //! of each frame. `frame_limits.rs` has the limits. A connection that exceeds them is closed as in
 //! grpc-go, with GOAWAY `ENHANCE_YOUR_CALM`. Only `authority.rs` and `small_frames.rs` change the bytes
-//! that hyper receives.
+//! that hyper receives, and only `late_ack.rs` changes the order of what hyper sends.
 //! A connection that is not HTTP/2 is passed through, with a time limit for request heads (`head_timer.rs`).
 
 mod authority;
@@ -11,6 +11,7 @@ mod fields;
 mod frame_limits;
 mod frames;
 mod head_timer;
+mod late_ack;
 mod pending_bytes;
 mod small_frames;
 
@@ -23,6 +24,7 @@ use std::time::Duration;
 use frame_limits::{FrameLimits, TooMany};
 use frames::{FrameHeader, Frames, HEAD_BYTES, Kind};
 use head_timer::HeadTimer;
+use late_ack::LateAck;
 use pending_bytes::PendingBytes;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 
@@ -53,6 +55,7 @@ pub struct Socket<I> {
     joinable_from: Option<usize>,
     pending: PendingBytes,
     head_timer: HeadTimer,
+    late_ack: LateAck,
     /// Whether the last write had to wait for the client.
     is_write_blocked: bool,
 }
@@ -80,6 +83,7 @@ impl<I> Socket<I> {
             joinable_from: None,
             pending: PendingBytes::default(),
             head_timer: HeadTimer::default(),
+            late_ack: LateAck::default(),
             is_write_blocked: false,
         }
     }
@@ -170,6 +174,14 @@ impl<I> Socket<I> {
 }
 
 impl<I: AsyncWrite + Unpin> Socket<I> {
+    fn write_due_ack(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if !matches!(self.late_ack, LateAck::Due(_)) {
+            return Poll::Ready(Ok(()));
+        }
+        let write = self.late_ack.write_if_due(Pin::new(&mut self.io), cx);
+        self.record_write(cx, write)
+    }
+
     /// Closes the connection. Sends a GOAWAY frame first, if no other frame is partly sent and the
     /// socket accepts the GOAWAY frame immediately.
     fn close_with_goaway(&mut self, cx: &mut Context<'_>, cause: TooMany) -> io::Error {
@@ -178,7 +190,7 @@ impl<I: AsyncWrite + Unpin> Socket<I> {
             None => self.connection.count_refusal(names::PING_RATE),
         }
         let reason = cause.reason();
-        if self.outgoing.is_at_frame_boundary() {
+        if self.outgoing.is_at_frame_boundary() && !matches!(self.late_ack, LateAck::Due(_)) {
             let length = u8::try_from(GOAWAY_BYTES + reason.len()).unwrap_or_default();
             let goaway = [&[0, 0, length], GOAWAY, reason.as_bytes()].concat();
             let mut left = goaway.as_slice();
@@ -296,15 +308,11 @@ impl<I: AsyncRead + AsyncWrite + Unpin> Socket<I> {
 
 impl<I: AsyncWrite + Unpin> AsyncWrite for Socket<I> {
     fn poll_write(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.connection.check(cx)?;
-        let write = Pin::new(&mut self.io).poll_write(cx, bytes);
-        let written = ready!(self.record_write(cx, write))?;
-        self.inspect_sent(bytes.get(..written).unwrap_or_default());
-        Poll::Ready(Ok(written))
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(
@@ -313,8 +321,22 @@ impl<I: AsyncWrite + Unpin> AsyncWrite for Socket<I> {
         pieces: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         self.connection.check(cx)?;
-        let write = Pin::new(&mut self.io).poll_write_vectored(cx, pieces);
+        ready!(self.write_due_ack(cx))?;
+        let mut filled = pieces.iter().filter(|piece| !piece.is_empty());
+        if let (Some(frames), None) = (filled.next(), filled.next())
+            && self.protocol == Protocol::Http2
+            && self.outgoing.is_at_frame_boundary()
+            && self.late_ack.hold(frames)
+        {
+            self.inspect_sent(frames);
+            return Poll::Ready(Ok(frames.len()));
+        }
+        let write = match pieces {
+            [only] => Pin::new(&mut self.io).poll_write(cx, only),
+            _ => Pin::new(&mut self.io).poll_write_vectored(cx, pieces),
+        };
         let written = ready!(self.record_write(cx, write))?;
+        self.late_ack.count_sent(written);
         let mut left = written;
         for piece in pieces {
             let part = piece.get(..left.min(piece.len())).unwrap_or_default();
@@ -329,6 +351,11 @@ impl<I: AsyncWrite + Unpin> AsyncWrite for Socket<I> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        // hyper flushes whenever it has nothing more to send, and never inside a block of headers.
+        if self.outgoing.is_at_frame_boundary() {
+            self.late_ack.check(cx);
+        }
+        ready!(self.write_due_ack(cx))?;
         Pin::new(&mut self.io).poll_flush(cx)
     }
 

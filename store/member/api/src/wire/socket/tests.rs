@@ -172,3 +172,55 @@ async fn a_request_head_has_a_time_limit_and_an_idle_connection_has_none() {
     assert_eq!(error.kind(), io::ErrorKind::TimedOut);
     assert_eq!(since.elapsed().as_secs(), REQUEST_HEAD_TIME.as_secs());
 }
+
+/// What the client gets, and after what time. The server writes and flushes each of `frames`, and then flushes whenever it
+/// is woken, as hyper does. The connection takes only a few bytes at a time.
+async fn sent_for(frames: &[&[u8]]) -> (Vec<u8>, Duration) {
+    let (mut client, io) = tokio::io::duplex(7);
+    let mut io = socket(io);
+    let (mut preface, mut received) = ([0; PREFACE.len()], vec![0; frames.concat().len()]);
+    tokio::try_join!(client.write_all(PREFACE), io.read_exact(&mut preface)).unwrap();
+    let began = tokio::time::Instant::now();
+    let serve = async {
+        for frame in frames {
+            io.write_all(frame).await.unwrap();
+            io.flush().await.unwrap();
+        }
+        std::future::poll_fn(|cx| {
+            ready!(Pin::new(&mut io).poll_flush(cx)).unwrap();
+            Poll::<()>::Pending
+        })
+        .await;
+    };
+    tokio::select! {
+        () = serve => unreachable!(),
+        read = client.read_exact(&mut received) => read.unwrap(),
+    };
+    (received, began.elapsed())
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_answer_to_a_bandwidth_ping_waits_for_much_data_or_a_short_time() {
+    use late_ack::{ACK, DELAY_MAX, SENT_BYTES_MAX};
+    let (received, time) = sent_for(&[ACK, RESPONSE]).await;
+    assert_eq!(received, [RESPONSE, ACK].concat());
+    assert!(!time.is_zero() && time <= DELAY_MAX, "{time:?}");
+    let much = RESPONSE.repeat(SENT_BYTES_MAX / RESPONSE.len() + 1);
+    let expected = [&much, ACK, RESPONSE].concat();
+    assert_eq!(
+        sent_for(&[ACK, &much, RESPONSE]).await,
+        (expected, Duration::ZERO)
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_answers_and_data_that_looks_like_one_are_not_delayed() {
+    let keepalive_ack: &[u8] = b"\0\0\x08\x06\x01\0\0\0\0\0\0\0\0\0\0\0\0";
+    let head_of_data: &[u8] = b"\0\0\x11\0\0\0\0\0\x01";
+    for frames in [
+        [keepalive_ack, RESPONSE, RESPONSE],
+        [head_of_data, late_ack::ACK, RESPONSE],
+    ] {
+        assert_eq!(sent_for(&frames).await, (frames.concat(), Duration::ZERO));
+    }
+}
