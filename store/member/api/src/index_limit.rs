@@ -31,7 +31,7 @@ pub fn excess(context: &Context) -> Option<String> {
 pub async fn enforce_index_limit(context: Arc<Context>) {
     let alarm = i32::from(AlarmType::Nospace);
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        mainstay_threads::tick(CHECK_INTERVAL).await;
         let Some(reason) = excess(&context) else {
             continue;
         };

@@ -26,6 +26,7 @@ use crate::corruption::KeyHasher;
 use crate::health::Health;
 use crate::leadership::Leadership;
 use crate::leadership::loyalty::{Candidate, Channel};
+use crate::leadership::pauses::Pauses;
 use crate::member_lists::list_members;
 use crate::membership::change::MembershipChanger;
 use crate::membership::versions::newer_append;
@@ -57,6 +58,7 @@ pub struct Handler {
     pub raft: Raft,
     pub leadership: Arc<Leadership>,
     pub health: Arc<Health>,
+    pub pauses: Arc<Pauses>,
     pub peers: Arc<Peers>,
     pub admission: Arc<Admission>,
     pub read_index: Arc<ReadIndex>,
@@ -226,6 +228,9 @@ impl Handler {
     /// refuses the append and stops this member.
     pub fn decode_append(&self, payload: bytes::Bytes) -> Result<AppendRequest, HandleError> {
         let request = codec::decode_append(peer::AppendRequest::decode(payload)?)?;
+        if request.vote.leader_id.term >= self.leadership.term() {
+            self.pauses.record_contact();
+        }
         let contradiction = self.committed_at_start.contradiction(&request);
         match contradiction.or_else(|| newer_append(&request)) {
             None => Ok(request),

@@ -22,6 +22,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use mainstay_apply::AppliedState;
+use mainstay_threads::tick;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
@@ -161,6 +162,17 @@ impl Leadership {
     pub async fn wait_until_changed(&self, leader: KnownLeader) {
         let mut metrics = self.watch();
         while self.known_leader() == Some(leader) {
+            if metrics.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Like [`tick`], but then also waits until raft says that this member leads. So a follower has no such timer.
+    pub async fn tick_while_leading(&self, period: Duration) {
+        tick(period).await;
+        let mut metrics = self.watch();
+        while metrics.borrow_and_update().state != ServerState::Leader {
             if metrics.changed().await.is_err() {
                 return;
             }

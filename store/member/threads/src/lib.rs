@@ -8,6 +8,7 @@
 //!   apply thread.
 //! - [`wake_together`] wakes the requests that have their results, with one wake-up for each client
 //!   thread.
+//! - [`tick`] lets the periodic tasks of a thread share their wake-ups.
 //!
 //! [`ClientThreads`] and [`TaskThread`] run async tasks. A [`Pool`] runs work that blocks. A [`FairPool`]
 //! divides threads or memory between the stores, and [`memory`] is the one budget of a member.
@@ -25,6 +26,7 @@ mod role;
 pub mod simulated;
 mod sync;
 mod task_thread;
+mod tick;
 mod wake;
 mod work;
 
@@ -36,6 +38,7 @@ pub use priority::use_normal_priority;
 pub use queue::Queue;
 pub use role::assert_not_consensus_thread;
 pub use task_thread::{BLOCKING_THREADS_MAX, TaskThread};
+pub use tick::{next_tick, tick, ticks};
 pub use wake::{client_task, wake_together};
 pub use work::Work;
 
@@ -65,8 +68,16 @@ pub fn cores() -> usize {
 
 /// The time for which this thread has had a core.
 pub fn cpu_time() -> std::time::Duration {
-    use rustix::time::{ClockId, clock_gettime};
-    clock_gettime(ClockId::ThreadCPUTime)
+    read_clock(rustix::time::ClockId::ThreadCPUTime)
+}
+
+/// The sum of [`cpu_time`] for all threads.
+pub fn process_cpu_time() -> std::time::Duration {
+    read_clock(rustix::time::ClockId::ProcessCPUTime)
+}
+
+fn read_clock(clock: rustix::time::ClockId) -> std::time::Duration {
+    rustix::time::clock_gettime(clock)
         .try_into()
         .unwrap_or_default()
 }

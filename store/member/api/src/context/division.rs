@@ -45,6 +45,11 @@ impl Context {
         of_stores.chain([self.budget.clone()]).collect()
     }
 
+    /// Takes the place of [`Context::divide_memory`] in an interval in which the member was idle.
+    pub fn reclaim_memory(&self) {
+        self.limits.memory.reclaim();
+    }
+
     /// Call this once in each [`mainstay_threads::memory::INTERVAL`], on a thread that may block.
     pub fn divide_memory(&self, observed: Observed) -> Division {
         let (memory, sizes) = (&self.limits.memory, observed.sizes);

@@ -16,7 +16,9 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::codec;
 use crate::handler::Handler;
 use crate::peer::connection::{Connection, Reader, Signs};
-use crate::peer::frame::{MessageKind, put_frame, put_sign_of_life, read_frame, send};
+use crate::peer::frame::{
+    COMMIT_NOTICE, MessageKind, put_frame, put_sign_of_life, read_frame, send,
+};
 use crate::peer::protocol::SIGNS_OF_LIFE;
 use crate::replication::append_stream::RESPONSE_TIMEOUT;
 use crate::types::{AppendRange, AppendRequest, AppendResponse, AppendResult};
@@ -29,6 +31,7 @@ const WRITE_BATCH: usize = 64;
 /// An append that raft has not answered yet: its entries, and its share of the byte limit.
 struct PendingAppend {
     range: AppendRange,
+    needs_response: bool,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -81,7 +84,9 @@ pub async fn serve_appends(handler: &Arc<Handler>, connection: Connection) {
                 // has the responses to all earlier ones.
                 let has_refused = chunk.iter().any(Result::is_err);
                 is_open = put_responses(&mut out, handler, &pending, chunk).is_some();
-                signs.responded();
+                if !out.is_empty() {
+                    signs.responded();
+                }
                 if has_refused {
                     is_open &= has_signs && pending.lock().is_empty();
                     results.set(start_stream());
@@ -111,16 +116,15 @@ fn put_responses(
     results: Vec<AppendResult>,
 ) -> Option<()> {
     for result in results {
-        let response = AppendResponse::of(result, pending.lock().pop_front()?.range);
+        let append = pending.lock().pop_front()?;
+        let response = AppendResponse::of(result, append.range);
         if response.confirms_leader() {
             handler.leadership.record_leader_contact();
         }
-        put_frame(
-            out,
-            MessageKind::Append,
-            0,
-            &codec::encode_append_response(&response),
-        );
+        if append.needs_response {
+            let message = codec::encode_append_response(&response);
+            put_frame(out, MessageKind::Append, 0, &message);
+        }
     }
     Some(())
 }
@@ -153,6 +157,7 @@ async fn read_appends(
         };
         pending.lock().push_back(PendingAppend {
             range: AppendRange::of(&request),
+            needs_response: frame.id != COMMIT_NOTICE,
             _permit: permit,
         });
         let room = async {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mainstay_threads::tick;
 use tokio::io::AsyncBufReadExt;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -29,7 +30,7 @@ pub async fn keep_spares(server: Arc<PeerServer>) {
             let start = || AbortOnDropHandle::new(tokio::spawn(keep_spare(server.clone(), id)));
             tasks.entry(id).or_insert_with(start);
         }
-        sleep(CHECK_INTERVAL).await;
+        tick(CHECK_INTERVAL).await;
     }
 }
 
@@ -103,7 +104,7 @@ async fn open_spare(
 async fn wait_until_missing(client: &PeerClient, opened_at: Instant) {
     let urls = client.target().urls.get();
     while client.target().urls.get() == urls {
-        sleep(CHECK_INTERVAL).await;
+        tick(CHECK_INTERVAL).await;
         let probe = client.traffic().link.contacts().probe;
         if probe.is_some_and(|probe| probe.sent_at > opened_at && probe.has_spare == Some(false)) {
             return;

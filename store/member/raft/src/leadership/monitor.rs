@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use mainstay_threads::tick;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use self::rules::{Rules, Situation, Unfit};
 use self::stalls::Stalls;
@@ -41,7 +42,7 @@ impl Monitor {
         let (mut committed_before, mut shortage_logged_at) = (None, None);
         let mut hand_over = JoinSet::new();
         loop {
-            sleep(timeout / 10).await;
+            tick(timeout / 10).await;
             self.check_shortage(&mut shortage_logged_at);
             let situation = self.situation(&mut committed_before);
             let verdict = rules.judge(&situation);

@@ -6,22 +6,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use openraft::Instant as _;
-use openraft::type_config::alias::InstantOf;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use mainstay_threads::next_tick;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::storage::state_machine::{Raft, read_state};
-use crate::types::{TypeConfig, Vote};
 
-/// A time of openraft's clock.
-type RaftInstant = InstantOf<TypeConfig>;
-
-/// Duration of a timer on the consensus thread. If the timer fires late, the delay shows how long other
-/// work has blocked the thread.
-const THREAD_TIMER: Duration = Duration::from_millis(10);
-/// How often this module asks raft's task for the time of the last message from the leader. The module
-/// asks at least twice per heartbeat interval, so that it misses no heartbeat.
-const RAFT_TASK_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How often a timer and a question to raft's task measure the delays, unless heartbeats are more frequent. If the timer
+/// fires late, other work has blocked the thread.
+const PERIOD: Duration = Duration::from_millis(100);
 
 /// The first bound of the histogram [`HeartbeatGaps`]. The bounds double up to 16 s, and one of them is
 /// 500 ms, half of the default election timeout.
@@ -30,6 +23,8 @@ const GAP_BUCKETS: usize = 11;
 
 #[derive(Debug, Default)]
 pub struct Pauses {
+    /// When a leader was last heard. The silence continues during an election, and ends when this member leads.
+    heard_at: Mutex<Option<Instant>>,
     heartbeat: Longest,
     thread: Longest,
     raft_task: Longest,
@@ -44,7 +39,7 @@ pub struct Pauses {
 pub struct LongestPauses {
     /// Longest time without an append or heartbeat from the leader. Zero while this member leads.
     pub heartbeat: Duration,
-    /// Longest delay of a 10 ms timer on the consensus thread.
+    /// Longest delay of a periodic timer on the consensus thread.
     pub thread: Duration,
     /// Longest response time of raft's own task.
     pub raft_task: Duration,
@@ -75,8 +70,9 @@ impl Longest {
 
 impl Pauses {
     pub fn take_longest(&self) -> LongestPauses {
+        let silence = self.heard_at.lock().map(|at| at.elapsed());
         LongestPauses {
-            heartbeat: self.heartbeat.take(),
+            heartbeat: self.heartbeat.take().max(silence.unwrap_or_default()),
             thread: self.thread.take(),
             raft_task: self.raft_task.take(),
         }
@@ -102,6 +98,20 @@ impl Pauses {
         }
     }
 
+    /// Call this when an append or a heartbeat of the leader arrives, before it waits for a disk.
+    pub fn record_contact(&self) {
+        let now = Instant::now();
+        if let Some(before) = self.heard_at.lock().replace(now) {
+            self.record_gap(now - before);
+        }
+    }
+
+    fn end_silence(&self) {
+        if let Some(heard_at) = self.heard_at.lock().take() {
+            self.heartbeat.record(heard_at.elapsed());
+        }
+    }
+
     fn record_gap(&self, gap: Duration) {
         self.heartbeat.record(gap);
         let gap = micros(gap);
@@ -115,50 +125,48 @@ impl Pauses {
 
     /// Measures until raft stops. `heartbeat` is the heartbeat interval of a leader.
     pub async fn measure(self: Arc<Self>, raft: Raft, own_id: u64, heartbeat: Duration) {
+        let period = PERIOD.min(heartbeat);
         tokio::select! {
-            () = self.measure_thread() => {}
-            () = self.measure_raft_task(raft, own_id, heartbeat) => {}
+            () = self.measure_thread(period) => {}
+            () = self.measure_raft_task(raft, own_id, period, heartbeat) => {}
         }
     }
 
-    async fn measure_thread(&self) {
+    async fn measure_thread(&self, period: Duration) {
         loop {
-            let due = Instant::now() + THREAD_TIMER;
+            let due = next_tick(period);
             sleep_until(due).await;
             self.thread.record(due.elapsed());
         }
     }
 
-    async fn measure_raft_task(&self, raft: Raft, own_id: u64, heartbeat: Duration) {
-        let mut silence = LeaderSilence::default();
+    async fn measure_raft_task(
+        &self,
+        raft: Raft,
+        own_id: u64,
+        period: Duration,
+        heartbeat: Duration,
+    ) {
         loop {
             let asked_at = Instant::now();
-            // Raft's task updates `vote_last_modified` when it accepts an append, before it waits for a
-            // disk.
-            let query = read_state(&raft, |state| {
-                (*state.vote_ref(), state.vote_last_modified())
-            });
-            let mut query = pin!(query);
-            let (vote, heard_at) = loop {
-                match timeout(RAFT_TASK_POLL_INTERVAL, query.as_mut()).await {
-                    Ok(Some(answer)) => break answer,
+            let mut query = pin!(read_state(&raft, |state| *state.vote_ref()));
+            let vote = loop {
+                let answer = timeout(period, query.as_mut()).await;
+                // The task may be blocked for a long time, so the delay so far counts too.
+                self.raft_task.record(asked_at.elapsed());
+                match answer {
+                    Ok(Some(vote)) => break vote,
                     Ok(None) => return,
-                    // The task may be blocked for a long time, so record the delay so far, without
-                    // waiting for the answer.
-                    Err(_) => {
-                        self.raft_task.record(asked_at.elapsed());
-                        silence.record_silence(self, RaftInstant::now());
-                    }
+                    Err(_) => {}
                 }
             };
-            let delay = asked_at.elapsed();
-            self.raft_task.record(delay);
-            let contact = LeaderContact::of(&vote, own_id, heard_at);
-            if delay > heartbeat && matches!(contact, LeaderContact::ThisMember) {
-                self.late_heartbeats.fetch_add(1, Ordering::Relaxed);
+            if vote.committed && vote.leader_id.voted_for == own_id {
+                self.end_silence();
+                if asked_at.elapsed() > heartbeat {
+                    self.late_heartbeats.fetch_add(1, Ordering::Relaxed);
+                }
             }
-            silence.update(self, contact, RaftInstant::now());
-            sleep(RAFT_TASK_POLL_INTERVAL.min(heartbeat / 2)).await;
+            sleep_until(next_tick(period)).await;
         }
     }
 }
@@ -167,75 +175,33 @@ fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// What raft's task knows about the leader.
-enum LeaderContact {
-    /// This member leads.
-    ThisMember,
-    /// There is no leader yet.
-    NoLeader,
-    /// Another member leads, and was last heard at this time.
-    Leader(RaftInstant),
-}
-
-impl LeaderContact {
-    fn of(vote: &Vote, own_id: u64, heard_at: Option<RaftInstant>) -> LeaderContact {
-        match heard_at {
-            _ if vote.committed && vote.leader_id.voted_for == own_id => LeaderContact::ThisMember,
-            Some(heard_at) if vote.committed => LeaderContact::Leader(heard_at),
-            _ => LeaderContact::NoLeader,
-        }
-    }
-}
-
-/// When a leader was last heard. The silence continues during an election, until there is a new leader.
-#[derive(Default)]
-struct LeaderSilence(Option<RaftInstant>);
-
-impl LeaderSilence {
-    fn update(&mut self, pauses: &Pauses, contact: LeaderContact, now: RaftInstant) {
-        match (contact, self.0) {
-            (LeaderContact::ThisMember, _) => self.0 = None,
-            (LeaderContact::Leader(heard_at), Some(before)) if heard_at > before => {
-                pauses.record_gap(heard_at - before);
-                self.0 = Some(heard_at);
-            }
-            (LeaderContact::Leader(heard_at), None) => self.0 = Some(heard_at),
-            (LeaderContact::Leader(_) | LeaderContact::NoLeader, _) => {}
-        }
-        self.record_silence(pauses, now);
-    }
-
-    fn record_silence(&self, pauses: &Pauses, now: RaftInstant) {
-        if let Some(heard_at) = self.0 {
-            pauses.heartbeat.record(now - heard_at);
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use tokio::time::sleep;
+
     use super::*;
 
     const MS: Duration = Duration::from_millis(1);
 
-    #[test]
-    fn a_gap_lasts_until_the_next_leader_is_heard() {
-        let (pauses, start) = (Pauses::default(), RaftInstant::now());
-        let at = |millis: u32| start + MS * millis;
-        let mut silence = LeaderSilence::default();
-        silence.update(&pauses, LeaderContact::Leader(at(0)), at(10));
-        silence.update(&pauses, LeaderContact::Leader(at(100)), at(110));
+    #[tokio::test(start_paused = true)]
+    async fn a_gap_lasts_until_the_next_leader_is_heard() {
+        let pauses = Pauses::default();
+        pauses.record_contact();
+        sleep(MS * 100).await;
+        pauses.record_contact();
         assert_eq!(pauses.take_longest().heartbeat, MS * 100);
-        silence.update(&pauses, LeaderContact::NoLeader, at(1400));
+        sleep(MS * 1300).await;
         assert_eq!(
             pauses.take_longest().heartbeat,
             MS * 1300,
             "the gap must grow while there is no leader"
         );
-        silence.update(&pauses, LeaderContact::Leader(at(1500)), at(1501));
+        sleep(MS * 100).await;
+        pauses.record_contact();
         assert_eq!(pauses.take_longest().heartbeat, MS * 1400);
-        silence.update(&pauses, LeaderContact::ThisMember, at(9000));
-        silence.update(&pauses, LeaderContact::Leader(at(20_000)), at(20_000));
+        pauses.end_silence();
+        sleep(MS * 9000).await;
+        pauses.record_contact();
         assert_eq!(
             pauses.take_longest().heartbeat,
             Duration::ZERO,
@@ -274,7 +240,7 @@ mod tests {
         let pauses = Arc::new(Pauses::default());
         let measuring = tokio::spawn({
             let pauses = pauses.clone();
-            async move { pauses.measure_thread().await }
+            async move { pauses.measure_thread(MS * 10).await }
         });
         sleep(MS * 15).await;
         // Block the thread.

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use mainstay_threads::next_tick;
 use parking_lot::Mutex;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, sleep_until};
 
 use super::newer_list::NewerList;
 use crate::peer::client::PeerClient;
@@ -66,8 +67,8 @@ pub async fn run(
     peers: Arc<Peers>,
     election_timeout: Duration,
 ) {
-    let mut ticks = interval(CHECK_INTERVAL.min(election_timeout / CHECKS_PER_ELECTION_TIMEOUT));
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let period = CHECK_INTERVAL.min(election_timeout / CHECKS_PER_ELECTION_TIMEOUT);
+    let mut due = Instant::now();
     let (mut probes, mut probed) = (FuturesUnordered::new(), HashSet::new());
     loop {
         tokio::select! {
@@ -76,7 +77,7 @@ pub async fn run(
                 connectivity.record(id, has_answered, Instant::now());
                 continue;
             }
-            _ = ticks.tick() => {}
+            () = sleep_until(due) => due = next_tick(period),
             is_running = list.members.changed() => {
                 if !is_running {
                     return;

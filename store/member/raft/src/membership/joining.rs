@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::Instant;
 
 use super::change::MembershipChanger;
 use crate::health::Health;
@@ -28,13 +28,11 @@ struct Round {
 
 /// Runs until the member stops.
 pub async fn promote_when_ready(changer: Arc<MembershipChanger>, health: Arc<Health>) {
-    let mut ticks = interval(CHECK_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut rounds: BTreeMap<u64, Round> = BTreeMap::new();
     // The first round of a member is usually slow, so only a further one is logged.
     let (mut logged_at, mut slow_before): (Option<Instant>, Option<u64>) = (None, None);
     loop {
-        ticks.tick().await;
+        changer.leadership.tick_while_leading(CHECK_INTERVAL).await;
         let previous_rounds = std::mem::take(&mut rounds);
         let Some(term) = changer.leadership.leading_term() else {
             continue;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use mainstay_transport::{BoxedReader, BoxedWriter};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, BufReader, ReadBuf};
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
+use tokio::time::{Instant, Interval};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use super::protocol::PROTOCOLS;
@@ -128,11 +128,7 @@ pub struct Signs {
 
 impl Signs {
     pub fn new(activity: Activity) -> Signs {
-        let mut ticks = interval_at(
-            Instant::now() + SIGN_OF_LIFE_INTERVAL,
-            SIGN_OF_LIFE_INTERVAL,
-        );
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let ticks = mainstay_threads::ticks(SIGN_OF_LIFE_INTERVAL);
         let known = activity.last_bytes();
         Signs {
             ticks,

@@ -214,6 +214,9 @@ pub fn put_sign_of_life(out: &mut BytesMut) {
 /// On a control connection, a response with this id tells a member that it was removed. Older releases ignore it.
 pub const REMOVAL_NOTICE: u64 = u64::MAX - 1;
 
+/// On an append connection, the id of an append that only tells the commit index. A response would tell the leader nothing new.
+pub const COMMIT_NOTICE: u64 = 1;
+
 /// Reads the next frame; `None` if the connection was closed between frames. Each frame has its own
 /// allocation, so an entry that stays in memory does not keep the connection's read buffer allocated.
 pub async fn read_frame<R: AsyncRead + Unpin>(reader: &mut R) -> io::Result<Option<Frame>> {

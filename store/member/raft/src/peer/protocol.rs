@@ -21,7 +21,7 @@ pub struct Protocols {
 /// `newest` of the previous release, or a rolling upgrade is not possible.
 pub const PROTOCOLS: Protocols = Protocols {
     oldest: 1,
-    newest: 4,
+    newest: 5,
 };
 
 /// From this version on, append and snapshot connections have signs of life while bytes arrive, and an append connection
@@ -33,6 +33,8 @@ pub const FIRST_DATA: u8 = 3;
 pub const FAST_FAILOVER: u8 = 4;
 /// From this version on, a member knows `ConnectionKind::SplitOff`.
 pub const SPLIT_OFF: u8 = 4;
+/// From this version on, an append with the id `COMMIT_NOTICE` gets no response.
+pub const COMMIT_NOTICES: u8 = 5;
 
 /// Members connect several times per second, so each version is logged at most once in this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);

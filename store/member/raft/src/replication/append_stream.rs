@@ -14,6 +14,7 @@ use bytes::BytesMut;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, stream};
 use mainstay_proto::peer;
+use mainstay_threads::tick;
 use mainstay_transport::BoxedWriter;
 use parking_lot::Mutex;
 use prost::Message;
@@ -27,8 +28,10 @@ use crate::peer::PeerError;
 use crate::peer::client::PeerClient;
 use crate::peer::connection::{Connection, Reader};
 use crate::peer::dial::dial;
-use crate::peer::frame::{ConnectionKind, Frame, MessageKind, put_frame, read_frame, send};
-use crate::peer::protocol::SIGNS_OF_LIFE;
+use crate::peer::frame::{
+    COMMIT_NOTICE, ConnectionKind, Frame, MessageKind, put_frame, read_frame, send,
+};
+use crate::peer::protocol::{COMMIT_NOTICES, SIGNS_OF_LIFE};
 use crate::replication::network::{RpcResult, append_response, append_result, rpc_error};
 use crate::storage::snapshot::pins::LogPins;
 use crate::types::{self, AppendRange, AppendRequest, LogId};
@@ -177,7 +180,13 @@ where
     S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
 {
     let sent = SentAppends::default();
-    let writing = write(connection.writer, input, sent.clone(), follower.clone());
+    let writing = write(
+        connection.writer,
+        connection.version,
+        input,
+        sent.clone(),
+        follower.clone(),
+    );
     let responses = Responses {
         reader: connection.reader,
         version: connection.version,
@@ -198,6 +207,7 @@ where
 /// proxies then close both directions, and pending responses are lost.
 async fn write<S>(
     mut writer: BoxedWriter,
+    version: u8,
     mut input: S,
     sent: SentAppends,
     follower: Follower,
@@ -205,21 +215,26 @@ async fn write<S>(
 where
     S: Stream<Item = AppendRequest> + Send + Unpin,
 {
-    let mut out = BytesMut::new();
+    let (mut out, mut sent_upto) = (BytesMut::new(), None);
     while let Some(request) = input.next().await {
         follower
             .health
             .wait_while_silent_in(request.vote.leader_id.term)
             .await;
-        sent.lock().push_back(SentAppend {
-            sent_at: Instant::now(),
-            range: AppendRange::of(&request),
-        });
+        let range = AppendRange::of(&request);
+        // The response to an earlier append of this stream says whether the follower has this position.
+        let is_repeated = sent_upto.replace(range.last) == Some(range.last);
+        let is_notice = version >= COMMIT_NOTICES && is_repeated && !range.has_entries();
+        if !is_notice {
+            let sent_at = Instant::now();
+            sent.lock().push_back(SentAppend { sent_at, range });
+        }
+        let id = if is_notice { COMMIT_NOTICE } else { 0 };
         out.clear();
         put_frame(
             &mut out,
             MessageKind::Append,
-            0,
+            id,
             &codec::encode_append(&request),
         );
         follower.client.traffic().count_sent(out.len());
@@ -346,11 +361,8 @@ impl Responses {
                     self.writer = Some(written.ok().flatten().ok_or_else(lost)?);
                 }
                 // Unlike `read_frame`, this call loses nothing if it is dropped.
-                filled = timeout(CHECK_INTERVAL, self.reader.fill_buf()) => {
-                    if filled.is_ok() {
-                        break;
-                    }
-                }
+                _ = self.reader.fill_buf() => break,
+                () = tick(CHECK_INTERVAL) => {}
             }
         }
         let limit = follower

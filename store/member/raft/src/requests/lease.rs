@@ -12,7 +12,7 @@ use mainstay_proto::entry::{self, command::Body};
 use mainstay_proto::peer;
 use mainstay_threads::run_in_own_task;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use self::groups::Groups;
 use crate::member_lists::Members;
@@ -185,10 +185,8 @@ impl LeaseCalls {
 /// Revokes expired leases while this member leads. The log entry of each revocation contains the leader's term.
 /// So if a leader was suspended and replaced, it revokes nothing when it runs again (etcd issue 15247).
 pub async fn revoke_expired(local: Arc<LocalLeases>, proposer: Arc<Proposer>) {
-    let mut ticks = interval(EXPIRY_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        ticks.tick().await;
+        local.leadership.tick_while_leading(EXPIRY_INTERVAL).await;
         let Some(term) = local.answering_term() else {
             continue;
         };
@@ -208,7 +206,7 @@ pub async fn run_time(local: Arc<LocalLeases>, election_timeout: Duration) {
         if local.could_renew().await {
             local.applied_state.run_leases_for(span);
         }
-        sleep(EXPIRY_INTERVAL).await;
+        local.leadership.tick_while_leading(EXPIRY_INTERVAL).await;
     }
 }
 

@@ -178,6 +178,7 @@ impl Consensus {
         Handler {
             committed_at_start: self.committed_at_start,
             tasks: tasks.clone(),
+            pauses: self.pauses.clone(),
             raft: self.raft.clone(),
             leadership: self.leadership.clone(),
             health: self.health.clone(),

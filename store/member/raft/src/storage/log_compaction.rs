@@ -59,7 +59,7 @@ impl LogCompaction {
         let mut flush_at = Instant::now() + FLUSH_INTERVAL;
         let mut flush_upto = 0;
         loop {
-            sleep(SIZE_CHECK_INTERVAL).await;
+            mainstay_threads::tick(SIZE_CHECK_INTERVAL).await;
             // openraft postpones a purge while it is sending one of the entries.
             let purged = self.purged();
             if purged > logged {

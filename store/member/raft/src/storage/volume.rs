@@ -11,9 +11,8 @@ use std::time::Duration;
 
 use mainstay_apply::AppliedState;
 use mainstay_mvcc::Store;
-use mainstay_threads::Work;
+use mainstay_threads::{Work, tick};
 use mainstay_wal::Wal;
-use tokio::time::sleep;
 
 pub use self::space::{RESERVE_MIN, START_FILE, free_bytes, release_start_space, room_for_writes};
 use self::space::{SCARCE_BYTES, Space, hold_start_space, reserve};
@@ -21,6 +20,10 @@ use crate::health::Room;
 use crate::leadership::{Leadership, quorum_of_each};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// For each multiple of these bytes beyond the reserve, the volume is left alone for one more interval. No member writes
+/// that much in one interval.
+const BYTES_PER_SKIPPED_CHECK: u64 = 256 << 20;
+const SKIPPED_CHECKS_MAX: u64 = 9;
 
 /// Call this before the store opens, because that writes files.
 pub fn make_room_for_start(wal: &Wal) -> Result<(), mainstay_wal::Error> {
@@ -69,6 +72,7 @@ pub async fn watch(store_dir: PathBuf, state: AppliedState, wal: Wal, leadership
         room: Room::Plenty,
         smallest_store: u64::MAX,
         holds_start_space: false,
+        spare_bytes: 0,
     };
     loop {
         let store = state.store();
@@ -77,8 +81,10 @@ pub async fn watch(store_dir: PathBuf, state: AppliedState, wal: Wal, leadership
             Err(_) => return,
         }
         *leadership.health.room.lock() = volume.room;
-        *leadership.health.room_of_others.lock() = room_of_quorum(&leadership);
-        sleep(CHECK_INTERVAL).await;
+        for _ in 0..=SKIPPED_CHECKS_MAX.min(volume.spare_bytes / BYTES_PER_SKIPPED_CHECK) {
+            *leadership.health.room_of_others.lock() = room_of_quorum(&leadership);
+            tick(CHECK_INTERVAL).await;
+        }
     }
 }
 
@@ -89,6 +95,8 @@ struct Volume {
     /// In bytes, since only the reserve is left.
     smallest_store: u64,
     holds_start_space: bool,
+    /// The free space beyond the reserve, on the fuller one of the volumes of store and log.
+    spare_bytes: u64,
 }
 
 impl Volume {
@@ -116,7 +124,10 @@ impl Volume {
             reserve: reserve(bytes),
             added: bytes - self.smallest_store,
         };
-        let of_log = free_bytes(self.wal.dir()).map_or(Room::Plenty, |free| {
+        let free_for_log = free_bytes(self.wal.dir());
+        let least_free = of_store.after_flush().min(free_for_log.unwrap_or(u64::MAX));
+        self.spare_bytes = least_free.saturating_sub(of_store.reserve);
+        let of_log = free_for_log.map_or(Room::Plenty, |free| {
             let space = Space {
                 free,
                 reserve: RESERVE_MIN,

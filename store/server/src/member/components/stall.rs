@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 pub const SLOW_OPERATION: Duration = Duration::from_secs(1);
 /// Time between two lines about the same operation.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
-const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Watches the operations of one thread. Its own thread ends when this value is dropped.
 pub struct StallMonitor(Arc<Mutex<Option<Running>>>);
@@ -27,8 +26,8 @@ impl StallMonitor {
         let shared = Arc::downgrade(&running);
         let watch = move || {
             while let Some(running) = shared.upgrade() {
-                StallMonitor(running).check(Instant::now());
-                thread::sleep(CHECK_INTERVAL);
+                let pause = StallMonitor(running).check(Instant::now());
+                thread::sleep(pause);
             }
         };
         let thread = thread::Builder::new().name("stall-monitor".to_owned());
@@ -49,14 +48,17 @@ impl StallMonitor {
         *self.running() = None;
     }
 
-    fn check(&self, now: Instant) {
-        if let Some(running) = &mut *self.running() {
-            let waited = now.saturating_duration_since(running.started_at);
-            if waited >= running.log_after {
-                running.log_after = waited + REPEAT_INTERVAL;
-                (running.log)(waited);
-            }
+    /// Returns the time until the next line can be due.
+    fn check(&self, now: Instant) -> Duration {
+        let Some(running) = &mut *self.running() else {
+            return SLOW_OPERATION;
+        };
+        let waited = now.saturating_duration_since(running.started_at);
+        if waited >= running.log_after {
+            running.log_after = waited + REPEAT_INTERVAL;
+            (running.log)(waited);
         }
+        SLOW_OPERATION.min(running.log_after - waited)
     }
 
     fn running(&self) -> MutexGuard<'_, Option<Running>> {
@@ -81,5 +83,15 @@ mod tests {
             monitor.check(started_at + Duration::from_secs(second));
         }
         assert_eq!(*LOGGED.lock().unwrap(), [1, 11, 21]);
+    }
+
+    #[test]
+    fn the_monitor_wakes_when_an_operation_becomes_slow() {
+        let monitor = StallMonitor(Arc::default());
+        assert_eq!(monitor.check(Instant::now()), SLOW_OPERATION);
+        monitor.begin(|_| {});
+        let started_at = monitor.running().as_ref().unwrap().started_at;
+        let pause = monitor.check(started_at + SLOW_OPERATION / 4);
+        assert_eq!(pause, SLOW_OPERATION * 3 / 4);
     }
 }

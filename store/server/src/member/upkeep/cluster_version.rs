@@ -8,7 +8,8 @@ use std::time::Duration;
 use mainstay_apply::AppliedState;
 use mainstay_proto::entry::{self, command::Body};
 use mainstay_raft::{ClusterVersions, Node, Versions};
-use tokio::time::{Instant, sleep};
+use mainstay_threads::tick;
+use tokio::time::Instant;
 
 /// Time between two checks of the replicated version.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -38,7 +39,7 @@ pub async fn run(node: Node, applied_state: AppliedState) {
                 propose(&node, version).await;
             }
         }
-        sleep(CHECK_INTERVAL).await;
+        tick(CHECK_INTERVAL).await;
     }
 }
 

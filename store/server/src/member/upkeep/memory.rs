@@ -1,34 +1,57 @@
 //! Reads the limit and the memory of the process again and again, and lets the budget follow them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use mainstay_api::{Context, Observed};
-use mainstay_threads::memory::INTERVAL;
+use mainstay_threads::{memory::INTERVAL, next_tick, process_cpu_time, tick};
 use mainstay_transport::ConnectionLimiter;
-use tokio::{task::spawn_blocking, time::sleep};
+use tokio::{task::spawn_blocking, time::Instant};
 
 use crate::flags::{memory::MemoryFlags, memory_limit};
 use crate::process::fit_heap;
+
+/// The limit rarely changes, and reading it opens several files.
+const LIMIT_INTERVAL: Duration = Duration::from_secs(1);
+/// A process needs CPU time to take memory. With less than this since the last division, it can have taken only a few megabytes.
+const IDLE_CPU_TIME: Duration = Duration::from_millis(4);
 
 pub async fn divide_regularly(
     context: Arc<Context>,
     mut flags: MemoryFlags,
     clients: ConnectionLimiter,
 ) -> ! {
+    let (mut limit_due, mut busy_from) = (Instant::now(), Duration::ZERO);
     loop {
-        let (context, clients) = (context.clone(), clients.clone());
-        match spawn_blocking(move || divide(&context, flags, &clients)).await {
-            Ok(now) => flags = now,
-            Err(error) => tracing::error!(%error, "cannot divide the memory"),
+        let reads_limit = Instant::now() >= limit_due;
+        if reads_limit {
+            limit_due = next_tick(LIMIT_INTERVAL);
         }
-        sleep(INTERVAL).await;
+        if reads_limit || process_cpu_time() >= busy_from {
+            let (context, clients) = (context.clone(), clients.clone());
+            match spawn_blocking(move || divide(&context, flags, reads_limit, &clients)).await {
+                Ok(now) => flags = now,
+                Err(error) => tracing::error!(%error, "cannot divide the memory"),
+            }
+            busy_from = process_cpu_time() + IDLE_CPU_TIME;
+        } else {
+            context.reclaim_memory();
+        }
+        tick(INTERVAL).await;
     }
 }
 
 /// Returns the flags with the present limit.
-fn divide(context: &Context, before: MemoryFlags, clients: &ConnectionLimiter) -> MemoryFlags {
+fn divide(
+    context: &Context,
+    before: MemoryFlags,
+    reads_limit: bool,
+    clients: &ConnectionLimiter,
+) -> MemoryFlags {
     let mut flags = before;
-    flags.detected = memory_limit::of_this_process();
+    if reads_limit {
+        flags.detected = memory_limit::of_this_process();
+    }
     let (limit, is_resized) = (flags.usable_bytes(), flags.limit() != before.limit());
     if is_resized {
         tracing::info!(bytes = flags.limit(), "the memory limit has changed");

@@ -118,7 +118,7 @@ fn pauses(context: &Context, text: &mut MetricsText) {
     .value(longest.heartbeat.as_secs_f64());
     text.gauge(
         "mainstay_raft_thread_delay_max_seconds",
-        "Longest delay of a 10 ms timer on the consensus thread since the last scrape.",
+        "Longest delay of a periodic timer on the consensus thread since the last scrape.",
     )
     .value(longest.thread.as_secs_f64());
     text.gauge(

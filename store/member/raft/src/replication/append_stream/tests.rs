@@ -171,3 +171,57 @@ async fn the_connection_stays_open_until_all_responses_have_arrived() {
     drop(responses);
     follower.await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_an_append_that_tells_the_leader_something_gets_a_response() {
+    let first = LogId::new_term_index(1, 0);
+    let with_entry = AppendRequest {
+        entries: vec![codec::decode_entry(first, 0, bytes::Bytes::new()).unwrap()],
+        ..append()
+    };
+    let commit = AppendRequest {
+        prev_log_id: Some(first),
+        leader_commit: Some(first),
+        ..append()
+    };
+    let cases = [
+        (
+            COMMIT_NOTICES,
+            vec![&with_entry, &commit],
+            vec![0, COMMIT_NOTICE],
+        ),
+        (
+            COMMIT_NOTICES,
+            vec![&commit, &commit],
+            vec![0, COMMIT_NOTICE],
+        ),
+        (COMMIT_NOTICES - 1, vec![&with_entry, &commit], vec![0, 0]),
+    ];
+    for (version, appends, ids) in cases {
+        let follower = follower();
+        let input = stream::iter(Vec::from_iter(appends.into_iter().cloned()));
+        let (responses, mut far) = start_with(&follower, version, input);
+        let success = codec::encode_append_response(&AppendResponse::Success);
+        let respond = async {
+            for id in &ids {
+                assert_eq!(read_frame(&mut far).await.unwrap().unwrap().id, *id);
+                if *id != COMMIT_NOTICE {
+                    let mut out = BytesMut::new();
+                    put_frame(&mut out, MessageKind::Append, 0, &success);
+                    send(&mut far, &out).await.unwrap();
+                }
+            }
+        };
+        let (responses, ()) = tokio::join!(responses.collect::<Vec<_>>(), respond);
+        assert_eq!(
+            responses.len(),
+            ids.iter().filter(|id| **id != COMMIT_NOTICE).count()
+        );
+        assert!(
+            responses
+                .iter()
+                .all(|it| matches!(it, Ok(Ok(Some(id))) if *id == first))
+        );
+        assert!(follower.client.take_idle().is_some());
+    }
+}
