@@ -30,7 +30,7 @@ func renewLeases(once bool) {
 	for _, client := range clients {
 		first := listed.Header.Revision + 1
 		responses := client.Watch(ctx, *prefix, clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithRev(first))
-		watchers.Go(func() { checkEvents(responses, first, endKey) })
+		watchers.Go(func() { checkEvents(responses, first, endKey, true) })
 	}
 	began := waitForStart()
 	times := make([][]time.Duration, min(*count, len(listed.Kvs)))
@@ -64,7 +64,7 @@ func renew(client *clientv3.Client, lease *mvccpb.KeyValue) {
 	lease.ModRevision = response.Header.Revision
 }
 
-func checkEvents(responses clientv3.WatchChan, next int64, endKey string) {
+func checkEvents(responses clientv3.WatchChan, next int64, endKey string, hasPrevious bool) {
 	for response := range responses {
 		check(response.Err())
 		for _, event := range response.Events {
@@ -74,7 +74,7 @@ func checkEvents(responses clientv3.WatchChan, next int64, endKey string) {
 			if string(event.Kv.Key) == endKey {
 				return
 			}
-			if event.PrevKv.GetVersion() != event.Kv.Version-1 {
+			if hasPrevious && event.PrevKv.GetVersion() != event.Kv.Version-1 {
 				log.Fatalf("the event of revision %d lacks its previous record", next)
 			}
 			next++

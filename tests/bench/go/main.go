@@ -1,4 +1,4 @@
-// The Go clients of `cargo xtask bench kubernetes`. The module tests/peers/etcd pins their libraries.
+// The Go clients of `cargo xtask bench`. The module tests/peers/etcd pins their libraries.
 //
 // A client prepares itself, prints "ready", and waits for a line on its input. At the end it prints one line with names
 // and values.
@@ -21,7 +21,7 @@ var (
 	endpoints = flag.String("endpoints", "", "the members, separated by commas, or the API server")
 	prefix    = flag.String("prefix", "", "the beginning of the keys")
 	token     = flag.String("token", "", "the token for the API server")
-	count     = flag.Int("count", 0, "the number of writers, of listed objects, of users, or of nodes")
+	count     = flag.Int("count", 0, "the number of writers, of listed objects, of users, of nodes, or of puts a second")
 	victim    = flag.Int("victim", 0, "the process of the first endpoint")
 	signal    = flag.Int("signal", 0, "the signal for the victim")
 	duration  = flag.Duration("duration", 0, "the time of the load")
@@ -40,8 +40,12 @@ func main() {
 		holdLocks()
 	case "nodes":
 		runNodes()
+	case "rate":
+		putAtRate()
+	case "without-pause":
+		putWithoutPause()
 	default:
-		log.Fatalf("unknown load %q; use failover, leases, leases-first, lists, locks or nodes", flag.Arg(0))
+		log.Fatalf("unknown load %q; use failover, leases, leases-first, lists, locks, nodes, rate or without-pause", flag.Arg(0))
 	}
 }
 

@@ -14,6 +14,13 @@ use crate::readings::Readings;
 use crate::report::Spread;
 use crate::workloads::ClusterSetup;
 
+const QUANTITIES: [&str; 4] = [
+    "pause",
+    "slowest call",
+    "failed calls",
+    "failed calls to the lost member",
+];
+
 #[derive(Args)]
 pub struct Options {
     /// How often each event happens in each cluster
@@ -34,38 +41,56 @@ enum Event {
     Freeze,
 }
 
+impl Event {
+    fn title(self) -> &'static str {
+        match self {
+            Event::Stop => "planned stop",
+            Event::Kill => "killed leader",
+            Event::Freeze => "frozen leader",
+        }
+    }
+}
+
 pub fn run(options: &Options) -> Result<()> {
     let peers = peers::ensure(peers::ETCD)?;
-    let mut products = vec![Product::mainstay()?];
-    products.extend((!options.alone).then(|| Product {
+    let etcd = Product {
         name: "etcd",
         program: peers.join("etcd"),
-    }));
-    println!(
-        "| members | event | server | pause, s | slowest call, s | failed calls | failed at the lost member |\n|---|---|---|---|---|---|---|"
-    );
-    for setup in [ClusterSetup::Empty, ClusterSetup::FiveMembers] {
+    };
+    println!("| event | quantity | etcd 3.7.1 | Mainstay |\n|---|---|---|---|");
+    for (members, setup) in [(3, ClusterSetup::Empty), (5, ClusterSetup::FiveMembers)] {
         for event in &options.kinds {
-            for product in &products {
-                println!("{}", row(product, setup, &peers, *event, options.events)?);
-                clear_folder(product.name)?;
+            let of = |product: &Product| figures(product, setup, &peers, *event, options.events);
+            let theirs = (!options.alone)
+                .then(|| of(&etcd))
+                .transpose()?
+                .unwrap_or_default();
+            let ours = of(&Product::mainstay()?)?;
+            for ((quantity, theirs), ours) in QUANTITIES.iter().zip(theirs).zip(ours) {
+                println!(
+                    "| {members} members, {} | {quantity} | {theirs} | {ours} |",
+                    event.title()
+                );
             }
         }
     }
     Ok(())
 }
 
-fn row(
+/// The cells for [`QUANTITIES`].
+fn figures(
     product: &Product,
     setup: ClusterSetup,
     peers: &Path,
     event: Event,
     count: usize,
-) -> Result<String> {
+) -> Result<[String; 4]> {
     let mut running = RunningCluster::start(product, setup, peers, 1.0)?;
     let measured = (0..count)
         .map(|number| measure(&mut running, event, number))
         .collect::<Result<Vec<_>>>()?;
+    drop(running);
+    clear_folder(product.name)?;
     let column = |name: &str| {
         Vec::from_iter(
             measured
@@ -73,14 +98,15 @@ fn row(
                 .filter_map(|readings| readings.get(&format!("event.{name}"))),
         )
     };
-    let Spread { min, median, max } = Spread::of(column("pause")).context("no event")?;
+    let pause = Spread::of(column("pause")).context("no event")?.median;
     let slowest = column("slowest").into_iter().fold(0.0, f64::max);
     let [failed, at_victim] = ["failed", "victim"].map(|name| column(name).iter().sum::<f64>());
-    let members = running.pids().len();
-    Ok(format!(
-        "| {members} | {event:?} | {} | {median:.3} ({min:.3} to {max:.3}) | {slowest:.2} | {failed} | {at_victim} |",
-        product.name
-    ))
+    Ok([
+        format!("{pause:.3} s"),
+        format!("{slowest:.2} s"),
+        failed.to_string(),
+        at_victim.to_string(),
+    ])
 }
 
 fn measure(running: &mut RunningCluster, event: Event, number: usize) -> Result<Readings> {

@@ -15,7 +15,7 @@ use self::costs::Meter;
 pub use self::go_client::GoClient;
 pub use self::table::table;
 use crate::client::block_on;
-use crate::large::{self, pods, pods::Pods, traffic::Traffic};
+use crate::large::{pods, pods::Pods, traffic::Traffic};
 use crate::product::RunningCluster;
 use crate::readings::Readings;
 use crate::workloads::ClusterSetup::{Empty, OneMember, Unshared};
@@ -65,17 +65,10 @@ fn read(
 
 fn list(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<()> {
     let objects = load_pods(cluster)?;
-    wait_until_idle(cluster)?;
+    cluster.wait_until_idle()?;
     let flags = format!("--prefix={} --count={objects} lists", pods::PREFIX);
     let client = GoClient::prepare(&cluster.client.endpoints, &flags)?;
     block_on(client.run(readings, LISTS))
-}
-
-fn wait_until_idle(cluster: &RunningCluster) -> Result<()> {
-    cluster
-        .pids()
-        .into_iter()
-        .try_for_each(large::wait_until_idle)
 }
 
 fn pod_traffic(cluster: &RunningCluster, endpoint: &str) -> Traffic {

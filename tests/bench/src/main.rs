@@ -20,6 +20,8 @@ mod large;
 mod library;
 mod migrate;
 mod on_call;
+mod ordinary;
+mod page;
 mod product;
 mod readings;
 mod report;
@@ -66,6 +68,13 @@ struct Options {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Measure a cluster that is idle, or takes up to 1,000 puts a second
+    Ordinary,
+    /// Measure the tables of docs/performance.md, and write them there and into the README
+    Page {
+        /// Only the tables with these names
+        tables: Vec<String>,
+    },
     /// Measure the cost of continuous backup, and the time of a restore from it
     Archive,
     /// Measure the leases, reads and lists of a large Kubernetes cluster, and a real API server
@@ -127,10 +136,12 @@ fn run(options: Options) -> Result<()> {
             | Command::Client
             | Command::Controller { .. }
             | Command::OnCall
+            | Command::Page { .. }
             | Command::Large(_)
             | Command::Stores(_),
         ) => Vec::new(),
         Some(Command::Kubernetes { .. }) => kubernetes::LOADS.iter().collect(),
+        Some(Command::Ordinary) => ordinary::LOADS.iter().collect(),
         Some(Command::Threads) => threads::LOADS.iter().collect(),
         None => WORKLOADS.iter().collect(),
     };
@@ -175,6 +186,8 @@ fn run(options: Options) -> Result<()> {
             None if *alone => return plan.measure().map(drop),
             None => kubernetes::table(&plan.measure()?, plan.scale),
         },
+        Some(Command::Page { tables }) => return page::run(tables),
+        Some(Command::Ordinary) => ordinary::table(&plan.measure()?, plan.scale),
         Some(Command::Threads) => threads::table(&plan.measure()?, plan.scale),
         None => {
             let rounds = plan.measure()?;

@@ -155,6 +155,13 @@ impl RunningCluster {
         self.cluster.pids()
     }
 
+    /// Waits until no member does background work.
+    pub fn wait_until_idle(&self) -> Result<()> {
+        self.pids()
+            .into_iter()
+            .try_for_each(crate::large::wait_until_idle)
+    }
+
     /// Resident memory of each member in bytes.
     pub fn resident_memory(&self) -> Result<Vec<u64>> {
         self.pids().into_iter().map(process::resident).collect()

@@ -1,6 +1,26 @@
 //! Formats the report: the medians of etcd and of Mainstay, their ratio, and the lowest and highest ratio of a round.
 
 use crate::readings::{Better, QUANTITIES, Quantity, Readings};
+use crate::workloads::Workload;
+
+/// The key of a reading after the name of its load, its title, its decimals and its unit.
+pub type Figure = (&'static str, &'static str, usize, &'static str);
+
+/// A Markdown table with each of these figures that was measured for a load.
+pub fn table_of_loads(loads: &[Workload], figures: &[Figure], rounds: &[[Readings; 2]]) -> String {
+    let mut table =
+        "| load | quantity | etcd 3.7.1 | Mainstay | ratio (min to max) |\n|---|---|---|---|---|"
+            .to_owned();
+    for load in loads {
+        for (key, name, decimals, unit) in figures {
+            let pairs = collect_pairs(&format!("{}.{key}", load.name), rounds);
+            if let Some((cells, _)) = compare_values(&pairs, *decimals, unit) {
+                table += &format!("\n| {} | {name} | {cells} |", load.about);
+            }
+        }
+    }
+    table
+}
 
 /// A Markdown table of every quantity that was measured for both products. In each element of
 /// `rounds`, etcd comes first.
@@ -78,7 +98,7 @@ pub fn compare_values(pairs: &[[f64; 2]], decimals: usize, unit: &str) -> Option
         "{reference:.decimals$} {unit} | {ours:.decimals$} {unit} | **{ratio:.digits$}** \
          ({min:.digits$} to {max:.digits$})"
     );
-    Some((cells, ratio))
+    Some((cells.replace("  |", " |"), ratio))
 }
 
 /// Minimum, median and maximum of some values.

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
 use futures::future::{join_all, try_join_all};
 use mainstay_client::stores::StoreSettings;
@@ -21,6 +21,7 @@ use xtask::paths;
 
 use crate::client::block_on;
 use crate::product::{Product, clear_folder};
+use crate::report::{Spread, compare_values};
 
 const MEMBERS: usize = 3;
 const ROOT: &str = "root";
@@ -74,16 +75,19 @@ pub fn run(options: &Options, rounds: u32) -> Result<()> {
         name: "etcd",
         program: paths::peers()?.join("etcd"),
     };
+    let mut table = "| server | puts of the flood | p99 of the others without it | with it | ratio (min to max) |\n|---|---|---|---|---|".to_owned();
     for product in [etcd, Product::mainstay()?] {
         println!("{}, {} tenants", product.name, options.stores);
         let mut host = Host::start(&product)?;
         if host.has_stores {
             block_on(host.create_stores(options))?;
         }
-        block_on(host.disturb(options, rounds))?;
+        let cells = block_on(host.disturb(options, rounds))?;
+        table += &format!("\n| {} | {cells} |", product.name);
         host.cluster.stop(None)?;
         clear_folder(product.name)?;
     }
+    println!("\n{table}");
     Ok(())
 }
 
@@ -198,7 +202,8 @@ impl Host {
         Ok(())
     }
 
-    async fn disturb(&self, options: &Options, rounds: u32) -> Result<()> {
+    /// Returns the cells of a row of the table.
+    async fn disturb(&self, options: &Options, rounds: u32) -> Result<String> {
         let mut clients = Vec::new();
         for number in 1..options.stores {
             let client = self.tenant(number)?.build()?;
@@ -206,6 +211,7 @@ impl Host {
             clients.push(client);
         }
         let time = Duration::from_secs(options.seconds);
+        let (mut rates, mut pairs) = (Vec::new(), Vec::new());
         for _ in 0..rounds {
             let mut quiet = light_load(&clients, time).await?;
             let (flooder, is_done) = (self.tenant(0)?, std::sync::Arc::new(AtomicBool::new(false)));
@@ -214,18 +220,12 @@ impl Host {
             let flooded = light_load(&clients, time).await;
             is_done.store(true, Relaxed);
             let (rate, mut flooded) = (flood.await?? as f64 / time.as_secs_f64(), flooded?);
-            let [before, during] =
-                [&mut quiet, &mut flooded].map(|times| (millis(times, 50), millis(times, 99)));
-            println!(
-                "  others: median {:.1} ms and p99 {:.1} ms; beside {rate:.0} puts/s: {:.1} ms and {:.1} ms; p99 {:.2} times",
-                before.0,
-                before.1,
-                during.0,
-                during.1,
-                during.1 / before.1
-            );
+            rates.push(rate);
+            pairs.push([&mut quiet, &mut flooded].map(|times| millis(times, 99)));
         }
-        Ok(())
+        let rate = Spread::of(rates).context("no round")?.median;
+        let (cells, _) = compare_values(&pairs, 1, "ms").context("no round")?;
+        Ok(format!("{rate:.0} /s | {cells}"))
     }
 }
 

@@ -11,7 +11,13 @@ use xtask::{paths, peers, server, setup, tasks};
 ///
 /// If `MAINSTAY_BIN` is set, that server is measured instead of a fresh release build.
 pub fn run(arguments: &[String]) -> Result<()> {
-    setup::install_missing(&[tools::SERVER, &[Tool::Go, Tool::Openssl, Tool::Protoc]].concat())?;
+    setup::install_missing(
+        &[
+            tools::SERVER,
+            &[Tool::Go, Tool::Openssl, Tool::Protoc, Tool::Strace],
+        ]
+        .concat(),
+    )?;
     let folder = peers::ensure(peers::ETCD)?;
     let program = match std::env::var_os("MAINSTAY_BIN") {
         Some(program) => PathBuf::from(program),

@@ -18,7 +18,7 @@ pub fn threads_of(load: &str) -> String {
 
 impl Meter {
     pub fn start(cluster: &RunningCluster) -> Result<Meter> {
-        super::wait_until_idle(cluster)?;
+        cluster.wait_until_idle()?;
         let pids = cluster.pids();
         Ok(Meter {
             before: CpuTimes::read(&pids)?,

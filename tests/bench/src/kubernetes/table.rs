@@ -2,11 +2,10 @@
 
 use super::{API_SERVER, LOADS, costs};
 use crate::readings::Readings;
-use crate::report::{collect_pairs, compare_values, describe_run};
+use crate::report::{Figure, collect_pairs, describe_run, table_of_loads};
 use crate::threads;
 
-/// The key of each reading, its name, its decimals and its unit.
-const QUANTITIES: [(&str, &str, usize, &str); 11] = [
+const FIGURES: [Figure; 11] = [
     ("rate", "throughput", 0, "/s"),
     ("p99", "p99 latency", 1, "ms"),
     (
@@ -26,18 +25,7 @@ const QUANTITIES: [(&str, &str, usize, &str); 11] = [
 ];
 
 pub fn table(rounds: &[[Readings; 2]], scale: f64) -> String {
-    let mut lines = vec![
-        "| load | quantity | etcd 3.7.1 | Mainstay | ratio (min to max) |\n|---|---|---|---|---|"
-            .to_owned(),
-    ];
-    for load in LOADS {
-        for (key, name, decimals, unit) in QUANTITIES {
-            let pairs = collect_pairs(&format!("{}.{key}", load.name), rounds);
-            if let Some((cells, _)) = compare_values(&pairs, decimals, unit) {
-                lines.push(format!("| {} | {name} | {cells} |", load.about));
-            }
-        }
-    }
+    let mut lines = vec![table_of_loads(LOADS, &FIGURES, rounds)];
     let restarts = collect_pairs(&format!("{API_SERVER}.restarts"), rounds);
     if let Some([etcd, ours]) = restarts
         .into_iter()
