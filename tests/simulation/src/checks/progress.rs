@@ -54,6 +54,7 @@ impl Majority {
         let round_trip = pairs(&self.0)
             .into_iter()
             .map(|(a, b)| weather.round_trip(a, b))
+            .chain(round_trips_that_some_accept(cluster))
             .max();
         disk.unwrap_or_default() + round_trip.unwrap_or_default() + cluster.climate.tick * 4
     }
@@ -93,6 +94,15 @@ impl Majority {
             + self.step_time(cluster) * RECOVERY_STEPS
             + self.transfer_time(cluster, bytes_in_flight)
     }
+}
+
+/// These links are too slow for the shortest election timeout. But a member with a longer one may go on leading over them.
+fn round_trips_that_some_accept(cluster: &Cluster) -> impl Iterator<Item = Duration> {
+    let [shortest, longest] = [cluster.climate.timeout, cluster.climate.longest_timeout()]
+        .map(|timeout| timeout.mul_f64(ROUND_TRIP_TIMEOUTS_MAX));
+    let links = pairs(&cluster.hosts()).into_iter();
+    let round_trips = links.map(|(a, b)| cluster.weather.round_trip(a, b));
+    round_trips.filter(move |time| shortest < *time && *time <= longest)
 }
 
 pub fn is_quorum(hosts: &[usize], voters: &BTreeSet<usize>) -> bool {
