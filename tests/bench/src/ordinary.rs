@@ -75,6 +75,7 @@ fn put_at_rate(
     let used = Usage::read(&pids)?.since(&before);
 
     let client = prepare(cluster, TRACED_SECONDS, &go_load)?;
+    cluster.wait_until_idle()?;
     let counter = SystemCalls::start(&pids, &cluster.client.folder)?;
     block_on(client.run(&mut Readings::default(), load))?;
     let calls = counter.finish()?;
