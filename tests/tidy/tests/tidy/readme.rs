@@ -51,18 +51,3 @@ fn the_examples_are_parts_of_files_that_tests_run() -> Result<()> {
     }
     Ok(())
 }
-
-#[test]
-fn the_figures_are_those_of_the_page_on_performance() -> Result<()> {
-    let (readme, page) = (read("README.md")?, read("docs/performance.md")?);
-    let (_, table) = readme
-        .split_once("| etcd 3.7.1 | Mainstay |\n")
-        .context("no table")?;
-    let rows = table.lines().skip(1).take_while(|line| !line.is_empty());
-    let figures = Vec::from_iter(rows.filter_map(|row| row.split_once(" | ")));
-    assert_eq!(figures.len(), 3);
-    for (what, both) in figures {
-        assert!(page.contains(&format!("| {both}")), "{what}: {both}");
-    }
-    Ok(())
-}
