@@ -6,7 +6,7 @@
 #   the variable REGISTRY, such as registry.example.com/team
 #   the secrets REGISTRY_USER and REGISTRY_PASSWORD
 #
-# The steps use `cargo xtask dist`. docs/development/releasing.md explains them, and how to run them by hand.
+# The steps use `cargo xtask dist`. docs/internals/releasing.md explains them, and how to run them by hand.
 name: release
 
 on:

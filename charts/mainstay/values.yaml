@@ -95,7 +95,7 @@ init:
   # Whether to start a cluster although one may have run before, if all volumes are empty. Set it for one upgrade only.
   again: false
 
-# Rights in the Kubernetes API, which the chart needs only under Argo CD. See docs/kubernetes/chart-gitops.md.
+# Rights in the Kubernetes API, which the chart needs only under Argo CD. See docs/kubernetes/gitops.md#the-chart-without-the-operator.
 rbac:
   # Whether Jobs get Roles, to create the Secrets, to protect the claims, and to record that a cluster has started.
   create: true
@@ -113,7 +113,7 @@ restore:
   # NAMESPACE/NAME of another cluster in the same bucket, or the URL of its folder. Default: this one.
   from: ""
 
-# The bucket for all backups. See docs/reference/buckets.md.
+# The bucket for all backups. See docs/reference/buckets.md#buckets.
 bucket:
   # s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH. The cluster uses the folder NAMESPACE/NAME in it.
   url: ""

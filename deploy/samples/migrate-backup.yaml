@@ -1,4 +1,4 @@
-# Saves the backup of etcd from which a standby starts. See docs/kubernetes/migrate.md.
+# Saves the backup of etcd from which a standby starts. See docs/kubernetes/migrate.md#move-a-running-etcd-to-the-operator.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

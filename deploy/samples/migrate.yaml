@@ -1,5 +1,5 @@
 # Keeps the standby "db" equal to a running etcd, and ends when the standby opens. It changes nothing in etcd.
-# docs/kubernetes/migrate.md has the steps, and creates the Secret "etcd-source".
+# docs/kubernetes/migrate.md#move-a-running-etcd-to-the-operator has the steps, and creates the Secret "etcd-source".
 apiVersion: batch/v1
 kind: Job
 metadata:

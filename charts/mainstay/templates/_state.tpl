@@ -74,7 +74,7 @@ new one, so a wrong image can be corrected. Only the members that stay count.
 {{- if $set -}}
 {{- $claims = dig "spec" "volumeClaimTemplates" list $set -}}
 {{- if not (hasKey (dig "metadata" "annotations" dict $set) "mainstay.dev/init-job") -}}
-{{- fail (printf "The StatefulSet %s is from another chart. To move its data, see docs/kubernetes/from-bitnami.md" $name) -}}
+{{- fail (printf "The StatefulSet %s is from another chart. To move its data, see docs/kubernetes/migrate.md#move-from-bitnamis-etcd-chart" $name) -}}
 {{- end -}}
 {{- if and (gt (int $set.spec.replicas) $count) (include "mainstay.hasOldImage" .) -}}
 {{- fail "This image cannot remove members. Upgrade the image before you lower replicaCount" -}}
@@ -93,7 +93,7 @@ new one, so a wrong image can be corrected. Only the members that stay count.
 {{- end -}}
 {{- include "mainstay.checkRestart" (list . $set) -}}
 {{- if and $source (ne $source (include "mainstay.earlier" . | fromJson).restore) (dig "status" "readyReplicas" 0 $set) -}}
-{{- fail (printf "%s is only for a new cluster, and %s has ready members. To replace its data, see docs/kubernetes/chart-backups.md" $value $name) -}}
+{{- fail (printf "%s is only for a new cluster, and %s has ready members. To replace its data, see docs/kubernetes/chart.md#backups" $value $name) -}}
 {{- end -}}
 {{- end -}}
 {{- $hasVolume := false -}}
@@ -118,10 +118,10 @@ new one, so a wrong image can be corrected. Only the members that stay count.
 {{- range $claims -}}
 {{- $fixed := dig "metadata" "annotations" "mainstay.dev/fixed" "" . -}}
 {{- if and $fixed (ne $fixed (include "mainstay.fixed" $)) -}}
-{{- fail (printf "The data of %s needs %s. To change this, save a backup and restore it; see docs/kubernetes/chart-backups.md" $name $fixed) -}}
+{{- fail (printf "The data of %s needs %s. To change this, save a backup and restore it; see docs/kubernetes/chart.md#backups" $name $fixed) -}}
 {{- end -}}
 {{- end -}}
 {{- if and .Values.init.enabled (not (or $set $hasVolume $source)) (lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-0" $name)) -}}
-{{- fail (printf "The volume data-%s-0 is from another chart, and the new cluster would be empty. To move its data, see docs/kubernetes/from-bitnami.md" $name) -}}
+{{- fail (printf "The volume data-%s-0 is from another chart, and the new cluster would be empty. To move its data, see docs/kubernetes/migrate.md#move-from-bitnamis-etcd-chart" $name) -}}
 {{- end -}}
 {{- end -}}

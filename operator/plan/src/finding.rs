@@ -83,7 +83,7 @@ fn refused_deletion(view: &ClusterView<'_>) -> Option<Finding> {
     let message = if view.observed.volumes.values().any(|volume| volume.deleting) {
         "somebody has deleted this cluster and its claims, or their namespace. Kubernetes deletes the data as soon as \
          deletionProtection is false, so first set persistentVolumeReclaimPolicy of each PersistentVolume to Retain. In a \
-         namespace that is being deleted, no pod starts and no backup is possible. See docs/kubernetes/deletion-protection.md"
+         namespace that is being deleted, no pod starts and no backup is possible. See docs/kubernetes/volumes.md#protect-a-cluster-from-deletion"
     } else {
         "somebody has deleted this cluster, but spec.deletionProtection keeps it running. The deletion cannot be \
          cancelled: take a backup, restore it into a new cluster, and then set deletionProtection to false"

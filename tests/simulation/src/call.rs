@@ -69,7 +69,7 @@ pub fn is_served(outcome: &Outcome) -> bool {
 }
 
 /// True for the outcomes that `store/member/api` turns into an error after which etcd's Go client sends the write again
-/// (`docs/internals/retries.md`).
+/// (`docs/internals/requests.md#failed-writes-and-retries`).
 pub fn is_repeated(outcome: &Outcome) -> bool {
     [Refusal::NoLeader, Refusal::TryAnotherMember]
         .map(failed)

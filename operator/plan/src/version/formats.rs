@@ -1,4 +1,4 @@
-//! Whether an earlier version can read the data of a cluster. See `docs/internals/format-versions.md`.
+//! Whether an earlier version can read the data of a cluster. See `docs/internals/formats.md#format-versions`.
 
 use super::{Series, parse};
 use crate::view::ClusterView;

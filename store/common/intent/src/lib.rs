@@ -6,7 +6,7 @@
 //!
 //! The operator writes the file and the member reads it, both with [`Intent`]. Operator and member may have different
 //! versions, and a member refuses fields that it does not know. So the operator leaves out every field that has no value.
-//! `docs/reference/intent-file.md` explains the fields.
+//! `docs/internals/member.md#the-intent-file` explains the fields.
 
 mod decision;
 pub mod reason;

@@ -1,7 +1,7 @@
 //! Keeps a client from repeating a call whose write may take effect.
 //!
 //! Client libraries send a call again after certain codes and texts, without asking the application
-//! (`docs/internals/retries.md`). So every write of a call is [tracked](CallWrites::track), and every error of the call passes
+//! (`docs/internals/requests.md#failed-writes-and-retries`). So every write of a call is [tracked](CallWrites::track), and every error of the call passes
 //! [`CallWrites::answer`], wherever it has come from.
 
 use std::sync::Arc;
@@ -83,7 +83,7 @@ mod tests {
         writes
     }
 
-    /// The rules of `docs/internals/retries.md`, written a second time.
+    /// The rules of `docs/internals/requests.md#failed-writes-and-retries`, written a second time.
     fn some_client_repeats(status: &Status) -> bool {
         let texts = "invalid auth token,revision of auth store is old,user name is empty,no address available,\
                      no connection available,too many requests,not capable,etcdserver: not leader,not supported for learner";

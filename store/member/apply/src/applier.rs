@@ -31,7 +31,7 @@ const COMMIT_WORK_MAX: u64 = 16 << 20;
 pub struct ApplyOptions {
     /// The id of this member. The applier replies only to requests that this member received.
     pub member_id: u64,
-    /// Quota in logical bytes (`docs/internals/store-format.md`). As in etcd, 0 means 2 GiB and a
+    /// Quota in logical bytes (`docs/internals/formats.md#the-format-of-the-store`). As in etcd, 0 means 2 GiB and a
     /// negative value means no quota. This option is used only for entries without a quota of their
     /// own. Normally an entry contains the proposer's quota, so that all members get the same
     /// result, even while the quota flag is changed on one member after the other.

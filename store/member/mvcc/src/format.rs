@@ -1,4 +1,4 @@
-//! The rows of a store, their keys and their encodings. `docs/internals/store-format.md` describes them.
+//! The rows of a store, their keys and their encodings. `docs/internals/formats.md#the-format-of-the-store` describes them.
 
 pub(crate) mod accounting;
 pub(crate) mod backend_row;

@@ -7,7 +7,7 @@
 //!
 //! Equal batches must give equal stores on every member. So this crate must not read a clock, a random
 //! number or the environment, and it touches no file outside its own directory. It must not know gRPC.
-//! The format on disk is in `docs/internals/store-format.md`. Read `write/batch.rs` next, then
+//! The format on disk is in `docs/internals/formats.md#the-format-of-the-store`. Read `write/batch.rs` next, then
 //! `read/reader.rs`.
 
 mod copy;

@@ -7,7 +7,7 @@
 //!
 //! Files are untrusted: for any content, reading ends with rows or with an error, and uses limited
 //! memory. This crate must not use gRPC, and its operations do not go through Raft. Read
-//! `docs/internals/backup-format.md`, then `store/common/bbolt/src/reader.rs` and `export.rs`.
+//! `docs/internals/formats.md#the-format-of-backups`, then `store/common/bbolt/src/reader.rs` and `export.rs`.
 
 mod auth;
 mod changes;

@@ -1,4 +1,4 @@
-//! The threads of a member, and the hand-overs between them. `docs/internals/threads.md` says what
+//! The threads of a member, and the hand-overs between them. `docs/internals/requests.md#threads` says what
 //! runs on which thread.
 //!
 //! Waking another thread costs a system call, and often a context switch. So work moves between

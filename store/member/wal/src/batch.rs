@@ -1,5 +1,5 @@
 //! A batch: the records that are written with one call and synced together. Layout in
-//! `docs/internals/log-format.md`.
+//! `docs/internals/formats.md#the-format-of-the-log`.
 
 use crate::bytes_at::{u32_at, u64_at};
 use crate::record::{self, Mismatch, Record};

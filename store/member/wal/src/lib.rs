@@ -5,7 +5,7 @@
 //! does not use tonic. It does not lock its directory. It never returns bytes that failed their checksum.
 //! After a failed write or sync it stops permanently.
 //!
-//! Read next: `docs/internals/log-format.md` for the format, then `wal.rs`, `writer.rs`,
+//! Read next: `docs/internals/formats.md#the-format-of-the-log` for the format, then `wal.rs`, `writer.rs`,
 //! `recovery.rs`.
 
 pub mod storage;

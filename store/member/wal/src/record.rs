@@ -1,5 +1,5 @@
 //! A record: a fixed header with a checksum, then the payload. Layout in
-//! `docs/internals/log-format.md`.
+//! `docs/internals/formats.md#the-format-of-the-log`.
 
 use bytes::Bytes;
 

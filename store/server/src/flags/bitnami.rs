@@ -27,7 +27,7 @@ const VARIABLES: [&str; 10] = [
 const VOLUME: &str = "/bitnami";
 const DATA_DIR: &str = "/bitnami/etcd/data";
 const PASSWORD: &str = "ETCD_ROOT_PASSWORD";
-const GUIDES: &str = "Mainstay does not run Bitnami's scripts; see docs/etcd-image.md, and for Bitnami's chart docs/kubernetes/from-bitnami.md";
+const GUIDES: &str = "Mainstay does not run Bitnami's scripts; see docs/etcd-image.md, and for Bitnami's chart docs/kubernetes/migrate.md#move-from-bitnamis-etcd-chart";
 
 pub fn check(values: &Values, environment: &[(String, String)]) -> Result<(), FlagError> {
     let dir = data_dir(values);

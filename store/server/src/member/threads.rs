@@ -1,4 +1,4 @@
-//! The threads that run the tasks of a member. `docs/internals/threads.md` says what runs on which
+//! The threads that run the tasks of a member. `docs/internals/requests.md#threads` says what runs on which
 //! thread.
 
 use anyhow::{Context as _, Result};

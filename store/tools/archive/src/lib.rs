@@ -4,7 +4,7 @@
 //! A *cut* is all stores at one commit. A *timeline* is a row of cuts that one history has had: it grows only while the
 //! cluster proves that it has the last one.
 //!
-//! Read `docs/internals/archive-format.md`, then `segment.rs`, `reader.rs` and `archiver.rs`.
+//! Read `docs/internals/formats.md#the-format-of-an-archive`, then `segment.rs`, `reader.rs` and `archiver.rs`.
 
 pub mod archiver;
 mod backup;

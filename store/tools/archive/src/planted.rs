@@ -1,4 +1,4 @@
-//! Faults that the model test must find, one for each rule in `docs/internals/archive-format.md`. Only tests can plant them.
+//! Faults that the model test must find, one for each rule in `docs/internals/formats.md#the-format-of-an-archive`. Only tests can plant them.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {

@@ -1,5 +1,5 @@
 //! A bucket of any cloud, for the commands of the server and for the operator's agent. `object_store` speaks the protocols, and
-//! no other crate sends its requests. `docs/internals/buckets.md` lists what [`Bucket`] assumes of a service.
+//! no other crate sends its requests. `docs/internals/formats.md#what-we-assume-of-a-bucket` lists what [`Bucket`] assumes of a service.
 //!
 //! Read `objects.rs` and `listing.rs` for the operations, and `settings.rs` for the clients. `location.rs` and `variables.rs` turn a
 //! URL and the environment into settings.

@@ -1,5 +1,5 @@
 //! What all commands of `mainstay` and `kubectl mainstay` share: the output flag, the exit codes, examples, units and
-//! progress. `docs/reference/commands.md` describes these rules for users.
+//! progress. `docs/use/commands.md` describes these rules for users.
 
 pub mod check;
 pub mod examples;

@@ -1,7 +1,7 @@
 //! Live migration: a standby follows a running etcd or Mainstay, and then takes its place.
 //!
 //! This is an ordinary client of both clusters. Its only state is the phase of the standby and the fence of the source, so
-//! each command can be killed and run again. Read `docs/internals/migration.md`, then `follower.rs` and `switch.rs`.
+//! each command can be killed and run again. Read `docs/reference/migration.md`, then `follower.rs` and `switch.rs`.
 
 mod back;
 mod cancel;

@@ -1,5 +1,5 @@
 //! Our log. The parts of the input are pages, and a page with a segment header starts a new file.
-//! `docs/internals/log-format.md` has the offsets of the fields.
+//! `docs/internals/formats.md#the-format-of-the-log` has the offsets of the fields.
 
 use std::fs;
 use std::path::PathBuf;

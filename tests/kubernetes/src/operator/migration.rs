@@ -1,4 +1,4 @@
-//! A running etcd moves in, with the files and commands of `docs/kubernetes/migrate.md`.
+//! A running etcd moves in, with the files and commands of `docs/kubernetes/migrate.md#move-a-running-etcd-to-the-operator`.
 
 pub mod etcd;
 

@@ -1,4 +1,4 @@
-//! Follows `docs/kubernetes/undelete.md` with the datastore of the node.
+//! Follows `docs/usage.md#bring-a-deleted-namespace-back` with the datastore of the node.
 
 use std::process::Command;
 
@@ -41,7 +41,7 @@ pub fn check(node: &Node) -> Result<()> {
     kubectl.run("delete namespace shop --wait=false")?;
     kubectl.wait_deleted("namespace shop")?;
 
-    let blocks = manual::blocks(&paths::read("docs/kubernetes/undelete.md")?, "sh");
+    let blocks = manual::blocks(&paths::read("docs/usage.md#bring-a-deleted-namespace-back")?, "sh");
     let [find, bring_back] = blocks.as_array().context("the page has other commands")?;
     let history = shell(node, find)?;
     let (before, _) = history

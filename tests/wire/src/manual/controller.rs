@@ -1,4 +1,4 @@
-//! Follows `docs/controller.md` in a crate outside of the checkout, which depends on the last commit by its git URL.
+//! Follows `docs/use/controller.md` in a crate outside of the checkout, which depends on the last commit by its git URL.
 
 use std::fs;
 use std::process::Command;
@@ -12,7 +12,7 @@ use super::examples::{README_PROGRAMS, STORE, follow_texts, readme};
 use crate::support::case::Case;
 use crate::support::options::{Flags, Options};
 
-const PAGE: &str = "docs/controller.md";
+const PAGE: &str = "docs/use/controller.md";
 
 pub fn cases(_flags: &Flags) -> Vec<Case> {
     vec![Case::new(PAGE, follow).needs("network namespaces", computer::is_possible())]

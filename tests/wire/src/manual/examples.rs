@@ -42,10 +42,10 @@ pub fn cases() -> Vec<Case> {
                 &[readme(CONTROLLER)?],
             )
         }),
-        Case::new("docs/read.md", |options| {
+        Case::new("docs/use/commands.md#read-a-key-now-or-earlier", |options| {
             let pages = [
                 readme(STORE)?,
-                ("docs/read.md", paths::read("docs/read.md")?),
+                ("docs/use/commands.md#read-a-key-now-or-earlier", paths::read("docs/use/commands.md#read-a-key-now-or-earlier")?),
             ];
             follow_texts(&Computer::new(options, README_PROGRAMS)?, &pages)
         }),

@@ -1,5 +1,5 @@
 //! The namespace of a protected cluster is deleted, and no volume is lost: first with the admission policies of the chart, then
-//! without them. The second part ends with the steps of `docs/kubernetes/deletion-protection.md`.
+//! without them. The second part ends with the steps of `docs/kubernetes/volumes.md#protect-a-cluster-from-deletion`.
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
