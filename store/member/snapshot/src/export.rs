@@ -55,28 +55,8 @@ enum Version {
 /// writes continue during the export. Memory use does not grow with the store. This reads the whole
 /// store, so call it on a thread for blocking work. Returns the file, which is not synced.
 pub fn export(store: &Store, file: File, cancel: &Cancel) -> Result<File, Error> {
-    export_file(store, file, Version::Named, cancel)
-}
-
-/// Like [`export`], for a restore in an etcd that is older than the version of this cluster.
-pub fn export_without_version(store: &Store, file: File, cancel: &Cancel) -> Result<File, Error> {
-    export_file(store, file, Version::Omitted, cancel)
-}
-
-fn export_file(
-    store: &Store,
-    file: File,
-    version: Version,
-    cancel: &Cancel,
-) -> Result<File, Error> {
     let mut writer = Writer::new(file)?;
-    write_stores(
-        &mut writer,
-        &store.freeze()?,
-        Content::AllStores,
-        version,
-        cancel,
-    )?;
+    write_stores(&mut writer, &store.freeze()?, Content::AllStores, cancel)?;
     Ok(writer.finish()?)
 }
 
@@ -90,10 +70,10 @@ pub fn export_stream<W: Write>(
 ) -> Result<W, Error> {
     let store = store.freeze()?;
     let mut trial = Writer::stream(io::sink(), Layout::default())?;
-    write_stores(&mut trial, &store, content, Version::Named, cancel)?;
+    write_stores(&mut trial, &store, content, cancel)?;
     let (_, layout) = trial.finish_stream()?;
     let mut writer = Writer::stream(begin(layout.bytes()), layout)?;
-    write_stores(&mut writer, &store, content, Version::Named, cancel)?;
+    write_stores(&mut writer, &store, content, cancel)?;
     match writer.finish_stream()? {
         (out, written) if written == layout => Ok(out),
         _ => Err(Error::damaged("two reads of the store had different rows")),
@@ -104,7 +84,6 @@ fn write_stores(
     writer: &mut Writer<impl Write>,
     store: &FrozenStore<'_>,
     content: Content,
-    version: Version,
     cancel: &Cancel,
 ) -> Result<(), Error> {
     if content == Content::ForEtcd {
@@ -115,7 +94,7 @@ fn write_stores(
         let own = all.iter().find(|(id, _)| *id == store.id());
         let row =
             own.map(|(_, settings)| (schema::STORE_SETTINGS.to_vec(), settings.encode_to_vec()));
-        write_buckets(writer, &[], store, row, version, cancel)?;
+        write_buckets(writer, &[], store, row, Version::Named, cancel)?;
         return mark_standby(writer, &[], store);
     }
     write_buckets(
@@ -125,7 +104,7 @@ fn write_stores(
         store
             .meta(rows::LAST_STORE)?
             .map(|id| (schema::STORE_ID.to_vec(), id.to_vec())),
-        version,
+        Version::Named,
         cancel,
     )?;
     mark_standby(writer, &[], store)?;
@@ -136,7 +115,7 @@ fn write_stores(
             &prefix,
             &store.other(id)?,
             Some((schema::STORE_ID.to_vec(), id.to_be_bytes().to_vec())),
-            version,
+            Version::Named,
             cancel,
         )?;
         let row = (schema::SETTINGS.to_vec(), settings.encode_to_vec());

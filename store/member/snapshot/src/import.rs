@@ -333,7 +333,7 @@ fn mark_standby(default: &mut Loader, store: u64) -> Result<(), Error> {
     Ok(default.put_meta(&key, &value)?)
 }
 
-fn open(file: File) -> Result<Db, Error> {
+pub(crate) fn open(file: File) -> Result<Db, Error> {
     let database_bytes = trailer::database_bytes(file.metadata()?.len());
     Ok(Db::open(file, database_bytes)?)
 }

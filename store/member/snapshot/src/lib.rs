@@ -25,6 +25,7 @@ mod member;
 mod raft_state;
 mod status;
 mod stores;
+mod without_version;
 
 use mainstay_bbolt::{revision, schema};
 
@@ -35,7 +36,7 @@ pub use etcd_files::EtcdFiles;
 pub use etcd_log::{LogEntry, LogTail, read_log_tail};
 pub use etcd_migration::EtcdMigration;
 pub use etcd_v2::v2_warning;
-pub use export::{Cancel, Content, export, export_stream, export_without_version};
+pub use export::{Cancel, Content, export, export_stream};
 pub use import::{
     Digest, ImportSummary, Origin, Restoration, RowsOf, auth, import, import_rows,
     import_with_stores, origin, own_settings, standbys, stores, voters,
@@ -43,3 +44,4 @@ pub use import::{
 pub use mainstay_bbolt::{self as bbolt, trailer};
 pub use member::Member;
 pub use status::{Status, StoreStatus, status};
+pub use without_version::copy_without_version;

@@ -2,10 +2,11 @@
 
 use std::path::PathBuf;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use clap::Args;
 use mainstay_cli::Output;
 use mainstay_connect::Server;
+use mainstay_snapshot::{copy_without_version, trailer};
 
 use super::backup_file::{NewBackup, scratch};
 use super::offline::stopped::Stopped;
@@ -16,6 +17,9 @@ use super::online::download::download;
 pub struct Arguments {
     /// File for the backup, its URL in a bucket, or `-` for the standard output. An existing file is replaced when the new backup is complete.
     file: PathBuf,
+    /// Leaves out the version of the cluster, so that etcd 3.6 and older start on the restored data too. Needs temporary space for a second copy of the backup.
+    #[arg(long)]
+    for_older_etcd: bool,
     #[command(flatten)]
     server: Server,
     #[command(flatten)]
@@ -25,12 +29,26 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments) -> Result<()> {
-    let backup = NewBackup::create(&arguments.file)?;
-    let Some(dir) = &arguments.stopped.data_dir else {
-        let version = block_on(download(&arguments.server, None, backup.file()))?;
-        return backup.finish_as(arguments.output, &version, None);
+    let (backup, scratch) = (
+        NewBackup::create(&arguments.file)?,
+        scratch(&arguments.file),
+    );
+    let file = match arguments.for_older_etcd {
+        true => tempfile::tempfile_in(&scratch)
+            .with_context(|| format!("cannot create a file in {}", scratch.display()))?,
+        false => backup.file().try_clone()?,
     };
-    let (file, scratch) = (backup.file().try_clone()?, scratch(&arguments.file));
-    let position = arguments.stopped.save(dir, file, &scratch)?;
-    backup.finish_as(arguments.output, "", Some(position))
+    let (version, position) = match &arguments.stopped.data_dir {
+        None => (block_on(download(&arguments.server, None, &file))?, None),
+        Some(dir) => (
+            String::new(),
+            Some(arguments.stopped.save(dir, file.try_clone()?, &scratch)?),
+        ),
+    };
+    if arguments.for_older_etcd {
+        let copy = copy_without_version(file, backup.file().try_clone()?)?;
+        trailer::append_in_place(&copy)?;
+        copy.sync_all()?;
+    }
+    backup.finish_as(arguments.output, &version, position)
 }

@@ -16,7 +16,7 @@ use mainstay_cli::stdio::named_path;
 use mainstay_connect::CONNECTION_FLAGS;
 use mainstay_mvcc::POINTER_FILE;
 use mainstay_raft::{DataError, describe, identity};
-use mainstay_snapshot::{Cancel, export, export_without_version, origin, trailer};
+use mainstay_snapshot::{Cancel, export, origin, trailer};
 use mainstay_wal::{MarkOptions, Wal};
 use serde::Serialize;
 
@@ -44,9 +44,6 @@ pub struct Stopped {
     /// can be writes that a client was told are done.
     #[arg(long)]
     committed_only: bool,
-    /// Leaves out the version of the cluster, so that etcd 3.6 and older start on the restored data too.
-    #[arg(long)]
-    for_older_etcd: bool,
 }
 
 /// Where the backup ends.
@@ -121,10 +118,7 @@ impl Stopped {
             applier.apply(&read_entries(&wal, next, last)?)?;
         }
         step.set_message("writing the backup");
-        let file = match self.for_older_etcd {
-            true => export_without_version(&store, file, &Cancel::default())?,
-            false => export(&store, file, &Cancel::default())?,
-        };
+        let file = export(&store, file, &Cancel::default())?;
         trailer::append_in_place(&file)?;
         file.sync_all()?;
         drop(step);
@@ -183,7 +177,7 @@ fn check_complete(member: &Path, log_dir: &Path) -> Result<()> {
     fs::metadata(&pointer).with_context(|| format!("no store: {}", pointer.display()))?;
     ensure!(
         !mainstay_raft::is_being_forced(&member.join(STORE)),
-        "a start with --force-new-cluster has given up entries, and has not ended; repeat it, or save from another member"
+        "a start with --force-new-cluster has discarded log entries, and has not finished; repeat it, or save from another member"
     );
     let mut files = fs::read_dir(log_dir).into_iter().flatten().flatten();
     ensure!(

@@ -85,12 +85,20 @@ async fn with_all_writes(options: &Options) -> Result<()> {
     let mut cluster = Cluster::start(&Plan::new(&options.subject, "mainstay", 1)).await?;
     fill::write_all_kinds(&cluster).await?;
     let expected = Contents::read(&cluster).await?;
+    let [running, stopped] = ["running.db", "stopped.db"].map(|name| cluster.dir().join(name));
+    let mut save = tools.command("snapshot save --for-older-etcd --endpoints");
+    command::output(save.arg(cluster.endpoints()).arg(&running)).await?;
     cluster.kill_all()?;
-    let file = cluster.dir().join("backup.db");
     let mut save = tools.command("snapshot save --for-older-etcd --data-dir");
-    command::output(save.arg(cluster.data_dir(0)).arg(&file)).await?;
+    command::output(save.arg(cluster.data_dir(0)).arg(&stopped)).await?;
+    check_for_older_etcd(options, &running, &expected).await?;
+    check_for_older_etcd(options, &stopped, &expected).await
+}
+
+async fn check_for_older_etcd(options: &Options, file: &Path, expected: &Contents) -> Result<()> {
+    let tools = Tools::new(options)?;
     // etcd 3.6 refuses both rows if they name 3.7.
-    let bytes = fs::read(&file)?;
+    let bytes = fs::read(file)?;
     for row in ["storageVersion", "clusterVersion"] {
         let mut parts = bytes.windows(row.len());
         ensure!(
@@ -102,7 +110,7 @@ async fn with_all_writes(options: &Options) -> Result<()> {
         (Product::Etcd, options.etcd()),
         (Product::Mainstay, options.subject.clone()),
     ] {
-        let restore = async |member: &NewMember| tools.restore(product, &file, member, &[]).await;
+        let restore = async |member: &NewMember| tools.restore(product, file, member, &[]).await;
         let restored =
             Cluster::start_prepared(&Plan::new(&program, "restored", 1), restore).await?;
         expected.compare_with(&restored, "restored").await?;
