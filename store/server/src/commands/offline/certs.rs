@@ -27,7 +27,7 @@ use names::Member;
 const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 #[derive(Debug, Args)]
-#[command(group = clap::ArgGroup::new("subjects").args(["members", "clients"]).required(true).multiple(true))]
+#[command(group = clap::ArgGroup::new("subjects").args(["members", "clients", "nameless_clients"]).required(true).multiple(true))]
 pub struct Arguments {
     /// The directory for all files. If it already has CAs, they sign the new certificates.
     #[arg(long, default_value = "certs", value_parser = named_path())]
@@ -38,6 +38,9 @@ pub struct Arguments {
     /// A client. With authentication, this is its user name. Repeat the flag for each client.
     #[arg(long = "client", value_name = "NAME", value_parser = names::name)]
     clients: Vec<String>,
+    /// A client whose certificate has no common name, and which logs in with a password. With authentication, the JSON API accepts only such certificates. NAME is only the name of the directory.
+    #[arg(long = "nameless-client", value_name = "NAME", value_parser = names::name)]
+    nameless_clients: Vec<String>,
     /// How many days the certificates are valid. New CAs are valid for ten years, or for this time if it is longer.
     #[arg(long, default_value_t = 730, value_parser = clap::value_parser!(u16).range(1..=36500))]
     days: u16,
@@ -49,9 +52,18 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments) -> Result<()> {
     let member_dir = |member: &Member| arguments.dir.join("members").join(&member.name);
     let client_dir = |name: &String| arguments.dir.join("clients").join(name);
+    let named = arguments
+        .clients
+        .iter()
+        .map(|name| (client_dir(name), name.as_str()));
+    let nameless = arguments
+        .nameless_clients
+        .iter()
+        .map(|name| (client_dir(name), ""));
+    let clients: Vec<(PathBuf, &str)> = named.chain(nameless).collect();
     let dirs = arguments.members.iter().map(member_dir);
     let dirs: Vec<PathBuf> = dirs
-        .chain(arguments.clients.iter().map(client_dir))
+        .chain(clients.iter().map(|(dir, _)| dir.clone()))
         .collect();
     let kept = kept_dirs(&dirs, arguments.renew)?;
 
@@ -113,14 +125,17 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         )?;
         outputs.push((member_dir(member), files));
     }
-    for name in arguments
-        .clients
-        .iter()
-        .filter(|name| !kept.contains(&client_dir(name)))
-    {
+    for (dir, common_name) in clients.into_iter().filter(|(dir, _)| !kept.contains(dir)) {
         let mut files = Files::default();
-        add(&mut files, "client", &ca, name, Vec::new(), Purpose::Client)?;
-        outputs.push((client_dir(name), files));
+        add(
+            &mut files,
+            "client",
+            &ca,
+            common_name,
+            Vec::new(),
+            Purpose::Client,
+        )?;
+        outputs.push((dir, files));
     }
     for dir in kept {
         println!("kept {}; --renew replaces its certificates", dir.display());

@@ -72,7 +72,11 @@ impl Authority {
     ) -> Result<CertificateWithKey> {
         let remaining = self.expiry - OffsetDateTime::from(now);
         if request.lifetime > remaining + Duration::DAY {
-            let (name, ca, date) = (&request.common_name, self.name, self.expiry.date());
+            let (ca, date) = (self.name, self.expiry.date());
+            let name = match request.common_name.as_str() {
+                "" => "a nameless client",
+                name => name,
+            };
             eprintln!(
                 "warning: the certificate of {name} expires on {date}, together with {ca}.crt"
             );
