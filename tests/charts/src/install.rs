@@ -38,13 +38,20 @@ pub fn check_kustomize_base(server: &Kubernetes) -> Result<()> {
             bail!("the kustomize base does not contain {wanted}");
         }
     }
-    check_example_overlay(server)
+    let with_definitions = check_overlay(server, "example")?;
+    let others = with_definitions
+        .iter()
+        .filter(|object| object["kind"] != "CustomResourceDefinition");
+    if !others.eq(&check_overlay(server, "operator")?) {
+        bail!("the overlay `operator` must contain all objects except the CRDs");
+    }
+    Ok(())
 }
 
-/// The example overlay replaces all images: the operator's own image, and the images that the operator uses for
+/// Returns the objects of an overlay, which must replace all images: the operator's own image, and the images that the operator uses for
 /// members and jobs.
-fn check_example_overlay(server: &Kubernetes) -> Result<()> {
-    let folder = paths::checkout()?.join("deploy/kustomize/example");
+fn check_overlay(server: &Kubernetes, name: &str) -> Result<Vec<serde_json::Value>> {
+    let folder = paths::checkout()?.join("deploy/kustomize").join(name);
     let text = server.kubectl(&["kustomize", &folder.display().to_string()])?;
     let objects = manifest::objects(&text)?;
     let container = chart::container(manifest::only(&objects, "Deployment")?);
@@ -54,9 +61,9 @@ fn check_example_overlay(server: &Kubernetes) -> Result<()> {
     images.retain(|image| image.is_string());
     let operator = concat!("REGISTRY/mainstay-operator:", env!("CARGO_PKG_VERSION"));
     if images != [operator, "REGISTRY/mainstay", operator] {
-        bail!("the example overlay sets the images {images:?}");
+        bail!("the overlay `{name}` sets the images {images:?}");
     }
-    Ok(())
+    Ok(objects)
 }
 
 pub fn install(server: &Kubernetes) -> Result<()> {
