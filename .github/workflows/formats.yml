@@ -4,7 +4,7 @@ name: formats
 on:
   pull_request:
     paths:
-      - docs/internals/*format*.md
+      - docs/internals/formats.md
       # Most crates of the store encode something that another release reads.
       - store/**
       - "!store/client/**"

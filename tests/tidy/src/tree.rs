@@ -46,17 +46,24 @@ pub fn ensure_exists(path: &str) -> Result<()> {
 /// When the files cannot be listed, or a file is not UTF-8.
 pub fn sources(ending: &str) -> Result<Vec<Source>> {
     let root = root()?;
-    let list = list_files(&root)?;
-    let paths = list.split('\0').filter(|path| path.ends_with(ending));
-    let files = paths.filter(|path| root.join(path).is_file());
-    let read = |path: &str| -> Result<Source> {
-        let text = fs::read_to_string(root.join(path));
-        Ok(Source {
-            path: path.to_owned(),
-            text: text.with_context(|| format!("{path} is not text"))?,
-        })
+    let files = files()?.into_iter().filter(|path| path.ends_with(ending));
+    let read = |path: String| -> Result<Source> {
+        let text = fs::read_to_string(root.join(&path));
+        let text = text.with_context(|| format!("{path} is not text"))?;
+        Ok(Source { path, text })
     };
     files.map(read).collect()
+}
+
+/// The paths of all files that [`sources`] can read, and of binary files.
+///
+/// # Errors
+/// When the files cannot be listed.
+pub fn files() -> Result<Vec<String>> {
+    let root = root()?;
+    let list = list_files(&root)?;
+    let paths = list.split('\0').filter(|path| root.join(path).is_file());
+    Ok(paths.map(str::to_owned).collect())
 }
 
 /// The paths of the files, relative to `root`. Each ends with a zero byte.

@@ -10,6 +10,7 @@ mod crds;
 mod deb;
 mod demo;
 mod dist;
+mod docs;
 mod fuzz;
 mod image;
 mod installed;
@@ -46,6 +47,8 @@ enum Task {
         #[arg(long, default_value_t = 3)]
         workers: usize,
     },
+    /// Build the manual as a site, and serve it until Ctrl-C
+    Docs(docs::Options),
     /// Check the format, and run the lints and the unit tests; needs neither Go nor root
     Check,
     /// Run the tests; without a flag, only those that need no more than `up`
@@ -140,6 +143,7 @@ fn run(task: Task) -> anyhow::Result<()> {
     match task {
         Task::Up(options) => up::run(&options),
         Task::Demo { workers } => demo::run(workers),
+        Task::Docs(options) => docs::run(&options),
         Task::Check => test::check(),
         Task::Test(options) => test::run(&options),
         Task::Step(task) => step::run(&task),

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
+use mainstay_harness::manual;
 
 /// The default build target, as in `.cargo/config.toml`.
 pub const TARGET: &str = if cfg!(target_arch = "aarch64") {
@@ -33,6 +34,14 @@ pub fn checkout() -> Result<PathBuf> {
 /// The text of a file of the checkout. `path` is relative to its root.
 pub fn read(path: &str) -> Result<String> {
     fs::read_to_string(checkout()?.join(path)).with_context(|| format!("cannot read {path}"))
+}
+
+/// Like [`read`], for a Markdown page. With an anchor, as in `README.md#run-the-store`, only that section.
+pub fn read_page(link: &str) -> Result<String> {
+    match link.split_once('#') {
+        Some((path, anchor)) => manual::section(&read(path)?, anchor).context(path.to_owned()),
+        None => read(link),
+    }
 }
 
 /// The folder for RocksDB, built peers, tools, and the data of `cargo xtask up`: `$MAINSTAY_CACHE`, or

@@ -13,6 +13,8 @@ use crate::{cache, conda, paths, tasks};
 /// The version of cargo-deny that is built where conda-forge's is not available.
 const CARGO_DENY: &str = "0.20.2";
 const CARGO_CYCLONEDX: &str = "0.5.10";
+const MDBOOK: &str = "0.5.2";
+const MDBOOK_MERMAID: &str = "0.17.0";
 
 /// Installs missing tools if the user is root on Debian. Otherwise the error has one command that installs all of them.
 pub fn install_missing(tools: &[Tool]) -> Result<()> {
@@ -69,6 +71,19 @@ pub fn ensure_cargo_deny() -> Result<PathBuf> {
 /// The path of the pinned cargo-cyclonedx, which lists the dependencies of a program.
 pub fn ensure_cargo_cyclonedx() -> Result<PathBuf> {
     ensure_cargo_tool("cargo-cyclonedx", CARGO_CYCLONEDX)
+}
+
+/// The paths of the pinned mdBook, and of the program that contains the script for diagrams.
+pub fn ensure_mdbook() -> Result<[PathBuf; 2]> {
+    let ensure =
+        |name: &str, version: &str| match conda::install(&format!("{name}={version}"), name)? {
+            Some(program) => Ok(program),
+            None => ensure_cargo_tool(name, version),
+        };
+    Ok([
+        ensure("mdbook", MDBOOK)?,
+        ensure("mdbook-mermaid", MDBOOK_MERMAID)?,
+    ])
 }
 
 /// The path of a cargo tool. The first call compiles it into the cache.

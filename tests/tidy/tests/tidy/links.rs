@@ -1,87 +1,122 @@
-//! Checks the links between the Markdown pages of this repository.
+//! Checks the links of all Markdown pages, and the pages of the manual that other files name.
 
+use std::collections::BTreeSet;
 use std::fs;
 
-use anyhow::{Context, Result};
-use mainstay_tidy::tree::{self, Source};
+use anyhow::Result;
+use mainstay_tidy::{markdown, tree};
+
+/// What releases print in their messages, alerts and chart values. These paths must stay, at least as pages that lead on.
+const RELEASED: &str = include_str!("released_pages.txt");
+/// The doctor's findings name their pages without `docs/`.
+const DOCTOR: &str = "store/tools/doctor/src/rules.rs";
+/// The tests in these folders name pages that do not exist.
+const WITH_EXAMPLES: [&str; 2] = ["tests/tidy/", "tests/site/src/"];
+const MOVED: &str = "# This page has moved\n";
+
+fn exists(path: &str, anchor: Option<&str>) -> bool {
+    let file = tree::root().unwrap().join(path);
+    let has = |anchor: &str| {
+        fs::read_to_string(&file)
+            .is_ok_and(|text| markdown::anchors(&text).iter().any(|found| found == anchor))
+    };
+    file.exists() && anchor.is_none_or(has)
+}
+
+fn has_moved(path: &str) -> bool {
+    fs::read_to_string(tree::root().unwrap().join(path)).is_ok_and(|text| text.starts_with(MOVED))
+}
+
+/// The words of a text that are paths of Markdown files, with their anchors.
+fn named_pages(text: &str) -> impl Iterator<Item = &str> {
+    let words = text.split(|c: char| !c.is_ascii_alphanumeric() && !"/#._-".contains(c));
+    let words = words.map(|word| word.trim_end_matches('.'));
+    words.filter(|word| markdown::split_anchor(word).0.ends_with(".md"))
+}
+
+fn assert_none(broken: &[String]) {
+    assert!(
+        broken.is_empty(),
+        "missing or moved:\n{}",
+        broken.join("\n")
+    );
+}
 
 #[test]
-fn markdown_links_point_to_existing_files() -> Result<()> {
-    let root = tree::root()?;
+fn markdown_links_point_to_existing_files_and_headings() -> Result<()> {
     let mut broken = Vec::new();
     for page in tree::sources(".md")? {
-        let path = root.join(&page.path);
-        let folder = path.parent().context("the page has no parent folder")?;
-        for target in targets(&page) {
-            let file = target.split('#').next().unwrap_or_default();
-            if !file.is_empty() && !folder.join(file).exists() {
-                broken.push(format!("{} -> {target}", page.path));
+        for link in markdown::links(&page.path, &page.text) {
+            if !exists(&link.path, link.anchor.as_deref()) || has_moved(&link.path) {
+                broken.push(format!("{} -> {}", page.path, &page.text[link.range]));
             }
         }
     }
-    assert!(broken.is_empty(), "broken links:\n{}", broken.join("\n"));
+    assert_none(&broken);
     Ok(())
 }
 
 #[test]
-fn markdown_anchors_point_to_existing_headings() -> Result<()> {
-    let root = tree::root()?;
-    let mut broken = Vec::new();
-    for page in tree::sources(".md")? {
-        let path = root.join(&page.path);
-        let folder = path.parent().context("the page has no parent folder")?;
-        for target in targets(&page) {
-            let Some((file, wanted_anchor)) = target.split_once('#') else {
-                continue;
+fn messages_alerts_charts_and_comments_name_existing_pages_and_headings() -> Result<()> {
+    let (mut broken, mut count) = (Vec::new(), 0);
+    for file in tree::files()?
+        .iter()
+        .filter(|file| !WITH_EXAMPLES.iter().any(|folder| file.starts_with(folder)))
+    {
+        let bytes = fs::read(tree::root()?.join(file))?;
+        for word in
+            named_pages(&String::from_utf8_lossy(&bytes)).filter(|word| !word.starts_with("//"))
+        {
+            let target = match ["docs/", "deploy/"]
+                .iter()
+                .find_map(|folder| word.find(folder))
+            {
+                Some(start) => word[start..].to_owned(),
+                None if file == DOCTOR => format!("docs/{word}"),
+                None => continue,
             };
-            let linked_page = match file {
-                "" => path.clone(),
-                _ => folder.join(file),
-            };
-            let text = fs::read_to_string(linked_page);
-            let text = text.with_context(|| format!("cannot read {} -> {target}", page.path))?;
-            if !headings(&text).any(|heading| anchor(heading) == wanted_anchor) {
-                broken.push(format!("{} -> {target}", page.path));
+            let (path, anchor) = markdown::split_anchor(&target);
+            count += 1;
+            if !exists(path, anchor) || has_moved(path) {
+                broken.push(format!("{file} -> {target}"));
             }
         }
     }
-    assert!(broken.is_empty(), "broken anchors:\n{}", broken.join("\n"));
+    assert!(count > 100, "only {count} pages are named");
+    assert_none(&broken);
     Ok(())
 }
 
-/// The relative targets of `[text](target)` outside of code blocks.
-fn targets(page: &Source) -> Vec<String> {
-    let mut found = Vec::new();
-    for line in prose(&page.text) {
-        for rest in line.split("](").skip(1) {
-            let target = rest.split(')').next().unwrap_or_default();
-            if !target.contains("://") && !target.starts_with("mailto:") {
-                found.push(target.to_owned());
-            }
-        }
+#[test]
+fn the_pages_that_releases_name_still_exist() {
+    let missing = RELEASED.lines().filter(|target| {
+        let (path, anchor) = markdown::split_anchor(target);
+        !exists(path, anchor)
+    });
+    assert_none(&Vec::from_iter(missing.map(str::to_owned)));
+}
+
+#[test]
+fn the_contents_list_each_page_of_the_manual() -> Result<()> {
+    let pages = tree::sources(".md")?;
+    let manual = pages
+        .iter()
+        .filter(|page| page.path.starts_with("docs/") && !page.text.starts_with(MOVED));
+    let mut unlisted = BTreeSet::from_iter(manual.map(|page| page.path.clone()));
+    let contents = "docs/SUMMARY.md";
+    unlisted.remove(contents);
+    for link in markdown::links(contents, &fs::read_to_string(tree::root()?.join(contents))?) {
+        unlisted.remove(&link.path);
     }
-    found
+    assert!(unlisted.is_empty(), "{contents} lacks {unlisted:?}");
+    Ok(())
 }
 
-fn headings(page: &str) -> impl Iterator<Item = &str> {
-    prose(page)
-        .filter(|line| line.starts_with('#'))
-        .map(|line| line.trim_start_matches('#').trim())
-}
-
-fn prose(page: &str) -> impl Iterator<Item = &str> {
-    let mut in_code = false;
-    page.lines().filter(move |line| {
-        let fence = line.trim_start().starts_with("```");
-        in_code ^= fence;
-        !in_code && !fence
-    })
-}
-
-/// The anchor that GitHub makes from a heading: lower case, dashes for spaces, no punctuation.
-fn anchor(heading: &str) -> String {
-    let kept = heading
-        .chars()
-        .filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
-    kept.collect::<String>().to_lowercase().replace(' ', "-")
+#[test]
+fn no_text_of_a_page_is_taken_for_html() -> Result<()> {
+    for page in tree::sources(".md")? {
+        let tags = markdown::tags(&page.text);
+        assert!(tags.is_empty(), "{}: put {tags:?} in backticks", page.path);
+    }
+    Ok(())
 }

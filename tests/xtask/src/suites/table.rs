@@ -34,6 +34,7 @@ pub const SUITES: &[Suite] = &[
     compiler(Full, "alone", 0, "cargo check --locked --package mainstay-server && cargo check --locked --package mainstay-client && \
         cargo check --locked --package mainstay-operator && cargo check --locked --package kubectl-mainstay").uses(Cargo),
     compiler(All, "packages", 100, "cargo package --allow-dirty --package mainstay-proto --package mainstay-transport --package mainstay-client").uses(Cargo),
+    compiler(Full, "site", 0, "xtask docs --build").uses(Cargo).with(&[Micromamba]),
     compiler(Ci, "deny", 0, "xtask step deny licenses bans sources"),
     // Downloads a database with git, which not every machine can.
     compiler(ByName, "advisories", 0, "xtask step deny advisories").with(&[Git]),
