@@ -29,17 +29,17 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
     cases
 }
 
-/// The shell blocks of a page. Fails if it has another number, so that no new block goes untested.
-pub fn page<const COUNT: usize>(name: &str) -> Result<[String; COUNT]> {
-    let found = blocks(&paths::read(&format!("docs/{name}.md"))?, "sh");
+/// The shell blocks of a page, or of the section that its anchor names. Fails if it has another number, so that no new block goes untested.
+pub fn page<const COUNT: usize>(link: &str) -> Result<[String; COUNT]> {
+    let found = blocks(&paths::read_page(link)?, "sh");
     let count = found.len();
     let found = found.try_into();
-    found.map_err(|_| anyhow::anyhow!("{name}.md has {count} shell blocks; this test runs {COUNT}"))
+    found.map_err(|_| anyhow::anyhow!("{link} has {count} shell blocks; this test runs {COUNT}"))
 }
 
 async fn operate(options: &Options) -> Result<()> {
     let machines = Machines::new(options, "https", &release::server(release::PREVIOUS)?)?;
-    let [certs, copy, configure, start, connect, users] = page("standalone")?;
+    let [certs, copy, configure, start, connect, users] = page("docs/standalone.md")?;
     machines.run(0, &certs).await?;
     machines
         .run_on_all(&[copy, configure, start].concat())
@@ -56,7 +56,16 @@ async fn operate(options: &Options) -> Result<()> {
     let greeting = as_root("etcdctl get greeting --print-value-only");
     ensure!(machines.run(0, &greeting).await? == "hello\n");
 
-    let [prepare, replace, wait, go_back] = page("upgrade")?;
+    let [certificate, log_in] = page("docs/security.md#use-the-json-api-with-authentication")?;
+    let read = machines
+        .run(
+            0,
+            &as_root(&format!("PASSWORD=secret\n{certificate}{log_in}")),
+        )
+        .await?;
+    ensure!(read.contains(r#""value":"aGVsbG8=""#), "{read}");
+
+    let [prepare, replace, wait, go_back] = page("docs/upgrade.md")?;
     machines.run(0, &as_root(&prepare)).await?;
     let upgrade = as_root(&[replace, wait].concat());
     for script in [&upgrade, &as_root(&go_back), &upgrade] {
@@ -64,7 +73,15 @@ async fn operate(options: &Options) -> Result<()> {
         ensure!(machines.run(0, &greeting).await? == "hello\n");
     }
 
-    let [archive, wait_for_base, verify, get_back, write_backup, load] = page("continuous-backup")?;
+    let [
+        archive,
+        wait_for_base,
+        verify,
+        get_back,
+        write_backup,
+        load,
+        ..,
+    ] = page::<14>("docs/continuous-backup.md")?;
     // The page runs the archiver in the foreground.
     let archive = format!(
         "{} >>\"$MACHINE/log\" 2>&1 &\ntrap \"kill $!\" EXIT\n",
@@ -90,7 +107,7 @@ async fn operate(options: &Options) -> Result<()> {
     );
     lose_all(&machines, &archive, &as_root).await?;
 
-    let [save, stop, restore, start, check, save_stopped] = page("backup-restore")?;
+    let [save, stop, restore, start, check, save_stopped] = page("docs/backup-restore.md")?;
     machines.run(0, &as_root(&save)).await?;
     machines
         .run(0, &as_root("etcdctl put greeting lost"))
@@ -111,7 +128,8 @@ async fn lose_all(
     archiver: &str,
     as_root: &impl Fn(&str) -> String,
 ) -> Result<()> {
-    let [look, restore, check, _, _, _, _, rehearse] = page("disaster")?;
+    let [look, restore, check, _, _, _, _, rehearse] =
+        page("docs/continuous-backup.md#after-a-disaster")?;
     let as_host = |block: &str| as_root(&[ARCHIVE_SETTINGS, block].concat());
     let as_tenant =
         "etcdctl --cert certs/clients/tenant/client.crt --key certs/clients/tenant/client.key";
@@ -147,7 +165,8 @@ async fn lose_all(
 
 async fn migrate(options: &Options) -> Result<()> {
     let machines = Machines::new(options, "http", options.subject())?;
-    let [check_flags, save, stop_etcd, start, check, restore, go_back] = page("migrate-from-etcd")?;
+    let [check_flags, save, stop_etcd, start, check, restore, go_back] =
+        page("docs/migrate-from-etcd.md")?;
     let wait = "until etcdctl endpoint health --cluster; do sleep 1; done >&2\n";
     machines
         .run_on_all("systemctl start --no-block etcd")

@@ -17,9 +17,9 @@ pub fn run(terminal: &Terminal, is_long: bool) -> Result<()> {
     s3::start(&kubectl.in_namespace(NAMESPACE), &authority)?;
     kubectl.apply(&[s3::variables("bucket", &authority)])?;
     kubectl.run("label secret bucket app.kubernetes.io/instance=store")?;
-    let [_secret, install, verify] = section("chart-backups.md", "Back up to a bucket")?;
-    let [restore] = section("chart-backups.md", "Restore from the bucket")?;
-    let [drill] = section("chart-backups.md", "Rehearse")?;
+    let [_secret, install, verify] = section("chart.md", "Back up to a bucket")?;
+    let [restore] = section("chart.md", "Restore from the bucket")?;
+    let [drill] = section("chart.md", "Rehearse")?;
     terminal.run(&install)?;
     terminal.connected_to(
         "store",

@@ -26,15 +26,15 @@ fn expect_keys(terminal: &Terminal, expected: &Value) -> Result<()> {
 
 pub fn restore(terminal: &Terminal) -> Result<()> {
     let saved = write_and_read(terminal)?;
-    let [save] = section("chart-backups.md", "Back up to a volume")?;
-    let [try_out, replace] = section("chart-backups.md", "Restore from a volume")?;
+    let [save] = section("chart.md", "Back up to a volume")?;
+    let [try_out, replace] = section("chart.md", "Restore from a volume")?;
     // Two of three backups stay.
     let log = terminal.run(&format!(
         "{save}{save}{save}kubectl logs $JOB; echo $BACKUP"
     ))?;
     ensure!(log.matches("Deleted ").count() == 1, "{log}");
     let set_backup = format!("BACKUP={}\n", log.lines().last().unwrap_or_default());
-    let [fetch] = section("chart-backups.md", "List and fetch backups")?;
+    let [fetch] = section("chart.md", "List and fetch backups")?;
     terminal.run(&format!("{set_backup}{fetch}"))?;
     let name = log.lines().last().unwrap_or_default();
     terminal.run(&format!("test $(head -c -32 {name} | sha256sum | cut -c-64) = $(tail -c 32 {name} | od -An -tx1 | tr -d ' \\n')"))?;
@@ -52,8 +52,8 @@ pub fn restore(terminal: &Terminal) -> Result<()> {
 /// The members are deleted for a restore, and then the Job of the installation runs again.
 pub fn roll_back(terminal: &Terminal) -> Result<()> {
     let saved = write_and_read(terminal)?;
-    let [save] = section("chart-backups.md", "Back up to a volume")?;
-    let [_, replace] = section("chart-backups.md", "Restore from a volume")?;
+    let [save] = section("chart.md", "Back up to a volume")?;
+    let [_, replace] = section("chart.md", "Restore from a volume")?;
     let (delete, restore) = replace.split_once("\nhelm").context("no upgrade")?;
     let log = terminal.run(&format!(
         "{save}{delete}\nhelm rollback shop 1; echo $BACKUP"
@@ -108,7 +108,7 @@ pub fn lose_majority(terminal: &Terminal) -> Result<()> {
         "kubectl port-forward pod/shop-etcd-2 12380:2379 > /dev/null &
         ETCDCTL_ENDPOINTS=https://127.0.0.1:12380 etcdctl get last --dial-timeout 20s",
     )?;
-    let [save] = section("chart-backups.md", "Back up to a volume")?;
+    let [save] = section("chart.md", "Back up to a volume")?;
     let before = terminal.run(&format!("{save}echo $BACKUP"))?;
     lose(terminal, &[0, 1])?;
     let restore =

@@ -68,7 +68,7 @@ fn fill_backups(terminal: &Terminal) -> Result<()> {
 }
 
 fn correct_image(terminal: &Terminal) -> Result<()> {
-    let [delete, restart] = section("chart-gitops.md", "What a StatefulSet cannot do")?;
+    let [delete, restart] = section("gitops.md", "What a StatefulSet cannot do")?;
     let helm = helm("image");
     let delete = delete.replace("=db", "=image");
     let restart = restart.replace("db-", "image-");

@@ -17,7 +17,7 @@ const FILL: &str = "
     export ETCDCTL_USER=root:old";
 
 pub fn move_data(terminal: &Terminal) -> Result<()> {
-    let [save, install] = section("from-bitnami.md", "Move the data")?;
+    let [save, install] = section("migrate.md", "Move the data")?;
     let mut etcd = Cluster::start(&ClusterConfig {
         program: terminal.peers.join("etcd"),
         folder: terminal.folder.path().join("etcd"),

@@ -28,11 +28,8 @@ pub struct Terminal {
 /// The commands below a heading of a page in `docs/kubernetes`. Fails if their number of blocks is not `N`, so that no new
 /// block stays untested.
 pub fn section<const N: usize>(page: &str, heading: &str) -> Result<[String; N]> {
-    let text = paths::read(&format!("docs/kubernetes/{page}"))?;
-    let mut sections = text.split("\n## ");
-    let section = sections.find(|section| section.lines().next() == Some(heading));
-    let section = section.with_context(|| format!("{page} has no section {heading:?}"))?;
-    match manual::blocks(section, "sh").try_into() {
+    let section = paths::read_page(&format!("docs/kubernetes/{page}#{heading}"))?;
+    match manual::blocks(&section, "sh").try_into() {
         Ok(blocks) => Ok(blocks),
         Err(blocks) => bail!("{heading:?} must have {N} blocks of commands: {blocks:?}"),
     }

@@ -162,7 +162,7 @@ fn lose_volumes(argo: &ArgoCd) -> Result<()> {
 
 /// The alternative of the manual.
 fn live_without_role(argo: &ArgoCd) -> Result<()> {
-    let page = paths::read("docs/kubernetes/gitops.md#the-chart-without-the-operator")?;
+    let page = paths::read_page("docs/kubernetes/gitops.md#the-chart-without-the-operator")?;
     let blocks = manual::blocks(&page, "yaml");
     let block = |text: &str| {
         let found = blocks.iter().find(|block| block.contains(text));

@@ -26,7 +26,7 @@ fn install(
     sync_policy: &Value,
 ) -> Result<(Application, Cluster)> {
     let app = Application::prepare(argo, name)?;
-    let page = paths::read("docs/kubernetes/gitops.md#clusters-of-the-operator")?;
+    let page = paths::read_page("docs/kubernetes/gitops.md#clusters-of-the-operator")?;
     let protection = manual::blocks(&page, "yaml").pop().context("no fields")?;
     app.edit(CLUSTER, &custom_resource("MainstayCluster", "db", spec))?;
     app.edit(CLUSTER, &serde_yaml::from_str(&protection)?)?;

@@ -28,7 +28,7 @@ const WRITE_LIMIT: Duration = Duration::from_secs(2);
 type Writes = Vec<(Instant, i64)>;
 
 pub fn lose_and_restore(kubectl: &Kubectl, disasters: usize) -> Result<()> {
-    let page = paths::read("docs/kubernetes/backups.md#continuous-backup")?;
+    let page = paths::read_page("docs/kubernetes/backups.md#continuous-backup")?;
     let (files, commands) = (manual::blocks(&page, "yaml"), manual::blocks(&page, "sh"));
     let ([schedule, ..], [start, get_back, restore]) = (&files[..], &commands[..]) else {
         bail!("the page has other blocks than this test runs");

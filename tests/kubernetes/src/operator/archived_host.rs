@@ -25,7 +25,7 @@ const IN_ARCHIVER: &str = "exec deployment/nightly-archiver -- mainstay-operator
 
 /// The cluster `db` with a store for each team, and the schedule of the manual. `folder` gets their manifests.
 fn create(kubectl: &Kubectl, namespace: &str, folder: &Path) -> Result<Cluster> {
-    let page = paths::read("docs/kubernetes/backups.md#continuous-backup")?;
+    let page = paths::read_page("docs/kubernetes/backups.md#continuous-backup")?;
     let (files, commands) = (manual::blocks(&page, "yaml"), manual::blocks(&page, "sh"));
     let ([schedule, ..], [start, ..]) = (&files[..], &commands[..]) else {
         bail!("the page has other blocks than this test runs");
@@ -85,7 +85,10 @@ fn connect(host: &Cluster) -> Result<Vec<Etcdctl>> {
 
 /// The host and its volumes are deleted under writes, and the commands of "After a disaster" bring it back.
 pub fn lose(kubectl: &Kubectl) -> Result<()> {
-    let commands = manual::blocks(&paths::read("docs/continuous-backup.md#after-a-disaster")?, "sh");
+    let commands = manual::blocks(
+        &paths::read_page("docs/continuous-backup.md#after-a-disaster")?,
+        "sh",
+    );
     let [_, _, _, keep_ca, restore, check, one_store, _] = &commands[..] else {
         bail!("the page has other blocks than this test runs");
     };

@@ -58,7 +58,8 @@ impl Move {
         let cluster = Cluster::in_namespace(kubectl, NAMESPACE, "db");
         let folder = Arc::new(tempfile::tempdir()?);
         let write = |name: &str, text: String| fs::write(folder.path().join(name), text);
-        let page = paths::read(&format!("docs/kubernetes/{PAGE}"))?;
+        let page =
+            paths::read_page("docs/kubernetes/migrate.md#move-a-running-etcd-to-the-operator")?;
         write("db.yaml", manual::blocks(&page, "yaml").concat())?;
         let image = concat!(
             "mainstay:",

@@ -41,7 +41,10 @@ pub fn check(node: &Node) -> Result<()> {
     kubectl.run("delete namespace shop --wait=false")?;
     kubectl.wait_deleted("namespace shop")?;
 
-    let blocks = manual::blocks(&paths::read("docs/usage.md#bring-a-deleted-namespace-back")?, "sh");
+    let blocks = manual::blocks(
+        &paths::read_page("docs/usage.md#bring-a-deleted-namespace-back")?,
+        "sh",
+    );
     let [find, bring_back] = blocks.as_array().context("the page has other commands")?;
     let history = shell(node, find)?;
     let (before, _) = history

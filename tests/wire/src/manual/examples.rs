@@ -15,7 +15,10 @@ use crate::support::options::Options;
 
 const FOLDER: &str = "docs/use";
 /// This page starts the cluster for the other ones.
-const OVERVIEW: &str = "overview.md";
+const OVERVIEW: &str = "docs/concepts/overview.md";
+/// These pages do not continue the overview.
+const OTHER_PAGES: &[&str] = &["client.md", "commands.md", "controller.md"];
+const READ_A_KEY: &str = "docs/use/commands.md#read-a-key-now-or-earlier";
 /// The programs that the README names, besides cargo. No other one is on the `PATH`.
 pub const README_PROGRAMS: &[&str] = &["c++", "make", "curl"];
 /// What the overview names too, and the standard tools that the examples use.
@@ -42,11 +45,8 @@ pub fn cases() -> Vec<Case> {
                 &[readme(CONTROLLER)?],
             )
         }),
-        Case::new("docs/use/commands.md#read-a-key-now-or-earlier", |options| {
-            let pages = [
-                readme(STORE)?,
-                ("docs/use/commands.md#read-a-key-now-or-earlier", paths::read("docs/use/commands.md#read-a-key-now-or-earlier")?),
-            ];
+        Case::new(READ_A_KEY, |options| {
+            let pages = [readme(STORE)?, (READ_A_KEY, paths::read_page(READ_A_KEY)?)];
             follow_texts(&Computer::new(options, README_PROGRAMS)?, &pages)
         }),
     ];
@@ -63,7 +63,9 @@ fn pages_with_examples() -> Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(paths::checkout()?.join(FOLDER))? {
         let name = entry?.file_name().to_string_lossy().into_owned();
-        if name != OVERVIEW && paths::read(&format!("{FOLDER}/{name}"))?.contains("```sh") {
+        if !OTHER_PAGES.contains(&name.as_str())
+            && paths::read(&format!("{FOLDER}/{name}"))?.contains("```sh")
+        {
             names.push(name);
         }
     }
@@ -76,11 +78,7 @@ fn page_case(name: String) -> Case {
     let page = format!("{FOLDER}/{name}");
     Case::new(page.clone(), move |options| {
         let programs = [README_PROGRAMS, MORE_PROGRAMS].concat();
-        follow(
-            options,
-            &programs,
-            &[&format!("{FOLDER}/{OVERVIEW}"), &page],
-        )
+        follow(options, &programs, &[OVERVIEW, &page])
     })
 }
 

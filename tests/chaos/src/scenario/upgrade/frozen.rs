@@ -1,5 +1,5 @@
 //! Opens the data in `tests/chaos/data`, which earlier releases have written. The server must report
-//! the same content as the release did. To add a release, see `docs/development/releasing.md`.
+//! the same content as the release did. To add a release, see `docs/internals/releasing.md`.
 
 use std::{
     env, fs,

@@ -51,7 +51,7 @@ pub fn run(kubectl: &Kubectl) -> Result<()> {
 }
 
 fn archive(cluster: &Cluster) -> Result<()> {
-    let page = paths::read("docs/kubernetes/backups.md#continuous-backup")?;
+    let page = paths::read_page("docs/kubernetes/backups.md#continuous-backup")?;
     let first = |language| {
         manual::blocks(&page, language)
             .into_iter()

@@ -45,7 +45,7 @@ pub fn run_commands(cluster: &Cluster, folder: &Path, script: &str) -> Result<St
 }
 
 pub fn connect_application(kubectl: &Kubectl) -> Result<()> {
-    let page = paths::read("docs/kubernetes/connect.md")?;
+    let page = paths::read_page("docs/kubernetes/connect.md#a-complete-example")?;
     let (files, commands) = (manual::blocks(&page, "yaml"), manual::blocks(&page, "sh"));
     let ([cluster, job, ..], [create, connect, ..]) = (&files[..], &commands[..]) else {
         bail!("the page has no complete example");

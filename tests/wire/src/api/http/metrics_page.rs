@@ -38,7 +38,7 @@ const PREFIXES: &[&str] = &[
 ];
 
 const MEMBER: &str = "# Metrics\n\n\
-    [Monitoring](../monitoring.md) says which metrics to start with. The operator has [its own](operator-metrics.md).\n\n\
+    [Monitoring](../monitoring.md) says which metrics to start with.\n\n\
     ## A member\n\n\
     A member serves these at `/metrics`. Those that begin with `mainstay_` are our own. The others have the names and types of etcd's. \
     A metric is absent while it has no sample: for example, those of peers need a second member, `mainstay_tls_*` needs TLS, and \

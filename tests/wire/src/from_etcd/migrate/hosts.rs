@@ -60,7 +60,8 @@ async fn tenant(copies: &[Client; 2], written: &watch::Sender<Vec<(String, i64)>
 }
 
 pub async fn there_and_back(options: &Options) -> Result<()> {
-    let [run, switch, run_back, switch_back] = page("migrate/between-clusters")?;
+    let [run, switch, run_back, switch_back] =
+        page("docs/migrate/live.md#move-a-store-between-clusters")?;
     let mut scene = two_hosts(options, if options.flags.long { 3 } else { 1 }).await?;
     let archivers = [
         scene

@@ -18,7 +18,8 @@ const FILL: &str = "old put greeting hello; old user add root:secret; old user a
 const FAILING_STOP: &str = "STOP=false\n";
 
 pub async fn cluster(options: &Options, etcd: &Path) -> Result<()> {
-    let [run, save, restore, look, switch, cancel, back, restore_etcd] = page("migrate/cluster")?;
+    let [run, save, restore, look, switch, cancel, back, restore_etcd] =
+        page("docs/migrate/live.md#move-etcd-to-a-cluster")?;
     let source = Cluster::start(&etcd_plan(etcd, 3).tls(true)).await?;
     let mut scene = Scene::new(
         options,
@@ -69,8 +70,8 @@ pub async fn cluster(options: &Options, etcd: &Path) -> Result<()> {
 }
 
 pub async fn store(options: &Options, etcd: &Path) -> Result<()> {
-    let [check, run, switch, cancel, back] = page("migrate/store")?;
-    let [.., restore_etcd] = page::<8>("migrate/cluster")?;
+    let [check, run, switch, cancel, back] = page("docs/migrate/live.md#move-etcd-into-a-store")?;
+    let [.., restore_etcd] = page::<8>("docs/migrate/live.md#move-etcd-to-a-cluster")?;
     let mut scene = Scene::of_host(options, etcd, &etcd_plan(etcd, 1).tls(true)).await?;
     scene.run(FILL).await?;
     scene.logins[0] = LOGIN;

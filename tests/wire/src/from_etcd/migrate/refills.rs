@@ -38,7 +38,7 @@ pub async fn hidden_difference(options: &Options) -> Result<()> {
 
 /// One member misses the second refill, and gets it from the log.
 pub async fn cluster(options: &Options) -> Result<()> {
-    let [refill] = page("migrate/troubleshooting")?;
+    let [refill] = page("docs/migrate/live.md#when-a-live-migration-fails")?;
     let mut scene = Scene::of_cluster(options, &options.peers, 3).await?;
     scene.run("old put a 2").await?;
     scene.make_standby().await?;

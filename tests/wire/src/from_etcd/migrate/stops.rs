@@ -140,7 +140,7 @@ pub async fn advertised_balancer(options: &Options) -> Result<()> {
 pub async fn of_the_manual(options: &Options) -> Result<()> {
     const TOOLS: &str =
         "systemctl() { test $1 != kill || $STOP; }; crictl() { test $1 = ps && echo id || $STOP; }";
-    let [systemd, kubeadm, _, undo] = page("migrate/stop-etcd")?;
+    let [systemd, kubeadm, _, undo] = page("docs/migrate/live.md#stop-etcd-for-good")?;
     for script in [systemd, kubeadm] {
         let mut scene = Scene::of_cluster(options, &options.peers, 1).await?;
         scene
