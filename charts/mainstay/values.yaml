@@ -30,7 +30,7 @@ replicaCount: 3
 
 # Whether an upgrade may restart a member that the quorum needs, because others are down. Set it for one upgrade only.
 allowOutage: false
-# That of the StatefulSet. With `type: OnDelete`, a pod is replaced only when you evict or delete it.
+# The update strategy of the StatefulSet. With `type: OnDelete`, a pod is replaced only when you evict or delete it.
 updateStrategy: {}
 # How long a deleted pod goes on serving, while the nodes and load balancers take it out of the Service.
 stopDelaySeconds: 5

@@ -88,7 +88,7 @@ new one, so a wrong image can be corrected. Only the members that stay count.
 {{- $old := toString .spec.resources.requests.storage -}}
 {{- $new := toString $.Values.persistence.size -}}
 {{- if and (ne $old $new) (regexMatch `^[1-9]\d*Gi [1-9]\d*Gi$` (print $old " " $new)) -}}
-{{- fail (printf "persistence.size is %s, but the StatefulSet %s has %s. To enlarge the volumes, see docs/kubernetes/chart.md" $new $name $old) -}}
+{{- fail (printf "persistence.size is %s, but the StatefulSet %s has %s. To enlarge the volumes, see docs/reference/kubernetes.md#chart-upgrades" $new $name $old) -}}
 {{- end -}}
 {{- end -}}
 {{- include "mainstay.checkRestart" (list . $set) -}}

@@ -3,7 +3,7 @@
 {{- $stored := dig "data" "password" "" (lookup "v1" "Secret" .Release.Namespace $name) }}
 {{- $given := b64enc .Values.auth.rootPassword }}
 {{- if and $stored $given (ne $stored $given) }}
-{{- fail (printf "auth.rootPassword differs from the Secret %s, and the chart does not change the password of a cluster. See docs/kubernetes/chart.md, or delete the Secret if its cluster is gone" $name) }}
+{{- fail (printf "auth.rootPassword differs from the Secret %s, and the chart does not change the password of a cluster. See docs/reference/kubernetes.md#chart-upgrades, or delete the Secret if its cluster is gone" $name) }}
 {{- end }}
 {{- /* The volumes outlive the release, and are useless without the password. */}}
 apiVersion: v1

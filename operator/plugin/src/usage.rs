@@ -16,7 +16,7 @@ use super::{Target, certificate, forward};
 pub struct Usage {
     /// Name of the MainstayCluster.
     cluster: String,
-    /// Only keys that begin with this count.
+    /// Counts only the keys with this prefix.
     prefix: Option<String>,
     /// The number of levels below the prefix.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=16))]

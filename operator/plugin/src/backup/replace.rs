@@ -21,7 +21,8 @@ const BEGIN_TIMEOUT: Duration = Duration::from_secs(60);
 pub fn confirm(name: &str, source: &Source) -> Result<()> {
     println!(
         "The operator stops {name}, verifies {}, and then deletes the volumes of {name}.\nAll data that the backup does not \
-         contain is lost. A store that has moved away since would serve here again, and the backup of a standby gives a standby.",
+         contain is lost. If you have migrated a store to another cluster since the backup, its old copy will serve clients here again. \
+         If the backup was taken from a standby, the restored cluster is a standby.",
         source.description
     );
     if !recover::ask_for_confirmation(name)? {

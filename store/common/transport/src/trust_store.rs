@@ -4,7 +4,7 @@
 //! usage `any`.
 //!
 //! This module checks only certificates that webpki has not accepted. It refuses a CA with name
-//! constraints, because only webpki supports them. docs/security.md says where it is less strict
+//! constraints, because only webpki supports them. docs/reference/configuration.md says where it is less strict
 //! than Go.
 
 use std::collections::HashSet;

@@ -389,7 +389,7 @@ None if reached.is_none() => "it has no base before the target, which is not com
     };
     match reached {
         Some(revision) => format!(
-            "the store {} lacks the target, and its last good revision is {revision}: {cause}",
+            "the archive lacks the requested state of the store {}, whose last good revision is {revision}: {cause}",
             store.name()
         ),
         None => format!(

@@ -66,12 +66,12 @@ impl Kind {
         const SLOW: &str = "logs.md#slow-disks-and-requests";
         match self {
             Kind::TwoLeaders => (
-                "Stop the clients, and save a backup from each leader before you mend any link: one side will lose its writes.",
+                "Stop the clients, and save a backup from each leader before you repair the network: one side will lose its writes.",
                 "members.md#recover-from-a-lost-quorum",
             ),
             Kind::Fenced => (
                 "See `mainstay migrate status`. Disarm the alarm only if this cluster has never been the source of a migration.",
-                "migrate/troubleshooting.md",
+                "migrate/live.md#when-a-live-migration-fails",
             ),
             Kind::OldAlarm => ("Run `etcdctl alarm disarm`.", FULL),
             Kind::CertificateRefused => (
@@ -136,7 +136,7 @@ impl Kind {
             Kind::SlowNetwork => ("Check the network between these machines.", SLOW),
             Kind::Starved => (
                 "Give the member more CPU, or find its load with `mainstay top`.",
-                "top.md",
+                "usage.md#find-who-loads-the-cluster",
             ),
             Kind::Stuck => (
                 "Check the disks of all members, and whether large packets pass between them.",

@@ -165,7 +165,7 @@ async fn create(
             .await?;
         findings.report()?;
         say(
-            "keeping the revisions of the source. The target does not answer. Unless it is a standby already, save a backup of the source now, restore that with --standby, and start the members",
+            "keeping the revisions of the source. The target does not answer. If you have not created the standby yet, save a backup of the source now, restore the backup with --standby, and start the members",
         );
         return retry(|| target.get()).await;
     }

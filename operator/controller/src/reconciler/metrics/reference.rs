@@ -17,10 +17,10 @@ fn the_reference_of_metrics_is_up_to_date() -> anyhow::Result<()> {
         text += &format!("# HELP {name} {help}\n# TYPE {name} {kind}\n");
     }
     let page = format!(
-        "# Metrics of the operator\n\nThe operator serves these at `/metrics`; see [Monitoring](../kubernetes/monitoring.md). \
+        "## The operator\n\nThe operator serves these at `/metrics`; see [Monitoring](../monitoring.md#monitor-clusters-on-kubernetes). \
          The series of a counter has the suffix `_total`.\n\n{}",
         metric_rows(&text)
     );
     let command = "cargo test --package mainstay-operator reference";
-    check_page("docs/reference/operator-metrics.md", &page, command)
+    check_page("docs/reference/metrics.md", &page, command)
 }

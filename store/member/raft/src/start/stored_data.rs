@@ -63,7 +63,8 @@ pub fn check_data(log: mainstay_wal::Options, store: &Path) -> Result<CheckedLog
     let applied = AppliedPosition::decode(blob);
     let applied = applied.map_err(|error| DataError::Unreadable(error.to_string()))?;
     if loss::is_unfinished(store) && !accept_loss {
-        let what = "a start with --force-new-cluster has given up entries, and was interrupted";
+        let what =
+            "a start with --force-new-cluster was interrupted after it had discarded log entries";
         return Err(DataError::Lost(what.to_owned(), FORCE));
     }
     let log = loss::read_or_salvage(log, store, &applied, accept_loss)?;

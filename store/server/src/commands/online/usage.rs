@@ -11,7 +11,7 @@ use mainstay_connect::Server;
 
 #[derive(Debug, Args)]
 pub struct Arguments {
-    /// Only keys that begin with this count.
+    /// Counts only the keys with this prefix.
     prefix: Option<OsString>,
     /// The number of levels below the prefix.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=16))]

@@ -36,7 +36,7 @@ pub const MEMBER: &[Flag] = &[
          memory. 0 means 32 MiB. Not in etcd.").with_units(),
     flag("max-index-bytes", "0", Int, "BYTES",
         "Above this memory of the index of keys, the alarm NOSPACE refuses writes. 0 means half of \
-         the memory, and a negative value means no limit. Not in etcd.").with_units(),
+         the memory limit if there is one, and a negative value means no limit. Not in etcd.").with_units(),
     flag("feature-gates", "", Text, "NAME=BOOL,...",
         "Turns optional features on or off. `InitialCorruptCheck` compares the data with other \
          members at the start, and `CompactHashCheck` after compactions. With \

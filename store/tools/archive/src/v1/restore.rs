@@ -237,7 +237,7 @@ async fn add_store(
     if time - end > IDLE_LAG_MAX || has_missed {
         restore.accept_store(
             format!(
-                "the store {name} lacks the target: its archive ends at {}",
+                "the archive lacks the requested state of the store {name}, whose history ends at {}",
                 timestamp(end)
             ),
             notes,

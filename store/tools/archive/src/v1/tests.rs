@@ -296,7 +296,9 @@ async fn a_store_that_ends_before_the_target_is_named_or_refused() {
     );
     sample.add(segment(10, 80, "v")).await;
     for target in [time(75_000), Target::default()] {
-        sample.refuses(target, &["store s lacks the target"]).await;
+        sample
+            .refuses(target, &["requested state of the store s"])
+            .await;
     }
     let without = Restore {
         without_store: vec!["s".into()],

@@ -11,7 +11,7 @@ pub fn check(facts: &Facts, found: &mut Findings) {
         found.add(
             Kind::OtherCluster,
             Some(url),
-            format!("{url} is no member of this cluster."),
+            format!("{url} is not a member of this cluster."),
         );
     }
     for Member { url, obstacle, .. } in &facts.failed_urls {
@@ -37,7 +37,9 @@ pub fn check(facts: &Facts, found: &mut Findings) {
                 found.add(
                     Kind::OtherCluster,
                     Some(url),
-                    format!("{url} is no member of this cluster, and does not answer: {reason}."),
+                    format!(
+                        "{url} is not a member of this cluster, and does not answer: {reason}."
+                    ),
                 )
             }
             _ => {}

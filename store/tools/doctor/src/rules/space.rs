@@ -31,10 +31,10 @@ pub fn choose_steps(facts: &Facts, found: &mut Findings) {
 fn step(kind: Kind, filler: Filler) -> Option<&'static str> {
     Some(match (kind, filler) {
         (Kind::NoSpace, Filler::LiveKeys) => {
-            "Raise the quota, and disarm the alarm. Live keys fill the store, so a compaction frees enough only after you delete keys."
+            "Raise the quota, and disarm the alarm. Existing keys fill the store, so a compaction helps only after you delete some of them."
         }
         (Kind::Quota, Filler::LiveKeys) => {
-            "Raise the quota. Live keys fill the store, so a compaction frees enough only after you delete keys."
+            "Raise the quota. Existing keys fill the store, so a compaction helps only after you delete some of them."
         }
         (Kind::NoSpace, Filler::OtherStores) => {
             "Free space in the largest store, or raise the quota, and disarm the alarm. `mainstay usage --store` shows what fills a store."
