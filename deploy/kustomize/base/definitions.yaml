@@ -7,7 +7,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:
@@ -511,7 +511,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:
@@ -1094,7 +1094,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:
@@ -3303,7 +3303,7 @@ spec:
                 - message: tls.renewBeforeDays must be at most half of tls.certificateDays
                   rule: self.renewBeforeDays * 2 <= self.certificateDays
               version:
-                default: 0.3.0
+                default: 0.4.0
                 description: 'Version of the server, which is the tag of its image. Default: the version of the operator.'
                 maxLength: 128
                 minLength: 1
@@ -3567,7 +3567,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:
@@ -4001,7 +4001,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:
@@ -4198,7 +4198,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:
@@ -4476,7 +4476,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:

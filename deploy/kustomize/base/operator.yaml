@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 automountServiceAccountToken: false
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -22,7 +22,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 rules:
 - apiGroups:
   - mainstay.dev
@@ -295,7 +295,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 rules:
 - apiGroups:
   - ''
@@ -326,7 +326,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
 rules:
@@ -361,7 +361,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
     rbac.authorization.k8s.io/aggregate-to-view: 'true'
@@ -399,7 +399,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -418,7 +418,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -438,7 +438,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 rules:
 - apiGroups:
   - coordination.k8s.io
@@ -466,7 +466,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -486,7 +486,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   type: ClusterIP
   selector:
@@ -509,7 +509,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   replicas: 1
   strategy:
@@ -529,7 +529,7 @@ spec:
         app.kubernetes.io/instance: mainstay-operator
         app.kubernetes.io/component: operator
         app.kubernetes.io/part-of: mainstay
-        app.kubernetes.io/version: 0.3.0
+        app.kubernetes.io/version: 0.4.0
     spec:
       serviceAccountName: mainstay-operator
       automountServiceAccountToken: true
@@ -554,7 +554,7 @@ spec:
                   app.kubernetes.io/component: operator
       containers:
       - name: operator
-        image: registry.invalid/mainstay-operator:0.3.0
+        image: registry.invalid/mainstay-operator:0.4.0
         imagePullPolicy: IfNotPresent
         args:
         - --listen=[::]:8080
@@ -567,7 +567,7 @@ spec:
         - name: SERVER_REPOSITORY
           value: registry.invalid/mainstay
         - name: OPERATOR_IMAGE
-          value: registry.invalid/mainstay-operator:0.3.0
+          value: registry.invalid/mainstay-operator:0.4.0
         ports:
         - name: http
           containerPort: 8080
@@ -613,7 +613,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -658,7 +658,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -695,7 +695,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -728,7 +728,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -764,7 +764,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -791,7 +791,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   failurePolicy: Ignore
   paramKind:
@@ -821,7 +821,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -851,7 +851,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   failurePolicy: Ignore
   paramKind:
@@ -884,7 +884,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   policyName: mainstay-operator-mainstayclusters
   validationActions:
@@ -899,7 +899,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   policyName: mainstay-operator-mainstaybackups
   validationActions:
@@ -914,7 +914,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   policyName: mainstay-operator-mainstayusers
   validationActions:
@@ -929,7 +929,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   policyName: mainstay-operator-mainstaykeysets
   validationActions:
@@ -944,7 +944,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   policyName: mainstay-operator-deletion
   validationActions:
@@ -959,7 +959,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   policyName: mainstay-operator-namespace-deletion
   paramRef:
@@ -977,7 +977,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   policyName: mainstay-operator-claim-deletion
   validationActions:
@@ -992,7 +992,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   policyName: mainstay-operator-member-claim-deletion
   paramRef:
