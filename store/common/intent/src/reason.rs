@@ -1,7 +1,4 @@
 //! The reasons that a member gives on `/readyz`: a text for people, and a [`Cause`] for the operator.
-//!
-//! The first releases have no codes, and their operator searches for the texts below. So the texts
-//! must not change, and this operator searches for them if a member sends no code.
 
 /// The mode of the intent is `hold`.
 pub const HELD: &str = "the intent is to hold";
@@ -15,6 +12,8 @@ pub const NO_CLUSTER_FOUND: &str = "cannot fetch cluster info from peer urls";
 pub const MEMBERS_DIFFER: &str = "error validating peerURLs";
 /// The snapshot is missing or damaged, or there is no space for it.
 pub const CANNOT_RESTORE: &str = "cannot be restored";
+/// Another member knows no peer protocol that this one knows.
+pub const OLDER_MEMBER: &str = "another member runs a release that is too old to work with this one";
 
 /// Why a member is not ready. It is the last line of `/readyz`, as in `code: DataLost`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,16 +24,18 @@ pub enum Cause {
     NoClusterFound,
     MembersDiffer,
     CannotRestore,
+    OlderMember,
 }
 
-/// Each code with its name and its text.
-const CODES: [(Cause, &str, &str); 6] = [
-    (Cause::Held, "Held", HELD),
-    (Cause::DataLost, "DataLost", DATA_LOST),
-    (Cause::Removed, "Removed", REMOVED),
-    (Cause::NoClusterFound, "NoClusterFound", NO_CLUSTER_FOUND),
-    (Cause::MembersDiffer, "MembersDiffer", MEMBERS_DIFFER),
-    (Cause::CannotRestore, "CannotRestore", CANNOT_RESTORE),
+/// Each code with its name.
+const CODES: [(Cause, &str); 7] = [
+    (Cause::Held, "Held"),
+    (Cause::DataLost, "DataLost"),
+    (Cause::Removed, "Removed"),
+    (Cause::NoClusterFound, "NoClusterFound"),
+    (Cause::MembersDiffer, "MembersDiffer"),
+    (Cause::CannotRestore, "CannotRestore"),
+    (Cause::OlderMember, "OlderMember"),
 ];
 
 /// Why a member is not ready.
@@ -59,25 +60,17 @@ impl Cause {
         }
     }
 
-    /// The code of a reason that contains one of the texts.
-    fn of_text(reason: &str) -> Option<Cause> {
-        let found = CODES.iter().find(|(.., text)| reason.contains(text));
-        found.map(|(code, ..)| *code)
-    }
-
-    /// The code of a response of `/readyz`. `None` if it has a code that this release does not know.
+    /// The code of a response of `/readyz`. `None` if it has no code that this release knows.
     pub fn of_response(body: &str) -> Option<Cause> {
         let last_line = body.trim_end().lines().next_back()?;
-        let Some(sent) = last_line.strip_prefix("code: ") else {
-            return Cause::of_text(body);
-        };
-        let found = CODES.iter().find(|(_, name, _)| *name == sent);
-        found.map(|(code, ..)| *code)
+        let sent = last_line.strip_prefix("code: ")?;
+        let found = CODES.iter().find(|(_, name)| *name == sent);
+        found.map(|(code, _)| *code)
     }
 
     pub fn name(self) -> &'static str {
-        let found = CODES.iter().find(|(code, ..)| *code == self);
-        found.map_or("", |(_, name, _)| name)
+        let found = CODES.iter().find(|(code, _)| *code == self);
+        found.map_or("", |(_, name)| name)
     }
 }
 
@@ -94,7 +87,7 @@ mod tests {
 
     #[test]
     fn a_code_counts_whatever_the_text_says() {
-        for (code, name, _) in CODES {
+        for (code, name) in CODES {
             let body = format!("[-]membership failed: {HELD}, in other words\n\ncode: {name}\n");
             assert_eq!((Cause::of_response(&body), code.name()), (Some(code), name));
             assert!(without_code(&body).ends_with("in other words"));
@@ -106,11 +99,9 @@ mod tests {
     }
 
     #[test]
-    fn the_text_of_a_member_without_codes_is_understood() {
-        let body = "[-]membership failed: member 8e9e05c52164694d has already been bootstrapped, but its \
-                    data directory is empty; remove it from the cluster and add it again\n\n";
-        assert_eq!(Cause::of_response(body), Some(Cause::DataLost));
-        assert_eq!(without_code(body), body.trim());
-        assert_eq!(Cause::of_response("[-]linearizable_read failed"), None);
+    fn a_text_without_a_code_has_no_cause() {
+        let body = format!("[-]membership failed: {DATA_LOST}\n\n");
+        assert_eq!(Cause::of_response(&body), None);
+        assert_eq!(without_code(&body), body.trim());
     }
 }
