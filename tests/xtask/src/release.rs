@@ -12,34 +12,24 @@ use mainstay_harness::suite::Case;
 use crate::{builds, paths, progress};
 
 /// The commits of all releases, the oldest first.
-pub const RELEASES: [&str; 5] = [
-    "1f09a4c6",
-    BEFORE_STORES,
-    BEFORE_STANDBYS,
-    BEFORE_MARKS,
-    "e7019a42",
+pub const RELEASES: [&str; 6] = [
+    "1f09a4c6", "2bc161a1", "6f1d977b", "97f8afc5", "e7019a42", "4f24a158",
 ];
-/// The last release that knows only format 1.
-pub const BEFORE_STORES: &str = "2bc161a1";
-/// The last release without format 3, and with version 1 of archives and of the peer protocol.
-pub const BEFORE_STANDBYS: &str = "6f1d977b";
-/// The last release without format 4, and without the marks of a cluster's first data.
-pub const BEFORE_MARKS: &str = "97f8afc5";
-/// The releases whose servers `cargo xtask test --full` runs.
-pub const RECENT: [&str; 2] = [BEFORE_MARKS, PREVIOUS];
-/// The commit of the previous release.
+/// The oldest release.
+pub const FIRST: &str = RELEASES[0];
+/// The last release. It is the only one whose members work beside those of this build.
 pub const PREVIOUS: &str = RELEASES[RELEASES.len() - 1];
+/// The newest release that needs a full stop for its upgrade.
+pub const BEFORE_PREVIOUS: &str = RELEASES[RELEASES.len() - 2];
+pub const BEFORE_STORES: &str = RELEASES[1];
+pub const BEFORE_STANDBYS: &str = RELEASES[2];
+pub const BEFORE_MARKS: &str = RELEASES[3];
 /// What a test lacks if a release is not [available](is_available).
 pub const NEED: &str = "git history";
 
 /// Marks a case that runs the server of this commit.
 pub fn with_server<P>(commit: &str, case: Case<P>) -> Case<P> {
-    let case = case.needs(NEED, is_available(commit));
-    if RECENT.contains(&commit) {
-        case
-    } else {
-        case.of_older_release()
-    }
+    case.needs(NEED, is_available(commit))
 }
 
 /// The version that a release reports.
@@ -132,6 +122,9 @@ fn build(commit: &str, program: &str, source: &Path) -> Result<PathBuf> {
         &workspace,
         manifest.replacen(&line, &format!("{line}+{commit}"), 1),
     )?;
+    if commit == FIRST {
+        add_rocksdb_crate(source)?;
+    }
     // The name of a compiled RocksDB depends on this script.
     let script = "store/member/rocksdb/build.rs";
     let of_release = match source.join(script).exists() {
@@ -158,9 +151,39 @@ fn build(commit: &str, program: &str, source: &Path) -> Result<PathBuf> {
     };
     fs::write(&path, renamed)?;
     // With `--workspace`, the dependencies have the same features as in our own builds.
-    let mut cargo =
-        builds::with_shared_features(&format!("build --workspace --profile=test --bin {name}"))?;
+    let arguments = format!("build --workspace --profile=test --bin {name}");
+    let mut cargo = match commit {
+        FIRST => paths::cargo(&["build", "--bin", &name])?,
+        _ => builds::with_shared_features(&arguments)?,
+    };
     let status = progress::run(cargo.current_dir(source), &paths::cache()?)?;
     ensure!(status.success(), "the build of {name} exited with {status}");
     paths::built("debug", &name)
+}
+
+/// The first release would compile its own RocksDB, and optimise all crates. This gives it our crate for RocksDB, which
+/// finds the library in the cache, and removes its profiles.
+fn add_rocksdb_crate(source: &Path) -> Result<()> {
+    const DEPENDENCIES: &str = r#"[workspace.dependencies]
+cc = { version = "1", features = ["parallel"] }
+librocksdb-sys = { version = "*", default-features = false }
+lz4-sys = "*"
+rustflags = "*"
+zstd-sys = { version = "*", default-features = false }"#;
+    let folder = source.join("store/rocksdb");
+    fs::create_dir_all(folder.join("src"))?;
+    for file in ["Cargo.toml", "src/lib.rs"] {
+        let ours = paths::read(&format!("store/member/rocksdb/{file}"))?;
+        fs::write(folder.join(file), ours)?;
+    }
+    let mvcc = source.join("store/mvcc/Cargo.toml");
+    let dependency = r#"rocksdb = { package = "mainstay-rocksdb", path = "../rocksdb" }"#;
+    let manifest = fs::read_to_string(&mvcc)?.replace("rocksdb.workspace = true", dependency);
+    fs::write(&mvcc, manifest)?;
+    let workspace = source.join("Cargo.toml");
+    let manifest =
+        fs::read_to_string(&workspace)?.replace("[workspace.dependencies]", DEPENDENCIES);
+    let (kept, _) = manifest.split_once("[profile.dev]").context("no profile")?;
+    fs::write(&workspace, format!("{kept}[profile.dev]\ndebug = false\n"))?;
+    Ok(())
 }

@@ -26,7 +26,7 @@ pub enum Task {
     Readme,
     /// Build the server of the previous release
     OldServer,
-    /// Build the servers before that release, for the cases that are pinned to one
+    /// Build the older servers that the tests upgrade with a full stop
     OlderServers,
     /// Lint all crates and their tests
     Clippy,
@@ -45,8 +45,8 @@ pub fn run(task: &Task) -> Result<()> {
             tasks::run_command(&mut builds::quick("test --locked --workspace --doc")?)
         }
         Task::Readme => readme::run(),
-        Task::OldServer => build_servers(&release::RECENT),
-        Task::OlderServers => build_servers(&[release::BEFORE_STORES, release::BEFORE_STANDBYS]),
+        Task::OldServer => build_servers(&[release::PREVIOUS]),
+        Task::OlderServers => build_servers(&[release::FIRST, release::BEFORE_PREVIOUS]),
         Task::Clippy => {
             // The features are those of a release. With this profile, the build scripts optimise no RocksDB.
             let mut clippy = builds::with_shared_features(
