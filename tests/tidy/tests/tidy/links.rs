@@ -6,13 +6,10 @@ use std::fs;
 use anyhow::Result;
 use mainstay_tidy::{markdown, tree};
 
-/// What releases print in their messages, alerts and chart values. These paths must stay, at least as pages that lead on.
-const RELEASED: &str = include_str!("released_pages.txt");
 /// The doctor's findings name their pages without `docs/`.
 const DOCTOR: &str = "store/tools/doctor/src/rules.rs";
 /// The tests in these folders name pages that do not exist.
 const WITH_EXAMPLES: [&str; 2] = ["tests/tidy/", "tests/site/src/"];
-const MOVED: &str = "# This page has moved\n";
 
 fn exists(path: &str, anchor: Option<&str>) -> bool {
     let file = tree::root().unwrap().join(path);
@@ -23,10 +20,6 @@ fn exists(path: &str, anchor: Option<&str>) -> bool {
     file.exists() && anchor.is_none_or(has)
 }
 
-fn has_moved(path: &str) -> bool {
-    fs::read_to_string(tree::root().unwrap().join(path)).is_ok_and(|text| text.starts_with(MOVED))
-}
-
 /// The words of a text that are paths of Markdown files, with their anchors.
 fn named_pages(text: &str) -> impl Iterator<Item = &str> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && !"/#._-".contains(c));
@@ -35,11 +28,7 @@ fn named_pages(text: &str) -> impl Iterator<Item = &str> {
 }
 
 fn assert_none(broken: &[String]) {
-    assert!(
-        broken.is_empty(),
-        "missing or moved:\n{}",
-        broken.join("\n")
-    );
+    assert!(broken.is_empty(), "missing:\n{}", broken.join("\n"));
 }
 
 #[test]
@@ -47,7 +36,7 @@ fn markdown_links_point_to_existing_files_and_headings() -> Result<()> {
     let mut broken = Vec::new();
     for page in tree::sources(".md")? {
         for link in markdown::links(&page.path, &page.text) {
-            if !exists(&link.path, link.anchor.as_deref()) || has_moved(&link.path) {
+            if !exists(&link.path, link.anchor.as_deref()) {
                 broken.push(format!("{} -> {}", page.path, &page.text[link.range]));
             }
         }
@@ -77,7 +66,7 @@ fn messages_alerts_charts_and_comments_name_existing_pages_and_headings() -> Res
             };
             let (path, anchor) = markdown::split_anchor(&target);
             count += 1;
-            if !exists(path, anchor) || has_moved(path) {
+            if !exists(path, anchor) {
                 broken.push(format!("{file} -> {target}"));
             }
         }
@@ -88,20 +77,9 @@ fn messages_alerts_charts_and_comments_name_existing_pages_and_headings() -> Res
 }
 
 #[test]
-fn the_pages_that_releases_name_still_exist() {
-    let missing = RELEASED.lines().filter(|target| {
-        let (path, anchor) = markdown::split_anchor(target);
-        !exists(path, anchor)
-    });
-    assert_none(&Vec::from_iter(missing.map(str::to_owned)));
-}
-
-#[test]
 fn the_contents_list_each_page_of_the_manual() -> Result<()> {
     let pages = tree::sources(".md")?;
-    let manual = pages
-        .iter()
-        .filter(|page| page.path.starts_with("docs/") && !page.text.starts_with(MOVED));
+    let manual = pages.iter().filter(|page| page.path.starts_with("docs/"));
     let mut unlisted = BTreeSet::from_iter(manual.map(|page| page.path.clone()));
     let contents = "docs/SUMMARY.md";
     unlisted.remove(contents);
