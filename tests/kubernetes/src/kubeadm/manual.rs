@@ -39,8 +39,9 @@ struct Page {
 impl Page {
     fn read() -> Result<Page> {
         let text = paths::read("docs/kubeadm.md")?;
-        let blocks = <[String; 13]>::try_from(manual::blocks(&text, "sh"));
+        let blocks = <[String; 18]>::try_from(manual::blocks(&text, "sh"));
         // The API server of the node is not a static pod, so the commands that stop and start it cannot run.
+        // That includes the steps of "Restore a backup", which are the last blocks.
         let [
             _build,
             variables,
@@ -55,6 +56,7 @@ impl Page {
             restore,
             _start_api,
             undo,
+            ..,
         ] = blocks.map_err(|blocks| anyhow!("the page has {} blocks", blocks.len()))?;
         let configuration = manual::blocks(&text, "yaml").pop();
         Ok(Page {
