@@ -19,5 +19,5 @@ jobs:
     permissions:
       contents: read
     with:
-      command: cargo xtask test --only older-releases,older-operator --no-skip
+      command: cargo xtask test --only older-releases,operator-upgrade --no-skip
       parts: "[1, 2]"

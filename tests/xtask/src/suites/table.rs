@@ -191,7 +191,7 @@ pub const SUITES: &[Suite] = &[
         .requires(Root)
         .with(&[Perf]),
     // The first run also builds the old operator.
-    demanding(All, "older-operator", 45, 100, "xtask kube test operator --upgrade")
+    demanding(All, "operator-upgrade", 45, 100, "xtask kube test operator --upgrade")
         .after("etcd api-server node-peers old-servers older-servers")
         .requires(History)
         .on_node(),
