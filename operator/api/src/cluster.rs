@@ -69,7 +69,8 @@ pub struct MainstayClusterSpec {
     #[x_kube(validation = Rule::new("self >= 1 && self <= 9")
         .message("replicas must be between 1 and 9; to stop a cluster and keep its data, set hibernated"))]
     pub replicas: u32,
-    /// Version of the server, which is the tag of its image. Default: the version of the operator.
+    /// Version of the server, which is the tag of its image. Default: the version of the operator. Only a hibernated cluster
+    /// can skip a minor version.
     #[serde(default = "default_version")]
     #[schemars(
         length(min = 1, max = 128),

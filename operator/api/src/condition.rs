@@ -138,6 +138,8 @@ reasons! {
     MemberStalled,
     /// A replaced pod has not become healthy in time.
     RolloutStalled,
+    /// A member with the new version cannot work with the others, because their release is too old.
+    OlderMember,
     /// A PodDisruptionBudget does not let the operator replace a pod.
     EvictionRefused,
     /// The cluster cannot be updated from the running version to the version in the spec.

@@ -9,8 +9,8 @@ use crate::observed::{Alarm, AlarmKind, Observed, PodPhase};
 use crate::record::MemberPhase;
 use crate::view::ClusterView;
 use crate::{
-    deletion, failure, maintenance_window, progress, quota, restore_request, restore_space,
-    standby, version, volume, volume_growth,
+    deletion, failure, maintenance_window, older_member, progress, quota, restore_request,
+    restore_space, standby, version, volume, volume_growth,
 };
 
 /// A problem that needs attention.
@@ -49,6 +49,7 @@ pub(crate) fn all(view: &ClusterView<'_>) -> Vec<Finding> {
     findings
         .extend(volume_growth::why_stalled(view).map(|why| finding(Reason::GrowthStalled, why)));
     findings.extend(version::why_refused(view).map(|why| finding(Reason::VersionRefused, why)));
+    findings.extend(older_member::message(view).map(|why| finding(Reason::OlderMember, why)));
     findings.extend(unknown_members(view));
     let failures = failure::all(view);
     for failure in &failures {
@@ -106,13 +107,6 @@ fn damaged_snapshot(view: &ClusterView<'_>) -> Option<Finding> {
     let (ordinal, probe) =
         probes.find(|(_, probe)| probe.cannot_restore() && !probe.lacks_space_to_restore())?;
     let name = view.observed.cluster.member(*ordinal);
-    if probe.knows_no_standbys() {
-        let message = format!(
-            "{name}: this server is too old for spec.bootstrap.restoreFrom.standby. Set spec.version or spec.image to a \
-             newer one; the operator then replaces the pod"
-        );
-        return Some(finding(Reason::RestoreFailed, message));
-    }
     let message = format!(
         "{name}: {}. Replace the file with an undamaged snapshot and delete the pod, or restore another backup",
         probe.reason.as_deref().unwrap_or_default()
@@ -294,7 +288,7 @@ fn crashing_pods(view: &ClusterView<'_>, failed_members: &[u32]) -> Option<Findi
     Some(finding(Reason::MemberCrashing, message))
 }
 
-/// Voters that do not serve. Skips the members in `failed_members`: they already have a more precise finding.
+/// Voters that do not serve. Skips the members that have a more precise finding, such as those in `failed_members`.
 fn unavailable(view: &ClusterView<'_>, failed_members: &[u32]) -> Vec<Finding> {
     let Some(record) = view
         .record()
@@ -307,7 +301,9 @@ fn unavailable(view: &ClusterView<'_>, failed_members: &[u32]) -> Vec<Finding> {
             member.phase,
             MemberPhase::Voter | MemberPhase::Bootstrapping
         );
-        is_voter && !failed_members.contains(ordinal)
+        is_voter
+            && !failed_members.contains(ordinal)
+            && !older_member::is_reported_by(view, **ordinal)
     });
     let absent = voters.filter(|(ordinal, _)| {
         !view

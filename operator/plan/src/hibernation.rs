@@ -5,6 +5,7 @@ use mainstay_operator_api::status::Phase;
 
 use crate::decision::{Decision, activity};
 use crate::observed::Pod;
+use crate::older_member;
 use crate::record::{MemberPhase, Record};
 use crate::step::Step;
 use crate::view::ClusterView;
@@ -40,14 +41,16 @@ fn accept_moved_volumes(view: &ClusterView<'_>, record: &mut Record) {
     }
 }
 
-/// Begins the hibernation. A membership change that is in progress must end first, unless its learner is stuck.
+/// Begins the hibernation. A membership change that is in progress must end first, unless its learner is stuck. If members
+/// cannot work together, the hibernation is their repair, so it waits neither for such a change nor for a quorum.
 fn begin(view: &ClusterView<'_>) -> Option<Decision> {
     let record = view.record()?;
     let is_changing = record.in_flight().is_some() || !view.learners().is_empty();
-    if is_changing && view.stuck_learner().is_none() {
+    let must_wait =
+        is_changing && view.stuck_learner().is_none() || view.confirmed_members().is_none();
+    if must_wait && older_member::message(view).is_none() {
         return None;
     }
-    view.confirmed_members()?;
     // If the record has no cluster id yet, let a rule with a lower priority record the id first. Only then does the operator
     // know which claims have data.
     record.cluster_id.as_ref()?;
@@ -58,6 +61,14 @@ fn begin(view: &ClusterView<'_>) -> Option<Decision> {
     }
     activity(Phase::Hibernating, Reason::Hibernating, "stopping the pods")
         .with(view.update_record(|record| record.hibernated = true))
+}
+
+/// Whether the cluster is hibernated, and its last pod is gone.
+pub(crate) fn is_complete(view: &ClusterView<'_>) -> bool {
+    let workload = view.observed.workload.as_ref();
+    view.record().is_some_and(|record| record.hibernated)
+        && workload.is_none_or(|workload| workload.replicas == 0)
+        && view.observed.pods.is_empty()
 }
 
 /// Says why the hibernation has not begun. The rules that can bring the quorum back have run before this one.

@@ -41,6 +41,7 @@ mod leader;
 mod maintenance_window;
 mod membership_change;
 mod objects;
+mod older_member;
 mod plan;
 mod progress;
 mod quorum;

@@ -65,7 +65,7 @@ pub(crate) fn apply_workload(view: &ClusterView<'_>) -> Option<Decision> {
         )
         .wait();
     }
-    if let Some(step) = version::steer_way_back(view) {
+    if let Some(step) = version::accept_after_stop(view).or_else(|| version::steer_way_back(view)) {
         return step_without_status(step);
     }
     let is_postponed = view.is_postponed(ObjectGroup::Part(Part::Workload));

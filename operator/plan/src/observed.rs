@@ -246,7 +246,7 @@ pub struct MemberStatus {
     pub version: String,
     /// The version of Mainstay. `None` if its metrics cannot be read.
     pub release: Option<String>,
-    /// The format that its data has. `None` if its metrics cannot be read, and for version 0.1.
+    /// The format that its data has. `None` if its metrics cannot be read.
     pub format: Option<u32>,
     /// `None` if the cluster is open, but also if the metrics cannot be read.
     pub standby: Option<Standby>,

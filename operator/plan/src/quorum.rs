@@ -10,6 +10,7 @@ use crate::decision::{Decision, activity};
 use crate::deletion;
 use crate::fault::{Fault, planted};
 use crate::observed::{MemberView, PodPhase, Probe};
+use crate::older_member;
 use crate::record::MemberPhase;
 use crate::view::{ClusterView, STALL_TIMEOUT, quorum_size};
 
@@ -223,6 +224,9 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
             return activity(Phase::Unknown, Reason::StateUnknown, message)
                 .stalled(Reason::StateUnknown)
                 .wait();
+        }
+        Quorum::PodsDown(_) if older_member::message(view).is_some() => {
+            return older_member::stall(view);
         }
         Quorum::PodsDown(message) => (Reason::PodsDown, message),
         Quorum::VolumesLost(message) => (Reason::VolumesLost, message),

@@ -13,6 +13,7 @@ use crate::fault::{Fault, planted};
 use crate::leader;
 use crate::maintenance_window;
 use crate::observed::{Observed, Pod};
+use crate::older_member;
 use crate::quorum::{self, Quorum};
 use crate::step::Step;
 use crate::view::{ClusterView, STALL_TIMEOUT};
@@ -20,12 +21,15 @@ use crate::volume;
 
 /// Replaces pods that have an old template and run no process. This is always safe. The rule is needed when a user has corrected
 /// a template with which pods crashed or could not start. Without a quorum, no other rule would replace these pods.
+/// The same holds for a member that cannot work with the others, because they are too old.
 pub(crate) fn replace_stuck_pods(view: &ClusterView<'_>) -> Option<Decision> {
     // The state of the quorum is unknown if enough pods are ready but no member answers. Then a pod that crashed may be running
     // again, although the operator sees it as down.
     let knows_quorum = !matches!(quorum::state(view), Quorum::Unknown(_));
     let mut stuck = view.observed.pods.iter().filter(|(ordinal, pod)| {
-        let is_down = pod.has_never_started() || knows_quorum && pod.is_down();
+        let is_down = pod.has_never_started()
+            || knows_quorum && pod.is_down()
+            || older_member::is_reported_by(view, **ordinal);
         view.is_outdated(pod)
             && !pod.deleting
             && is_down

@@ -10,8 +10,8 @@ use crate::view::ClusterView;
 use crate::{
     adoption, alarm, auth, bootstrap, certificate, claim_owners, deletion, external_certificates,
     failure, held_members, hibernation, intent_refresh, inventory, leader, membership_change,
-    objects, progress, quorum, recovery, restore, restore_request, restore_space, restored_access,
-    rollout, rotation, scale, storage_class, volume, volume_growth,
+    objects, older_member, progress, quorum, recovery, restore, restore_request, restore_space,
+    restored_access, rollout, rotation, scale, storage_class, volume, volume_growth,
 };
 
 type Rule = for<'a> fn(&ClusterView<'a>) -> Option<Decision>;
@@ -82,6 +82,7 @@ const REPAIR_MEMBERS: &[Rule] = &[
     adoption::compare,
     bootstrap::confirm_late_members,
     alarm::next,
+    older_member::stall,
     membership_change::next,
     failure::next,
     held_members::next,

@@ -1,14 +1,16 @@
-//! The rules for a new version: one minor version at a time, and back only while the cluster uses no format that the
-//! earlier version lacks. `formats.rs` answers the second question.
+//! The rules for a new version. A running cluster changes by one minor version at a time, and a cluster that is fully stopped
+//! may move to any later version. A cluster goes back only while it uses no format that the earlier version lacks; see
+//! `formats.rs`.
 //!
-//! Pods are rendered from the spec and the record alone. So the way back begins when the planner has accepted it in
-//! the record, and it ends when the planner takes that back.
+//! Pods are rendered from the spec and the record alone. So a skip or a way back begins when the planner has accepted it in
+//! the record.
 
 mod formats;
 
 use mainstay_operator_api::MainstayClusterSpec;
 use mainstay_operator_api::annotation::GO_BACK;
 
+use crate::hibernation;
 use crate::record::{Record, Release};
 use crate::step::Step;
 use crate::view::ClusterView;
@@ -25,6 +27,8 @@ enum Change {
     /// Also a version that does not have the form `major.minor.patch`.
     Allowed,
     Refused(String),
+    /// A later version that is refused until all members have stopped.
+    NeedsStop(String),
     /// Back by one minor version. The planner has not accepted this yet.
     Back(Series),
     AcceptedBack,
@@ -47,13 +51,17 @@ impl Change {
         let mut refusals = versions
             .clone()
             .filter_map(|version| refusal(version, &spec.version));
-        if let Some(why) = refusals.next().filter(|_| to != from) {
-            return Change::Refused(why);
+        let is_accepted = parse(&accepted(spec, record).version) == Some(to);
+        if let Some(why) = refusals.next().filter(|_| to != from && !is_accepted) {
+            return match to > from {
+                true => Change::NeedsStop(why),
+                false => Change::Refused(why),
+            };
         }
         if !versions.any(|version| parse(version) > Some(to)) {
             return Change::Allowed;
         }
-        match parse(&accepted(spec, record).version) == Some(to) {
+        match is_accepted {
             true => Change::AcceptedBack,
             false => Change::Back(to),
         }
@@ -64,7 +72,7 @@ impl Change {
 pub(crate) fn release_in_effect(spec: &MainstayClusterSpec, record: &Record) -> Release {
     match Change::of(spec, record) {
         Change::Allowed | Change::AcceptedBack => Release::of(spec),
-        Change::Refused(_) | Change::Back(_) => accepted(spec, record),
+        Change::Refused(_) | Change::NeedsStop(_) | Change::Back(_) => accepted(spec, record),
     }
 }
 
@@ -83,13 +91,26 @@ pub(crate) fn record_release(view: &ClusterView<'_>) -> Option<Step> {
     let abandoned = match Change::of(spec, record) {
         Change::Allowed => None,
         Change::AcceptedBack => record.abandoned_release.clone(),
-        Change::Refused(_) | Change::Back(_) => return None,
+        Change::Refused(_) | Change::NeedsStop(_) | Change::Back(_) => return None,
     };
     let release = Some(Release::of(spec));
     (record.accepted_release != release).then(|| {
         view.update_record(|record| {
             record.accepted_release = release;
             record.abandoned_release = abandoned;
+        })
+    })
+}
+
+/// Accepts a later version whose members must not meet those of the running version.
+pub(crate) fn accept_after_stop(view: &ClusterView<'_>) -> Option<Step> {
+    let spec = &view.observed.spec;
+    let needs_stop = matches!(Change::of(spec, view.record()?), Change::NeedsStop(_));
+    (needs_stop && hibernation::is_complete(view)).then(|| {
+        view.update_record(|record| {
+            record.accepted_release = Some(Release::of(spec));
+            record.abandoned_release = None;
+            record.format_at_way_back = None;
         })
     })
 }
@@ -172,7 +193,8 @@ pub(crate) fn why_refused(view: &ClusterView<'_>) -> Option<String> {
     let record = view.record()?;
     let to = match Change::of(spec, record) {
         Change::Allowed | Change::AcceptedBack => return None,
-        Change::Refused(why) => return Some(why),
+        Change::NeedsStop(_) if spec.hibernated || hibernation::is_complete(view) => return None,
+        Change::Refused(why) | Change::NeedsStop(why) => return Some(why),
         Change::Back(to) => to,
     };
     let from = accepted(spec, record);
@@ -197,14 +219,15 @@ pub(crate) fn why_refused(view: &ClusterView<'_>) -> Option<String> {
 
 fn refusal(running: &str, requested: &str) -> Option<String> {
     let (from, to) = (parse(running)?, parse(requested)?);
-    let reason = if to.major != from.major {
-        "for another major version, restore a backup into a new cluster"
-    } else if to.minor.abs_diff(from.minor) <= 1 {
+    if to.major == from.major && to.minor.abs_diff(from.minor) <= 1 {
         return None;
-    } else if to < from {
-        "go back by one minor version at a time"
-    } else {
-        "upgrade by one minor version at a time"
+    }
+    let reason = match to < from {
+        true => "a cluster goes back by at most one minor version",
+        false => {
+            "a running cluster is upgraded by one minor version at a time. To skip versions, set spec.hibernated to true, \
+             wait for the phase Hibernated, and set it to false"
+        }
     };
     Some(cannot_follow(running, requested, reason))
 }

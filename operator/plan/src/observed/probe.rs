@@ -88,15 +88,14 @@ impl Probe {
         self.has_code(Cause::NoClusterFound) || self.has_code(Cause::MembersDiffer)
     }
 
-    /// The snapshot that the member should restore is missing or damaged, or the server is too old for this restore.
+    /// The snapshot that the member should restore is missing or damaged.
     pub fn cannot_restore(&self) -> bool {
-        self.has_code(Cause::CannotRestore) || self.knows_no_standbys()
+        self.has_code(Cause::CannotRestore)
     }
 
-    /// The server refuses its intent. Only old releases do that, so the text cannot change.
-    pub fn knows_no_standbys(&self) -> bool {
-        let reason = self.reason.as_deref();
-        reason.is_some_and(|reason| reason.contains("unknown field `standby`"))
+    /// The member has no leader, and does not talk to another member because that one runs a release that is too old.
+    pub fn has_met_older_member(&self) -> bool {
+        self.has_code(Cause::OlderMember)
     }
 
     /// The volume is too small to hold both the snapshot file and the restored data.

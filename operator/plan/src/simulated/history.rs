@@ -110,13 +110,13 @@ impl History {
             }
             SimEvent::Blind(blind) => world.reachable = !blind,
             SimEvent::Silence(ordinal) => _ = world.silent_members.insert(ordinal),
-            SimEvent::Version(patch) => world.spec.version = format!("0.3.{patch}"),
+            SimEvent::Version(patch) => world.spec.version = format!("0.4.{patch}"),
             SimEvent::BreakVersion(patch, crashes) => {
                 let versions = match crashes {
                     true => &mut world.crashing_versions,
                     false => &mut world.missing_images,
                 };
-                versions.insert(format!("0.3.{patch}"));
+                versions.insert(format!("0.4.{patch}"));
             }
             SimEvent::Size(size) => {
                 let size = u64::from(size).max(world.spec.storage.bytes() >> 30);

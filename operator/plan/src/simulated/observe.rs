@@ -199,11 +199,10 @@ impl World {
                 .as_ref()
                 .map_or(0, |data| data.applied);
             let release = self.pods[ordinal].revision.split('/').next();
-            let reports_format = release.is_some_and(|release| !release.starts_with("0.1."));
             let status = MemberStatus {
                 version: "3.7.1".to_owned(),
                 release: release.map(str::to_owned),
-                format: reports_format.then_some(self.format),
+                format: Some(self.format),
                 standby: self.standby,
                 leader: raft.leader,
                 term: raft.term,
@@ -236,6 +235,7 @@ impl World {
                 .volumes
                 .get(ordinal)
                 .and_then(|volume| volume.data.as_ref());
+            let reason = pod.reason.as_ref();
             let probe = Probe {
                 pod_uid: pod.uid.clone(),
                 id: data.map_or(0, |data| data.id),
@@ -254,7 +254,8 @@ impl World {
                     cluster: data.cluster,
                     incarnation: data.incarnation,
                 }),
-                ..Probe::of_readiness(pod.reason.as_deref())
+                reason: reason.map(|reason| reason.text.clone()),
+                code: reason.and_then(|reason| reason.cause),
             };
             (*ordinal, probe)
         })

@@ -106,7 +106,7 @@ impl Change {
     pub fn edit(self, spec: &mut MainstayClusterSpec) {
         match self {
             Change::Replicas(replicas) => spec.replicas = replicas,
-            Change::Version(patch) => spec.version = format!("0.3.{patch}"),
+            Change::Version(patch) => spec.version = format!("0.4.{patch}"),
             Change::Grow => spec.storage.size = format!("{}Gi", (spec.storage.bytes() >> 30) + 1),
             Change::Restart(_) | Change::ReplaceMember(_) | Change::RotateCa(_) => {}
         }
@@ -138,9 +138,9 @@ impl Typo {
             Typo::SizeAndQuota => {
                 (spec.storage.size, spec.quota) = ("4Ti".to_owned(), Some("1Ti".to_owned()))
             }
-            Typo::MissingImage => spec.version = "0.3.77".to_owned(),
+            Typo::MissingImage => spec.version = "0.4.77".to_owned(),
             Typo::RefusedVersion => spec.version = "9.1.0".to_owned(),
-            Typo::Crash => spec.version = "0.3.88".to_owned(),
+            Typo::Crash => spec.version = "0.4.88".to_owned(),
         }
     }
 }
@@ -156,8 +156,8 @@ impl World {
         world.largest_volume = 1 << 40;
         world
             .missing_images
-            .extend(["0.3.77", "9.1.0"].map(str::to_owned));
-        world.crashing_versions.insert("0.3.88".to_owned());
+            .extend(["0.4.77", "9.1.0"].map(str::to_owned));
+        world.crashing_versions.insert("0.4.88".to_owned());
         world.missing_backups.insert(MISSING_BACKUP.to_owned());
         world
     }

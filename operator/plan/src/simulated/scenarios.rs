@@ -9,6 +9,7 @@ mod client_ca;
 mod deletion;
 mod evictions;
 mod failures;
+mod full_stop;
 mod health;
 mod hibernation;
 mod life;

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use mainstay_intent::{Decision, Intent, Mode, SavedData, reason};
+use mainstay_intent::reason::{self, Cause, Reason};
+use mainstay_intent::{Decision, Intent, Mode, SavedData};
 
 use crate::observed::{Member, NO_SPACE};
 use crate::record::SNAPSHOT_PATH;
-use crate::simulated::world::{Data, Raft, World};
+use crate::simulated::world::{Data, Raft, SimPod, World};
 
 impl World {
     /// Lets each running server apply its intent.
@@ -17,13 +18,26 @@ impl World {
                 continue;
             };
             let reason = match pod.intent.clone() {
-                None => Some("there is no intent".to_owned()),
+                _ if self.meets_older_member(ordinal) => {
+                    Some(Cause::OlderMember.with_text(reason::OLDER_MEMBER))
+                }
+                None => Some("there is no intent".to_owned().into()),
                 Some(intent) => self.apply_intent(ordinal, &intent).err(),
             };
             if let Some(pod) = self.pods.get_mut(&ordinal) {
                 pod.reason = reason;
             }
         }
+    }
+
+    /// Whether the server at `ordinal` is new, while another one runs a version that is too old for it.
+    fn meets_older_member(&self, ordinal: u32) -> bool {
+        let is_too_old = |pod: &SimPod| {
+            let mut versions = self.too_old_versions.iter();
+            versions.any(|version| pod.revision.starts_with(version))
+        };
+        let mut running = self.pods.values().filter(|pod| pod.running);
+        !is_too_old(&self.pods[&ordinal]) && running.any(is_too_old)
     }
 
     fn data(&self, ordinal: u32) -> Option<&Data> {
@@ -44,7 +58,7 @@ impl World {
     }
 
     /// Applies the intent once: the server joins the cluster, or returns why it does not.
-    fn apply_intent(&mut self, ordinal: u32, intent: &Intent) -> Result<(), String> {
+    fn apply_intent(&mut self, ordinal: u32, intent: &Intent) -> Result<(), Reason> {
         let data = self.data(ordinal).cloned();
         let decision = intent.decide(data.as_ref().map(|data| SavedData {
             cluster_id: data.cluster,
@@ -52,10 +66,12 @@ impl World {
             removed: data.removed,
         }));
         match (decision, data) {
-            (Decision::Wait(reason), _) => Err(reason.text),
+            (Decision::Wait(reason), _) => Err(reason),
             (Decision::StartOver, _) => {
                 self.set_data(ordinal, None);
-                Err("the data of a former member was moved to another directory".to_owned())
+                Err("the data of a former member was moved to another directory"
+                    .to_owned()
+                    .into())
             }
             (Decision::Start, Some(data)) => self.continue_with(ordinal, data),
             (Decision::ForceNew, Some(data)) => {
@@ -63,12 +79,11 @@ impl World {
                 Ok(())
             }
             (Decision::Join, None) => self.join(ordinal, intent),
-            (Decision::Restore, None) if intent.snapshot != Some(SNAPSHOT_PATH.into()) => Err(
-                format!("snapshot /none {}: no such file", reason::CANNOT_RESTORE),
-            ),
+            (Decision::Restore, None) if intent.snapshot != Some(SNAPSHOT_PATH.into()) => {
+                Err(Cause::CannotRestore.with_text("snapshot /none: no such file"))
+            }
             (Decision::Restore, None) if self.is_too_small_to_restore(ordinal) => {
-                let cannot_restore = reason::CANNOT_RESTORE;
-                Err(format!("snapshot /a.db {cannot_restore}: {NO_SPACE}"))
+                Err(Cause::CannotRestore.with_text(format!("snapshot /a.db: {NO_SPACE}")))
             }
             (Decision::FormCluster | Decision::Restore, None) => self.form(ordinal, intent),
             (decision, data) => unreachable!("{decision:?} with {data:?}"),
@@ -76,19 +91,21 @@ impl World {
     }
 
     /// Continues with existing data. A removed member learns about its removal from the others.
-    fn continue_with(&mut self, ordinal: u32, mut data: Data) -> Result<(), String> {
+    fn continue_with(&mut self, ordinal: u32, mut data: Data) -> Result<(), Reason> {
         let Some(raft) = &self.raft else {
-            return Err("no cluster".to_owned());
+            return Err("no cluster".to_owned().into());
         };
         if data.cluster != raft.cluster {
-            return Err("the other members belong to another cluster".to_owned());
+            return Err("the other members belong to another cluster"
+                .to_owned()
+                .into());
         }
         if raft.list.iter().any(|member| member.id == data.id) {
             return Ok(());
         }
         data.removed = true;
         self.set_data(ordinal, Some(data));
-        Err(reason::REMOVED.to_owned())
+        Err(Cause::Removed.with_text(reason::REMOVED))
     }
 
     fn initial_members(intent: &Intent) -> Vec<(String, String)> {
@@ -105,7 +122,7 @@ impl World {
 
     /// Forms the cluster as soon as a majority of the initial members is ready to form it. If the cluster exists already, a
     /// member can join only if it has never started in that cluster.
-    fn form(&mut self, ordinal: u32, intent: &Intent) -> Result<(), String> {
+    fn form(&mut self, ordinal: u32, intent: &Intent) -> Result<(), Reason> {
         let initial_members = Self::initial_members(intent);
         let own_url = self.cluster.peer_url(ordinal);
         let is_formed = self
@@ -122,7 +139,9 @@ impl World {
                 .filter(|member| !raft.started.contains(&member.id))
                 .cloned();
             let Some(member) = never_started else {
-                return Err("another member belongs to a formed cluster".to_owned());
+                return Err("another member belongs to a formed cluster"
+                    .to_owned()
+                    .into());
             };
             self.start_member(ordinal, intent, &member);
             return Ok(());
@@ -137,7 +156,9 @@ impl World {
             })
         });
         if ready_members.count() <= initial_members.len() / 2 {
-            return Err("it waits for the others to form a cluster".to_owned());
+            return Err("it waits for the others to form a cluster"
+                .to_owned()
+                .into());
         }
         self.clusters_formed += 1;
         // A second cluster is a violation only if the record has the id of the first. Until then, no client knows the first.
@@ -199,26 +220,24 @@ impl World {
         self.set_data(ordinal, Some(data));
     }
 
-    fn join(&mut self, ordinal: u32, intent: &Intent) -> Result<(), String> {
+    fn join(&mut self, ordinal: u32, intent: &Intent) -> Result<(), Reason> {
         let own_url = self.cluster.peer_url(ordinal);
         let others_are_active = self
             .active_members()
             .values()
             .any(|other| *other != ordinal);
         let Some(raft) = self.raft.clone().filter(|_| others_are_active) else {
-            return Err(reason::NO_CLUSTER_FOUND.to_owned());
+            return Err(Cause::NoClusterFound.with_text(reason::NO_CLUSTER_FOUND));
         };
-        let members_differ = reason::MEMBERS_DIFFER;
         if raft.list.len() != Self::initial_members(intent).len() {
-            return Err(format!("{members_differ}: member count is unequal"));
+            return Err(Cause::MembersDiffer.with_text("member count is unequal"));
         }
         let has_own_url = |member: &&Member| member.peer_urls.contains(&own_url);
         let Some(member) = raft.list.iter().find(has_own_url) else {
-            return Err(format!("{members_differ}: this member is not among them"));
+            return Err(Cause::MembersDiffer.with_text("this member is not among them"));
         };
         if !member.learner || raft.started.contains(&member.id) {
-            let (id, data_lost) = (member.id, reason::DATA_LOST);
-            return Err(format!("member {id:x} has {data_lost}; remove it"));
+            return Err(Cause::DataLost.with_text(reason::DATA_LOST));
         }
         self.start_member(ordinal, intent, &member.clone());
         Ok(())

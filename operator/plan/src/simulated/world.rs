@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
 use mainstay_intent::Intent;
+use mainstay_intent::reason::Reason;
 use mainstay_operator_api::{MainstayClusterSpec, MainstayClusterStatus, annotation};
 
 use crate::StepResults;
@@ -46,7 +47,7 @@ pub struct SimPod {
     pub intent: Option<Intent>,
     pub files_updated: Timestamp,
     /// Why the server has not joined the cluster.
-    pub reason: Option<String>,
+    pub reason: Option<Reason>,
     /// The certificates that its server has loaded.
     pub loaded: BTreeMap<Plane, LoadedCertificate>,
 }
@@ -156,6 +157,8 @@ pub struct World {
     pub missing_images: BTreeSet<String>,
     /// Versions that crash at their start.
     pub crashing_versions: BTreeSet<String>,
+    /// Versions whose members cannot work with those of other versions.
+    pub too_old_versions: BTreeSet<String>,
     /// The format that the data of the members has.
     pub format: u32,
     /// What the members report. Scenarios set it in place of `migrate`.
@@ -232,6 +235,7 @@ impl World {
             restore_alarms: BTreeSet::new(),
             missing_images: BTreeSet::new(),
             crashing_versions: BTreeSet::new(),
+            too_old_versions: BTreeSet::new(),
             format: 1,
             standby: None,
             absent_classes: BTreeSet::new(),

@@ -3,13 +3,8 @@
 use super::{Series, parse};
 use crate::view::ClusterView;
 
-/// Each format after the first, and the first series of which every build knows it. The last builds of 0.1 know format 2,
-/// but their version does not say so.
-const FORMATS: [(u32, Series); 3] = [
-    (2, Series { major: 0, minor: 2 }),
-    (3, Series { major: 0, minor: 2 }),
-    (4, Series { major: 0, minor: 3 }),
-];
+/// Formats, each with the first series that knows it. No cluster goes back to a series before the first row.
+const FORMATS: [(u32, Series); 1] = [(4, Series { major: 0, minor: 3 })];
 
 /// The newest format that a member reports.
 pub(super) fn in_use(view: &ClusterView<'_>) -> Option<u32> {
@@ -19,16 +14,16 @@ pub(super) fn in_use(view: &ClusterView<'_>) -> Option<u32> {
 
 /// Names a format that the cluster uses and that `earlier` may lack.
 pub(super) fn newer_in_use(view: &ClusterView<'_>, earlier: Series) -> Option<String> {
-    let used = in_use(view)?;
+    let used = in_use(view).filter(|_| !serves_with(view, earlier))?;
     let formats = FORMATS.iter().filter(|(_, since)| *since <= earlier);
-    let known = formats.map(|(format, _)| *format).max().unwrap_or(1);
-    (used > known && !serves_with(view, earlier)).then(|| {
-        format!(
-            "the cluster uses format {used}, and the earlier version may know only format {known}. Stores need format 2, \
-             even after they are deleted. A standby needs format 3, even after it has opened, and format 4 after a refill \
-             or a forced opening"
-        )
-    })
+    match formats.map(|(format, _)| *format).max() {
+        None => Some("the earlier version is too old to go back to".to_owned()),
+        Some(known) => (used > known).then(|| {
+            format!(
+                "the cluster uses format {used}, and the earlier version knows only format {known}"
+            )
+        }),
+    }
 }
 
 /// Why the operator cannot tell whether `earlier` can read the data. It needs the report of the leader, because a follower

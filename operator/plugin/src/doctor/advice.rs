@@ -59,6 +59,10 @@ const OPERATOR: Row = (
     "find the operator, then read its log",
     "kubectl get pods -A -l app.kubernetes.io/name=mainstay-operator",
 );
+const KEEP_VERSION: Row = (
+    "go back to the version that runs; if you use image.digest, add that version's digest",
+    "kubectl -n NAMESPACE patch msc CLUSTER --type=merge -p '{\"spec\":{\"version\":\"VERSION\"}}'",
+);
 const RECOVER: Row = (
     "or recover the cluster from one survivor; this shows what will be lost and asks first",
     "kubectl mainstay -n NAMESPACE recover CLUSTER",
@@ -155,12 +159,20 @@ const ADVICE: &[(Reason, &[Row])] = &[
             "kubectl -n NAMESPACE patch msc CLUSTER --type=merge -p '{\"spec\":{\"maintenanceWindow\":null}}'",
         )],
     ),
+    (Reason::VersionRefused, &[KEEP_VERSION]),
     (
-        Reason::VersionRefused,
-        &[(
-            "go back to the version that runs; if you use image.digest, add that version's digest",
-            "kubectl -n NAMESPACE patch msc CLUSTER --type=merge -p '{\"spec\":{\"version\":\"VERSION\"}}'",
-        )],
+        Reason::OlderMember,
+        &[
+            (
+                "to finish the upgrade, stop all members",
+                "kubectl -n NAMESPACE patch msc CLUSTER --type=merge -p '{\"spec\":{\"hibernated\":true}}'",
+            ),
+            (
+                "when the phase is Hibernated, start them with the new version",
+                "kubectl -n NAMESPACE patch msc CLUSTER --type=merge -p '{\"spec\":{\"hibernated\":false}}'",
+            ),
+            KEEP_VERSION,
+        ],
     ),
     (
         Reason::UnknownMember,

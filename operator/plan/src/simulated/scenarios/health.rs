@@ -82,7 +82,7 @@ fn a_change_is_in_progress_until_the_cluster_matches_its_spec() {
         |spec| spec.hibernated = true,
         |spec| spec.hibernated = false,
         |spec| spec.storage.size = "16Gi".to_owned(),
-        |spec| spec.version = "0.4.0".to_owned(),
+        |spec| spec.version = "0.5.0".to_owned(),
         |spec| spec.replicas = 3,
     ];
     let mut world = running_cluster(3);

@@ -135,7 +135,7 @@ fn an_unknown_member_stops_all_changes_to_members() {
         ..Member::default()
     });
     world.spec.replicas = 5;
-    world.spec.version = "0.3.9".to_owned();
+    world.spec.version = "0.4.9".to_owned();
     assert_steps(&mut world, &["record 0 1 2", "apply the StatefulSet"]);
     assert_eq!(world.condition("Degraded"), "True UnknownMember");
     assert!(world.message("Degraded").contains("https://elsewhere:2380"));

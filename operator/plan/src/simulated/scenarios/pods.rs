@@ -10,7 +10,7 @@ use crate::{Step, is_operator_upgrade, plan, pod_to_replace_after};
 #[test]
 fn pods_are_replaced_from_the_last_follower_to_the_leader() {
     let mut world = running_cluster(3);
-    world.spec.version = "0.3.9".to_owned();
+    world.spec.version = "0.4.9".to_owned();
     assert_steps(
         &mut world,
         &[
@@ -26,7 +26,7 @@ fn pods_are_replaced_from_the_last_follower_to_the_leader() {
     assert_ready(&world);
     assert_eq!(
         world.status.clone().unwrap().version.as_deref(),
-        Some("0.3.9")
+        Some("0.4.9")
     );
 }
 
@@ -47,7 +47,7 @@ fn after_the_leadership_has_moved_the_pod_is_replaced_only_if_its_template_is_ol
 #[test]
 fn the_observed_generation_does_not_change_before_the_status_shows_a_step() {
     let mut world = running_cluster(3);
-    world.spec.version = "0.3.9".to_owned();
+    world.spec.version = "0.4.9".to_owned();
     world.cluster.generation = 2;
     let first = world.reconcile();
     assert!(matches!(first.step, Some(Step::WriteRecord(_))));
@@ -96,14 +96,14 @@ fn the_cluster_is_not_ready_between_two_steps_of_one_change() {
 fn pods_of_small_clusters_are_replaced_too() {
     for replicas in [1, 2] {
         let mut world = running_cluster(replicas);
-        world.spec.version = "0.3.9".to_owned();
+        world.spec.version = "0.4.9".to_owned();
         world.settle();
         assert_ready(&world);
         assert!(
             world
                 .pods
                 .values()
-                .all(|pod| pod.revision.starts_with("0.3.9"))
+                .all(|pod| pod.revision.starts_with("0.4.9"))
         );
     }
 }
@@ -111,8 +111,8 @@ fn pods_of_small_clusters_are_replaced_too() {
 #[test]
 fn a_broken_version_affects_one_pod_and_can_be_reverted() {
     let mut world = running_cluster(3);
-    world.missing_images.insert("0.4.0".to_owned());
-    world.spec.version = "0.4.0".to_owned();
+    world.missing_images.insert("0.5.0".to_owned());
+    world.spec.version = "0.5.0".to_owned();
     let steps = ["record 0 1 2", "apply the StatefulSet", "delete pod db-2"];
     assert_steps(&mut world, &steps);
     assert_eq!(world.condition("Available"), "True QuorumServes");
@@ -129,8 +129,8 @@ fn a_broken_version_affects_one_pod_and_can_be_reverted() {
 #[test]
 fn a_member_that_crashes_with_a_new_version_keeps_its_volume() {
     let mut world = running_cluster(3);
-    world.crashing_versions.insert("0.4.0".to_owned());
-    world.spec.version = "0.4.0".to_owned();
+    world.crashing_versions.insert("0.5.0".to_owned());
+    world.spec.version = "0.5.0".to_owned();
     let steps = world.run_for(1500);
     let expected = ["record 0 1 2", "apply the StatefulSet", "delete pod db-2"];
     assert_eq!(steps, expected);
@@ -152,43 +152,22 @@ fn a_cluster_is_formed_after_its_image_was_corrected() {
     world.missing_images.insert("none".to_owned());
     world.settle();
     assert_eq!(world.condition("Degraded"), "True ImageUnavailable");
-    world.spec.version = "0.3.0".to_owned();
-    world.settle();
-    assert_ready(&world);
-    assert_eq!(world.clusters_formed, 1);
-}
-
-#[test]
-fn a_cluster_is_upgraded_by_one_minor_version_at_a_time() {
-    let mut world = running_cluster(3);
-    world.spec.version = "0.5.0".to_owned();
-    assert_steps(&mut world, &[]);
-    assert_eq!(world.condition("Degraded"), "True VersionRefused");
-    assert!(
-        world
-            .message("Degraded")
-            .contains("upgrade by one minor version at a time")
-    );
     world.spec.version = "0.4.0".to_owned();
     world.settle();
     assert_ready(&world);
-    world.spec.version = "0.2.0".to_owned();
-    assert_steps(&mut world, &[]);
-    assert_eq!(world.condition("Degraded"), "True VersionRefused");
+    assert_eq!(world.clusters_formed, 1);
 }
 
 /// Each change in this test makes the operator render the whole StatefulSet.
 #[test]
 fn a_refused_version_is_not_rolled_out_by_other_changes() {
     let mut world = running_cluster(3);
-    world.spec.version = "0.4.0".to_owned();
+    world.spec.version = "0.5.0".to_owned();
     world.settle();
     world.spec.version = "0.10.0".to_owned();
-    let changes: [fn(&mut MainstayClusterSpec); 6] = [
+    let changes: [fn(&mut MainstayClusterSpec); 4] = [
         |spec| spec.replicas = 5,
         |spec| spec.replicas = 3,
-        |spec| spec.hibernated = true,
-        |spec| spec.hibernated = false,
         |spec| spec.storage.size = "16Gi".to_owned(),
         |spec| {
             let annotations = &mut spec.pod_template.annotations;
@@ -199,11 +178,11 @@ fn a_refused_version_is_not_rolled_out_by_other_changes() {
         change(&mut world.spec);
         world.settle();
         let mut pods = world.pods.values();
-        assert!(pods.all(|pod| pod.revision.starts_with("0.4.0/")));
+        assert!(pods.all(|pod| pod.revision.starts_with("0.5.0/")));
         assert_eq!(world.condition("Degraded"), "True VersionRefused");
     }
     // An allowed version is rolled out.
-    world.spec.version = "0.5.0".to_owned();
+    world.spec.version = "0.6.0".to_owned();
     world.settle();
     assert_ready(&world);
 }
@@ -230,7 +209,7 @@ fn after_an_upgrade_of_the_operator_one_cluster_after_another_replaces_its_pods(
     );
     // A change by the user does not wait for the other cluster. The operator applies its new template with this change.
     let mut changed = world.clone();
-    changed.spec.version = "0.3.9".to_owned();
+    changed.spec.version = "0.4.9".to_owned();
     changed.cluster.generation += 1;
     assert_eq!(changed.settle()[1], "apply the StatefulSet");
     assert_ready(&changed);
@@ -270,7 +249,7 @@ fn a_stale_cache_does_not_make_the_operator_stop_a_running_pod() {
     world.unschedulable.insert(0);
     world.pods.remove(&0);
     world.tick();
-    world.spec.version = "0.3.9".to_owned();
+    world.spec.version = "0.4.9".to_owned();
     world.reconcile();
     world.reconcile();
     let mut cache = world.clone();
@@ -295,7 +274,7 @@ fn a_member_that_does_not_answer_in_time_keeps_running() {
     (pod.silent, pod.running, pod.ready) = (true, false, false);
     world.elect();
     world.silent_members.insert(0);
-    world.spec.version = "0.4.0".to_owned();
+    world.spec.version = "0.5.0".to_owned();
     assert_steps(&mut world, &["record 0 1 2", "apply the StatefulSet"]);
     assert!(world.has_quorum());
     world.pods.get_mut(&2).unwrap().silent = false;

@@ -223,7 +223,7 @@ fn a_corrected_spec_reaches_the_pods_during_a_recovery() {
     let mut world = recovering_cluster(world);
     world.settle();
     assert_eq!(world.condition("Degraded"), "True ImageUnavailable");
-    world.spec.version = "0.3.9".to_owned();
+    world.spec.version = "0.4.9".to_owned();
     world.settle();
     assert_ready(&world);
 }

@@ -70,7 +70,9 @@ fn a_damaged_snapshot_is_reported() {
     world.unschedulable.insert(0);
     world.settle();
     let mut observed = world.observe(&world);
-    let probe = Probe::of_readiness(Some("snapshot /a.db cannot be restored: checksum"));
+    let probe = Probe::of_readiness(Some(
+        "snapshot /a.db cannot be restored: checksum\ncode: CannotRestore",
+    ));
     observed.probes.insert(0, probe);
     let plan = plan(&observed);
     assert_eq!(plan.step, None);

@@ -5,11 +5,11 @@ use mainstay_operator_api::cluster::AuthSpec;
 use mainstay_operator_api::secret::PasswordRef;
 
 use super::{assert_ready, assert_steps};
-use crate::observed::{AuthView, MemberView, PodPhase, Probe, Standby};
+use crate::observed::{AuthView, MemberView, Standby};
 use crate::simulated::driver::{fill_store, running_cluster};
 use crate::simulated::people::Object;
 use crate::simulated::world::World;
-use crate::{Step, findings, plan};
+use crate::{Step, plan};
 
 const FOLLOWING: Option<Standby> = Some(Standby {
     revision: 7,
@@ -135,25 +135,4 @@ fn the_old_manifest_adopts_an_opened_cluster_without_a_restore() {
     assert_ready(&world);
     assert_eq!(world.clusters_formed, 1);
     assert!(!world.record().unwrap().bootstrap.standby);
-}
-
-#[test]
-fn a_server_without_standbys_is_reported_and_can_be_replaced() {
-    let mut world = new_standby();
-    world.unschedulable.insert(0);
-    world.settle();
-    let mut observed = world.observe(&world);
-    let refusal = "unknown field `standby`, expected one of `mode`";
-    observed
-        .probes
-        .insert(0, Probe::of_readiness(Some(refusal)));
-    assert!(
-        findings(&observed)
-            .iter()
-            .any(|it| it.message.contains("too old"))
-    );
-    let pod = observed.pods.get_mut(&0).unwrap();
-    (pod.phase, pod.waiting) = (PodPhase::Running, None);
-    pod.revision = "older".to_owned();
-    assert!(matches!(plan(&observed).step, Some(Step::DeletePod { .. })));
 }

@@ -198,12 +198,12 @@ fn a_storage_class_without_expansion_does_not_delay_an_upgrade_or_a_new_member()
     let mut world = running_cluster(3);
     world.no_expansion = true;
     world.spec.storage.size = "16Gi".to_owned();
-    world.spec.version = "0.3.9".to_owned();
+    world.spec.version = "0.4.9".to_owned();
     world.spec.replicas = 4;
     world.run_for(1200);
     assert_eq!(world.condition("Degraded"), "True GrowthRefused");
     let status = world.status.clone().unwrap();
-    assert_eq!(status.version.as_deref(), Some("0.3.9"));
+    assert_eq!(status.version.as_deref(), Some("0.4.9"));
     assert_eq!(status.ready.as_deref(), Some("4/4"));
     world.no_expansion = false;
     world.settle();

@@ -1,4 +1,4 @@
-//! Going back to an earlier minor version. Members of 0.1 report no format, and stores need format 2.
+//! Going back to an earlier minor version. Format 5 stands for a format that version 0.3 lacks.
 
 use mainstay_operator_api::maintenance::MaintenanceWindow;
 use mainstay_operator_api::{MainstayClusterSpec, annotation};
@@ -7,7 +7,7 @@ use super::{assert_ready, assert_steps};
 use crate::simulated::people::MISSING_BACKUP;
 use crate::simulated::world::World;
 
-fn cluster_of(version: &str, replicas: u32) -> World {
+pub(super) fn cluster_of(version: &str, replicas: u32) -> World {
     let mut world = World::new(MainstayClusterSpec {
         replicas,
         ..MainstayClusterSpec::default()
@@ -18,7 +18,7 @@ fn cluster_of(version: &str, replicas: u32) -> World {
     world
 }
 
-fn pods_of(world: &World, version: &str) -> usize {
+pub(super) fn pods_of(world: &World, version: &str) -> usize {
     let prefix = format!("{version}/");
     let pods = world.pods.values();
     pods.filter(|pod| pod.revision.starts_with(&prefix)).count()
@@ -37,7 +37,7 @@ fn roll_partly(world: &mut World, version: &str, count: usize) {
     panic!("{count} pods never ran {version}");
 }
 
-fn assert_runs(world: &World, version: &str) {
+pub(super) fn assert_runs(world: &World, version: &str) {
     assert_ready(world);
     assert_eq!(pods_of(world, version), world.pods.len());
     let record = world.record().unwrap();
@@ -45,7 +45,7 @@ fn assert_runs(world: &World, version: &str) {
     assert_eq!(record.abandoned_release, None);
 }
 
-fn assert_refused(world: &World, reason: &str) {
+pub(super) fn assert_refused(world: &World, reason: &str) {
     assert_eq!(world.condition("Degraded"), "True VersionRefused");
     let message = world.message("Degraded");
     assert!(message.contains(reason), "{message}");
@@ -53,8 +53,8 @@ fn assert_refused(world: &World, reason: &str) {
 
 #[test]
 fn a_cluster_goes_back_by_one_minor_version_and_upgrades_again() {
-    let mut world = cluster_of("0.2.0", 3);
-    world.spec.version = "0.1.0".to_owned();
+    let mut world = cluster_of("0.4.0", 3);
+    world.spec.version = "0.3.0".to_owned();
     assert_steps(
         &mut world,
         &[
@@ -67,40 +67,43 @@ fn a_cluster_goes_back_by_one_minor_version_and_upgrades_again() {
             "record 0 1 2",
         ],
     );
-    assert_runs(&world, "0.1.0");
-    world.spec.version = "0.2.0".to_owned();
+    assert_runs(&world, "0.3.0");
+    world.spec.version = "0.4.0".to_owned();
     world.settle();
-    assert_runs(&world, "0.2.0");
+    assert_runs(&world, "0.4.0");
 }
 
 #[test]
 fn a_newer_format_closes_the_way_back() {
-    let mut world = cluster_of("0.2.0", 3);
-    world.format = 2;
-    world.spec.version = "0.1.0".to_owned();
+    let mut world = cluster_of("0.4.0", 3);
+    world.format = 5;
+    world.spec.version = "0.3.0".to_owned();
     assert_steps(&mut world, &[]);
-    assert_refused(&world, "the cluster uses format 2");
+    assert_refused(&world, "the cluster uses format 5");
     world.annotate(annotation::RESTART, "now");
     world.settle();
-    assert_eq!(pods_of(&world, "0.2.0"), 3);
+    assert_eq!(pods_of(&world, "0.4.0"), 3);
 }
 
 #[test]
-fn only_formats_that_the_earlier_version_may_lack_count() {
-    let mut world = cluster_of("0.3.0", 3);
-    world.spec.version = "0.2.0".to_owned();
+fn a_cluster_goes_back_to_no_version_before_the_last_release() {
+    let mut world = cluster_of("0.4.0", 3);
     world.format = 4;
+    world.spec.version = "0.2.0".to_owned();
     assert_steps(&mut world, &[]);
-    assert_refused(&world, "the cluster uses format 4");
-    world.format = 3;
+    assert_refused(&world, "at most one minor version");
+    world.spec.version = "0.3.0".to_owned();
     world.settle();
-    assert_runs(&world, "0.2.0");
+    assert_runs(&world, "0.3.0");
+    world.spec.version = "0.2.0".to_owned();
+    assert_steps(&mut world, &[]);
+    assert_refused(&world, "too old to go back to");
 }
 
 #[test]
 fn the_way_back_waits_until_the_leader_reports_its_format() {
-    let mut world = cluster_of("0.2.0", 3);
-    world.spec.version = "0.1.0".to_owned();
+    let mut world = cluster_of("0.4.0", 3);
+    world.spec.version = "0.3.0".to_owned();
     world.reachable = false;
     assert_steps(&mut world, &[]);
     world.reachable = true;
@@ -109,66 +112,66 @@ fn the_way_back_waits_until_the_leader_reports_its_format() {
     assert_refused(&world, "until a leader with a quorum reports it");
     world.silent_members.clear();
     world.settle();
-    assert_runs(&world, "0.1.0");
+    assert_runs(&world, "0.3.0");
 }
 
-/// Lets these members crash from now on while they run 0.2.0.
+/// Lets these members crash from now on while they run 0.4.0.
 fn crash(world: &mut World, ordinals: &[u32]) {
-    world.crashing_versions.insert("0.2.0".to_owned());
+    world.crashing_versions.insert("0.4.0".to_owned());
     world.pods.retain(|ordinal, _| !ordinals.contains(ordinal));
     world.settle();
 }
 
 #[test]
 fn a_follower_that_crashes_with_the_newer_version_goes_back_with_its_volume() {
-    let mut world = cluster_of("0.2.0", 3);
+    let mut world = cluster_of("0.4.0", 3);
     crash(&mut world, &[1]);
-    world.spec.version = "0.1.0".to_owned();
+    world.spec.version = "0.3.0".to_owned();
     world.settle();
-    assert_runs(&world, "0.1.0");
+    assert_runs(&world, "0.3.0");
     assert_eq!(world.record().unwrap().members[&1].incarnation, 1);
 }
 
 #[test]
 fn a_person_forces_the_way_back_when_no_quorum_runs() {
     for (replicas, crashing) in [(1, &[0][..]), (3, &[0, 1])] {
-        let mut world = cluster_of("0.2.0", replicas);
+        let mut world = cluster_of("0.4.0", replicas);
         crash(&mut world, crashing);
-        world.spec.version = "0.1.0".to_owned();
+        world.spec.version = "0.3.0".to_owned();
         world.settle();
-        assert_eq!(pods_of(&world, "0.1.0"), 0);
+        assert_eq!(pods_of(&world, "0.3.0"), 0);
         world.annotate(annotation::GO_BACK, "now");
         world.settle();
-        assert_runs(&world, "0.1.0");
+        assert_runs(&world, "0.3.0");
     }
 }
 
 #[test]
 fn the_annotation_forces_one_way_back_despite_a_newer_format() {
-    let mut world = cluster_of("0.2.0", 3);
-    world.format = 2;
+    let mut world = cluster_of("0.4.0", 3);
+    world.format = 5;
     world.annotate(annotation::GO_BACK, "now");
-    for version in ["0.1.0", "0.2.0"] {
+    for version in ["0.3.0", "0.4.0"] {
         world.spec.version = version.to_owned();
         world.settle();
         assert_runs(&world, version);
     }
-    world.spec.version = "0.1.0".to_owned();
+    world.spec.version = "0.3.0".to_owned();
     assert_steps(&mut world, &[]);
     assert_refused(&world, annotation::GO_BACK);
 }
 
 #[test]
 fn a_restore_runs_with_the_newer_version_and_its_data_decides_on_the_way_back() {
-    for (format, version) in [(1, "0.1.0"), (2, "0.2.0")] {
-        let mut world = cluster_of("0.2.0", 3);
+    for (format, version) in [(1, "0.3.0"), (5, "0.4.0")] {
+        let mut world = cluster_of("0.4.0", 3);
         world.format = format;
-        world.spec.version = "0.1.0".to_owned();
+        world.spec.version = "0.3.0".to_owned();
         world.replace_data("nightly");
         world.reconcile();
         let record = world.record().unwrap();
         assert!(record.old_data.is_some());
-        assert_eq!(record.accepted_release.as_ref().unwrap().version, "0.2.0");
+        assert_eq!(record.accepted_release.as_ref().unwrap().version, "0.4.0");
         world.settle();
         assert_eq!(world.clusters_formed, 2);
         assert_eq!(pods_of(&world, version), 3);
@@ -177,9 +180,9 @@ fn a_restore_runs_with_the_newer_version_and_its_data_decides_on_the_way_back() 
 
 #[test]
 fn a_restore_does_not_get_around_a_refusal() {
-    for (before, after) in [("0.2.0", "0.1.0"), ("0.4.0", "0.4.0"), ("2.0.0", "2.0.0")] {
-        let mut world = cluster_of("0.2.0", 3);
-        world.format = 2;
+    for (before, after) in [("0.4.0", "0.3.0"), ("0.6.0", "0.6.0"), ("2.0.0", "2.0.0")] {
+        let mut world = cluster_of("0.4.0", 3);
+        world.format = 5;
         world.spec.version = before.to_owned();
         world.replace_data("nightly");
         world.reconcile();
@@ -187,58 +190,58 @@ fn a_restore_does_not_get_around_a_refusal() {
         world.spec.version = after.to_owned();
         world.settle();
         assert_eq!(world.clusters_formed, 2);
-        assert_eq!(pods_of(&world, "0.2.0"), 3, "{before}, then {after}");
-        assert_refused(&world, "cannot follow 0.2.0");
+        assert_eq!(pods_of(&world, "0.4.0"), 3, "{before}, then {after}");
+        assert_refused(&world, "cannot follow 0.4.0");
     }
 }
 
 #[test]
 fn an_annotation_for_a_cancelled_restore_forces_nothing_on_the_old_data() {
-    let mut world = cluster_of("0.2.0", 3);
-    world.format = 2;
-    world.crashing_versions.insert("0.1.0".to_owned());
-    world.spec.version = "0.1.0".to_owned();
+    let mut world = cluster_of("0.4.0", 3);
+    world.format = 5;
+    world.crashing_versions.insert("0.3.0".to_owned());
+    world.spec.version = "0.3.0".to_owned();
     world.replace_data(MISSING_BACKUP);
     world.reconcile();
     world.annotate(annotation::GO_BACK, "now");
     world.run_for(1200);
     world.cluster.annotations.remove(annotation::REPLACE_DATA);
     world.settle();
-    assert_eq!(pods_of(&world, "0.2.0"), 3);
-    assert_refused(&world, "the cluster uses format 2");
+    assert_eq!(pods_of(&world, "0.4.0"), 3);
+    assert_refused(&world, "the cluster uses format 5");
 }
 
 #[test]
 fn a_lost_record_does_not_let_a_refused_digest_in() {
-    let mut world = cluster_of("0.2.0", 3);
-    world.format = 2;
-    world.spec.version = "0.1.0".to_owned();
+    let mut world = cluster_of("0.4.0", 3);
+    world.format = 5;
+    world.spec.version = "0.3.0".to_owned();
     world.spec.image.digest = Some("sha256:old".to_owned());
     world.settle();
     world.stored_record = None;
     world.settle();
     let accepted = world.record().unwrap().accepted_release.clone().unwrap();
     assert_eq!(accepted.digest, None);
-    assert_refused(&world, "the cluster uses format 2");
+    assert_refused(&world, "the cluster uses format 5");
 }
 
 #[test]
 fn an_annotation_that_was_not_needed_forces_nothing_later() {
-    let mut world = cluster_of("0.2.0", 3);
+    let mut world = cluster_of("0.4.0", 3);
     world.annotate(annotation::GO_BACK, "now");
     world.settle();
-    world.format = 2;
-    world.spec.version = "0.1.0".to_owned();
+    world.format = 5;
+    world.spec.version = "0.3.0".to_owned();
     assert_steps(&mut world, &[]);
-    assert_refused(&world, "the cluster uses format 2");
+    assert_refused(&world, "the cluster uses format 5");
 }
 
 #[test]
 fn the_way_back_needs_another_digest() {
-    let mut world = cluster_of("0.2.0", 3);
+    let mut world = cluster_of("0.4.0", 3);
     world.spec.image.digest = Some("sha256:new".to_owned());
     world.settle();
-    world.spec.version = "0.1.0".to_owned();
+    world.spec.version = "0.3.0".to_owned();
     assert_steps(&mut world, &[]);
     assert_refused(&world, "image.digest");
     world.annotate(annotation::GO_BACK, "now");
@@ -246,117 +249,100 @@ fn the_way_back_needs_another_digest() {
     assert_refused(&world, "image.digest");
     world.spec.image.digest = Some("sha256:old".to_owned());
     world.settle();
-    assert_runs(&world, "0.1.0");
-}
-
-#[test]
-fn a_format_that_was_in_use_before_does_not_cancel_the_way_back() {
-    let mut world = cluster_of("0.1.0", 3);
-    world.format = 2;
-    roll_partly(&mut world, "0.2.0", 2);
-    world.spec.version = "0.1.0".to_owned();
-    world.reconcile();
-    // Nothing proves any more that 0.1 can read the data.
-    world
-        .pods
-        .retain(|_, pod| !pod.revision.starts_with("0.1.0/"));
-    world.settle();
-    assert_runs(&world, "0.1.0");
+    assert_runs(&world, "0.3.0");
 }
 
 #[test]
 fn a_hibernated_cluster_goes_back_only_after_it_has_woken() {
-    let mut world = cluster_of("0.2.0", 3);
+    let mut world = cluster_of("0.4.0", 3);
     world.spec.hibernated = true;
     world.settle();
-    world.spec.version = "0.1.0".to_owned();
+    world.spec.version = "0.3.0".to_owned();
     assert_steps(&mut world, &[]);
-    assert!(world.template.starts_with("0.2.0/"));
+    assert!(world.template.starts_with("0.4.0/"));
     world.spec.hibernated = false;
     world.settle();
-    assert_runs(&world, "0.1.0");
+    assert_runs(&world, "0.3.0");
 }
 
-/// The last builds of 0.1 have stores. A member of 0.1 that still serves proves that this is one of them.
 #[test]
 fn half_an_upgrade_is_taken_back() {
-    for format in [1, 2] {
-        let mut world = cluster_of("0.1.0", 3);
-        world.format = format;
-        roll_partly(&mut world, "0.2.0", 1);
-        world.spec.version = "0.1.0".to_owned();
+    for (old, new) in [("0.3.0", "0.4.0"), ("0.2.0", "0.3.0")] {
+        let mut world = cluster_of(old, 3);
+        roll_partly(&mut world, new, 1);
+        world.spec.version = old.to_owned();
         world.settle();
-        assert_runs(&world, "0.1.0");
+        assert_runs(&world, old);
     }
 }
 
 #[test]
 fn an_upgrade_that_stops_the_only_member_is_taken_back() {
-    let mut world = cluster_of("0.1.0", 1);
-    world.missing_images.insert("0.2.0".to_owned());
-    world.spec.version = "0.2.0".to_owned();
+    let mut world = cluster_of("0.3.0", 1);
+    world.missing_images.insert("0.4.0".to_owned());
+    world.spec.version = "0.4.0".to_owned();
     world.settle();
-    assert_eq!(pods_of(&world, "0.2.0"), 1);
-    world.spec.version = "0.1.0".to_owned();
+    assert_eq!(pods_of(&world, "0.4.0"), 1);
+    world.spec.version = "0.3.0".to_owned();
     world.settle();
-    assert_runs(&world, "0.1.0");
+    assert_runs(&world, "0.3.0");
 }
 
 #[test]
 fn a_newer_format_counts_before_the_upgrade_is_recorded() {
-    let mut world = cluster_of("0.1.0", 3);
+    let mut world = cluster_of("0.3.0", 3);
     let before = world.record().unwrap().version.clone();
-    world.spec.version = "0.2.0".to_owned();
+    world.spec.version = "0.4.0".to_owned();
     world.settle();
     world.stored_record.as_mut().unwrap().record.version = before;
-    world.format = 2;
-    world.spec.version = "0.1.0".to_owned();
+    world.format = 5;
+    world.spec.version = "0.3.0".to_owned();
     world.settle();
-    assert_refused(&world, "the cluster uses format 2");
-    assert_eq!(pods_of(&world, "0.2.0"), 3);
-    assert_eq!(world.record().unwrap().version.as_deref(), Some("0.2.0"));
+    assert_refused(&world, "the cluster uses format 5");
+    assert_eq!(pods_of(&world, "0.4.0"), 3);
+    assert_eq!(world.record().unwrap().version.as_deref(), Some("0.4.0"));
 }
 
 #[test]
 fn a_newer_format_cancels_a_way_back_that_waits_for_its_window() {
-    let mut world = cluster_of("0.2.0", 3);
+    let mut world = cluster_of("0.4.0", 3);
     world.spec.maintenance_window = Some(MaintenanceWindow {
         schedule: "0 2 * * 6".to_owned(),
         duration_minutes: 120,
     });
-    world.spec.version = "0.1.0".to_owned();
+    world.spec.version = "0.3.0".to_owned();
     let steps = ["record 0 1 2", "apply the StatefulSet"];
     assert_steps(&mut world, &steps);
-    assert!(world.template.starts_with("0.1.0/"));
-    world.format = 2;
+    assert!(world.template.starts_with("0.3.0/"));
+    world.format = 5;
     world.other_rollout = Some("prod/other".to_owned());
     assert_steps(&mut world, &steps);
-    assert!(world.template.starts_with("0.2.0/"));
-    assert_refused(&world, "the cluster uses format 2");
+    assert!(world.template.starts_with("0.4.0/"));
+    assert_refused(&world, "the cluster uses format 5");
 }
 
-/// The first store is created in the moment before the first pod stops.
+/// A newer format comes into use in the moment before the first pod stops.
 #[test]
 fn a_member_that_refuses_its_data_gets_the_newer_version_again() {
-    let mut world = cluster_of("0.2.0", 3);
-    world.crashing_versions.insert("0.1.0".to_owned());
-    world.spec.version = "0.1.0".to_owned();
+    let mut world = cluster_of("0.4.0", 3);
+    world.crashing_versions.insert("0.3.0".to_owned());
+    world.spec.version = "0.3.0".to_owned();
     world.settle();
-    assert_eq!(pods_of(&world, "0.1.0"), 1);
-    world.format = 2;
+    assert_eq!(pods_of(&world, "0.3.0"), 1);
+    world.format = 5;
     world.settle();
-    assert_eq!(pods_of(&world, "0.2.0"), 3);
-    assert_refused(&world, "the cluster uses format 2");
+    assert_eq!(pods_of(&world, "0.4.0"), 3);
+    assert_refused(&world, "the cluster uses format 5");
     assert_eq!(world.record().unwrap().members[&2].incarnation, 1);
 }
 
 #[test]
 fn members_never_differ_by_two_minor_versions() {
     for (first, second, reason) in [
-        ("0.3.0", "0.1.0", "go back by one minor version at a time"),
-        ("0.1.0", "0.3.0", "upgrade by one minor version at a time"),
+        ("0.5.0", "0.3.0", "goes back by at most one minor version"),
+        ("0.3.0", "0.5.0", "upgraded by one minor version at a time"),
     ] {
-        let mut world = cluster_of("0.2.0", 3);
+        let mut world = cluster_of("0.4.0", 3);
         roll_partly(&mut world, first, 1);
         world.spec.version = second.to_owned();
         world.settle();
