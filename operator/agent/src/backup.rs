@@ -234,6 +234,6 @@ mod tests {
             file: dir.path().join("read.db"),
             outcome: dir.path().join("outcome"),
         };
-        assert_eq!(back_up(&arguments).await.unwrap().path, Some(earlier));
+        assert_eq!(back_up(&arguments).await.unwrap().path, earlier);
     }
 }

@@ -20,7 +20,6 @@ impl NotFound {
 
 impl fmt::Display for NotFound {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Operators of earlier releases search for this text.
         write!(f, "the destination has no file {}", self.0)
     }
 }
@@ -113,7 +112,7 @@ mod tests {
             put("first-33333333.db", &snapshot).await;
             assert!(destination.has(&earlier).await.unwrap());
             let found = find().await.unwrap().unwrap();
-            assert_eq!(found.path.as_ref(), Some(&earlier));
+            assert_eq!(found.path, earlier);
             assert!(found.found_from.is_some());
             // A new snapshot must not hide the damage.
             put(&earlier, b"damaged").await;

@@ -43,14 +43,14 @@ pub enum Task {
     Archive(archive::Action),
 }
 
-/// The result of `backup` and `read`. Older agents report only `stored`.
+/// The result of `backup` and `read`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Outcome {
     #[serde(flatten)]
     pub stored: StoredSnapshot,
     /// The name of the file.
-    pub path: Option<String>,
+    pub path: String,
     /// The ID of the cluster that has sent a new snapshot, hexadecimal.
     pub cluster_id: Option<String>,
     /// If the file is from an earlier backup: when it was stored, in seconds since the Unix epoch.
@@ -61,7 +61,7 @@ impl Outcome {
     pub fn new(path: String, stored: StoredSnapshot) -> Outcome {
         Outcome {
             stored,
-            path: Some(path),
+            path,
             cluster_id: None,
             found_from: None,
         }

@@ -91,6 +91,6 @@ mod tests {
             file: dir.path().join("read.db"),
             outcome: dir.path().join("outcome"),
         };
-        assert_eq!(read(&arguments).await.unwrap().path, Some(earlier));
+        assert_eq!(read(&arguments).await.unwrap().path, earlier);
     }
 }

@@ -77,9 +77,6 @@ pub struct ArchiveStatus {
     /// Only the archiver has the last writes, because it can neither store them nor reach the cluster.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub holds_last_writes: bool,
-    /// The image of an archiver of release 0.1, which stays until all members are upgraded.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub older_image: Option<String>,
 }
 
 /// A state in an archive. Without `time` and `revision`, it is the newest one.

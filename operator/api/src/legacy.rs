@@ -1,4 +1,4 @@
-//! Everything that keeps the resources of earlier releases working.
+//! Reads stored resources that have the first spelling of their fields.
 //!
 //! [`SPELLINGS`] lists the old spellings of fields. The rest of the operator knows only the new ones: a spec is converted while
 //! it is read. The stored resource stays as its author wrote it, so that Git and Kubernetes do not differ. `legacy/schema.rs`
@@ -12,11 +12,10 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Value, json};
 
+use crate::MainstayClusterSpec;
 use crate::access::MainstayUserSpec;
 use crate::backup::MainstayBackupScheduleSpec;
-use crate::condition::{ConditionType, Reason};
 use crate::keyset::MainstayKeySetSpec;
-use crate::{MainstayClusterSpec, MainstayClusterStatus};
 
 pub(crate) use schema::extend;
 
@@ -92,23 +91,6 @@ impl Spelling {
             Form::Choice { on, .. } => (old == on).then_some(Value::Bool(true)),
         }
     }
-
-    fn path(&self, field: &str) -> String {
-        format!("spec{}.{field}", self.parent.replace('/', "."))
-    }
-}
-
-/// One sentence for each old spelling that has an effect in this spec. The sentence names the new spelling.
-pub fn notes(kind: &str, spec: &Value) -> Vec<String> {
-    let note = |row: &Spelling| {
-        let value = row.new_value(spec)?;
-        let (old, new) = (row.path(row.old), row.path(row.new));
-        Some(match row.old == row.new {
-            true => format!("a plain name in {old} is deprecated: write {new}: {value}"),
-            false => format!("{old} is deprecated: replace it by {new}: {value}"),
-        })
-    };
-    spellings_of(kind).filter_map(note).collect()
 }
 
 fn convert(kind: &str, spec: &mut Value) {
@@ -162,31 +144,4 @@ pub(crate) fn reference<'de, D: Deserializer<'de>, T: DeserializeOwned>(
         other => other,
     };
     T::deserialize(value).map_err(D::Error::custom)
-}
-
-/// The old name of the condition `Reconciling`.
-const PROGRESSING: &str = "Progressing";
-
-/// Reasons and their old names. Only the condition `Progressing` has the old names: the other conditions can have only one.
-const REASONS: [(Reason, &str); 2] = [
-    (Reason::Reconciled, "AsAsked"),
-    (Reason::TooManyReplacements, "ReplacementsSpent"),
-];
-
-/// Adds the condition `Progressing`, as a copy of `Reconciling`.
-pub fn with_old_conditions(status: &MainstayClusterStatus) -> MainstayClusterStatus {
-    let mut status = status.clone();
-    let kind = ConditionType::Reconciling.to_string();
-    let mut conditions = status.conditions.iter();
-    let Some(mut copy) = conditions.find(|one| one.type_ == kind).cloned() else {
-        return status;
-    };
-    PROGRESSING.clone_into(&mut copy.type_);
-    let mut reasons = REASONS.iter();
-    if let Some((_, old)) = reasons.find(|(new, _)| new.to_string() == copy.reason) {
-        (*old).clone_into(&mut copy.reason);
-    }
-    status.conditions.retain(|one| one.type_ != PROGRESSING);
-    status.conditions.push(copy);
-    status
 }

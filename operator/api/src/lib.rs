@@ -21,7 +21,7 @@ pub mod cluster;
 pub mod condition;
 pub mod definition;
 pub mod keyset;
-pub mod legacy;
+mod legacy;
 pub mod maintenance;
 pub mod name_schema;
 pub mod owner;

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::{
     MainstayBackup, MainstayBackupSchedule, MainstayCluster, MainstayKeySet, MainstayRole,
-    MainstayStore, MainstayUser, legacy,
+    MainstayStore, MainstayUser,
 };
 
 /// The reason of the conditions of a resource that cannot be read.
@@ -51,11 +51,5 @@ impl Kind {
             "the operator cannot read this resource and ignores it: {error}. Correct the value, or install the version of the \
              operator that matches the CRDs"
         ))
-    }
-
-    /// See [`legacy::notes`].
-    pub fn notes(&self, object: &DynamicObject) -> Vec<String> {
-        let spec = object.data.get("spec").unwrap_or(&Value::Null);
-        legacy::notes(self.name, spec)
     }
 }

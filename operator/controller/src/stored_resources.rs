@@ -1,9 +1,8 @@
-//! Reports resources that the other controllers cannot read, and resources with old spellings.
+//! Reports resources that the other controllers cannot read.
 //!
 //! The other controllers skip a resource that they cannot read. Without this report, it would keep its last status and look
 //! healthy. This controller reads resources without their types.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use futures::StreamExt;
@@ -12,30 +11,22 @@ use kube::api::{DynamicObject, Patch, PatchParams};
 use kube::runtime::controller::{Action, Config, Error as ControllerError};
 use kube::runtime::reflector::{self, reflector};
 use kube::runtime::{Controller, WatchStreamExt, watcher};
-use kube::{Api, Resource, ResourceExt};
+use kube::{Api, ResourceExt};
 use mainstay_operator_api::readable::{Kind, UNREADABLE};
-use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use crate::reconciler::context::Context;
 use crate::reconciler::metrics::{DeclaredLabels, ObjectName};
-use crate::reconciler::{events, watches};
+use crate::reconciler::watches;
 
 /// The name of this controller in the log.
 const NAME: &str = "stored resources";
-/// The reason of the event that names a new spelling.
-const DEPRECATED: &str = "Deprecated";
 /// The conditions of a resource that cannot be read, and their status.
 const CONDITIONS: [(&str, &str); 2] = [("Ready", "False"), ("Stalled", "True")];
-
-/// The uid and the generation of a resource.
-type Version = (Option<String>, Option<i64>);
 
 struct State {
     context: Arc<Context>,
     kind: Kind,
-    /// The resources whose old spellings have an event.
-    noted: Mutex<HashMap<ObjectName, Version>>,
 }
 
 /// Runs until `stop` resolves.
@@ -45,12 +36,8 @@ pub async fn run(
     stop: impl Future<Output = ()> + Clone + Send + Sync + 'static,
 ) {
     let controllers = Kind::all().map(|kind| {
-        let (context, noted) = (context.clone(), Mutex::default());
-        let state = Arc::new(State {
-            context,
-            kind,
-            noted,
-        });
+        let context = context.clone();
+        let state = Arc::new(State { context, kind });
         run_for_kind(state, namespace.as_deref(), stop.clone())
     });
     futures::future::join_all(controllers).await;
@@ -78,7 +65,6 @@ async fn run_for_kind(
                     name: deleted.name,
                 };
                 state.set_metric(&name, false);
-                state.noted.lock().remove(&name);
             }
             async {}
         })
@@ -91,7 +77,6 @@ fn summarize(kind: &Kind, object: &mut DynamicObject) {
     object.data = json!({
         "conditions": new_conditions(object, problem.as_deref()),
         "problem": problem,
-        "notes": kind.notes(object).join("; "),
     });
     object.metadata.finalizers = None;
     watches::drop_unused_metadata(&mut object.metadata);
@@ -131,16 +116,6 @@ async fn reconcile(object: Arc<DynamicObject>, state: Arc<State>) -> kube::Resul
     }
     let field = |name: &str| object.data.get(name).filter(|value| !value.is_null());
     state.set_metric(&name, field("problem").is_some());
-    if let Some(notes) = field("notes")
-        .and_then(Value::as_str)
-        .filter(|notes| !notes.is_empty())
-    {
-        let version = (object.uid(), object.metadata.generation);
-        if state.noted.lock().insert(name.clone(), version.clone()) != Some(version) {
-            let about = object.object_ref(&state.kind.resource);
-            events::publish_one(&context.recorder, &about, true, DEPRECATED, notes).await;
-        }
-    }
     if let Some(conditions) = field("conditions") {
         // The patch replaces the whole list, so it must fail if somebody else has changed the resource.
         let metadata = json!({"resourceVersion": object.resource_version()});

@@ -20,11 +20,11 @@ pub struct Metrics {
     pub compacted: i64,
     /// `None` if the member does not report it.
     pub disk: Option<Disk>,
-    /// Whether the index of keys is above its limit. `None` for a release that does not report it.
-    pub is_index_full: Option<bool>,
+    /// Whether the index of keys is above its limit.
+    pub is_index_full: bool,
     /// The version of Mainstay.
     pub release: Option<String>,
-    /// The format that the member's data has. Version 0.1 does not report it.
+    /// The format that the member's data has.
     pub format: Option<u32>,
     /// `None` unless the default store is a standby.
     pub standby_revision: Option<i64>,
@@ -87,7 +87,7 @@ fn parse(page: &str) -> Metrics {
             .collect(),
         compacted: compacted.map_or(0, |value| value as i64),
         disk: disk(),
-        is_index_full: page.get("mainstay_index_full").map(|value| value > 0.0),
+        is_index_full: page.get("mainstay_index_full") > Some(0.0),
         release: build.map(|build| build.label("version").to_owned()),
         format: page.get("mainstay_format_in_use").map(|value| value as u32),
         standby_revision: of_default_store("mainstay_standby_revision").map(|value| value as i64),
@@ -147,21 +147,12 @@ mod tests {
     }
 
     #[test]
-    fn an_old_release_does_not_say_whether_its_index_is_full() {
-        let pages = [
-            "mainstay_index_full 1",
-            "mainstay_index_full 0",
-            "mainstay_index_bytes 9",
-        ];
-        let found = pages.map(|page| parse(page).is_index_full);
-        assert_eq!(found, [Some(true), Some(false), None]);
-    }
-
-    #[test]
-    fn a_format_that_is_not_reported_is_unknown() {
-        let old = parse("mainstay_build_info{version=\"0.1.0\"} 1\n");
-        assert_eq!(old.release.as_deref(), Some("0.1.0"));
-        assert_eq!(old.format, None);
+    fn the_index_the_release_and_the_format_are_read() {
+        assert!(parse("mainstay_index_full 1").is_index_full);
+        assert!(!parse("mainstay_index_full 0").is_index_full);
+        let found = parse("mainstay_build_info{version=\"0.4.0\"} 1\n");
+        assert_eq!(found.release.as_deref(), Some("0.4.0"));
+        assert_eq!(found.format, None);
         assert_eq!(parse("mainstay_format_in_use 2\n").format, Some(2));
     }
 }

@@ -356,8 +356,6 @@ fn member_status(status: &Status, response: &MemberResponses) -> MemberStatus {
             Some(Alarm { member, kind })
         });
     let metrics = response.metrics.as_ref().ok();
-    // Members of earlier releases have no metric for this.
-    let is_old_text_of_full_index = |text: &String| text.starts_with("the index of keys needs");
     MemberStatus {
         version: status.version.clone(),
         release: metrics.and_then(|metrics| metrics.release.clone()),
@@ -377,9 +375,7 @@ fn member_status(status: &Status, response: &MemberResponses) -> MemberStatus {
         db_size_in_use: size(status.db_size_in_use),
         learner: status.is_learner,
         alarms: alarms.collect(),
-        is_index_full: metrics
-            .and_then(|metrics| metrics.is_index_full)
-            .unwrap_or_else(|| status.errors.iter().any(is_old_text_of_full_index)),
+        is_index_full: metrics.is_some_and(|metrics| metrics.is_index_full),
     }
 }
 

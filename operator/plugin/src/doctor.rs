@@ -43,7 +43,7 @@ pub async fn run(target: Result<Target>, name: &str, output: &Output) -> Result<
     let (diagnosis, cluster, shown) = match read.await {
         Ok((mut diagnosis, cluster)) => {
             diagnosis.problems.extend(found.problems.clone());
-            let shown = text(&cluster, &diagnosis) + &found.notes_as_text();
+            let shown = text(&cluster, &diagnosis);
             (diagnosis, Some(cluster), shown)
         }
         Err(error) => {
@@ -56,7 +56,7 @@ pub async fn run(target: Result<Target>, name: &str, output: &Output) -> Result<
             (diagnosis, None, found.problems_as_text())
         }
     };
-    output.print(&diagnosis.fields(cluster.as_ref(), &found.notes), shown)?;
+    output.print(&diagnosis.fields(cluster.as_ref()), shown)?;
     Ok(diagnosis.exit())
 }
 

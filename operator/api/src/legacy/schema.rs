@@ -57,7 +57,7 @@ pub(crate) fn extend(kind: &str, schema: &mut Value) -> Result<()> {
     tolerate_stored_violations(spec);
     for row in spellings_of(kind) {
         let added = add(spec, row);
-        added.with_context(|| format!("{kind} has no field {}", row.path(row.new)))?;
+        added.with_context(|| format!("{kind} has no field {} in spec{}", row.new, row.parent))?;
     }
     Ok(())
 }

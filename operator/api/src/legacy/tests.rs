@@ -38,19 +38,13 @@ fn read(kind: &str, spec: Value) -> Value {
 }
 
 #[test]
-fn each_old_spelling_means_the_same_as_the_new_one_and_has_a_note() {
+fn each_old_spelling_means_the_same_as_the_new_one() {
     let examples: Vec<(String, Value, Value)> = serde_yaml::from_str(EXAMPLES).unwrap();
     assert_eq!(examples.len(), SPELLINGS.len());
     for ((kind, old, changes), row) in examples.into_iter().zip(SPELLINGS) {
         let mut new = old.clone();
         let changes = changes.as_object().unwrap().clone();
         new.as_object_mut().unwrap().extend(changes);
-        let found = notes(&kind, &old);
-        assert!(
-            found.len() == 1 && found[0].contains(&row.path(row.new)),
-            "{found:?}"
-        );
-        assert_eq!(notes(&kind, &new), Vec::<String>::new());
         let meaning = read(&kind, new);
         let field = &meaning.pointer(row.parent).unwrap()[row.new];
         assert!(!field.is_null() && field != false, "{meaning}");
@@ -78,17 +72,4 @@ fn old_values_outside_of_specs_are_read() {
     );
     let phase: BackupPhase = from_value(json!("Verifying")).unwrap();
     assert_eq!(phase, BackupPhase::Running);
-}
-
-#[test]
-fn progressing_follows_reconciling() {
-    let condition = |kind: &str, status: &str, reason: &str| {
-        let since = "2026-01-02T03:04:05Z";
-        json!({"type": kind, "status": status, "reason": reason, "message": "", "lastTransitionTime": since})
-    };
-    let reconciling = condition("Reconciling", "False", "Reconciled");
-    let outdated = condition("Progressing", "True", "RollingOut");
-    let status = from_value(json!({"conditions": [outdated, reconciling]})).unwrap();
-    let expected = json!([reconciling, condition("Progressing", "False", "AsAsked")]);
-    assert_eq!(json!(with_old_conditions(&status).conditions), expected);
 }

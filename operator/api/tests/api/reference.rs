@@ -8,6 +8,7 @@ fn the_reference_of_custom_resources_is_up_to_date() {
     let mut page = "# Custom resources\n\nAll are in `mainstay.dev/v1alpha1`. `kubectl explain` prints the same descriptions. \
         [Conditions](conditions.md) explains their reasons.\n"
         .to_owned();
+    let mut printed = Printed::new();
     for definition in definition::all().unwrap() {
         let names = &definition["spec"]["names"];
         let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
@@ -22,35 +23,76 @@ fn the_reference_of_custom_resources_is_up_to_date() {
         page += "\n";
         for part in ["spec", "status"] {
             page += "\n| field | type | default | meaning |\n|---|---|---|---|\n";
-            add_fields(&mut page, &schema["properties"][part], part);
+            let kind = text(&names["kind"]);
+            add_fields(
+                &mut page,
+                &mut printed,
+                (&kind, part),
+                &schema["properties"][part],
+            );
         }
     }
     let command = "cargo test --package mainstay-operator-api --test api reference";
     mainstay_harness::generated::check_page("docs/reference/crds.md", &page, command).unwrap();
 }
 
-fn add_fields(page: &mut String, schema: &Value, path: &str) {
-    if let Some(items) = schema.get("items") {
-        return add_fields(page, items, &format!("{path}[]"));
-    }
+/// The fields of each object that the page has, with the kind and the path at which it has them.
+type Printed = Vec<(Value, String, String)>;
+
+fn add_fields(
+    page: &mut String,
+    printed: &mut Printed,
+    (kind, path): (&str, &str),
+    schema: &Value,
+) {
     let required = schema["required"].as_array().cloned().unwrap_or_default();
     for (name, field) in schema["properties"].as_object().into_iter().flatten() {
+        let mut meaning = text(&field["description"]).replace(PLAIN_NAME, "");
+        if meaning.starts_with(OLD_SPELLING) {
+            continue;
+        }
         let default = match &field["default"] {
             Value::Null if required.contains(&name.as_str().into()) => "required".to_owned(),
             Value::Null | Value::Object(_) => String::new(),
             value => format!("`{value}`"),
         };
-        let (path, meaning) = (format!("{path}.{name}"), text(&field["description"]));
+        let path = format!("{path}.{name}");
+        let (inner_path, inner) = match field.get("items") {
+            Some(items) => (format!("{path}[]"), items),
+            None => (path.clone(), field),
+        };
+        // Kubernetes documents its own types.
+        let fields = inner["properties"]
+            .as_object()
+            .filter(|_| !KUBERNETES_TYPES.contains(&name.as_str()));
+        // A single field is shorter than a reference to it.
+        let first = printed.iter().find(|(known, ..)| {
+            *known == inner["properties"] && fields.is_some_and(|it| it.len() > 1)
+        });
+        if let Some((_, first_kind, first_path)) = first {
+            meaning += &format!(
+                " Same fields as `{first_path}` of [{first_kind}](#{}).",
+                first_kind.to_lowercase()
+            );
+        }
         *page += &format!(
             "| `{path}` | {} | {default} | {meaning} |\n",
             type_of(field)
         );
-        // Kubernetes documents its own types.
-        if !KUBERNETES_TYPES.contains(&name.as_str()) {
-            add_fields(page, field, &path);
+        if fields.is_some() && first.is_none() {
+            printed.push((
+                inner["properties"].clone(),
+                kind.to_owned(),
+                inner_path.clone(),
+            ));
+            add_fields(page, printed, (kind, &inner_path), inner);
         }
     }
 }
+
+/// How the schemas describe the first spelling of a field. The page leaves it out.
+const OLD_SPELLING: &str = "Deprecated: ";
+const PLAIN_NAME: &str = " A plain name instead of the object is deprecated.";
 
 const KUBERNETES_TYPES: [&str; 9] = [
     "affinity",

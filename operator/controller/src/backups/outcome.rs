@@ -75,13 +75,8 @@ pub fn agent_outcome(pod: &Pod) -> Option<Outcome> {
 /// Whether the agent has read the destination, and has not found the file.
 pub fn lacks_file(pod: &Pod) -> bool {
     let agent = containers(pod).find(|container| container.name == AGENT);
-    agent
-        .and_then(ended)
-        .is_some_and(|ended| match ended.exit_code {
-            // Agents of earlier releases have no other code.
-            1 => (ended.message.iter()).any(|text| text.starts_with("the destination has no file")),
-            code => code == i32::from(NotFound::EXIT_CODE),
-        })
+    let exit_code = agent.and_then(ended).map(|ended| ended.exit_code);
+    exit_code == Some(NotFound::EXIT_CODE.into())
 }
 
 /// Why a pod failed: the message of the first failed container.

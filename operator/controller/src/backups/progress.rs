@@ -217,7 +217,7 @@ mod tests {
                 "state": {"terminated": {"exitCode": exit_code, "message": message}},
             })
         };
-        let stored = json!({"bytes": 9, "sha256": sha256}).to_string();
+        let stored = json!({"bytes": 9, "sha256": sha256, "path": "a.db"}).to_string();
         let has_failed = !error.is_empty();
         json!({
             "metadata": {"name": name, "creationTimestamp": created},

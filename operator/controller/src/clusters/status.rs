@@ -19,7 +19,6 @@ pub async fn write(
     cluster: &MainstayCluster,
     status: &MainstayClusterStatus,
 ) -> kube::Result<()> {
-    let status = &mainstay_operator_api::legacy::with_old_conditions(status);
     let old_status = cluster.status.clone().unwrap_or_default();
     if cluster.status.is_some() && old_status == *status {
         return Ok(());

@@ -20,7 +20,7 @@ impl Diagnosis {
     }
 
     /// `cluster` is `None` if it cannot be read.
-    pub(super) fn fields(&self, cluster: Option<&MainstayCluster>, notes: &[String]) -> Value {
+    pub(super) fn fields(&self, cluster: Option<&MainstayCluster>) -> Value {
         let problem =
             |(reason, message): &(String, String)| json!({"reason": reason, "message": message});
         let advice = cluster.iter().flat_map(|cluster| self.advice(cluster));
@@ -42,7 +42,6 @@ impl Diagnosis {
             "nextStep": self.next_step,
             "advice": Vec::from_iter(advice),
             "events": self.events,
-            "oldSpellings": notes,
             "notChecked": self.not_checked,
             "source": self.source,
         })
@@ -56,7 +55,7 @@ mod tests {
     #[test]
     fn a_problem_or_a_finding_fails_and_a_gap_is_unknown() {
         let verdict = |diagnosis: &Diagnosis| {
-            let verdict = diagnosis.fields(None, &[])["verdict"].to_string();
+            let verdict = diagnosis.fields(None)["verdict"].to_string();
             format!("{} {verdict}", diagnosis.exit().code())
         };
         let mut diagnosis = Diagnosis::default();

@@ -1,5 +1,5 @@
 //! The part of the diagnosis that reads resources without their types: which resources of a cluster the operator cannot read,
-//! which have old spellings, and whether the operator has seen the cluster at all.
+//! and whether the operator has seen the cluster at all.
 
 use jiff::{SignedDuration, Timestamp};
 use kube::api::{DynamicObject, ListParams};
@@ -16,8 +16,6 @@ const FIRST_STATUS_LIMIT: SignedDuration = SignedDuration::from_secs(60);
 pub struct Findings {
     /// Reason and message of each problem.
     pub problems: Vec<(String, String)>,
-    /// The old spellings.
-    pub notes: Vec<String>,
 }
 
 /// Skips the kinds that the user may not list.
@@ -35,17 +33,10 @@ pub async fn check(target: &Target, cluster: &str) -> Findings {
 impl Findings {
     pub fn problems_as_text(&self) -> String {
         let rows = self.problems.iter();
-        section(
-            "What is wrong",
-            rows.map(|(reason, message)| format!("{reason}: {message}")),
-        )
-    }
-
-    pub fn notes_as_text(&self) -> String {
-        section(
-            "Old spellings, which still work",
-            self.notes.iter().cloned(),
-        )
+        let rows = rows.map(|(reason, message)| format!("{reason}: {message}"));
+        let mut lines = Vec::new();
+        super::section(&mut lines, "What is wrong", rows);
+        lines.iter().map(|line| format!("{line}\n")).collect()
     }
 
     fn add(&mut self, cluster: &str, kind: &Kind, object: &DynamicObject) {
@@ -56,7 +47,6 @@ impl Findings {
             return;
         }
         let about = |text: String| format!("{} {name}: {text}", kind.name);
-        self.notes.extend(kind.notes(object).into_iter().map(about));
         if let Some(why) = kind.why_unreadable(object) {
             self.problems.push((UNREADABLE.to_owned(), about(why)));
         } else if let Some((reason, message)) = refusal_of_writes(object) {
@@ -69,12 +59,6 @@ impl Findings {
                 .push(("NotManaged".to_owned(), message.to_owned()));
         }
     }
-}
-
-fn section(title: &str, rows: impl Iterator<Item = String>) -> String {
-    let mut lines = Vec::new();
-    super::section(&mut lines, title, rows);
-    lines.iter().map(|line| format!("{line}\n")).collect()
 }
 
 /// The reason and message of a store that is full or a standby, or whose cluster is full.

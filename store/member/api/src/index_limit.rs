@@ -13,7 +13,7 @@ use crate::context::Context;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Says how large the index is, if it is above its limit. Operators of 0.3.0 search for the beginning of this text.
+/// Says how large the index is, if it is above its limit.
 pub fn excess(context: &Context) -> Option<String> {
     let (limit, bytes) = (
         context.observed().sizes.index_max?,

@@ -36,14 +36,7 @@ const REFUSALS: [(&str, &str, &str); 5] = [
 
 /// `excess` has the fields of `spec.limits` that are too high.
 pub fn of(store: &Store, excess: &[&str]) -> ReadyState {
-    // Members of an earlier release report only alarms.
-    let has = |state: &str| {
-        store
-            .reached_limits
-            .iter()
-            .chain(&store.alarms)
-            .any(|it| it == state)
-    };
+    let has = |state: &str| store.reached_limits.iter().any(|it| it == state);
     let refusal = REFUSALS.into_iter().find(|(state, ..)| has(state));
     if store.standby {
         let limit = refusal.map_or(String::new(), |(state, ..)| {

@@ -13,7 +13,7 @@ use super::{BackupReconciler, RETRY_INTERVAL, Requeue};
 use crate::backups::error::Error;
 use crate::backups::job::{self, Source};
 use crate::backups::progress::{self, Failure, Progress, RestoredSnapshot};
-use crate::backups::{file, verifier};
+use crate::backups::verifier;
 
 impl BackupReconciler<'_> {
     pub async fn take(&self) -> Requeue {
@@ -105,7 +105,7 @@ impl BackupReconciler<'_> {
     ) -> Requeue {
         let outcome = found.outcome;
         status.phase = Some(BackupPhase::Complete);
-        status.path = outcome.path.or_else(|| Some(file::stored(self.backup)));
+        status.path = Some(outcome.path);
         status.bytes = Some(outcome.stored.bytes);
         status.sha256 = Some(outcome.stored.sha256);
         status.revision = found.restored.map(|restored| restored.revision);

@@ -3,7 +3,6 @@
 //! The archiver runs only while its cluster does. So the volume of the archive is free for a restore.
 
 mod deployment;
-mod older;
 mod report;
 
 use std::time::Duration;
@@ -87,10 +86,6 @@ impl Archiver<'_> {
             );
             return Ok(spec.continuous.as_ref().map(|_| State::Waiting(message)));
         }
-        // A restore deletes the Deployment.
-        if let Some(found) = &found {
-            status.older_image = older::image(found);
-        }
         let progress = match &found {
             Some(found) => self.progress(found).await?,
             None => Err(State::Starting("the archiver starts".to_owned())),
@@ -124,12 +119,7 @@ impl Archiver<'_> {
             Ok(_) if status.holds_last_writes => Ok(Some(state)),
             Ok(cluster) if must_stay && archived != cluster.uid().as_deref() => Ok(Some(state)),
             Ok(cluster) => {
-                let missing = self.start(
-                    continuous,
-                    cluster,
-                    &mut status.older_image,
-                    progress.as_ref().ok(),
-                );
+                let missing = self.start(continuous, cluster, progress.as_ref().ok());
                 Ok(Some(missing.await?.unwrap_or(state)))
             }
             Err(_) if must_stay && !spec.suspend => Ok(Some(state)),
@@ -142,7 +132,6 @@ impl Archiver<'_> {
         &self,
         continuous: &ContinuousSpec,
         cluster: &MainstayCluster,
-        older_image: &mut Option<String>,
         progress: Option<&Progress>,
     ) -> Result<Option<State>, Error> {
         let (client, namespace) = (&self.context.client, &self.namespace);
@@ -166,13 +155,7 @@ impl Archiver<'_> {
             Ok(key_id) => key_id,
             Err(message) => return Ok(Some(State::Waiting(message))),
         };
-        if older_image.is_some()
-            && older::are_all_new(&self.context.api(Some(namespace)), cluster).await?
-        {
-            *older_image = None;
-        }
-        let image = older_image.as_ref().unwrap_or(image);
-        let mut desired = deployment::render(
+        let desired = deployment::render(
             self.context,
             self.schedule,
             continuous,
@@ -180,14 +163,9 @@ impl Archiver<'_> {
             (image, key_id.as_deref()),
         )
         .await?;
-        desired.annotations_mut().insert(
-            older::KEPT_IMAGE.to_owned(),
-            older_image.clone().unwrap_or_default(),
-        );
         let applied = DesiredObject::of(&desired)?.apply(client).await;
         applied.map_err(Error::api("the archiver cannot be written"))?;
-        let has_other_key =
-            progress.is_some_and(|progress| progress.format > 1 && progress.key_id != key_id);
+        let has_other_key = progress.is_some_and(|progress| progress.key_id != key_id);
         Ok(has_other_key.then(|| State::Starting("the archiver restarts with the new key. Keep the old one for the earlier timelines".to_owned())))
     }
 

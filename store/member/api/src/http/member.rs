@@ -19,9 +19,6 @@ use crate::context::Context;
 use crate::logins::credentials::ClientAddress;
 use crate::wire::grpc::Body;
 
-/// Tells the operator that this member has the service `Archive`.
-const ARCHIVE_FORMAT: u32 = 2;
-
 /// A member that has data in the data directory but is not running.
 #[derive(Clone, Debug)]
 pub struct InactiveMember {
@@ -88,7 +85,6 @@ fn describe(context: &Context) -> Value {
         "term": status.term,
         "leader": status.leader.map(|leader| format!("{leader:x}")),
         "incarnation": context.incarnation,
-        "archiveFormat": ARCHIVE_FORMAT,
     })
 }
 
