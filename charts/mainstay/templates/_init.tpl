@@ -51,22 +51,12 @@
 {{- toJson $earlier -}}
 {{- end -}}
 
-{{- /* Not empty if an older image, which ignores the variables below, must not start a cluster. */ -}}
-{{- define "mainstay.stopsOlderImage" -}}
-{{- $earlier := include "mainstay.earlier" . | fromJson -}}
-{{- $source := include "mainstay.restoreSource" . -}}
-{{- $isRepeated := empty $source | ternary (or (hasKey $earlier "finished") $earlier.restore) (eq $source (get $earlier "finished")) -}}
-{{- if and $isRepeated (not .Values.init.again) }}true{{ end -}}
-{{- end -}}
-
 {{- /* The variables from which the Job decides. */ -}}
 {{- define "mainstay.initVariables" -}}
 {{- $request := dict "restore" (include "mainstay.restoreSource" .) "again" (not (empty .Values.init.again)) "ignoreBackups" (not (empty .Values.init.ignoreBackups)) -}}
 {{- if include "mainstay.hasLookup" . -}}
 {{- $_ := set $request "revision" .Release.Revision }}
 - {name: MAINSTAY_EARLIER, value: {{ include "mainstay.earlier" . | replace "$" "$$" | toJson }}}
-{{- /* An older image takes the revision 0 for a rollback, and does nothing. */}}
-- {name: MAINSTAY_REVISION, value: {{ empty (include "mainstay.stopsOlderImage" .) | ternary .Release.Revision 0 | quote }}}
 {{- else if include "mainstay.hookHasRole" . }}
 {{- $_ := set $request "recordIn" (include "mainstay.fullname" .) }}
 - {name: MAINSTAY_EARLIER, valueFrom: {configMapKeyRef: {name: {{ include "mainstay.fullname" . }}-earlier, key: earlier, optional: true}}}
@@ -96,9 +86,7 @@
 {{- $claims = append $claims $named -}}
 {{- end -}}
 {{- end -}}
-{{- $claims = compact $claims | uniq -}}
-{{- if include "mainstay.hasOldImage" . }}{{ $claims = compact (list (first $claims)) }}{{ end -}}
-{{- toJson $claims -}}
+{{- compact $claims | uniq | toJson -}}
 {{- end -}}
 
 {{- define "mainstay.initJob" -}}
@@ -136,7 +124,7 @@
 {{- define "mainstay.initSuffix" -}}
 {{- $isWanted := or (and (or .Values.init.enabled .Values.init.again) (include "mainstay.hasVolumes" .)) (include "mainstay.restoreSource" .) -}}
 {{- $isServing := dig "status" "readyReplicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace (include "mainstay.fullname" .)) -}}
-{{- if and $isWanted (not $isServing) (not (and (include "mainstay.hasOldImage" .) (include "mainstay.stopsOlderImage" .))) -}}
+{{- if and $isWanted (not $isServing) -}}
 -init-{{ include "mainstay.initJob" . | sha256sum | trunc 8 }}
 {{- end -}}
 {{- end -}}

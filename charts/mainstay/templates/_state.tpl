@@ -25,7 +25,7 @@ auth.enabled={{ .Values.auth.enabled }}, tls.peer.enabled={{ .Values.tls.peer.en
 
 {{- /* Not empty if the hook reads the existing objects and creates the Secrets, because the templates cannot. */ -}}
 {{- define "mainstay.hookHasRole" -}}
-{{- if and (include "mainstay.isArgoCd" .) (dig "create" true (default dict .Values.rbac)) (not (include "mainstay.hasOldImage" .)) }}true{{ end -}}
+{{- if and (include "mainstay.isArgoCd" .) (dig "create" true (default dict .Values.rbac)) }}true{{ end -}}
 {{- end -}}
 
 {{- /* The number of members before this revision. It outlives `helm uninstall`. 0 if it is not known. */ -}}
@@ -57,11 +57,6 @@ new one, so a wrong image can be corrected. Only the members that stay count.
 {{- end -}}
 {{- end -}}
 
-{{- /* Not empty for a release that lacks the command of the hook. */ -}}
-{{- define "mainstay.hasOldImage" -}}
-{{- if has (toString .Values.image.tag) (list "0.1.0" "0.2.0") }}true{{ end -}}
-{{- end -}}
-
 {{- /* Refuses values that do not fit the existing cluster, before Helm changes anything. */ -}}
 {{- define "mainstay.checkChanges" -}}
 {{- $name := include "mainstay.fullname" . -}}
@@ -75,13 +70,6 @@ new one, so a wrong image can be corrected. Only the members that stay count.
 {{- $claims = dig "spec" "volumeClaimTemplates" list $set -}}
 {{- if not (hasKey (dig "metadata" "annotations" dict $set) "mainstay.dev/init-job") -}}
 {{- fail (printf "The StatefulSet %s is from another chart. To move its data, see docs/kubernetes/migrate.md#move-from-bitnamis-etcd-chart" $name) -}}
-{{- end -}}
-{{- if and (gt (int $set.spec.replicas) $count) (include "mainstay.hasOldImage" .) -}}
-{{- fail "This image cannot remove members. Upgrade the image before you lower replicaCount" -}}
-{{- end -}}
-{{- $isServing := dig "status" "readyReplicas" 0 $set -}}
-{{- if and $isServing (include "mainstay.hasOldImage" .) (ge $count (mul 2 $set.spec.replicas)) (not .Values.allowOutage) -}}
-{{- fail "With this image, a rollback of the growth would end the quorum. Upgrade the image first, or set allowOutage for one upgrade" -}}
 {{- end -}}
 {{- /* Kubernetes would refuse it, and Helm 3 cannot always roll that back. It may store a size in another unit. */ -}}
 {{- range $claims -}}

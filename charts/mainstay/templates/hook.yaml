@@ -11,7 +11,7 @@ data:
   last: {{ quote .Release.Revision }}
 {{- end }}
 
-{{- if and (or $hasLookup (include "mainstay.isArgoCd" .)) (not (include "mainstay.hasOldImage" .)) }}
+{{- if or $hasLookup (include "mainstay.isArgoCd" .) }}
 {{- $count := int .Values.replicaCount }}
 {{- $shrinks := and (gt (include "mainstay.lastCount" . | int) $count) (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
 {{- $hook := dict "helm.sh/hook" (empty $shrinks | ternary "pre-rollback" "pre-upgrade,pre-rollback") "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}

@@ -4,7 +4,7 @@
 //! until it can join a running cluster as a new member. Only `init` starts a cluster, and only after every member has
 //! said that its volume is empty. The new cluster has one member, and the others join it.
 //!
-//! A release can pin an older image than its chart. So the chart passes new input in variables, and never in new arguments.
+//! A Helm release can pin the image of the version before its chart. So the chart passes new input in variables, and never in new arguments.
 
 mod backup;
 mod config;

@@ -59,7 +59,7 @@ pub struct Member {
     pub setup_port: u16,
 }
 
-/// The JSON in a variable that the chart sets. `None` if the variable is not set, as by older charts.
+/// The JSON in a variable that the chart sets. `None` if the variable is not set.
 pub fn from_variable<T: DeserializeOwned>(name: &'static str) -> Result<Option<T>> {
     match std::env::var(name) {
         Err(VarError::NotPresent) => Ok(None),

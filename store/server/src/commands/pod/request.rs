@@ -63,14 +63,7 @@ impl fmt::Display for Refusal {
 
 /// `None` if this process may start a cluster. A person who runs the command has none of the variables.
 pub fn refusal() -> Result<Option<Refusal>> {
-    let request = match from_variable(REQUEST)? {
-        Some(request) => request,
-        // Older charts pass only the revision.
-        None => Request {
-            revision: from_variable("MAINSTAY_REVISION")?,
-            ..Request::default()
-        },
-    };
+    let request = from_variable(REQUEST)?.unwrap_or_default();
     let earlier = from_variable("MAINSTAY_EARLIER")?.unwrap_or_default();
     let last_revision = match Path::new(LAST_REVISION).try_exists()? {
         true => Some(read_revision().context(LAST_REVISION)?),
