@@ -31,8 +31,8 @@ pub struct Zone {
     pub answers: Answers,
     /// Queries of these types wait until the type is removed from the list.
     pub held: Vec<RecordType>,
-    /// Every response is SERVFAIL.
-    pub fails: bool,
+    /// The response for each name in this domain is SERVFAIL.
+    pub failing: Option<Name>,
     pub queries: usize,
     pub responses: usize,
 }
@@ -149,7 +149,7 @@ fn respond(request: &Message, zone: &Zone) -> Option<Vec<u8>> {
     response.add_query(query.clone());
     let mut records = zone.records.clone();
     records.retain(|record| record.name == query.name);
-    if zone.fails {
+    if (zone.failing.iter()).any(|domain| domain.zone_of(&query.name)) {
         response.metadata.response_code = ResponseCode::ServFail;
     } else if records.is_empty() {
         response.metadata.response_code = ResponseCode::NXDomain;

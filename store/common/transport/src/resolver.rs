@@ -1,17 +1,13 @@
 //! Resolves host names for all connections.
 //!
 //! The resolver of the C library loads shared libraries at run time. Our container image contains
-//! only a static program, without such libraries. So this crate resolves names itself, using the
-//! same `/etc/hosts` and `/etc/resolv.conf`:
+//! only a static program, without such libraries. So hickory resolves names, using the same
+//! `/etc/hosts` and `/etc/resolv.conf`. A cluster needs two more things:
 //!
 //! 1. Both files are read again when they change (`settings.rs`).
-//! 2. A name in the hosts file causes no query (`hosts.rs`).
-//! 3. One silent name server or record type does not delay the others (`search.rs`).
-//! 4. While the name servers are silent or failing, their last answer is used (`lookups.rs`).
+//! 2. While the name servers are silent or failing, their last answer is used (`lookups.rs`).
 
-mod hosts;
 mod lookups;
-mod search;
 mod settings;
 #[cfg(test)]
 mod tests;
@@ -24,15 +20,13 @@ use std::time::Duration;
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
 use tokio::task::JoinSet;
 
-use lookups::{Lookup, Lookups};
+use lookups::{Kind, Lookups};
 use settings::{Settings, SettingsFiles, Sources};
 
-/// How long a lookup waits for a complete answer. Then a partial or an earlier answer is enough.
+/// How long a lookup waits for a new answer. Then the last answer is enough.
 pub(crate) const PATIENCE: Duration = Duration::from_millis(500);
 /// The same while a connection is being opened. The other side gives up after a second.
 pub(crate) const CONNECT_PATIENCE: Duration = Duration::from_millis(50);
-
-const ADDRESS_TYPES: &[RecordType] = &[RecordType::A, RecordType::AAAA];
 
 /// Clones share what they know.
 #[derive(Clone)]
@@ -94,11 +88,11 @@ impl Resolver {
         if let Some(list) = local_addresses(&settings, name) {
             return Ok(local(list));
         }
-        let mut lookup = self.lookups.start(&settings, name, ADDRESS_TYPES);
-        let records = lookup.records(patience).await?;
+        let lookup = self.lookups.start(&settings, name, Kind::Addresses);
+        let found = lookup.records(patience, |_| true).await?;
         Ok(Addresses {
-            list: records.iter().filter_map(RData::ip_addr).collect(),
-            is_provisional: !lookup.is_done(),
+            list: found.records.iter().filter_map(RData::ip_addr).collect(),
+            is_provisional: found.is_provisional,
         })
     }
 
@@ -106,9 +100,11 @@ impl Resolver {
     /// priority.
     pub async fn services(&self, name: &str) -> Result<Vec<(String, u16)>, ResolveError> {
         let settings = self.files.current().await;
-        let mut lookup = self.lookups.start(&settings, name, &[RecordType::SRV]);
+        let lookup = self
+            .lookups
+            .start(&settings, name, Kind::Records(RecordType::SRV));
         let mut services = Vec::new();
-        for record in lookup.records(PATIENCE).await? {
+        for record in lookup.records(PATIENCE, |_| true).await?.records {
             if let RData::SRV(service) = record {
                 services.push((service.priority, host_name(&service.target), service.port));
             }
@@ -136,24 +132,30 @@ impl Resolver {
                 None => unknown.push(name),
             }
         }
-        if (settings.hosts.names(address).iter()).any(|name| is_in(&domains, name)) {
-            return true;
-        }
-        let mut lookups: Vec<Lookup> = Vec::new();
-        for name in unknown {
-            lookups.push(self.lookups.start(&settings, name, ADDRESS_TYPES));
-        }
-        if !domains.is_empty() {
-            let reverse = Name::from(address).to_ascii();
-            lookups.push(self.lookups.start(&settings, &reverse, &[RecordType::PTR]));
-        }
+        let has_wildcard = !domains.is_empty();
         let matches = move |record: &RData| match record {
             RData::PTR(name) => is_in(&domains, &host_name(name)),
             record => record.ip_addr() == Some(address),
         };
+        let mut questions = Vec::from_iter(unknown.into_iter().map(|name| (name, Kind::Addresses)));
+        let reverse = Name::from(address).to_ascii();
+        if has_wildcard {
+            if settings
+                .in_hosts_file(&reverse, RecordType::PTR)
+                .iter()
+                .any(&matches)
+            {
+                return true;
+            }
+            questions.push((&reverse, Kind::Records(RecordType::PTR)));
+        }
         let mut checks = JoinSet::new();
-        for lookup in lookups {
-            checks.spawn(lookup.finds(matches.clone(), CONNECT_PATIENCE));
+        for (name, kind) in questions {
+            let (lookup, matches) = (self.lookups.start(&settings, name, kind), matches.clone());
+            checks.spawn(async move {
+                let found = lookup.records(CONNECT_PATIENCE, &matches).await;
+                found.is_ok_and(|found| found.records.iter().any(matches))
+            });
         }
         while let Some(check) = checks.join_next().await {
             if check.unwrap_or(false) {
@@ -170,8 +172,13 @@ fn local_addresses(settings: &Settings, name: &str) -> Option<Vec<IpAddr>> {
     if name.eq_ignore_ascii_case("localhost") {
         return Some(vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]);
     }
-    let literal = name.parse().ok().map(|address| vec![address]);
-    literal.or_else(|| settings.hosts.addresses(name).map(<[IpAddr]>::to_vec))
+    if let Ok(address) = name.parse() {
+        return Some(vec![address]);
+    }
+    // By itself, hickory would ask the name servers for the search domains and for the missing type.
+    let records = [RecordType::A, RecordType::AAAA].map(|kind| settings.in_hosts_file(name, kind));
+    let list = Vec::from_iter(records.iter().flatten().filter_map(RData::ip_addr));
+    (!list.is_empty()).then_some(list)
 }
 
 /// Whether the name is directly below one of the domains.

@@ -9,15 +9,20 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hickory_resolver::proto::rr::{RData, RecordType};
+use hickory_resolver::TokioResolver;
+use hickory_resolver::lookup::Lookup as Answer;
+use hickory_resolver::net::NetError;
+use hickory_resolver::proto::rr::{Name, RData, RecordType};
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, watch};
-use tokio::time::{Instant, timeout};
+use tokio::sync::Semaphore;
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::ResolveError;
-use super::search::{Answer, NotFound, search};
 use super::settings::Settings;
 
+/// How long only the first name server is asked.
+const FIRST_SERVER_TIME: Duration = Duration::from_millis(150);
 /// Maximum number of names that are remembered. The one that was used least recently is dropped.
 const NAMES_MAX: usize = 1024;
 /// Maximum number of lookups that run at the same time.
@@ -28,7 +33,14 @@ const SILENCE_MAX: Duration = Duration::from_millis(900);
 /// Minimum time between two warnings about one name.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
-type Question = (String, &'static [RecordType]);
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Kind {
+    /// Of IPv4 and IPv6.
+    Addresses,
+    Records(RecordType),
+}
+
+type Question = (String, Kind);
 
 pub(super) struct Lookups {
     known: Mutex<HashMap<Question, Known>>,
@@ -36,24 +48,22 @@ pub(super) struct Lookups {
 }
 
 struct Known {
-    records: Vec<RData>,
+    answer: Option<Answer>,
     used_at: Instant,
     warned_at: Option<Instant>,
-}
-
-/// What a lookup knows so far.
-struct Progress {
-    /// For each type the new answer, or else the previous one.
-    records: Vec<RData>,
-    /// Why there are no new records.
-    error: Option<String>,
-    is_done: bool,
 }
 
 /// A lookup that was started.
 pub(super) struct Lookup {
     name: String,
-    progress: watch::Receiver<Progress>,
+    last_records: Vec<RData>,
+    task: JoinHandle<Result<Vec<RData>, ResolveError>>,
+}
+
+pub(super) struct Found {
+    pub records: Vec<RData>,
+    /// Whether this is the last answer, and the new one is still missing.
+    pub is_provisional: bool,
 }
 
 impl Default for Lookups {
@@ -66,37 +76,13 @@ impl Default for Lookups {
 }
 
 impl Lookups {
-    pub fn start(
-        self: &Arc<Self>,
-        settings: &Arc<Settings>,
-        name: &str,
-        kinds: &'static [RecordType],
-    ) -> Lookup {
-        let question = (name.to_ascii_lowercase(), kinds);
-        let (sender, progress) = watch::channel(Progress {
-            records: self.with_known(&question, |known| known.records.clone()),
-            error: None,
-            is_done: false,
-        });
+    pub fn start(self: &Arc<Self>, settings: &Arc<Settings>, name: &str, kind: Kind) -> Lookup {
+        let question = (name.to_ascii_lowercase(), kind);
         let (lookups, settings) = (self.clone(), settings.clone());
-        tokio::spawn(async move {
-            let result = lookups.run(&settings, &question, &sender).await;
-            let error = result.err().map(|not_found| match not_found {
-                NotFound::Denied => {
-                    let none = kinds.iter().map(|kind| (*kind, Vec::new()));
-                    lookups.update(&question, none.collect(), &sender);
-                    "the name servers have no record of it".to_owned()
-                }
-                NotFound::Failed(reason) => {
-                    lookups.warn(&question, &reason);
-                    reason
-                }
-            });
-            sender.send_modify(|progress| (progress.error, progress.is_done) = (error, true));
-        });
         Lookup {
             name: name.to_owned(),
-            progress,
+            last_records: self.with_known(&question, |known| known.records()),
+            task: tokio::spawn(async move { lookups.run(&settings, &question).await }),
         }
     }
 
@@ -104,46 +90,48 @@ impl Lookups {
         &self,
         settings: &Settings,
         question: &Question,
-        progress: &watch::Sender<Progress>,
-    ) -> Result<(), NotFound> {
-        let permit = self.running.try_acquire();
-        let _permit =
-            permit.map_err(|_| NotFound::Failed("too many lookups are running".into()))?;
-        let candidates = settings.candidates(&question.0);
-        let candidates = candidates.map_err(|error| NotFound::Failed(error.to_string()))?;
-        let reported = Mutex::new(Vec::new());
-        let on_answers = |mut answers: Vec<Answer>| {
-            // Report each answer once. A later lookup may have found a newer one in the meantime.
-            let mut reported = reported.lock();
-            answers.retain(|answer| !reported.contains(answer));
-            reported.extend(answers.iter().cloned());
-            self.update(question, answers, progress);
+    ) -> Result<Vec<RData>, ResolveError> {
+        let reason = match self.renew(settings, question).await {
+            Ok(answer) => {
+                self.with_known(question, |known| known.answer = answer);
+                "the name servers have no record of it".to_owned()
+            }
+            Err(error) => {
+                self.warn(question, &error.to_string());
+                error.to_string()
+            }
         };
-        let mut search = pin!(search(
-            &settings.servers,
-            &candidates,
-            question.1,
-            on_answers
-        ));
-        if let Ok(result) = timeout(SILENCE_MAX, &mut search).await {
-            return result;
+        let records = self.with_known(question, |known| known.records());
+        match records.is_empty() {
+            true => Err(lookup_error(&question.0, &reason)),
+            false => Ok(records),
         }
-        if reported.lock().is_empty() {
-            self.warn(question, "the name servers do not respond in time");
-        }
-        search.await
     }
 
-    fn update(&self, question: &Question, answers: Vec<Answer>, to: &watch::Sender<Progress>) {
-        let records = self.with_known(question, |known| {
-            for (kind, records) in answers {
-                known.records.retain(|record| record.record_type() != kind);
-                known.records.extend(records);
+    /// `None` if the name has no records.
+    async fn renew(
+        &self,
+        settings: &Settings,
+        question: &Question,
+    ) -> Result<Option<Answer>, NetError> {
+        let permit = self.running.try_acquire();
+        let _permit = permit.map_err(|_| NetError::from("too many lookups are running"))?;
+        let mut asking = pin!(ask(&settings.servers, question.0.parse()?, question.1));
+        let answer = match timeout(SILENCE_MAX, &mut asking).await {
+            Ok(answer) => answer?,
+            Err(_) => {
+                self.warn(question, "the name servers do not respond in time");
+                asking.await?
             }
-            known.records.sort_by_key(|it| u16::from(it.record_type()));
-            known.records.clone()
-        });
-        to.send_modify(|progress| progress.records = records);
+        };
+        // hickory reports only the result for the last search domain. The query for the domain of the last answer may
+        // have failed, and then that answer must stay.
+        if answer.is_none()
+            && let Some(last) = self.with_known(question, |known| known.answer.clone())
+        {
+            ask(&settings.servers, last.query().name().clone(), question.1).await?;
+        }
+        Ok(answer)
     }
 
     fn warn(&self, question: &Question, reason: &str) {
@@ -151,7 +139,7 @@ impl Lookups {
             let is_recent = |at: Instant| at.elapsed() < WARNING_INTERVAL;
             (!known.warned_at.is_some_and(is_recent)).then(|| {
                 known.warned_at = Some(Instant::now());
-                let records: Vec<_> = known.records.iter().map(RData::to_string).collect();
+                let records: Vec<_> = known.records().iter().map(RData::to_string).collect();
                 records.join(",")
             })
         });
@@ -165,7 +153,7 @@ impl Lookups {
         let mut all = self.known.lock();
         if all.len() >= NAMES_MAX && !all.contains_key(question) {
             // Names without records go first: they are of no use in an outage.
-            let worth = |known: &Known| (!known.records.is_empty(), known.used_at);
+            let worth = |known: &Known| (known.answer.is_some(), known.used_at);
             let least = all.iter().min_by_key(|(_, known)| worth(known));
             if let Some(least) = least.map(|(question, _)| question.clone()) {
                 all.remove(&least);
@@ -173,7 +161,7 @@ impl Lookups {
         }
         let used_at = Instant::now();
         let known = all.entry(question.clone()).or_insert(Known {
-            records: Vec::new(),
+            answer: None,
             used_at,
             warned_at: None,
         });
@@ -182,36 +170,70 @@ impl Lookups {
     }
 }
 
+impl Known {
+    /// Without the aliases that lead to the records.
+    fn records(&self) -> Vec<RData> {
+        let records = self.answer.iter().flat_map(Answer::answers);
+        let records = records.filter(|record| record.record_type() != RecordType::CNAME);
+        records.map(|record| record.data.clone()).collect()
+    }
+}
+
 impl Lookup {
-    pub fn is_done(&self) -> bool {
-        self.progress.borrow().is_done
+    /// Waits for the new answer. After `patience`, returns the last answer if one of its records `is_enough`.
+    pub async fn records(
+        self,
+        patience: Duration,
+        is_enough: impl Fn(&RData) -> bool,
+    ) -> Result<Found, ResolveError> {
+        let (records, is_provisional) = tokio::select! {
+            biased;
+            ended = self.task => {
+                (ended.map_err(|error| lookup_error(&self.name, &error.to_string()))??, false)
+            }
+            () = sleep(patience), if self.last_records.iter().any(is_enough) => (self.last_records, true),
+        };
+        Ok(Found {
+            records,
+            is_provisional,
+        })
     }
+}
 
-    /// Waits for the end of the lookup, or after `patience` for any record.
-    pub async fn records(&mut self, patience: Duration) -> Result<Vec<RData>, ResolveError> {
-        self.wait(patience, |_| true).await;
-        let progress = self.progress.borrow();
-        if progress.records.is_empty() {
-            let reason = progress.error.as_deref();
-            return Err(lookup_error(
-                &self.name,
-                reason.unwrap_or("it has no records"),
-            ));
+/// The first answer that has records, or `None` if the name has none. A later server cannot overrule a slow one by
+/// denying the name, because it may not know the private names of a network.
+///
+/// One hickory resolver for all servers would give up at the first SERVFAIL, even if another server works.
+async fn ask(
+    servers: &[TokioResolver],
+    name: Name,
+    kind: Kind,
+) -> Result<Option<Answer>, NetError> {
+    // Dropping the set ends the queries that are still running.
+    let mut running = JoinSet::new();
+    for (index, server) in servers.iter().cloned().enumerate() {
+        let (name, is_first) = (name.clone(), index == 0);
+        running.spawn(async move {
+            if !is_first {
+                sleep(FIRST_SERVER_TIME).await;
+            }
+            let result = match kind {
+                Kind::Addresses => server.lookup_ip(name).await.map(Answer::from),
+                Kind::Records(kind) => server.lookup(name, kind).await,
+            };
+            (is_first, result)
+        });
+    }
+    let mut outcome = Err(NetError::from("the lookup was interrupted"));
+    while let Some(Ok((is_first, result))) = running.join_next().await {
+        match result {
+            Ok(answer) => return Ok(Some(answer)),
+            Err(error) if !error.is_no_records_found() => outcome = outcome.or(Err(error)),
+            Err(_) if is_first => return Ok(None),
+            Err(_) => outcome = Ok(None),
         }
-        Ok(progress.records.clone())
     }
-
-    /// Whether the name has a record that matches. After `patience`, an earlier answer counts too.
-    pub async fn finds(mut self, matches: impl Fn(&RData) -> bool, patience: Duration) -> bool {
-        self.wait(patience, &matches).await;
-        self.progress.borrow().records.iter().any(&matches)
-    }
-
-    async fn wait(&mut self, patience: Duration, is_enough: impl Fn(&RData) -> bool) {
-        drop(timeout(patience, self.progress.wait_for(|it| it.is_done)).await);
-        let is_ready = |it: &Progress| it.is_done || it.records.iter().any(&is_enough);
-        drop(self.progress.wait_for(is_ready).await);
-    }
+    outcome
 }
 
 fn lookup_error(name: &str, reason: &str) -> ResolveError {

@@ -6,18 +6,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hickory_resolver::TokioResolver;
-use hickory_resolver::config::{NameServerConfig, ResolveHosts, ResolverConfig, ResolverOpts};
-use hickory_resolver::net::runtime::TokioRuntimeProvider;
-use hickory_resolver::proto::ProtoError;
-use hickory_resolver::proto::rr::Name;
+use hickory_resolver::config::{LookupIpStrategy, NameServerConfig, ResolveHosts, ResolverConfig};
+use hickory_resolver::lookup::Lookup;
+use hickory_resolver::proto::op::Query;
+use hickory_resolver::proto::rr::{RData, RecordType};
 use hickory_resolver::system_conf::parse_resolv_conf;
+use hickory_resolver::{Hosts, TokioResolver};
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::ResolveError;
-use super::hosts::Hosts;
 
 /// Longest time that a DNS record or the answer "not found" is cached, whatever its time to live.
 ///
@@ -70,89 +69,53 @@ type Stamp = (u64, u64, u64, i64, i64);
 
 /// The content of both files at one moment.
 pub(super) struct Settings {
-    pub hosts: Hosts,
-    /// One client for each name server, in the order of the file. Never empty.
-    pub servers: Vec<Arc<TokioResolver>>,
-    search: Vec<Name>,
-    ndots: usize,
+    hosts: Hosts,
+    /// One resolver for each name server, in the order of the file. Never empty.
+    pub servers: Vec<TokioResolver>,
 }
 
 impl Settings {
-    fn parse(hosts: &str, resolv_conf: &str, port: u16) -> Result<Settings, ResolveError> {
+    fn parse(hosts_file: &str, resolv_conf: &str, port: u16) -> Result<Settings, ResolveError> {
+        let mut hosts = Hosts::default();
+        (hosts.read_hosts_conf(hosts_file.as_bytes())).map_err(settings_error)?;
         // Without a name server in the file, the C library asks the local machine.
         let with_default = || parse_resolv_conf(format!("{resolv_conf}\nnameserver 127.0.0.1\n"));
         let parsed = parse_resolv_conf(resolv_conf).or_else(|_| with_default());
-        let (config, mut options) = parsed.map_err(settings_error)?;
+        let (mut config, mut options) = parsed.map_err(settings_error)?;
         options.timeout = options.timeout.max(Duration::from_secs(1));
         // hickory counts only the attempts after the first one.
         options.attempts = options.attempts.saturating_sub(1);
+        options.ip_strategy = LookupIpStrategy::Ipv4AndIpv6;
         options.use_hosts_file = ResolveHosts::Never;
         options.positive_max_ttl = Some(CACHE_TTL_MAX);
         options.negative_max_ttl = Some(CACHE_TTL_MAX);
         let mut option_lines = resolv_conf.lines().filter(|it| it.starts_with("options"));
         let only_tcp = option_lines.any(|line| line.split_whitespace().any(|it| it == "use-vc"));
+        // The domain of this machine applies only without a search list.
+        config.domain.take_if(|_| !config.search.is_empty());
         let mut servers = Vec::new();
         for mut server in config.name_servers.into_iter().take(SERVERS_MAX) {
             if only_tcp {
                 server = NameServerConfig::tcp(server.ip);
             }
-            servers.push(client(server, port, options.clone())?);
-        }
-        let mut search = config.search;
-        if search.is_empty() {
-            search.extend(config.domain);
-        }
-        Ok(Settings {
-            hosts: Hosts::parse(hosts),
-            servers,
-            search,
-            ndots: options.ndots,
-        })
-    }
-
-    /// The full names that a name can stand for, in the order of `resolv.conf(5)`.
-    pub fn candidates(&self, name: &str) -> Result<Vec<Name>, ProtoError> {
-        let relative = dns_name(name)?;
-        let mut absolute = relative.clone();
-        absolute.set_fqdn(true);
-        let mut candidates = Vec::new();
-        if relative.is_fqdn() || usize::from(relative.num_labels()) > self.ndots {
-            candidates.push(absolute.clone());
-        }
-        // A name that becomes too long with a domain is left out.
-        let domains = self.search.iter().filter(|_| !relative.is_fqdn());
-        let searched = domains.filter_map(|domain| relative.clone().append_domain(domain).ok());
-        for candidate in searched.chain([absolute]) {
-            if !candidates.contains(&candidate) {
-                candidates.push(candidate);
+            for connection in &mut server.connections {
+                connection.port = port;
             }
+            let (domain, search) = (config.domain.clone(), config.search.clone());
+            let config = ResolverConfig::from_parts(domain, search, vec![server]);
+            let builder = TokioResolver::builder_with_config(config, Default::default());
+            let resolver = builder.with_options(options.clone()).build();
+            servers.push(resolver.map_err(settings_error)?);
         }
-        Ok(candidates)
+        Ok(Settings { hosts, servers })
     }
-}
 
-fn client(
-    mut server: NameServerConfig,
-    port: u16,
-    options: ResolverOpts,
-) -> Result<Arc<TokioResolver>, ResolveError> {
-    for connection in &mut server.connections {
-        connection.port = port;
+    pub fn in_hosts_file(&self, name: &str, kind: RecordType) -> Vec<RData> {
+        let query = name.parse().ok().map(|name| Query::query(name, kind));
+        let found = query.and_then(|query| self.hosts.lookup_static_host(&query));
+        let records = found.iter().flat_map(Lookup::answers);
+        records.map(|record| record.data.clone()).collect()
     }
-    let config = ResolverConfig::from_parts(None, Vec::new(), vec![server]);
-    let builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
-    let client = builder.with_options(options).build();
-    client.map(Arc::new).map_err(settings_error)
-}
-
-/// Parses any name that DNS allows. Underscores are invalid in host names, but people use them.
-fn dns_name(name: &str) -> Result<Name, ProtoError> {
-    Name::from_utf8(name).or_else(|_| {
-        let labels = name.trim_end_matches('.').split('.');
-        let mut parsed = Name::from_labels(labels.map(str::as_bytes))?;
-        parsed.set_fqdn(name.ends_with('.'));
-        Ok(parsed)
-    })
 }
 
 fn settings_error(error: impl ToString) -> ResolveError {
@@ -241,30 +204,8 @@ fn read(path: &Path) -> Result<String, ResolveError> {
         matches!(error.kind(), NotFound | PermissionDenied | IsADirectory)
     };
     match std::fs::read(path) {
-        Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+        Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).replace('\u{feff}', "")),
         Err(error) if is_lasting(&error) => Ok(String::new()),
         Err(error) => Err(settings_error(format!("{}: {error}", path.display()))),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_search_list_is_used_as_by_the_c_library() {
-        let conf = "domain ignored\nsearch a.test b.test\noptions ndots:2";
-        let settings = Settings::parse("", conf, 53).unwrap();
-        assert_eq!(settings.servers.len(), 1);
-        for (name, expected) in [
-            ("my_db", "my_db.a.test. my_db.b.test. my_db."),
-            ("x.y", "x.y.a.test. x.y.b.test. x.y."),
-            ("x.y.1", "x.y.1. x.y.1.a.test. x.y.1.b.test."),
-            ("x.", "x."),
-        ] {
-            let candidates = settings.candidates(name).unwrap();
-            let candidates: Vec<_> = candidates.iter().map(Name::to_ascii).collect();
-            assert_eq!(candidates.join(" "), expected);
-        }
     }
 }

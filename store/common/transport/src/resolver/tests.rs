@@ -79,14 +79,76 @@ async fn changes_of_both_files_take_effect() {
 }
 
 #[tokio::test]
-async fn a_silent_record_type_does_not_delay_the_other() {
+async fn the_search_list_is_used_as_by_the_c_library() {
+    let network = Network::start(1, b"", "a.test b.test");
+    let conf = "\u{feff}nameserver 127.0.0.1\r\ndomain c.test\r\nsearch a.test b.test\r\noptions ndots:2\r\n";
+    network.replace("resolv.conf", conf);
+    for (name, address) in [
+        ("x.y.", "10.0.0.9"),
+        ("x.y.a.test.", "10.0.0.1"),
+        ("x.y.z.", "10.0.0.2"),
+        ("x.y.z.a.test.", "10.0.0.9"),
+        ("my_db.b.test.", "10.0.0.3"),
+        ("six.a.test.", "fd00::1"),
+        ("six.b.test.", "10.0.0.9"),
+        ("other.c.test.", "10.0.0.9"),
+    ] {
+        network.set(0, name, &[address]);
+    }
+    for (name, expected) in [
+        ("x.y", "10.0.0.1"),
+        ("x.y.", "10.0.0.9"),
+        ("x.y.z", "10.0.0.2"),
+        ("my_db", "10.0.0.3"),
+        ("six", "fd00::1"),
+        (
+            "other",
+            "other does not resolve: the name servers have no record of it",
+        ),
+    ] {
+        wait_for_answer(&network, name, expected).await;
+    }
+}
+
+#[tokio::test]
+async fn localhost_and_addresses_need_no_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let resolver = Resolver::new(Sources {
+        hosts: dir.path().join("hosts"),
+        resolv_conf: dir.path().join("resolv.conf"),
+        port: 0,
+    });
+    let resolver = resolver.unwrap();
+    for name in ["localhost", "127.0.0.1"] {
+        assert_eq!(resolver.lookup(name).await.unwrap()[0], Ipv4Addr::LOCALHOST);
+    }
+}
+
+#[tokio::test]
+async fn a_silent_record_type_does_not_hide_the_other() {
     for (held, expected) in [(AAAA, "10.0.0.1"), (A, "fd00::1")] {
-        let network = Network::start(1, b"", "a.test b.test c.test");
-        network.set(0, "db.c.test.", &["10.0.0.1", "fd00::1"]);
+        let network = Network::start(1, b"10.0.0.9 db", "a.test");
+        network.set(0, "db.a.test.", &["10.0.0.1", "fd00::1"]);
         network.hold(0, &[held]);
-        assert_eq!(resolve(&network, "db").await, expected);
+        let conf = resolv_conf(1..=1, "a.test") + "options timeout:1 attempts:1";
+        network.replace("resolv.conf", &conf);
+        // The hosts file hides the name until the short timeout applies.
+        network.replace("hosts", "");
+        wait_for_answer(&network, "db", expected).await;
         network.hold(0, &[]);
         wait_for_answer(&network, "db", "10.0.0.1 fd00::1").await;
+    }
+}
+
+#[tokio::test]
+async fn a_failing_search_domain_keeps_its_last_answer() {
+    let network = Network::start(1, b"", "a.test b.test");
+    network.set(0, "db.a.test.", &["10.0.0.1"]);
+    assert_eq!(resolve(&network, "db").await, "10.0.0.1");
+    network.zones[0].send_modify(|zone| zone.failing = Some("a.test.".parse().unwrap()));
+    for _ in 0..2 {
+        let found = within_limit(network.resolver.addresses("db", LIMIT)).await;
+        assert_eq!(found.unwrap().list, [Ipv4Addr::new(10, 0, 0, 1)]);
     }
 }
 
@@ -97,7 +159,7 @@ async fn one_working_name_server_of_three_is_enough() {
         network.set(working, "db.b.test.", &["10.0.0.1"]);
         network.set(working, "db.c.test.", &["10.0.0.2"]);
         network.hold((working + 1) % 3, ALL);
-        network.zones[(working + 2) % 3].send_modify(|zone| zone.fails = true);
+        network.zones[(working + 2) % 3].send_modify(|zone| zone.failing = Some(Name::root()));
         assert_eq!(resolve(&network, "db").await, "10.0.0.1");
     }
 }
@@ -126,7 +188,7 @@ async fn the_last_answer_is_used_until_a_server_gives_another() {
     assert_eq!(resolve(&network, "db").await, "127.0.0.1");
     network.set(0, "db.a.test.", &["127.0.0.9"]);
 
-    network.zones[0].send_modify(|zone| zone.fails = true);
+    network.zones[0].send_modify(|zone| zone.failing = Some(Name::root()));
     assert_eq!(resolve(&network, "db").await, "127.0.0.1");
     assert!(
         resolve(&network, "new")
@@ -139,7 +201,7 @@ async fn the_last_answer_is_used_until_a_server_gives_another() {
     let names = ["unknown", "*.a.test", "db"].map(String::from);
     assert!(within_limit(network.resolver.has_address(&names, local.ip())).await);
 
-    network.zones[0].send_modify(|zone| (zone.fails, zone.held) = (false, Vec::new()));
+    network.zones[0].send_modify(|zone| (zone.failing, zone.held) = (None, Vec::new()));
     wait_for_answer(&network, "db", "127.0.0.9").await;
     network.set(0, "db.a.test.", &[]);
     let denied = "db does not resolve: the name servers have no record of it";
