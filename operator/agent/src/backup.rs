@@ -183,7 +183,7 @@ pub async fn verify_snapshot(path: &Path) -> Result<StoredSnapshot> {
     let file_hash = file_hash.finalize();
     Ok(StoredSnapshot {
         bytes: i64::try_from(length).unwrap_or(i64::MAX),
-        sha256: file_hash.iter().map(|byte| format!("{byte:02x}")).collect(),
+        sha256: hex::encode(file_hash),
     })
 }
 

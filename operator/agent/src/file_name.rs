@@ -22,12 +22,7 @@ impl FileName {
         FileName {
             backup: backup.to_owned(),
             uid: uid.split('-').next().unwrap_or_default().to_owned(),
-            scope: Some(
-                hash.iter()
-                    .take(4)
-                    .map(|byte| format!("{byte:02x}"))
-                    .collect(),
-            ),
+            scope: Some(hex::encode(&hash[..4])),
         }
     }
 

@@ -268,7 +268,10 @@ where
         + Serialize,
 {
     if dry_run {
-        print!("{}", serde_yaml::to_string(object)?);
+        print!(
+            "{}",
+            mainstay_cli::yaml::write(&serde_json::to_value(object)?)
+        );
         return Ok(false);
     }
     let (kind, name) = (K::kind(&()), object.name_any());

@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use mainstay_transport::Certificate;
+use pem::{EncodeConfig, LineEnding, Pem};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -57,21 +58,22 @@ pub fn is_signed_by(leaf: &[u8], authority: &[u8]) -> bool {
         && leaf.verify_signature(Some(authority.public_key())).is_ok()
 }
 
-/// Joins PEM texts. Each certificate appears once.
+/// Joins PEM texts. Each certificate appears once. Malformed blocks are skipped, as members skip them.
 pub fn bundle(parts: &[&str]) -> String {
-    const END: &str = "-----END CERTIFICATE-----";
-    let mut blocks: Vec<String> = Vec::new();
+    let mut blocks = Vec::new();
     for part in parts {
-        for block in part.split_inclusive(END) {
-            let Some(start) = block.find("-----BEGIN CERTIFICATE-----") else {
-                continue;
-            };
-            // Different tools write different line ends.
-            let block = block[start..].replace("\r\n", "\n");
+        // A block must begin a line, also after a byte order mark or a file without a last line end.
+        let text = part.replace("-----BEGIN", "\n-----BEGIN");
+        for der in CertificateDer::pem_slice_iter(text.as_bytes()).filter_map(Result::ok) {
+            let block = Pem::new("CERTIFICATE", der.to_vec());
             if !blocks.contains(&block) {
                 blocks.push(block);
             }
         }
     }
-    blocks.iter().map(|block| format!("{block}\n")).collect()
+    let config = EncodeConfig::new().set_line_ending(LineEnding::LF);
+    blocks
+        .iter()
+        .map(|it| pem::encode_config(it, config))
+        .collect()
 }

@@ -104,6 +104,8 @@ fn a_bundle_contains_each_certificate_once() {
         .map(|item| item.common_name)
         .collect();
     assert_eq!(names, ["old", "new"]);
+    assert_eq!(both, format!("{old}{new}"));
+    assert_eq!(bundle(&[&format!("\u{feff}{}{new}", old.trim_end())]), both);
 }
 
 #[test]

@@ -238,13 +238,12 @@ where
         ..JobSpec::default()
     };
     let hash = Sha256::digest(serde_json::to_vec(&spec)?);
-    let hash = hash.iter().take(8).map(|byte| format!("{byte:02x}"));
     Ok(Job {
         metadata: ObjectMeta {
             name: Some(name(owner, task)),
             namespace: owner.namespace(),
             labels: Some(pod.labels(labels)),
-            annotations: Some([(HASH.to_owned(), hash.collect())].into()),
+            annotations: Some([(HASH.to_owned(), hex::encode(&hash[..8]))].into()),
             owner_references: Some(owner.controller_owner_ref(&()).into_iter().collect()),
             ..ObjectMeta::default()
         },

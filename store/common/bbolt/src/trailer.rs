@@ -71,8 +71,8 @@ pub fn verify_with_progress(file: &File, progress: &dyn Fn(u64)) -> Result<(), E
     let found = sum(file, database_bytes(bytes), progress)?;
     if found != expected {
         return Err(Error::Checksum {
-            expected: hex(&expected),
-            found: hex(&found),
+            expected: hex::encode(expected),
+            found: hex::encode(found),
         });
     }
     Ok(())
@@ -114,10 +114,6 @@ pub fn append(from: &mut impl Read, to: &mut impl Write) -> io::Result<()> {
         to.write_all(part)?;
     }
     to.write_all(&hasher.finish())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

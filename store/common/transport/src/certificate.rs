@@ -141,7 +141,7 @@ impl Certificate {
             lifetime: Duration::from_secs(
                 seconds.abs_diff(parsed.validity().not_before.timestamp()),
             ),
-            fingerprint: digest.iter().map(|byte| format!("{byte:02x}")).collect(),
+            fingerprint: hex::encode(digest),
         })
     }
 }

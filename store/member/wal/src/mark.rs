@@ -5,8 +5,8 @@
 //! The mark is written after the log, so it may be behind the log but is never ahead of it. A
 //! release that does not know the mark leaves it behind, which is therefore harmless.
 
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use crate::Error;
@@ -219,10 +219,11 @@ pub(crate) fn remove_id(dir: &Path) -> Result<(), Error> {
 pub(crate) fn link(path: &Path, dir: &Path, mark: &Mark, is_new: bool) -> Result<(), Error> {
     let id_file = dir.join(ID_FILE);
     if is_new {
-        replace(path, &mark.encode()).map_err(|error| Error::io("write", path, error))?;
+        mainstay_durable::write(path, mark.encode())
+            .map_err(|error| Error::io("write", path, error))?;
     }
     if read_id(dir)? != Some(mark.log_id) {
-        let written = replace(&id_file, &format!("{:016x}\n", mark.log_id));
+        let written = mainstay_durable::write(&id_file, format!("{:016x}\n", mark.log_id));
         written.map_err(|error| Error::io("write", &id_file, error))?;
     }
     Ok(())
@@ -240,14 +241,4 @@ fn read_text(path: &Path) -> Result<String, Error> {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
         Err(error) => Err(Error::io("read", path, error)),
     }
-}
-
-/// Writes a file atomically and durably.
-fn replace(path: &Path, text: &str) -> io::Result<()> {
-    let temporary = path.with_extension("tmp");
-    let mut file = File::create(&temporary)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&temporary, path)?;
-    File::open(path.with_file_name("."))?.sync_all()
 }

@@ -3,15 +3,17 @@
 use std::fs;
 use std::path::Path;
 
+use procfs::process::Process;
+use procfs::{Current as _, Meminfo, ProcessCGroup};
 use rustix::process::{Resource, getrlimit};
 
+const MOUNT: &str = "/sys/fs/cgroup";
 /// Version 1 reports "no limit" as a number near 2^63.
 const NO_LIMIT_FROM: u64 = 1 << 60;
 
 /// The lowest limit in bytes.
 pub fn of_this_process() -> Option<u64> {
-    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let of_groups = lowest(&groups, Path::new("/sys/fs/cgroup"));
+    let of_groups = own_groups().and_then(|groups| lowest(&groups, Path::new(MOUNT)));
     of_groups
         .into_iter()
         .chain(getrlimit(Resource::Data).current)
@@ -19,43 +21,38 @@ pub fn of_this_process() -> Option<u64> {
 }
 
 pub fn of_machine() -> Option<u64> {
-    kibibytes("/proc/meminfo", "MemTotal:")
+    Some(Meminfo::current().ok()?.mem_total)
 }
 
-/// Reads a line such as `MemTotal: 12 kB`, and returns bytes.
-fn kibibytes(file: &str, name: &str) -> Option<u64> {
-    let text = fs::read_to_string(file).ok()?;
-    let value = text.lines().find_map(|line| line.strip_prefix(name))?;
-    let kib: u64 = value.trim().strip_suffix(" kB")?.parse().ok()?;
-    Some(kib << 10)
+fn own_groups() -> Option<Vec<ProcessCGroup>> {
+    Some(Process::myself().ok()?.cgroups().ok()?.0)
 }
 
 /// The anonymous memory of this process, and that of the sockets of its control group, which only version 2 counts.
 pub fn used_by_this_process() -> Option<u64> {
     let of_sockets = || {
-        let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
-        let group = groups.lines().find_map(|line| line.strip_prefix("0::/"))?;
-        let text =
-            fs::read_to_string(Path::new("/sys/fs/cgroup").join(group).join("memory.stat")).ok()?;
+        let group = own_groups()?
+            .into_iter()
+            .find(|it| it.controllers.is_empty())?;
+        let text = fs::read_to_string(format!("{MOUNT}{}/memory.stat", group.pathname)).ok()?;
         text.lines()
             .find_map(|line| line.strip_prefix("sock ")?.parse::<u64>().ok())
     };
-    Some(kibibytes("/proc/self/status", "RssAnon:")? + of_sockets().unwrap_or(0))
+    let kibibytes = Process::myself().ok()?.status().ok()?.rssanon?;
+    Some((kibibytes << 10) + of_sockets().unwrap_or(0))
 }
 
-/// `groups` has lines of the form `id:controllers:path`.
-fn lowest(groups: &str, mount: &Path) -> Option<u64> {
-    let limit_of_line = |line: &str| {
-        let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
-        let (root, names): (_, &[&str]) = match controllers {
-            "" => (mount.to_owned(), &["memory.max", "memory.high"]),
-            _ if controllers.split(',').any(|name| name == "memory") => {
+fn lowest(groups: &[ProcessCGroup], mount: &Path) -> Option<u64> {
+    let limit_of = |group: &ProcessCGroup| {
+        let (root, names): (_, &[&str]) = match group.controllers.as_slice() {
+            [] => (mount.to_owned(), &["memory.max", "memory.high"]),
+            controllers if controllers.iter().any(|name| name == "memory") => {
                 (mount.join("memory"), &["memory.limit_in_bytes"])
             }
             _ => return None,
         };
         // In a container, the path can be that of the host. The root of the mount is then the container's group.
-        let parents = Path::new(group.trim_start_matches('/')).ancestors();
+        let parents = Path::new(group.pathname.trim_start_matches('/')).ancestors();
         let files = parents.flat_map(|parent| names.iter().map(move |name| parent.join(name)));
         let read = |file| {
             fs::read_to_string(root.join(file))
@@ -66,12 +63,14 @@ fn lowest(groups: &str, mount: &Path) -> Option<u64> {
         };
         files.filter_map(read).min()
     };
-    let limit = groups.lines().filter_map(limit_of_line).min();
+    let limit = groups.iter().filter_map(limit_of).min();
     limit.filter(|limit| *limit < NO_LIMIT_FROM)
 }
 
 #[cfg(test)]
 mod tests {
+    use procfs::{FromRead as _, ProcessCGroups};
+
     use super::*;
 
     fn limit(groups: &str, files: &[(&str, &str)]) -> Option<u64> {
@@ -81,7 +80,8 @@ mod tests {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, format!("{text}\n")).unwrap();
         }
-        lowest(groups, mount.path())
+        let groups = ProcessCGroups::from_read(groups.as_bytes()).unwrap();
+        lowest(&groups.0, mount.path())
     }
 
     #[test]
@@ -110,6 +110,12 @@ mod tests {
             ),
             None
         );
-        assert_eq!(limit("nonsense", &[]), None);
+        assert_eq!(limit("", &[]), None);
+    }
+
+    #[test]
+    fn this_process_uses_a_part_of_the_machine() {
+        let used = used_by_this_process().unwrap();
+        assert!((64 << 10..of_machine().unwrap()).contains(&used), "{used}");
     }
 }

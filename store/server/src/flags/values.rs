@@ -51,7 +51,7 @@ impl Values {
             let expected = match flag.kind {
                 Kind::Bool => "true or false".to_owned(),
                 Kind::Duration => "a duration such as 500ms or 1h30m".to_owned(),
-                _ if flag.takes_units => "a whole number such as 64MiB or 2GB".to_owned(),
+                _ if flag.takes_units => "a number such as 64MiB or 2GB".to_owned(),
                 _ => format!("only digits, as in --{name} {unit}"),
             };
             FlagError::new(format!(

@@ -6,7 +6,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use chrono::{SecondsFormat, Utc};
+use jiff::Timestamp;
 use serde::Serializer as _;
 use serde_json::Value;
 use tracing::field::{Field, Visit};
@@ -94,7 +94,7 @@ impl Layer {
     }
 
     fn write(&self, place: &Metadata<'_>, fields: Fields) {
-        let time = Utc::now().to_rfc3339_opts(SecondsFormat::Micros, true);
+        let time = format!("{:.6}", Timestamp::now());
         let (level, caller) = (level(place), caller(place));
         let line = if self.json {
             let head = [

@@ -15,7 +15,7 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as 
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{SyncSender, sync_channel};
 
-use chrono::{DateTime, TimeDelta, Utc};
+use jiff::{SignedDuration, Timestamp};
 use rustix::fs::{Gid, Mode, Uid, fchmod, fchown};
 
 use crate::settings::Rotation;
@@ -63,7 +63,7 @@ impl RotatingFile {
         let _ = self.wake_cleaner.try_send(());
     }
 
-    fn rotate(&mut self, now: DateTime<Utc>) -> io::Result<()> {
+    fn rotate(&mut self, now: Timestamp) -> io::Result<()> {
         let old_metadata = self.file.metadata()?;
         let mut backup = self.backups.path_at(now);
         // Do not replace existing files: there may be two rotations in the same millisecond.
@@ -71,7 +71,9 @@ impl RotatingFile {
             if !backup.exists() {
                 break;
             }
-            backup = self.backups.path_at(now + TimeDelta::milliseconds(millis));
+            backup = self
+                .backups
+                .path_at(now + SignedDuration::from_millis(millis));
         }
         match fs::rename(&self.path, backup) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -97,7 +99,7 @@ impl Write for RotatingFile {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let length = line.len() as u64;
         let full = self.bytes.saturating_add(length) > self.max_bytes;
-        if full && self.bytes > 0 && self.rotate(Utc::now()).is_err() {
+        if full && self.bytes > 0 && self.rotate(Timestamp::now()).is_err() {
             // If the rotation fails, continue with the full file and try again after another `max_bytes`.
             self.bytes = 0;
         }
@@ -125,7 +127,7 @@ fn start_cleaning(backups: Backups) -> io::Result<SyncSender<()>> {
     let builder = std::thread::Builder::new().name("log backups".to_owned());
     builder.spawn(move || {
         for () in woken {
-            if let Err(error) = backups.clean(Utc::now()) {
+            if let Err(error) = backups.clean(Timestamp::now()) {
                 tracing::warn!(%error, "cannot clean up old log files");
             }
         }

@@ -157,7 +157,8 @@ pub(crate) struct Archiver<'a, S> {
 
 /// For a shell.
 pub fn quoted(path: &Path) -> String {
-    format!("'{}'", path.to_string_lossy().replace('\'', r"'\''"))
+    // Only a zero byte cannot be quoted, and no path contains one.
+    shlex::try_quote(&path.to_string_lossy()).map_or_else(|error| error.to_string(), String::from)
 }
 
 /// Archives until `stop` resolves. Fails if the cluster denies access, if the start fails, or if writes are not stored at the end.

@@ -45,8 +45,7 @@ impl Key {
     /// Names the key without revealing it.
     pub fn id(&self) -> String {
         let tag = hmac::sign(&self.0, b"id");
-        let bytes = tag.as_ref().iter().take(8);
-        bytes.map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(&tag.as_ref()[..8])
     }
 
     /// The name is part of the key, so one file cannot stand in for another.

@@ -343,10 +343,7 @@ impl Sealed {
 
 /// The name under which a body is encrypted, so that nobody without the key can change the header.
 fn binding(start: &[u8]) -> String {
-    sha256(&[start])
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    hex::encode(sha256(&[start]))
 }
 
 #[cfg(test)]

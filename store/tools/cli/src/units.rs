@@ -5,33 +5,18 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use jiff::{Span, SpanRelativeTo};
+use parse_size::parse_size;
 
-/// A whole number with an optional unit, such as `500`, `64MiB` or `2GB`. `None` for anything else, and for an overflow.
+/// A number with an optional unit, such as `500`, `1.5GiB` or `2GB`. `None` for anything else, and for an overflow.
 pub fn quantity(text: &str) -> Option<i64> {
-    let (digits, unit) = text.split_at(
-        text.find(|c: char| !c.is_ascii_digit())
-            .unwrap_or(text.len()),
-    );
-    let factor: i64 = match unit.trim().to_ascii_lowercase().trim_end_matches('b') {
-        "" => 1,
-        "k" => 1000,
-        "m" => 1_000_000,
-        "g" => 1_000_000_000,
-        "t" => 1_000_000_000_000,
-        "ki" => 1 << 10,
-        "mi" => 1 << 20,
-        "gi" => 1 << 30,
-        "ti" => 1 << 40,
-        _ => return None,
-    };
-    factor.checked_mul(digits.parse().ok()?)
+    parse_size(text).ok()?.try_into().ok()
 }
 
 /// The parser of a flag that takes a [`quantity`] of bytes.
 pub fn bytes(text: &str) -> Result<u64> {
-    let with_unit = || quantity(text)?.try_into().ok();
-    (text.parse().ok().or_else(with_unit))
-        .context("expected a whole number, such as 500, 64MiB or 2GB")
+    parse_size(text)
+        .ok()
+        .context("expected a number, such as 500, 64MiB or 2GB")
 }
 
 /// Parses a time such as `5s`, `36h` or `30d`.
@@ -68,9 +53,9 @@ pub fn seconds(range: RangeInclusive<u64>) -> impl Fn(&str) -> Result<u64> + Clo
 
 #[test]
 fn a_quantity_has_a_decimal_or_binary_unit() {
-    let parsed = ["0", "2GB", "64 MiB", "1Gi"].map(quantity);
-    assert_eq!(parsed, [0, 2_000_000_000, 64 << 20, 1 << 30].map(Some));
-    for text in ["", "-1", "1.5GiB", "GiB", "5 apples", "99999999999GiB"] {
+    let parsed = ["0", "2GB", "64 MiB", "1.5Gi"].map(quantity);
+    assert_eq!(parsed, [0, 2_000_000_000, 64 << 20, 3 << 29].map(Some));
+    for text in ["", "-1", "1,5GiB", "GiB", "5 apples", "99999999999GiB"] {
         assert_eq!(quantity(text), None, "{text}");
     }
 }

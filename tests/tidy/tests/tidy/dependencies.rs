@@ -30,6 +30,7 @@ const GROUPS: &[(&str, &[&str])] = &[
 const STORE_CRATES: &[(&str, &str)] = &[
     ("common/proto", ""),
     ("common/intent", ""),
+    ("common/durable", ""),
     ("member/threads", ""),
     ("common/transport", ""),
     ("client", "proto transport"),
@@ -44,9 +45,9 @@ const STORE_CRATES: &[(&str, &str)] = &[
         "bbolt bucket cli client connect intent proto values",
     ),
     ("tools/migrate", "bbolt cli client connect proto"),
-    ("member/wal", ""),
+    ("member/wal", "durable"),
     ("member/rocksdb", ""),
-    ("member/mvcc", "proto rocksdb"),
+    ("member/mvcc", "durable proto rocksdb"),
     ("member/lease", "mvcc proto"),
     ("member/auth", "mvcc proto"),
     ("member/watch", "mvcc proto threads"),
@@ -54,7 +55,7 @@ const STORE_CRATES: &[(&str, &str)] = &[
     ("member/snapshot", "apply bbolt mvcc lease auth proto"),
     (
         "member/raft",
-        "intent transport wal apply mvcc lease auth watch proto threads",
+        "durable intent transport wal apply mvcc lease auth watch proto threads",
     ),
     (
         "member/api",
@@ -62,7 +63,7 @@ const STORE_CRATES: &[(&str, &str)] = &[
     ),
     (
         "server",
-        "api archive bucket cli client connect doctor values intent migrate raft snapshot transport wal apply mvcc lease auth watch proto threads",
+        "api archive bucket cli client connect doctor durable values intent migrate raft snapshot transport wal apply mvcc lease auth watch proto threads",
     ),
 ];
 
@@ -250,7 +251,7 @@ fn only_store_raft_depends_on_openraft() -> Result<()> {
 #[test]
 fn the_state_machine_depends_on_no_clock_or_random_crate() -> Result<()> {
     let names = ["mvcc", "lease", "auth", "apply"];
-    let nondeterministic = ["rand", "fastrand", "getrandom", "chrono", "time", "uuid"];
+    let nondeterministic = ["rand", "fastrand", "getrandom", "jiff", "time", "uuid"];
     forbid("store/member", &names, &nondeterministic)
 }
 

@@ -57,8 +57,7 @@ pub async fn read(
         sources.insert(source, data.map(|(data, _)| Arc::new(data)));
     }
     let digest = Sha256::digest(versions.as_bytes());
-    let digest = digest.iter().take(16).map(|byte| format!("{byte:02x}"));
-    Ok((sources, digest.collect()))
+    Ok((sources, hex::encode(&digest[..16])))
 }
 
 async fn read_one(

@@ -3,7 +3,7 @@
 
 use std::{
     fs::{self, File},
-    io::{ErrorKind, Write},
+    io::ErrorKind,
     path::{Path, PathBuf},
 };
 
@@ -11,7 +11,6 @@ use crate::{db::links, error::Error};
 
 /// The file with the name of the current database. Every store has one. It is replaced atomically by a rename.
 pub const POINTER: &str = "CURRENT_DB";
-const POINTER_NEW: &str = "CURRENT_DB.new";
 /// RocksDB's own pointer file, in the directory of a database.
 pub(crate) const ROCKSDB_POINTER: &str = "CURRENT";
 const DATABASE: &str = "db-";
@@ -159,12 +158,10 @@ pub(crate) fn current(dir: &Path) -> Result<Option<u64>, Error> {
 
 /// Makes this database the current one. After an error it may or may not be the current one.
 pub(crate) fn set_current(dir: &Path, number: u64) -> Result<(), Error> {
-    let new_pointer = dir.join(POINTER_NEW);
-    let mut file = File::create(&new_pointer)?;
-    writeln!(file, "{}", name(number))?;
-    file.sync_all()?;
-    fs::rename(&new_pointer, dir.join(POINTER))?;
-    sync_dir(dir)
+    Ok(mainstay_durable::write(
+        &dir.join(POINTER),
+        name(number) + "\n",
+    )?)
 }
 
 pub(crate) fn sync_dir(dir: &Path) -> Result<(), Error> {

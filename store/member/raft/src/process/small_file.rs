@@ -1,19 +1,13 @@
 //! Small files in the member's directory. After a crash, each has its old or its new content.
 
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::fs;
+use std::io::{self, ErrorKind};
 use std::path::Path;
 
-const DIGITS: usize = 16;
+use mainstay_durable::sync_parent;
+pub use mainstay_durable::write;
 
-pub fn write(path: &Path, content: &(impl AsRef<[u8]> + ?Sized)) -> io::Result<()> {
-    let temporary = path.with_extension("tmp");
-    let mut file = File::create(&temporary)?;
-    file.write_all(content.as_ref())?;
-    file.sync_all()?;
-    fs::rename(&temporary, path)?;
-    sync_parent(path)
-}
+const DIGITS: usize = 16;
 
 /// `None` if the file is missing.
 pub fn number(path: &Path) -> io::Result<Option<u64>> {
@@ -34,15 +28,11 @@ pub fn number(path: &Path) -> io::Result<Option<u64>> {
 /// `None` removes the file.
 pub fn set_number(path: &Path, number: Option<u64>) -> io::Result<()> {
     let result = match number {
-        Some(number) => write(path, &format!("{number:0DIGITS$x}\n")),
+        Some(number) => write(path, format!("{number:0DIGITS$x}\n")),
         None if path.try_exists()? => fs::remove_file(path).and_then(|()| sync_parent(path)),
         None => Ok(()),
     };
     result.map_err(|error| with_path(path, &error))
-}
-
-fn sync_parent(path: &Path) -> io::Result<()> {
-    File::open(path.parent().unwrap_or(path))?.sync_all()
 }
 
 pub fn with_path(path: &Path, error: &io::Error) -> io::Error {

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum};
+use comfy_table::{Cell, CellAlignment, ContentLineStyle, LineStyle, Table, TableStyle};
 use mainstay_cli::text::safe_json;
 use mainstay_cli::{OUTPUT_FLAGS, Output};
 use mainstay_snapshot::{Status, status};
@@ -94,26 +95,21 @@ fn format_size(bytes: u64) -> String {
 
 /// A table with one row. The headers are centred, the values are right-aligned.
 fn table(headers: &[&str; 5], values: &[String; 5]) -> String {
-    let columns = || headers.iter().zip(values);
-    let widths: Vec<usize> = columns().map(|(h, v)| h.len().max(v.len())).collect();
-    let line = |left: &str, middle: &str, right: &str| {
-        let bars: Vec<String> = widths.iter().map(|width| "─".repeat(width + 2)).collect();
-        format!("{left}{}{right}\n", bars.join(middle))
-    };
-    let (mut top, mut row) = (Vec::new(), Vec::new());
-    for ((head, value), width) in columns().zip(&widths) {
-        top.push(format!(" {head:^width$} "));
-        row.push(format!(" {value:>width$} "));
-    }
-    let bordered_row = |cells: &[String]| format!("│{}│\n", cells.join("│"));
-    [
-        line("┌", "┬", "┐"),
-        bordered_row(&top),
-        line("├", "┼", "┤"),
-        bordered_row(&row),
-        line("└", "┴", "┘"),
-    ]
-    .concat()
+    const STYLE: TableStyle = TableStyle::new()
+        .top_border(LineStyle::new('┌', '─', '┬', '┐'))
+        .header_lines(ContentLineStyle::new('│', '│', '│'))
+        .header_separator(LineStyle::new('├', '─', '┼', '┤'))
+        .content_lines(ContentLineStyle::new('│', '│', '│'))
+        .bottom_border(LineStyle::new('└', '─', '┴', '┘'));
+    // The library would put an odd space on the left, and etcdutl puts it on the right.
+    let headers =
+        (headers.iter().zip(values)).map(|(header, value)| format!("{header:^0$}", value.len()));
+    let values = values
+        .iter()
+        .map(|it| Cell::new(it).set_alignment(CellAlignment::Right));
+    let mut table = Table::new();
+    table.load_style(STYLE).set_header(headers).add_row(values);
+    format!("{table}\n")
 }
 
 #[cfg(test)]

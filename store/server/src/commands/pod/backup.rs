@@ -10,8 +10,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use chrono::Utc;
 use clap::Args;
+use jiff::Timestamp;
 use mainstay_client::Client;
 use mainstay_client::cluster::MemberList;
 use mainstay_connect::backup::{NewFile, save};
@@ -44,7 +44,7 @@ pub async fn run(config: &Config, Arguments { dir, keep }: &Arguments) -> Result
     let shelf = Shelf::open(dir)?;
     let (client, list) = connect(config).await?;
     let cluster = format!("{:x}", list.cluster_id);
-    let name = format!("{}-{cluster}.db", Utc::now().format(TIME_FORMAT));
+    let name = format!("{}-{cluster}.db", Timestamp::now().strftime(TIME_FORMAT));
     let mut earlier = shelf.list().await?;
     earlier.retain(|saved| saved.name != name);
     let (mut continued, others) = split_continued(earlier, &shelf, &client, &list).await;

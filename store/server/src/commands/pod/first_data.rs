@@ -32,7 +32,7 @@ pub fn create(config: &Config, member: &Member, backup: Option<File>) -> Result<
             joining: false,
         }],
         // A cluster that replaces another one has the same names, but must get other ids.
-        token: chrono::Utc::now().to_rfc3339(),
+        token: jiff::Timestamp::now().to_string(),
     };
     let dir = NewDir::of(Volume(&config.volume).data_dir(), &initial, &member.name)?;
     let (content, digest) = match backup {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 
 use anyhow::{Result, bail, ensure};
-use chrono::{NaiveDateTime, Utc};
+use jiff::{Timestamp, civil::DateTime};
 use mainstay_archive::archiver::{Purpose, new_stamp};
 use mainstay_client::cluster::MemberList;
 use mainstay_client::{Client, Error, archive};
@@ -19,9 +19,7 @@ pub const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 /// `None` unless this command has given the name.
 pub fn cluster_of(name: &str) -> Option<&str> {
     let (time, cluster) = name.strip_suffix(".db")?.split_once('-')?;
-    NaiveDateTime::parse_from_str(time, TIME_FORMAT)
-        .ok()
-        .map(|_| cluster)
+    DateTime::strptime(TIME_FORMAT, time).ok().map(|_| cluster)
 }
 
 /// The newest name proves nothing if an empty cluster or a copy has saved backups here too.
@@ -149,7 +147,7 @@ pub fn next_stamp(continued: &[Saved], others: &[Saved]) -> Stamp {
         .max_by_key(|stamp| stamp.number);
     let last = last.unwrap_or_else(|| new_stamp(Purpose::Changes));
     // Two copies of a cluster that save at the same moment get different numbers, and then different ids.
-    let now = Utc::now().timestamp_micros().unsigned_abs();
+    let now = Timestamp::now().as_microsecond().unsigned_abs();
     Stamp {
         number: now.max(last.number.saturating_add(1)),
         ..last

@@ -1,14 +1,12 @@
 //! The volume of a member: its data directory, and next to it the intent file of the member.
 
 use std::fs::{self, DirBuilder};
-use std::io::Write as _;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use mainstay_intent::{Intent, Mode};
 use mainstay_raft::{Identity, identity};
-use tempfile::NamedTempFile;
 
 use crate::data_dir::{self, MEMBER, MODE, STORE, WAL};
 
@@ -72,7 +70,7 @@ impl Volume<'_> {
             ..Intent::default()
         };
         let old = self.data_dir();
-        let time = chrono::Utc::now().format("%Y%m%dT%H%M%S%.3fZ");
+        let time = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ");
         let moved = (old.try_exists()?).then(|| self.0.join(format!("data.{time}")));
         if let Some(moved) = &moved {
             fs::rename(&old, moved).with_context(|| old.display().to_string())?;
@@ -103,14 +101,8 @@ impl Volume<'_> {
 
     pub fn write_intent(&self, intent: &Intent) -> Result<()> {
         let path = self.intent_file();
-        let write = || {
-            let mut file = NamedTempFile::new_in(self.0)?;
-            file.write_all(&serde_json::to_vec(intent)?)?;
-            file.as_file().sync_all()?;
-            file.persist(&path)?;
-            data_dir::sync(self.0)
-        };
-        write().with_context(|| path.display().to_string())
+        mainstay_durable::write_private(&path, serde_json::to_vec(intent)?)
+            .with_context(|| path.display().to_string())
     }
 }
 

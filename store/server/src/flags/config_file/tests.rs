@@ -95,6 +95,25 @@ fn yaml_is_read_like_in_etcd() {
 }
 
 #[test]
+fn unusual_spellings_keep_their_meaning() {
+    for (text, name) in [
+        ("name: no", "no"),
+        ("name: 007", "007"),
+        ("name: 1_0", "1_0"),
+        ("name: 1e999", "1e999"),
+        ("name: !custom a", "a"),
+        ("name: !!str 1.0", "1.0"),
+        ("name:\ta\t# remark", "a"),
+        ("name: a\nlog-outputs: [\nstderr,\n]", "a"),
+        ("{\n\t\"name\":\"a\\/b\"\n}", "a/b"),
+        ("%YAML 1.1\n---\nname: a\n...\n", "a"),
+        ("name: a\n---\n[unfinished", "a"),
+    ] {
+        assert_eq!(read(text).expect(text).text("name"), name);
+    }
+}
+
+#[test]
 fn the_error_names_the_invalid_key() {
     for (text, part) in [
         ("heartbeat-interval: fast", "flag -heartbeat-interval"),
@@ -110,11 +129,7 @@ fn the_error_names_the_invalid_key() {
         ("<<: a", "<< needs a mapping"),
         ("<<: [{name: a}, b]", "<< needs a mapping"),
         ("name: *nowhere", "unknown anchor"),
-        ("a: &a [*a]", "limit exceeded"),
-        (
-            "a: &x 1\nb: &x 2\nname: *x\nc: &y 3",
-            "the anchor &x is defined twice",
-        ),
+        ("a: &a [*a]", "line 1"),
         ("- a", "not a mapping of settings"),
         ("a: b: c", "line 1"),
         ("[1]: a", "not a string"),
@@ -159,6 +174,8 @@ fn merge_keys_and_anchors_are_resolved() {
         let is_replaced = |warning: &String| warning.contains("more than once");
         assert_eq!(values.warnings.iter().any(is_replaced), warns, "{section}");
     }
+    let values = read("a: &x 1\nb: &x 2\nname: *x\nc: &y 3").unwrap();
+    assert_eq!(values.text("name"), "2");
     let values = read("x: &x {name: a, max-txn-ops: 7}\n<<: *x\nname: b").unwrap();
     assert_eq!(
         (values.text("name"), values.text("max-txn-ops")),
@@ -201,7 +218,7 @@ fn values_that_only_a_file_may_have_mean_the_default() {
     assert_eq!(settings.max_concurrent_streams, u32::MAX);
     assert_eq!(settings.advertise_client_urls, ["http://localhost:2379"]);
     assert!(!settings.join);
-    for empty in ["", "# nothing", "---\n", "{}"] {
+    for empty in ["", "# nothing", "---\n", "{}", "---\n---\nname: a"] {
         assert_eq!(from_file(empty).unwrap().name, "default");
     }
 }
@@ -278,9 +295,14 @@ fn encodings_and_line_ends_do_not_matter() {
         let values = super::read(bytes).unwrap();
         assert!(values.text("name") == "é" && values.boolean("client-cert-auth"));
     }
-    assert!(super::read(&little[..9]).unwrap_err().contains("UTF-16"));
-    let latin1 = super::read(b"name: a\n# caf\xe9\n").unwrap_err();
-    assert!(latin1.starts_with("line 2 is not UTF-8"), "{latin1}");
+    assert!(super::read(&little[..9]).is_err());
+    for latin1 in [
+        &b"name: a\n# caf\xe9\n"[..],
+        b"name: a\ndata-dir: caf\xe9s\n",
+    ] {
+        let error = super::read(latin1).unwrap_err();
+        assert!(error.to_lowercase().contains("utf-8"), "{error}");
+    }
 }
 
 #[test]

@@ -4,8 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use serde::de::{Deserialize, Deserializer, EnumAccess, Error, MapAccess, SeqAccess};
-use serde::de::{VariantAccess as _, Visitor};
+use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
+use serde_saphyr::{
+    DuplicateKeyPolicy, MergeKeyPolicy, NonFiniteFloatPolicy, UserMessageFormatter,
+};
 
 const MERGE_KEY: &str = "<<";
 
@@ -39,50 +41,28 @@ impl Node {
 }
 
 pub fn parse(bytes: &[u8]) -> Result<Node, String> {
-    let text = decode(bytes)?;
-    check_anchors(&text)?;
-    let first = serde_yaml::Deserializer::from_str(&text).next();
-    let node = first.map_or(Ok(Node::Null), Node::deserialize);
-    node.map_err(|error| error.to_string())
-}
-
-/// The file is UTF-8, unless its byte order mark says UTF-16.
-fn decode(bytes: &[u8]) -> Result<String, String> {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, rest) = bytes.as_chunks();
-        let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
-        let text = String::from_utf16(&units).ok().filter(|_| rest.is_empty());
-        text.ok_or_else(|| "the file is not valid UTF-16; save it as UTF-8".to_owned())
+    let options = serde_saphyr::options! {
+        // `NodeVisitor` applies etcd's rules to these.
+        duplicate_keys: DuplicateKeyPolicy::PassThrough,
+        merge_keys: MergeKeyPolicy::AsOrdinary,
+        // The flag decides whether `no` or `010` is a text, a boolean or a number.
+        strict_booleans: true,
+        leading_zero_numbers_as_strings: true,
+        underscored_numbers_as_strings: true,
+        non_finite_float_policy: NonFiniteFloatPolicy::AsString,
+        // Other lines of the file can contain passwords.
+        with_snippet: false,
     };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => match str::from_utf8(rest) {
-            Ok(text) => Ok(text.to_owned()),
-            Err(error) => {
-                let valid = rest.iter().take(error.valid_up_to());
-                let line = 1 + valid.filter(|byte| **byte == b'\n').count();
-                Err(format!("line {line} is not UTF-8; save the file as UTF-8"))
-            }
-        },
-    }
-}
-
-/// After an anchor is defined again, our YAML library confuses it with the next anchor. An alias
-/// would then silently get the wrong value.
-fn check_anchors(text: &str) -> Result<(), String> {
-    let words = text.lines().flat_map(|line| {
-        let words = line.split([' ', '\t', ',', '[', ']', '{', '}']);
-        words.take_while(|word| !word.starts_with('#'))
-    });
-    let mut anchors = words.filter(|word| word.starts_with('&'));
-    let mut seen = BTreeSet::new();
-    let repeated = anchors.find(|anchor| !seen.insert(*anchor));
-    match repeated.zip(anchors.next()) {
-        Some((anchor, _)) => Err(format!(
-            "the anchor {anchor} is defined twice; give each anchor its own name"
-        )),
-        None => Ok(()),
+    // The library's iterator over documents would skip an empty first document.
+    let mut first = None;
+    let whole_file =
+        serde_saphyr::with_deserializer_from_reader_with_options(bytes, options, |document| {
+            first = Some(Node::deserialize(document)?);
+            Ok(())
+        });
+    match (first, whole_file) {
+        (None, Err(error)) => Err(error.render_with_formatter(&UserMessageFormatter)),
+        (first, _) => Ok(first.unwrap_or(Node::Null)),
     }
 }
 
@@ -127,22 +107,11 @@ impl<'de> Visitor<'de> for NodeVisitor {
 
     // A whole number is printed without a fraction or an exponent, so `8e9` is an integer.
     visit_scalars!(
-        visit_bool: bool, visit_i64: i64, visit_u64: u64, visit_i128: i128, visit_u128: u128,
-        visit_f64: f64, visit_str: &str
+        visit_bool: bool, visit_i64: i64, visit_u64: u64, visit_f64: f64, visit_str: &str
     );
 
     fn visit_unit<E: Error>(self) -> Result<Node, E> {
         Ok(Node::Null)
-    }
-
-    fn visit_none<E: Error>(self) -> Result<Node, E> {
-        Ok(Node::Null)
-    }
-
-    /// A value with a tag.
-    fn visit_enum<A: EnumAccess<'de>>(self, tagged: A) -> Result<Node, A::Error> {
-        let (_, value) = tagged.variant::<String>()?;
-        value.newtype_variant()
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut access: A) -> Result<Node, A::Error> {

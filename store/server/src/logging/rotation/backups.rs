@@ -4,10 +4,11 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use chrono::{DateTime, Local, NaiveDateTime, TimeZone as _, Utc};
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
 
 use crate::settings::Rotation;
 
@@ -29,7 +30,7 @@ pub struct Backups {
 #[derive(Debug)]
 struct Backup {
     path: PathBuf,
-    at: DateTime<Utc>,
+    at: Timestamp,
     compressed: bool,
 }
 
@@ -48,18 +49,15 @@ impl Backups {
     }
 
     /// The new path for a log file that is rotated at this time.
-    pub fn path_at(&self, now: DateTime<Utc>) -> PathBuf {
-        let time = match self.rotation.local_time {
-            true => now.with_timezone(&Local).format(TIME_FORMAT).to_string(),
-            false => now.format(TIME_FORMAT).to_string(),
-        };
+    pub fn path_at(&self, now: Timestamp) -> PathBuf {
+        let time = now.to_zoned(self.time_zone()).strftime(TIME_FORMAT);
         let (start, end) = (&self.name_start, &self.name_end);
         self.dir.join(format!("{start}{time}{end}"))
     }
 
     /// Deletes the files that exceed the limit for their age or number. Compresses the other files if compression is
     /// enabled. Continues after an error, and returns the first error.
-    pub fn clean(&self, now: DateTime<Utc>) -> io::Result<()> {
+    pub fn clean(&self, now: Timestamp) -> io::Result<()> {
         let Rotation {
             max_age,
             max_backups,
@@ -82,7 +80,7 @@ impl Backups {
                 count += 1;
                 previous_time = Some(backup.at);
             }
-            let age = (now - backup.at).to_std().unwrap_or_default();
+            let age = Duration::try_from(now.duration_since(backup.at)).unwrap_or_default();
             let too_many = max_backups.is_some_and(|max| count > max);
             if too_many || max_age.is_some_and(|max| age > max) {
                 keep_first_error(fs::remove_file(&backup.path));
@@ -114,7 +112,7 @@ impl Backups {
     }
 
     /// The time in a file name, and whether the file is compressed.
-    fn parse(&self, name: &str) -> Option<(DateTime<Utc>, bool)> {
+    fn parse(&self, name: &str) -> Option<(Timestamp, bool)> {
         let (name, compressed) = match name.strip_suffix(GZIP_SUFFIX) {
             Some(name) => (name, true),
             None => (name, false),
@@ -122,13 +120,16 @@ impl Backups {
         let time = name
             .strip_prefix(&self.name_start)?
             .strip_suffix(&self.name_end)?;
-        let time = NaiveDateTime::parse_from_str(time, TIME_FORMAT).ok()?;
-        let time = match self.rotation.local_time {
-            // When the clock is set back, an hour occurs twice. Use the first one.
-            true => Local.from_local_datetime(&time).earliest()?.to_utc(),
-            false => time.and_utc(),
-        };
-        Some((time, compressed))
+        let time = DateTime::strptime(TIME_FORMAT, time).ok()?;
+        // When the clock is set back, an hour occurs twice. This chooses the first one.
+        Some((self.time_zone().to_timestamp(time).ok()?, compressed))
+    }
+
+    fn time_zone(&self) -> TimeZone {
+        match self.rotation.local_time {
+            true => TimeZone::system(),
+            false => TimeZone::UTC,
+        }
     }
 }
 
@@ -157,9 +158,7 @@ fn compress_file(path: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use std::io::Read as _;
-    use std::time::Duration;
 
-    use chrono::TimeDelta;
     use flate2::read::GzDecoder;
 
     use super::*;
@@ -169,10 +168,10 @@ mod tests {
     /// Creates four old files, each a day older than the previous one, and returns the names that are left after a clean-up.
     fn clean_four_files(rotation: Rotation) -> (tempfile::TempDir, Vec<String>) {
         let dir = tempfile::tempdir().unwrap();
-        let now = Utc::now();
+        let now = Timestamp::now();
         let backups = Backups::new(&dir.path().join("x.log"), rotation);
         for days in 0..4 {
-            let path = backups.path_at(now - TimeDelta::days(days) - TimeDelta::minutes(1));
+            let path = backups.path_at(now - DAY * days - Duration::from_secs(60));
             fs::write(path, format!("{days} days old")).unwrap();
         }
         // None of these is a backup of x.log.
@@ -200,7 +199,7 @@ mod tests {
             ("a.b.log", "./a.b-1970-01-01T00-00-00.000.log"),
         ] {
             let backups = Backups::new(Path::new(log), Rotation::default());
-            assert_eq!(backups.path_at(DateTime::UNIX_EPOCH), Path::new(expected));
+            assert_eq!(backups.path_at(Timestamp::UNIX_EPOCH), Path::new(expected));
         }
     }
 

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::{Duration, SystemTime};
 
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 use mainstay_api::Context;
 use mainstay_transport::Tls;
 use tokio::time::{Instant, sleep};
@@ -27,7 +27,8 @@ pub async fn warn_regularly(context: &Context) {
             if certificate.ends_soon(SystemTime::now())
                 && is_new(&mut warned, certificate.fingerprint)
             {
-                let expiry = DateTime::<Utc>::from(certificate.not_after);
+                let expiry = Timestamp::try_from(certificate.not_after).unwrap_or(Timestamp::MAX);
+                let expiry = expiry.strftime("%F %T UTC");
                 tracing::warn!(file = %file.display(), name = certificate.common_name, %expiry, "a certificate expires soon; replace the file");
             }
         }

@@ -98,7 +98,7 @@ pub async fn stop_without_bucket(options: &Options, restarts: bool) -> Result<()
     let log = archiver.log_tail();
     ensure!(
         !archiver.child.wait()?.success()
-            && log.contains("mainstay archive add --dir 's3://backups/db' '"),
+            && log.contains("mainstay archive add --dir s3://backups/db /"),
         "{log}"
     );
     fixture.cluster.kill_all()?;

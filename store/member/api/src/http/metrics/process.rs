@@ -22,8 +22,7 @@ pub fn write(text: &mut MetricsText) {
         )
         .value(resident_bytes(&stat));
     }
-    if let Ok(fds) = fs::read_dir("/proc/self/fd") {
-        let open_fds = fds.count();
+    if let Ok(open_fds) = Process::myself().and_then(|process| process.fd_count()) {
         text.gauge("process_open_fds", "Number of open file descriptors.")
             .value(open_fds);
         text.gauge("os_fd_used", "The number of used file descriptors.")

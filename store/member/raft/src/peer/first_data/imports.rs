@@ -26,7 +26,7 @@ pub struct Imports {
 
 impl Imports {
     pub fn save_new(dir: &Path, own: &Import) -> io::Result<()> {
-        small_file::write(&dir.join(FILE), &own.encode_to_vec())
+        small_file::write(&dir.join(FILE), own.encode_to_vec())
     }
 
     pub fn load(dir: &Path) -> io::Result<Imports> {
@@ -53,7 +53,7 @@ impl Imports {
         }
         let store = state.store();
         own.sample = sample(&store, store.revision()).map_err(io::Error::other)?;
-        small_file::write(&self.path, &own.encode_to_vec())
+        small_file::write(&self.path, own.encode_to_vec())
     }
 
     /// Once a majority has left etcd, that can commit nothing beyond their logs.
@@ -75,7 +75,7 @@ impl Imports {
             return Ok(());
         }
         own.end_of_etcd = self.last_indices.values().max().copied();
-        small_file::write(&self.path, &own.encode_to_vec())
+        small_file::write(&self.path, own.encode_to_vec())
     }
 }
 

@@ -65,7 +65,7 @@ fn limit(text: &str) -> Result<i64> {
     }
     units::quantity(text)
         .filter(|number| *number > 0)
-        .context("expected `none`, or a whole number above 0, such as 500, 64MiB or 2GB")
+        .context("expected `none`, or a number above 0, such as 500, 64MiB or 2GB")
 }
 
 fn retention(text: &str) -> Result<Duration> {
@@ -94,7 +94,7 @@ mod tests {
             "",
             "0",
             "-1",
-            "1.5GiB",
+            "1,5GiB",
             "GiB",
             "5 apples",
             "99999999999GiB",
