@@ -93,7 +93,7 @@ mod tests {
         assert_eq!(shown(&[]).unwrap(), "text\n");
         assert_eq!(shown(&["-o", "json"]).unwrap(), "[\n  \"a\\u009b\"\n]\n");
         assert_eq!(shown(&["--json"]).unwrap(), shown(&["-ojson"]).unwrap());
-        assert_eq!(shown(&["--output=yaml"]).unwrap(), "- \"a\\u009b\"\n");
+        assert_eq!(shown(&["--output=yaml"]).unwrap(), "- \"a\\x9B\"\n");
         assert!(shown(&["--json", "-o", "yaml"]).is_err());
         let refusal = shown(&["-w", "json"]).unwrap_err().to_string();
         assert!(refusal.contains("-o json"), "{refusal}");
