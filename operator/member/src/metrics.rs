@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use mainstay_client::metrics_page::{self, Sample};
+use mainstay_probe::metrics_page::{self, Sample};
 
 use crate::error::Error;
 use crate::probe_port;

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use kube::ResourceExt;
 use mainstay_cli::Output;
-use mainstay_client::text::table;
+use mainstay_cli::text::table;
 use mainstay_operator_api::MainstayCluster;
 use mainstay_operator_api::quantity::Bytes;
 use serde_json::Value;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use clap::Args;
-use mainstay_cli::Output;
+use mainstay_cli::{Output, UsageTable};
 use mainstay_operator_act::render::member_host;
 use mainstay_operator_member::maintenance::UsageOptions;
 use mainstay_operator_member::{Address, Credentials, Member};
@@ -59,7 +59,7 @@ pub async fn run(target: &Target, arguments: &Usage) -> Result<()> {
                 .await
         };
         match ask.await {
-            Ok(usage) => return arguments.output.print(&usage, &usage),
+            Ok(usage) => return arguments.output.print(&usage, UsageTable(&usage)),
             Err(error) => last_error = error.into(),
         }
     }

@@ -30,12 +30,12 @@ const NO_ATTEMPT: &str = "no member has answered the login";
 const LOGIN_CALL: &str = "Authenticate";
 
 /// A connection to one member. It adds [`CallMetadata`] to each request.
-pub(crate) type MemberChannel = InterceptedService<Channel, CallMetadata>;
+pub type MemberChannel = InterceptedService<Channel, CallMetadata>;
 
 /// Adds the user's token to each request. On streams it also adds etcd's header `hasleader`. With this
 /// header, a member ends the stream when it has lost its leader, so the client can use another member.
 #[derive(Clone)]
-pub(crate) struct CallMetadata {
+pub struct CallMetadata {
     pub(crate) token: Token,
     needs_leader: bool,
     store: Option<Arc<str>>,
@@ -62,8 +62,9 @@ impl Interceptor for CallMetadata {
 
 /// Whether a failed call may be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CallKind {
-    /// Changes nothing, so it can always be retried.
+#[non_exhaustive]
+pub enum CallKind {
+    /// Changes nothing, or is idempotent, so it can always be retried. Each member gets a part of the deadline.
     Read,
     /// A read that a member may take the whole deadline to answer.
     LongRead,

@@ -8,7 +8,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use mainstay_proto::etcdserverpb::kv_client::KvClient;
 use tonic::transport::Channel;
-use tonic::{Response, Status};
 
 use crate::calls::{CallKind, Calls, MemberChannel};
 use crate::error::Error;
@@ -79,12 +78,34 @@ impl Client {
     /// Returns a client with which root of the default store reads another store: its keys, events, status, usage and
     /// backup. It can also compact the store and disarm its alarms. The member refuses other calls.
     ///
-    /// etcd and the first releases of Mainstay ignore the name, so find the store with [`Client::stores`] first.
+    /// etcd ignores the name, so find the store with [`Client::stores`] first.
     pub fn in_store(&self, name: &str) -> Client {
         Client {
             calls: self.calls.in_store(name),
             ..self.clone()
         }
+    }
+
+    /// Returns this client with another deadline for each call. See [`Builder::deadline`].
+    #[must_use]
+    pub fn with_deadline(self, deadline: Duration) -> Client {
+        Client { deadline, ..self }
+    }
+
+    /// The time limit of a call, for all its attempts together.
+    pub fn deadline(&self) -> Duration {
+        self.deadline
+    }
+
+    /// The endpoints among which the client chooses. Empty after [`Builder::connect_to_first`] and [`Client::over`].
+    pub fn endpoints(&self) -> &[String] {
+        self.calls.endpoints()
+    }
+
+    /// Sends the next calls of this client and its clones to the next endpoint. The client does this by itself when a member
+    /// fails. Call it if a member is too slow for you.
+    pub fn change_member(&self) {
+        self.calls.skip_current();
     }
 
     pub fn get(&self, key: impl AsRef<[u8]>) -> Get {
@@ -150,34 +171,12 @@ impl Client {
         self.call("Compact", CallKind::Write, send).await.map(drop)
     }
 
-    /// Sends a call with the client's deadline.
-    pub(crate) async fn call<R, A, F>(
-        &self,
-        call: &'static str,
-        kind: CallKind,
-        send: A,
-    ) -> Result<R, Error>
-    where
-        A: Fn(MemberChannel) -> F,
-        F: Future<Output = Result<Response<R>, Status>>,
-    {
-        self.calls.call(call, kind, self.deadline, send).await
-    }
-
-    pub(crate) fn with_deadline(self, deadline: Duration) -> Client {
-        Client { deadline, ..self }
-    }
-
     pub(crate) fn calls(&self) -> &Arc<Calls> {
         &self.calls
     }
 
     pub(crate) fn namespace(&self) -> &Namespace {
         &self.namespace
-    }
-
-    pub(crate) fn deadline(&self) -> Duration {
-        self.deadline
     }
 
     pub(crate) fn max_response_bytes(&self) -> usize {

@@ -27,7 +27,6 @@ use futures::{Stream, StreamExt};
 use mainstay_proto::mvccpb::KeyValue;
 use tracing::Instrument;
 
-pub use crate::compat::controller::*;
 use crate::error::Error;
 use crate::reflector::Reflector;
 use crate::resource::{KeyRole, Object, Resource, Resources, own_writes};

@@ -136,7 +136,7 @@ impl Dialler {
             .keep_alive_while_idle(true);
         let dialler = self.clone();
         let address = address.clone();
-        let connector = service_fn(move |_| dialler.clone().dial_in_time(address.clone()));
+        let connector = service_fn(move |_| dialler.clone().dial_for_tonic(address.clone()));
         Ok(transport.connect_with_connector_lazy(connector))
     }
 
@@ -144,17 +144,18 @@ impl Dialler {
     pub(crate) async fn connect(&self, address: Address) -> Result<Channel, String> {
         let transport = transport(&address).map_err(|error| root_cause(&error))?;
         let dialler = self.clone();
-        let connector = service_fn(move |_| dialler.clone().dial_in_time(address.clone()));
+        let connector = service_fn(move |_| dialler.clone().dial_for_tonic(address.clone()));
         let channel = transport.connect_with_connector(connector).await;
         channel.map_err(|error| root_cause(&error))
     }
 
-    pub(crate) async fn dial_in_time(
-        self,
-        address: Address,
-    ) -> io::Result<TokioIo<Box<dyn Connection>>> {
-        match tokio::time::timeout(self.timeout, self.dial(&address)).await {
-            Ok(connection) => connection.map(TokioIo::new),
+    async fn dial_for_tonic(self, address: Address) -> io::Result<TokioIo<Box<dyn Connection>>> {
+        self.dial_in_time(&address).await.map(TokioIo::new)
+    }
+
+    pub(crate) async fn dial_in_time(&self, address: &Address) -> io::Result<Box<dyn Connection>> {
+        match tokio::time::timeout(self.timeout, self.dial(address)).await {
+            Ok(connection) => connection,
             Err(_) => Err(io::Error::new(
                 io::ErrorKind::TimedOut,
                 "the connection took too long",

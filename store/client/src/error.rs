@@ -62,13 +62,6 @@ pub enum Error {
     /// Another client has written the key since it was read.
     #[error("{key} was changed by another client")]
     Conflict { key: String },
-    /// A refusal with one of our own codes. Only the calls of [`crate::migration`] return it.
-    #[doc(hidden)]
-    #[error("{refusal}")]
-    Coded {
-        refusal: Box<Error>,
-        failure: crate::migration::Failure,
-    },
 }
 
 impl Error {
@@ -93,7 +86,23 @@ impl Error {
         }
     }
 
-    /// True if the server does not have this call, like etcd or an older release.
+    /// True if no member could answer in time, for example without a connection or a quorum. The call may succeed later,
+    /// but check [`Error::may_have_happened`] before you repeat a write.
+    pub fn is_unavailable(&self) -> bool {
+        matches!(
+            self,
+            Error::Connect { .. }
+                | Error::Unreachable { .. }
+                | Error::Deadline { .. }
+                | Error::OutcomeUnknown { .. }
+                | Error::Refused {
+                    code: Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled,
+                    ..
+                }
+        )
+    }
+
+    /// True if the server does not have this call: etcd lacks the calls of Mainstay.
     pub fn is_unimplemented(&self) -> bool {
         self.code() == Some(Code::Unimplemented)
     }
@@ -102,7 +111,6 @@ impl Error {
     pub fn code(&self) -> Option<Code> {
         match self {
             Error::Refused { code, .. } => Some(*code),
-            Error::Coded { refusal, .. } => refusal.code(),
             _ => None,
         }
     }

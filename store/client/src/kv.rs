@@ -6,6 +6,7 @@
 
 mod compare;
 mod delete;
+mod escape;
 mod get;
 mod pages;
 mod put;
@@ -13,9 +14,9 @@ mod step;
 mod txn;
 mod update;
 
-pub use crate::compat::kv::*;
 pub use compare::Compare;
 pub use delete::{Delete, DeleteResponse};
+pub use escape::{escape, is_escaped};
 pub use get::{Get, GetResponse};
 pub use pages::Pages;
 pub use put::{Put, PutResponse};

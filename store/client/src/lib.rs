@@ -32,15 +32,13 @@
 //! - [`reflector`]: a local copy of a range of keys.
 //! - [`resource`]: typed objects stored in keys, with status, finalizers and optimistic locking.
 //! - [`controller`]: the work queue and the reconcile loop.
+//! - [`grpc`]: calls for which the client has no method, with its login and its retries.
 
 pub mod access;
-#[doc(hidden)]
-pub mod archive;
 mod backoff;
 mod calls;
 mod client;
 pub mod cluster;
-mod compat;
 pub mod concurrency;
 pub mod controller;
 mod endpoint;
@@ -49,31 +47,22 @@ mod error;
 mod error_class;
 mod etcd_error;
 mod fence;
+pub mod grpc;
 mod keys;
 pub mod kv;
 mod lease;
 pub mod maintenance;
-#[doc(hidden)]
-pub mod metrics_page;
-#[doc(hidden)]
-pub mod migration;
 mod outage;
-#[doc(hidden)]
-pub mod reach;
 pub mod reflector;
 pub mod resource;
+mod route;
 pub mod stores;
-#[doc(hidden)]
-pub mod text;
 mod tls;
 mod token;
 pub mod watch;
 
 pub use client::{Builder, Client};
-#[allow(deprecated)]
-pub use compat::contend;
 pub use error::Error;
-#[doc(hidden)]
 pub use etcd_error::EtcdError;
 pub use lease::{Lease, LeaseInfo};
 pub use mainstay_proto::etcdserverpb::compare::CompareResult;
@@ -84,6 +73,7 @@ pub use mainstay_transport::ClientFiles as TlsFiles;
 pub use mainstay_transport::Resolver;
 /// The version of this crate that [`controller::Metrics`] uses.
 pub use prometheus_client;
+pub use route::Route;
 pub use tls::TlsPem;
 /// The gRPC status code that [`Error::code`] returns.
 pub use tonic::Code;

@@ -27,8 +27,6 @@ use crate::calls::CallKind;
 use crate::client::Client;
 use crate::error::Error;
 
-#[doc(hidden)]
-pub use crate::text::size;
 pub use mainstay_proto::admin::{Load, LoadRow};
 pub use responses::{Alarm, AlarmKind, Hash, Status};
 pub use snapshot::Snapshot;
@@ -156,7 +154,7 @@ impl Maintenance {
     }
 
     /// Starts a backup in etcd's file format. The deadline applies to the start and to each message of the
-    /// member. The first releases are silent until they have written the whole backup, so they need a long deadline.
+    /// member.
     pub async fn snapshot(&self) -> Result<Snapshot, Error> {
         let send = |channel| async move { Stub::new(channel).snapshot(SnapshotRequest {}).await };
         let stream = self

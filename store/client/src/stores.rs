@@ -206,8 +206,6 @@ impl Stores {
 
     /// Like [`Stores::delete`], but fails unless the store is a standby.
     pub async fn delete_standby(&self, name: &str) -> Result<(), Error> {
-        // An older release would ignore the condition, and fails here.
-        crate::migration::require_standbys(&self.client).await?;
         self.send_delete(name, true).await
     }
 
@@ -256,10 +254,6 @@ impl Stores {
     ) -> Result<Store, Error> {
         // This call finds a member that works, and logs in.
         self.list().await?;
-        if options.standby {
-            // An older release would ignore the option, and let the store serve.
-            crate::migration::require_standbys(&self.client).await?;
-        }
         let member = self.client.calls().select(false).await;
         let member = member.map_err(|(_, status)| unprocessed(RESTORE, &status))?;
         let first = admin::RestoreStoreRequest {

@@ -31,8 +31,6 @@ use crate::outage::Outage;
 use messages::Message;
 use open::{OpenError, RETRY_FIRST, RETRY_MAX, Stream};
 
-pub use crate::compat::watch::*;
-
 /// The settings of a watch. `.await` starts it.
 #[must_use = "a watch is started by .await"]
 #[derive(Clone, Debug)]
@@ -126,7 +124,6 @@ impl WatchBuilder {
     }
 
     /// Also watches a member that has no leader, and so may never get new events. This is for reading its history.
-    #[doc(hidden)]
     pub fn without_leader(mut self) -> WatchBuilder {
         self.needs_leader = false;
         self

@@ -169,7 +169,7 @@ fn fail(error: &anyhow::Error, matches: Option<&ArgMatches>) -> Exit {
     {
         message += &format!("; {hint}");
     }
-    eprintln!("Error: {}", mainstay_client::text::line(message));
+    eprintln!("Error: {}", mainstay_cli::text::line(message));
     Exit::of(error)
 }
 

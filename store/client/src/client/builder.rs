@@ -11,6 +11,7 @@ use crate::calls::Calls;
 use crate::endpoint::{Address, Dialler};
 use crate::error::Error;
 use crate::keys::Namespace;
+use crate::route::Route;
 use crate::tls::{Tls, TlsPem};
 use crate::token::{Tokens, User};
 
@@ -163,13 +164,16 @@ impl Builder {
         Ok(client)
     }
 
-    /// How to reach the first endpoint.
-    pub(crate) fn route(&self) -> Result<(Dialler, Address), Error> {
+    /// The way to the first endpoint, for connections that you open yourself. It does not connect yet.
+    ///
+    /// # Errors
+    /// Those of [`Builder::build`].
+    pub fn route(&self) -> Result<Route, Error> {
         let addresses = self.addresses()?;
-        Ok((
-            self.dialler(&addresses)?,
-            addresses.into_iter().next().ok_or_else(no_endpoints)?,
-        ))
+        Ok(Route {
+            dialler: self.dialler(&addresses)?,
+            address: addresses.into_iter().next().ok_or_else(no_endpoints)?,
+        })
     }
 
     fn addresses(&self) -> Result<Vec<Address>, Error> {

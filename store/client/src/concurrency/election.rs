@@ -33,8 +33,6 @@ pub struct Leader {
     pub lease: i64,
     /// The revision at which the leader entered the election.
     pub create_revision: i64,
-    #[deprecated = "use `create_revision`"]
-    pub elected: i64,
 }
 
 /// Reports each change of the leader.
@@ -93,13 +91,11 @@ impl Election {
 }
 
 impl Leader {
-    #[allow(deprecated)]
     fn of(kv: &KeyValue) -> Leader {
         Leader {
             value: kv.value.clone(),
             lease: kv.lease,
             create_revision: kv.create_revision,
-            elected: kv.create_revision,
         }
     }
 }

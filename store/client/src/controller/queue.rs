@@ -20,23 +20,15 @@ pub struct Limits {
     pub per_second: u32,
     /// How many reconciles may start immediately after a pause, if `per_second` is set.
     pub burst: u32,
-    #[deprecated = "use `initial_back_off`"]
-    pub first_back_off: Duration,
-    #[deprecated = "use `max_back_off`"]
-    pub most_back_off: Duration,
 }
 
 impl Default for Limits {
     /// The back-off starts as in controller-runtime's default queue, but grows to at most five minutes. There is
     /// no rate limit.
-    #[allow(deprecated)]
     fn default() -> Limits {
-        let (initial, max) = (Duration::from_millis(5), Duration::from_secs(300));
         Limits {
-            initial_back_off: initial,
-            max_back_off: max,
-            first_back_off: initial,
-            most_back_off: max,
+            initial_back_off: Duration::from_millis(5),
+            max_back_off: Duration::from_secs(300),
             per_second: 0,
             burst: 0,
         }
@@ -90,7 +82,7 @@ pub struct Queue {
 impl Queue {
     pub fn new(limits: Limits) -> Queue {
         Queue {
-            limits: limits.with_earlier_fields(),
+            limits,
             due: HashMap::new(),
             order: BTreeSet::new(),
             running: BTreeMap::new(),

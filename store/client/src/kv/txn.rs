@@ -100,9 +100,6 @@ pub struct TxnResponse {
     pub revision: i64,
     /// One response for each operation that was applied, also in nested transactions.
     pub responses: Vec<OpResponse>,
-    #[deprecated = "use `responses`"]
-    #[allow(deprecated)]
-    pub outcomes: Vec<super::Outcome>,
 }
 
 impl TxnResponse {
@@ -235,24 +232,9 @@ impl Txn {
         let Some(fence) = fence.filter(|_| !self.is_read()) else {
             return self.call(self.request()).await;
         };
-        match fence
+        fence
             .send(self.request(), |request| self.call(request))
             .await
-        {
-            // A controller of an earlier release has not asked for the fence, and may use all operations that the server allows.
-            Err(Error::Refused { message, .. })
-                if self.client.fence.is_none() && message.contains("too many operations") =>
-            {
-                tracing::warn!(
-                    "a transaction has too many operations for a fence; the leadership is only checked before it"
-                );
-                fence
-                    .send(TxnRequest::default(), |request| self.call(request))
-                    .await?;
-                self.call(self.request()).await
-            }
-            result => result,
-        }
     }
 
     async fn call(&self, request: TxnRequest) -> Result<TxnMessage, Error> {
@@ -280,11 +262,9 @@ impl Txn {
         } = nested;
         let mut responses = Vec::new();
         nested.flatten_into(&mut responses);
-        #[allow(deprecated)]
         Ok(TxnResponse {
             succeeded,
             revision,
-            outcomes: crate::compat::outcomes(&responses),
             responses,
         })
     }

@@ -26,20 +26,23 @@ pub struct LeaseInfo {
     pub keys: Vec<Bytes>,
 }
 
+fn seconds_rounded_up(ttl: Duration) -> u64 {
+    ttl.as_secs()
+        .saturating_add(u64::from(ttl.subsec_nanos() > 0))
+}
+
 impl Client {
     /// Grants a lease that nobody renews, and returns its ID for [`crate::kv::Put::lease`]. The TTL is rounded up to seconds; a
     /// member may grant a longer one.
     pub async fn grant_lease(&self, ttl: Duration) -> Result<i64, Error> {
-        let seconds = ttl
-            .as_secs()
-            .saturating_add(u64::from(ttl.subsec_nanos() > 0));
-        Ok(self.send_grant(seconds).await?.0.id)
+        Ok(self.send_grant(seconds_rounded_up(ttl)).await?.0.id)
     }
 
-    /// Like [`Client::grant_lease`], with an ID that several programs agree on. Fails if that lease exists.
-    #[doc(hidden)]
+    /// Like [`Client::grant_lease`], with an ID that several programs agree on. The ID must not be 0. Fails if that lease exists.
     pub async fn grant_lease_with_id(&self, id: i64, ttl: Duration) -> Result<(), Error> {
-        self.send_grant_of(id, ttl.as_secs()).await.map(drop)
+        self.send_grant_of(id, seconds_rounded_up(ttl))
+            .await
+            .map(drop)
     }
 
     /// The IDs of all leases.

@@ -22,7 +22,8 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    pub(crate) fn new(stream: Streaming<SnapshotResponse>, within: Duration) -> Snapshot {
+    /// Reads the response to a [call](crate::grpc) that sends a backup. `within` is the longest wait for a message.
+    pub fn new(stream: Streaming<SnapshotResponse>, within: Duration) -> Snapshot {
         Snapshot {
             stream,
             within,

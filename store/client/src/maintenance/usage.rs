@@ -1,6 +1,5 @@
 //! Which prefixes fill a store, and which get its writes. Only Mainstay has this call.
 
-use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,15 +9,8 @@ use serde::Serialize;
 use super::Maintenance;
 use crate::calls::CallKind;
 use crate::error::Error;
+use crate::kv::escape;
 use crate::stores::Store;
-use crate::text::Align::{self, Left, Right};
-use crate::text::{line, size, table};
-
-const SHOWN_STORES_MAX: usize = 20;
-/// The width of a bar in characters.
-const BAR_WIDTH: usize = 12;
-/// The columns of both tables: three numbers, a bar, and the rate of writes.
-const ALIGNS: &[Align] = &[Right, Right, Right, Left, Right];
 
 /// What [`Maintenance::usage`] reports. Start with `UsageOptions::default()`.
 #[derive(Clone, Debug)]
@@ -48,8 +40,8 @@ impl Default for UsageOptions {
     }
 }
 
-/// The usage of one member's store. `Display` shows it as a table with bars.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+/// The usage of one member's store.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct Usage {
     pub revision: i64,
@@ -128,7 +120,7 @@ impl Maintenance {
 impl PrefixUsage {
     fn of(node: admin::PrefixUsage) -> PrefixUsage {
         PrefixUsage {
-            prefix: line(&node.prefix),
+            prefix: escape(&node.prefix),
             keys: node.keys,
             bytes: node.bytes,
             history_revisions: node.history_revisions,
@@ -138,156 +130,13 @@ impl PrefixUsage {
             children: node.children.into_iter().map(PrefixUsage::of).collect(),
         }
     }
-
-    /// What the prefixes that are not listed have together.
-    fn others(&self) -> PrefixUsage {
-        let mut rest = PrefixUsage {
-            prefix: "(others)".to_owned(),
-            children: Vec::new(),
-            ..*self
-        };
-        for child in &self.children {
-            rest.keys = rest.keys.saturating_sub(child.keys);
-            rest.bytes = rest.bytes.saturating_sub(child.bytes);
-            rest.history_bytes = rest.history_bytes.saturating_sub(child.history_bytes);
-            rest.writes_per_second = (rest.writes_per_second - child.writes_per_second).max(0.0);
-        }
-        rest
-    }
-
-    fn add_rows(&self, rows: &mut Vec<Vec<String>>, root: &PrefixUsage, level: usize) {
-        let total = root.bytes as f64 + root.history_bytes as f64;
-        let sizes = bar(&[
-            (self.bytes as f64 / total, '█'),
-            (self.history_bytes as f64 / total, '░'),
-        ]);
-        let writes = bar(&[(self.writes_per_second / root.writes_per_second, '█')]);
-        let name = if self.prefix.is_empty() {
-            "(all keys)"
-        } else {
-            &self.prefix
-        };
-        rows.push(vec![
-            self.keys.to_string(),
-            size(self.bytes),
-            size(self.history_bytes),
-            sizes,
-            format!("{:.1}", self.writes_per_second),
-            writes,
-            "  ".repeat(level) + name,
-        ]);
-        let others = self.others();
-        let has_others =
-            !self.children.is_empty() && (others.bytes > 0 || others.history_bytes > 0);
-        for child in self.children.iter().chain(has_others.then_some(&others)) {
-            child.add_rows(rows, root, level + 1);
-        }
-    }
 }
 
-impl fmt::Display for Usage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "revision {}: {}", self.revision, size(self.store_bytes))?;
-        match self.quota_bytes {
-            Some(quota) => writeln!(f, " of a quota of {}", size(quota))?,
-            None => writeln!(f, ", no quota")?,
-        }
-        let mut rows = vec![titles("HISTORY", "PREFIX")];
-        self.root.add_rows(&mut rows, &self.root, 0);
-        f.write_str(&table(&rows, ALIGNS))?;
-        self.write_stores(f)
-    }
-}
-
-impl Usage {
-    fn write_stores(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.stores.is_empty() {
-            return Ok(());
-        }
-        writeln!(f)?;
-        let all_writes: f64 = self
-            .stores
-            .iter()
-            .map(|usage| usage.revisions_per_second)
-            .sum();
-        let share = |usage: &StoreUsage| {
-            (usage.store.bytes as f64 / self.store_bytes as f64)
-                .max(usage.revisions_per_second / all_writes)
-        };
-        let mut shown = Vec::from_iter(&self.stores);
-        if shown.len() > SHOWN_STORES_MAX {
-            shown.sort_by(|one, other| share(other).total_cmp(&share(one)));
-            shown.truncate(SHOWN_STORES_MAX);
-            writeln!(
-                f,
-                "(the {SHOWN_STORES_MAX} largest or busiest of {} stores)",
-                self.stores.len()
-            )?;
-        }
-        let mut rows = vec![titles("QUOTA", "STORE")];
-        for usage in shown {
-            let (store, rate) = (&usage.store, usage.revisions_per_second);
-            rows.push(vec![
-                store.keys.to_string(),
-                size(store.bytes.unsigned_abs()),
-                u64::try_from(store.settings.quota_bytes).map_or("none".to_owned(), size),
-                bar(&[(store.bytes as f64 / self.store_bytes as f64, '█')]),
-                format!("{rate:.1}"),
-                bar(&[(rate / all_writes, '█')]),
-                line(&store.settings.name),
-            ]);
-        }
-        f.write_str(&table(&rows, ALIGNS))
-    }
-}
-
-fn titles(third: &str, last: &str) -> Vec<String> {
-    let titles = ["KEYS", "SIZE", third, "", "WRITES/S", "", last];
-    titles.map(str::to_owned).to_vec()
-}
-
-/// Each part has its share of the width, and its character.
-fn bar(parts: &[(f64, char)]) -> String {
-    let (mut cells, mut filled) = (Vec::new(), 0.0);
-    for (share, character) in parts {
-        filled += share;
-        cells.resize(
-            ((filled * BAR_WIDTH as f64).round() as usize).min(BAR_WIDTH),
-            *character,
-        );
-    }
-    cells.resize(BAR_WIDTH, ' ');
-    cells.into_iter().collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_table_has_bars_and_shows_keys_as_text() {
-        let node = |prefix: &'static [u8], bytes, history_bytes, children| admin::PrefixUsage {
-            prefix: prefix.into(),
-            keys: bytes / 1024,
-            bytes,
-            history_bytes,
-            children,
-            ..admin::PrefixUsage::default()
-        };
-        let child = node(b"/\xc3\xa4\x1b[2J\n\xff/", 3072, 6144, Vec::new());
-        let usage = Usage {
-            stores: Vec::new(),
-            revision: 7,
-            store_bytes: 12 << 10,
-            quota_bytes: Some(2 << 30),
-            root: PrefixUsage::of(node(b"", 6144, 6144, vec![child])),
-        };
-        let expected = r"revision 7: 12.0 KiB of a quota of 2.0 GiB
-KEYS     SIZE  HISTORY                WRITES/S                PREFIX
-   6  6.0 KiB  6.0 KiB  ██████░░░░░░       0.0                (all keys)
-   3  3.0 KiB  6.0 KiB  ███░░░░░░          0.0                  /ä\u{1b}[2J\n\xff/
-   3  3.0 KiB      0 B  ███                0.0                  (others)
-";
-        assert_eq!(usage.to_string(), expected);
-    }
+#[test]
+fn a_prefix_cannot_control_the_terminal() {
+    let node = admin::PrefixUsage {
+        prefix: Bytes::from_static(b"/\x1b[2J\xff"),
+        ..admin::PrefixUsage::default()
+    };
+    assert_eq!(PrefixUsage::of(node).prefix, r"/\u{1b}[2J\xff");
 }

@@ -8,6 +8,7 @@
 
 pub mod archiver;
 mod backup;
+pub mod calls;
 mod check;
 pub mod commands;
 mod delete;

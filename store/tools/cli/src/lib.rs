@@ -9,7 +9,9 @@ pub mod progress;
 pub mod stdio;
 pub mod text;
 pub mod units;
+mod usage;
 pub mod yaml;
 
 pub use exit::{Exit, Usage};
 pub use output::{Format, OUTPUT_FLAGS, Output};
+pub use usage::UsageTable;

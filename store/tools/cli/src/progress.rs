@@ -6,7 +6,8 @@ use std::time::Duration;
 
 pub use indicatif::ProgressBar;
 use indicatif::{ProgressDrawTarget, ProgressState, ProgressStyle};
-use mainstay_client::text::size;
+
+use crate::text::size;
 
 const TICK: Duration = Duration::from_millis(200);
 /// Shorter work shows nothing.

@@ -124,7 +124,7 @@ impl Server {
         let builder = self
             .checked(
                 std::slice::from_ref(&url),
-                mainstay_client::reach::Obstacle::is_lasting,
+                mainstay_probe::reach::Obstacle::is_lasting,
             )
             .await?;
         let builder = builder

@@ -2,8 +2,8 @@
 
 use anyhow::{Result, bail};
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use mainstay_client::reach::{self, Obstacle};
 use mainstay_client::{Builder, Client, TlsFiles};
+use mainstay_probe::reach::{self, Obstacle};
 
 use crate::Server;
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use futures::future::{join_all, try_join_all};
 use mainstay_client::maintenance::UsageOptions;
-use mainstay_client::migration::Presence;
-use mainstay_client::{Builder, Client, Error, cluster, reach};
+use mainstay_client::{Builder, Client, Error, cluster};
+use mainstay_probe::{page, reach};
 use tokio::time::{sleep, timeout};
 
 use crate::facts::{Facts, Member};
@@ -201,14 +201,8 @@ impl Search {
     }
 
     async fn sample(&self, builder: &Builder) -> Result<Samples> {
-        let presence = Presence::new(builder)?;
-        let read = async || {
-            presence
-                .page("/metrics")
-                .await
-                .map(Metrics::new)
-                .map_err(anyhow::Error::msg)
-        };
+        let route = builder.route()?;
+        let read = async || page(&route, "/metrics").await.map(Metrics::new);
         let first = read().await?;
         let id = first.member_id().context("they name no member")?;
         sleep(Samples::INTERVAL.min(self.step())).await;

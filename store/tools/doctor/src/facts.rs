@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use mainstay_client::maintenance::{Status, Usage};
-use mainstay_client::reach::Obstacle;
+use mainstay_probe::reach::Obstacle;
 use mainstay_transport::Certificate;
 
 use crate::metrics::{self, Mean, Sample, Samples};

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use mainstay_client::maintenance::Status;
-use mainstay_client::metrics_page::ID;
-pub use mainstay_client::metrics_page::{Metrics, Sample};
+use mainstay_probe::metrics_page::ID;
+pub use mainstay_probe::metrics_page::{Metrics, Sample};
 
 pub const HAS_LEADER: &str = "etcd_server_has_leader";
 pub const IS_LEADER: &str = "etcd_server_is_leader";

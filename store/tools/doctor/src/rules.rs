@@ -10,7 +10,7 @@ mod tests;
 
 use std::time::SystemTime;
 
-use mainstay_client::text;
+use mainstay_cli::text;
 use serde::Serialize;
 
 use crate::facts::Facts;

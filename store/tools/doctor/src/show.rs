@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::SystemTime;
 
-use mainstay_client::text;
+use mainstay_cli::text;
 use serde::Serialize;
 
 use crate::facts::{Facts, Member};

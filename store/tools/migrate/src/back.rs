@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
+use mainstay_cli::text::size;
 use mainstay_client::maintenance::Snapshot;
-use mainstay_client::migration as calls;
-use mainstay_client::text::size;
 use mainstay_proto::admin::{ExportClosedRequest, SetStandbyRequest, standby_state::Phase};
 use mainstay_proto::phases::Step;
 use tokio::time::sleep;
 
 use crate::Target;
+use crate::calls;
 use crate::copy::BACKUP_SILENCE;
 use crate::report::say;
 use crate::signals::Signals;
@@ -20,7 +20,7 @@ use crate::store::{DEFAULT, Store, View, next};
 /// `migrate run` tells the lag once a second.
 const FOLLOWED_LAG: Duration = Duration::from_secs(4);
 const ETCD_DEFAULT_QUOTA: u64 = 2 << 30;
-const NOT_RAISED: &str = "the opening has not reported success; see `migrate status`. Members of 0.2 cannot raise the revision: upgrade them, or add --keep-revision and restart all clients";
+const NOT_RAISED: &str = "the opening has not reported success; see `migrate status`";
 const MAY_BE_CLOSED: &str = "the store may be closed; run `migrate back` again, or `migrate open`";
 
 /// Closes the store, and passes its backup for etcd to `save`. `save` returns the size of the file. If it fails, it must

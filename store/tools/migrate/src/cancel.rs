@@ -1,10 +1,10 @@
 //! `migrate cancel`: ends a switch before the standby opens.
 
 use anyhow::{Result, ensure};
-use mainstay_client::migration::Failure;
 use mainstay_proto::admin::StandbyState;
 use mainstay_proto::phases::Step;
 
+use crate::calls::Failure;
 use crate::fence::Fence;
 use crate::report::{failure, say};
 use crate::source::Source;

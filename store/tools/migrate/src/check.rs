@@ -9,14 +9,14 @@ mod load;
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use mainstay_cli::text;
 use mainstay_client::maintenance::AlarmKind;
-use mainstay_client::migration as calls;
-use mainstay_client::text;
 use mainstay_proto::admin::{CheckRequest, CheckResponse, DescribeRequest, standby_state::Phase};
 
 pub use self::accepted::Accepted;
 use self::accepted::unreachable;
 pub use self::limits::settings_of;
+use crate::calls;
 use crate::etcd::{Members, explain};
 use crate::fence::Fence;
 use crate::report::{Waiting, say};
@@ -35,6 +35,9 @@ pub struct Findings<'a> {
     pub blockers: BTreeSet<String>,
     pub notes: BTreeSet<String>,
 }
+
+pub const OLD_TARGET: &str =
+    "the target runs a release that is too old for this command; upgrade it first";
 
 fn size(bytes: i64) -> String {
     text::size(bytes.max(0).unsigned_abs())
@@ -95,9 +98,11 @@ impl<'a> Findings<'a> {
     }
 
     async fn ask_target(&self, request: CheckRequest) -> Result<CheckResponse> {
-        calls::check(&self.target.client, &request)
+        let offer = calls::check(&self.target.client, &request)
             .await
-            .context(TARGET)
+            .context(TARGET)?;
+        ensure!(offer.compacts.is_some(), OLD_TARGET);
+        Ok(offer)
     }
 
     /// `fence` is that of the standby, or 0.
@@ -167,6 +172,7 @@ impl<'a> Findings<'a> {
 
     /// Whether this store may follow the source.
     pub async fn of_pair(&mut self, standby: &Store, view: &View) -> Result<()> {
+        self.ask_target(CheckRequest::default()).await?;
         let of_source = match self.source {
             Source::Mainstay(store) => {
                 let state = store.view().await?.state;

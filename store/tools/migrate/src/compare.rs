@@ -2,10 +2,10 @@
 
 use anyhow::{Context as _, Result};
 use mainstay_client::kv::{Get, GetResponse};
-use mainstay_client::migration::Failure;
 use mainstay_client::{Client, Event};
 use mainstay_proto::admin::ReplayRequest;
 
+use crate::calls::Failure;
 use crate::feed::diverged;
 use crate::follower::Follower;
 use crate::source::Source;

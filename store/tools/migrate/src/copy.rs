@@ -7,9 +7,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use mainstay_bbolt::{Db, schema, trailer};
+use mainstay_cli::text::size;
 use mainstay_client::stores::{RestoreOptions, StoreSettings};
-use mainstay_client::text::size;
-use mainstay_proto::admin::{LargestKey, Users};
+use mainstay_proto::admin::{CheckRequest, LargestKey, Users};
 use mainstay_proto::authpb::{Role, User};
 use mainstay_proto::mvccpb::KeyValue;
 use prost::Message;
@@ -19,7 +19,7 @@ use crate::etcd::explain;
 use crate::report::say;
 use crate::source::Source;
 use crate::store::{DEFAULT, Store, TARGET};
-use crate::{Scratch, Target};
+use crate::{Scratch, Target, calls};
 
 /// The longest silence of a member that sends a backup.
 pub const BACKUP_SILENCE: Duration = Duration::from_secs(600);
@@ -114,6 +114,9 @@ impl Backup {
         if let Some(store) = target.find().await? {
             return Ok(store);
         }
+        // Only this call tells whether the refusal of a standby is worth waiting for.
+        let offer = calls::check(&target.client, &CheckRequest::default()).await;
+        offer.context(TARGET)?;
         let restored = self
             .upload(target, settings, RestoreOptions::default())
             .await;

@@ -5,11 +5,11 @@ mod members;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use mainstay_client::maintenance::{Alarm, Status};
-use mainstay_client::migration::{Failure, etcd as calls};
 use mainstay_client::{Builder, Client, Error};
 use mainstay_connect::Server;
 
 pub use self::members::{Members, Roster};
+use crate::calls::{Failure, etcd as calls};
 use crate::store::SOURCE;
 
 /// Earlier versions cannot say whether their users have changed.
@@ -52,11 +52,11 @@ impl Etcd {
                 _ => explain(error),
             })?;
         match client.stores().list().await {
-            Ok(stores) if !stores.is_empty() => {
-                bail!("the source has stores, but is too old for standbys; upgrade it")
-            }
-            Err(error) if !error.is_unimplemented() => return Err(explain(error)),
-            _ => {}
+            Ok(_) => bail!(
+                "the source runs a release of Mainstay that is too old for this command; upgrade it first"
+            ),
+            Err(error) if error.is_unimplemented() => {}
+            Err(error) => return Err(explain(error)),
         }
         Ok(Etcd {
             client,

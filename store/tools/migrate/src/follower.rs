@@ -5,13 +5,13 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use mainstay_client::migration::Failure;
 use mainstay_proto::admin::{ReplayRequest, StandbyState};
 use mainstay_proto::phases::Step;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use crate::calls::Failure;
 use crate::feed::{Feed, diverged};
 use crate::leases::Ttls;
 use crate::report::{START_AGAIN, Waiting, failure, retry};

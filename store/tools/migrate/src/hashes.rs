@@ -5,9 +5,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use mainstay_client::Client;
 use mainstay_client::maintenance::Hash;
-use mainstay_client::migration::{Failure, HASH_TIMEOUT};
 use tokio::time::sleep;
 
+use crate::calls::{Failure, HASH_TIMEOUT};
 use crate::copy::BACKUP_SILENCE;
 use crate::follower::Follower;
 use crate::report::{failure, retry, say};

@@ -5,9 +5,9 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use mainstay_client::migration::etcd::lease_ids;
 use mainstay_proto::admin::{GrantedLease, ReplayRequest};
 
+use crate::calls::etcd::lease_ids;
 use crate::source::Source;
 use crate::store::SOURCE;
 

@@ -4,6 +4,7 @@
 //! each command can be killed and run again. Read `docs/reference/migration.md`, then `follower.rs` and `switch.rs`.
 
 mod back;
+pub mod calls;
 mod cancel;
 mod check;
 mod compare;
@@ -16,6 +17,7 @@ mod hashes;
 mod leases;
 mod members;
 mod planted;
+mod presence;
 mod refill;
 mod report;
 mod run;

@@ -6,7 +6,8 @@ use anyhow::{Result, ensure};
 use mainstay_proto::admin::{DescribeRequest, MemberState};
 use tokio::time::sleep;
 
-use crate::report::{retry, say};
+use crate::check::OLD_TARGET;
+use crate::report::retry;
 use crate::store::Store;
 
 /// A compaction can spoil a comparison, and the others need a moment to reach a member that has just started.
@@ -44,11 +45,7 @@ pub async fn missing(standby: &Store) -> Result<Option<String>> {
 /// Fails if they have different keys. Names those that have no hash.
 pub async fn compare_hashes(standby: &Store) -> Result<Option<String>> {
     let members = retry(|| ask(standby, true)).await?;
-    if members.is_empty() {
-        say(
-            "note: a target of 0.2 does not compare its members; run `mainstay store hashes` with all of them",
-        );
-    }
+    ensure!(!members.is_empty(), OLD_TARGET);
     let hashed = members.iter().filter(|member| member.failure.is_empty());
     let hashes = Vec::from_iter(hashed.map(|member| (&member.name, member.hash)));
     ensure!(

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use anyhow::{Error, Result};
 use mainstay_cli::Output;
-use mainstay_client::migration::Failure;
 use tokio::time::{Instant, sleep};
+
+use crate::calls::{CallError, Failure};
 
 pub const START_AGAIN: &str = "Start again with `migrate run --refill`";
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -31,7 +32,10 @@ pub fn say(line: impl Display) {
 }
 
 pub fn failure(error: &Error) -> Failure {
-    error.downcast_ref().map_or(Failure::Other, Failure::of)
+    match error.downcast_ref::<CallError>() {
+        Some(error) => error.failure,
+        None => error.downcast_ref().map_or(Failure::Other, Failure::of),
+    }
 }
 
 /// Repeats the attempt until it succeeds, or fails for a reason that will not pass.

@@ -5,15 +5,16 @@ use std::time::Duration;
 
 use anyhow::Result;
 use mainstay_cli::Output;
-use mainstay_client::migration::{Failure, is_listening};
 use mainstay_proto::admin::standby_state::Phase;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
+use crate::calls::Failure;
 use crate::check::{Accepted, Findings};
 use crate::copy::Backup;
 use crate::feed::Feed;
 use crate::follower::Follower;
+use crate::presence::is_listening;
 use crate::report::{choose_output, failure, retry, say};
 use crate::source::Source;
 use crate::store::{DEFAULT, Store};

@@ -3,13 +3,13 @@
 use anyhow::{Context as _, Result, bail, ensure};
 use mainstay_client::Client;
 
+use crate::calls::CallError;
 use crate::etcd::Etcd;
 use crate::store::{SOURCE, Store, identity};
 use crate::{SourceFlags, Target};
 
 #[derive(Clone)]
 pub enum Source {
-    /// Also a release of Mainstay without standbys.
     Etcd(Box<Etcd>),
     Mainstay(Box<Store>),
 }
@@ -36,10 +36,10 @@ impl Source {
             Ok(None) => bail!(
                 "the source has no store {name:?}; choose one with --from-store, which can be `default`"
             ),
-            Err(error) if error.is_unimplemented() => {
+            Err(CallError { error, .. }) if error.is_unimplemented() => {
                 ensure!(
                     flags.from_store.is_none(),
-                    "--from-store needs a source that is a Mainstay with standbys"
+                    "--from-store needs a source that is Mainstay"
                 );
                 Ok(Source::Etcd(Box::new(
                     Etcd::connect(client, credentials, &server).await?,

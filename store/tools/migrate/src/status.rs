@@ -4,12 +4,12 @@ mod side;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use mainstay_cli::Output;
-use mainstay_client::migration::{Presence, Sign};
 use mainstay_proto::admin::standby_state::Phase;
 use serde::Serialize;
 
 use self::side::Side;
 use crate::fence::Fence;
+use crate::presence::{Presence, Sign};
 use crate::report::{choose_output, say};
 use crate::source::Source;
 use crate::store::{Store, View};

@@ -5,13 +5,13 @@ use std::hash::Hasher;
 use anyhow::{Context as _, Result, bail, ensure};
 use fnv::FnvHasher;
 use mainstay_client::Client;
-use mainstay_client::migration::{self as calls, Failure};
 use mainstay_proto::admin::{
     DescribeRequest, DescribeResponse, ReplayRequest, SetStandbyRequest, StandbyState, Users,
 };
 use mainstay_proto::phases::Step;
 
 use crate::Target;
+use crate::calls::{self, CallError, Failure};
 
 pub const DEFAULT: &str = "default";
 pub const TARGET: &str = "the target";
@@ -61,8 +61,8 @@ impl Target {
 
     pub(crate) async fn find(&self) -> Result<Option<Store>> {
         match Store::find(&self.client, self.name(), TARGET).await {
-            Err(error) if error.is_unimplemented() => bail!(
-                "the target is etcd, or a release of Mainstay without standbys; check --endpoints"
+            Err(CallError { error, .. }) if error.is_unimplemented() => bail!(
+                "the target is etcd, or a release of Mainstay that is too old; check --endpoints"
             ),
             found => found.context(TARGET),
         }
@@ -87,7 +87,7 @@ impl Store {
         client: &Client,
         name: &str,
         role: &'static str,
-    ) -> Result<Option<Store>, mainstay_client::Error> {
+    ) -> Result<Option<Store>, CallError> {
         let found = match calls::describe(
             client,
             &DescribeRequest {
@@ -97,7 +97,7 @@ impl Store {
         )
         .await
         {
-            Err(error) if Failure::of(&error) == Failure::NoSuchStore => return Ok(None),
+            Err(error) if error.failure == Failure::NoSuchStore => return Ok(None),
             found => found?,
         };
         let id = found.store.unwrap_or_default().id;

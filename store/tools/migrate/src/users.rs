@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use anyhow::{Context as _, Result, ensure};
-use mainstay_client::migration::etcd::permissions;
 use mainstay_client::{Client, Error};
 use mainstay_proto::admin::Users;
 use prost::Message;
 use tokio::sync::Mutex;
 
 use crate::Scratch;
+use crate::calls::etcd::permissions;
 use crate::copy::Backup;
 use crate::etcd::Etcd;
 use crate::report::{START_AGAIN, say};

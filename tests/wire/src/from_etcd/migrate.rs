@@ -46,13 +46,6 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
             late::source_reopened,
         ),
         case("limits of a store", refusals::limits),
-        release::with_server(
-            release::BEFORE_STANDBYS,
-            case(
-                "members of a release without standbys",
-                refusals::old_member,
-            ),
-        ),
         case(
             "new streams of a client with a password",
             following::streams_with_a_password,
@@ -83,7 +76,7 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         ),
         case("a store is filled anew", refills::store),
         release::with_server(
-            release::BEFORE_MARKS,
+            release::PREVIOUS,
             case(
                 "a standby of the previous release",
                 refills::of_previous_release,

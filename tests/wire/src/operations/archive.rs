@@ -13,7 +13,7 @@ mod sources;
 mod tenants;
 
 use anyhow::{Result, ensure};
-use xtask::release::{self, BEFORE_MARKS, BEFORE_STANDBYS};
+use xtask::release;
 
 use crate::operations::snapshot::Product;
 use crate::support::case::{Case, case};
@@ -52,11 +52,12 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         case("damaged and foreign files", damage::files),
         case("a lost first base of a store", lost_base::run),
         case("a store that is created again", tenants::name_used_again),
+        case("an archive of format 1 goes on", tenants::after_format_1),
         release::with_server(
-            BEFORE_STANDBYS,
+            release::PREVIOUS,
             case(
-                "a name that is used again at the upgrade",
-                tenants::name_used_across_formats,
+                "an archive of the previous release goes on",
+                sources::upgrade,
             ),
         ),
         case(
@@ -68,17 +69,6 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         case("a changed password in etcd", sources::changed_password),
         case("a long way behind etcd", sources::catch_up),
     ];
-    for (name, commit) in [
-        ("an archive of 0.2 goes on", BEFORE_MARKS),
-        (
-            "an archive of the previous release goes on",
-            release::PREVIOUS,
-        ),
-        ("an archive of format 1 goes on", BEFORE_STANDBYS),
-    ] {
-        let steps = async move |options: &Options| sources::upgrade(options, commit).await;
-        cases.push(release::with_server(commit, case(name, steps)));
-    }
     // Not with `needs`: the short form would report a skip, which `--no-skip` forbids.
     if flags.long {
         cases.push(case("etcd 3.4", sources::oldest_etcd));

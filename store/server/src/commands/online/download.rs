@@ -9,8 +9,7 @@ use mainstay_connect::Server;
 
 use crate::progress;
 
-/// Timeout for the next message of the snapshot stream. It is long, because a member of the first releases writes the
-/// whole backup to disk before it sends the first byte.
+/// Timeout for the next message of the snapshot stream. It is long, so that a stalled disk does not fail a backup.
 pub const MESSAGE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Downloads a backup into its file and verifies the checksum. Returns the member's version.

@@ -95,7 +95,7 @@ pub enum Action {
     },
 }
 
-/// A client that reads this store. etcd and older releases would respond for the default store, so it asks first.
+/// A client that reads this store. etcd would respond for the default store, so it asks first.
 pub async fn visit(client: &Client, name: &str) -> Result<Client> {
     let exists = client.stores().get(name).await?.is_some() || name == DEFAULT_STORE_NAME;
     ensure!(exists, "there is no store {name:?}");

@@ -7,10 +7,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow};
 use clap::{Args, ValueEnum};
 use futures::future::join_all;
+use mainstay_cli::text::{self, size};
 use mainstay_cli::{Output, units};
 use mainstay_client::Builder;
 use mainstay_client::maintenance::{Load, LoadRow};
-use mainstay_client::text::{self, size};
 use mainstay_connect::Server;
 use serde_json::json;
 
@@ -85,7 +85,9 @@ async fn ask(
         .top(Duration::from_secs(arguments.seconds), arguments.depth)
         .await
     {
-        Err(error) if error.is_unimplemented() => Err(anyhow!("it is etcd, or an older release")),
+        Err(error) if error.is_unimplemented() => {
+            Err(anyhow!("it is etcd, or a release that is too old"))
+        }
         rows => Ok(Some((id, rows?))),
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
-use mainstay_cli::{Output, units};
+use mainstay_cli::{Output, UsageTable, units};
 use mainstay_client::maintenance::UsageOptions;
 use mainstay_connect::Server;
 
@@ -61,5 +61,5 @@ pub async fn run(arguments: Arguments) -> Result<()> {
     options.sample = Duration::from_secs(arguments.seconds);
     let client = super::reach(&arguments.server, arguments.store.as_deref()).await?;
     let usage = client.maintenance().usage(&options).await?;
-    arguments.output.print(&usage, &usage)
+    arguments.output.print(&usage, UsageTable(&usage))
 }

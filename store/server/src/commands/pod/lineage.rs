@@ -6,8 +6,9 @@ use std::fs::File;
 use anyhow::{Result, bail, ensure};
 use jiff::{Timestamp, civil::DateTime};
 use mainstay_archive::archiver::{Purpose, new_stamp};
+use mainstay_archive::calls;
 use mainstay_client::cluster::MemberList;
-use mainstay_client::{Client, Error, archive};
+use mainstay_client::{Client, Error};
 use mainstay_proto::admin::{ChangesRequest, Stamp};
 use mainstay_snapshot::voters;
 
@@ -87,7 +88,7 @@ async fn is_continued(
     list: &MemberList,
 ) -> Result<bool> {
     if let Some(stamp) = saved.stamp {
-        return Ok(archive::prove(client, &[stamp]).await? == [true]);
+        return Ok(calls::prove(client, &[stamp]).await? == [true]);
     }
     if cluster_of(&saved.name) != Some(&format!("{:x}", list.cluster_id)) {
         return Ok(false);
@@ -159,7 +160,7 @@ pub async fn commit(client: &Client, stamp: Stamp) -> Result<()> {
         stamp: Some(stamp),
         ..ChangesRequest::default()
     };
-    Ok(archive::changes(client, &request, CALL_TIMEOUT)
+    Ok(calls::changes(client, &request, CALL_TIMEOUT)
         .await
         .map(drop)?)
 }

@@ -13,18 +13,15 @@ use tokio::sync::watch;
 
 use crate::pages;
 
-/// The work of an archiver. The operator also reads the reports of older archivers, so these names stay.
+/// The work of an archiver. An operator of another release can read the report, so these names stay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Task {
     #[serde(rename = "start")]
     Start,
-    #[serde(rename = "read from the cluster", alias = "record the stores")]
+    #[serde(rename = "read from the cluster")]
     Read,
     #[serde(rename = "store a segment")]
     StoreSegment,
-    /// Only in format 1.
-    #[serde(rename = "archive every store")]
-    OtherStores,
     #[serde(rename = "store a backup")]
     StoreBase,
     #[serde(rename = "tidy the archive")]
@@ -40,7 +37,7 @@ impl fmt::Display for Task {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Progress {
-    /// The format that the archiver writes. Those of format 1 do not say it.
+    /// The format that the archiver writes.
     pub format: u32,
     pub key_id: Option<String>,
     pub timeline: String,
@@ -75,12 +72,7 @@ pub struct Progress {
 impl Progress {
     /// Whether writes may exist that only the archiver's memory has.
     pub fn has_unsaved_writes(&self) -> bool {
-        // Only archivers of format 1 have this task, so its text cannot change.
-        let of_store = self
-            .errors
-            .get(&Task::OtherStores)
-            .is_some_and(|error| error.contains("cannot store a segment"));
-        self.unsaved_bytes > 0 || self.errors.contains_key(&Task::StoreSegment) || of_store
+        self.unsaved_bytes > 0 || self.errors.contains_key(&Task::StoreSegment)
     }
 
     fn metrics(&self) -> Result<String, fmt::Error> {
@@ -178,31 +170,4 @@ pub(super) async fn serve(
         response
     })
     .await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_report_of_an_older_archiver_is_understood() {
-        for (task, has_unsaved_writes) in [
-            ("start", false),
-            ("read from the cluster", false),
-            ("record the stores", false),
-            ("store a backup", false),
-            ("tidy the archive", false),
-            ("store a segment", true),
-            ("archive every store", true),
-        ] {
-            let json = serde_json::json!({"timeline": "a", "errors": {task: "store a: cannot store a segment"}});
-            let progress: Progress = serde_json::from_value(json).unwrap();
-            assert_eq!(
-                (progress.format, progress.has_unsaved_writes()),
-                (0, has_unsaved_writes),
-                "{task}"
-            );
-        }
-        assert_eq!(Task::StoreSegment.to_string(), "store a segment");
-    }
 }

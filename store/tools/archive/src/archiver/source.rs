@@ -6,12 +6,13 @@ use std::fs::File;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use mainstay_client::{Client, archive};
+use mainstay_client::Client;
 use mainstay_connect::backup::save;
 use mainstay_proto::admin::{ChangesRequest, ChangesResponse, ExportRequest, Stamp};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::calls;
 use crate::segment::Evidence;
 use feed::FeedSource;
 
@@ -24,8 +25,6 @@ const SLOW_ANSWER: Duration = Duration::from_secs(1);
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// A cluster without the service `Archive` is asked for it this often.
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
-/// A timeline with stamps ends if no member has had that service for this long.
-const OLDER_MEMBERS_LIMIT: Duration = Duration::from_secs(30);
 
 /// Why a timeline cannot go on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -86,17 +85,11 @@ pub struct Cluster {
     mode: Mutex<Mode>,
 }
 
-#[derive(Clone, Copy, Default)]
+#[derive(Default)]
 struct Mode {
     /// When a member last said that it does not have the service. `None` while it is in use.
     probed: Option<Instant>,
-    /// Since when the members that were asked do not have it.
-    missing_since: Option<Instant>,
-    /// An older release of Mainstay, in which a store can appear at any time.
-    lists_stores: bool,
     failures: u32,
-    /// How many members in a row had no proof.
-    without_proof: usize,
 }
 
 /// The client of a store may archive that store, as with etcd.
@@ -119,10 +112,10 @@ impl Cluster {
         evidence: Option<&Evidence>,
         patience: Duration,
     ) -> Result<Answer> {
-        let mode = *self.mode.lock();
-        let is_probe_due = mode.probed.is_none_or(|at| at.elapsed() >= PROBE_INTERVAL);
+        let probed = self.mode.lock().probed;
+        let is_probe_due = probed.is_none_or(|at| at.elapsed() >= PROBE_INTERVAL);
         if is_probe_due && evidence.is_some() {
-            match archive::prove(&self.client, &[]).await {
+            match calls::prove(&self.client, &[]).await {
                 Err(error) if is_not_offered(&error) => {}
                 Err(error) => return Err(error.into()),
                 Ok(_) => {
@@ -137,57 +130,38 @@ impl Cluster {
                 }
             }
         } else if is_probe_due || evidence.is_none() {
-            let error = match archive::changes(&self.client, request, patience).await {
-                Err(error) if is_not_offered(&error) => error,
+            match calls::changes(&self.client, request, patience).await {
+                // A permission that is lost must not end a timeline with stamps.
+                Err(error) if error.is_denied() && request.proof.is_some() => {
+                    return Err(error.into());
+                }
+                Err(error) if is_not_offered(&error) => {}
                 response => {
                     let response = response?;
                     self.feed.close();
                     *self.mode.lock() = Mode::default();
-                    // A member lacks the stamps that it applied before its upgrade.
-                    if response.proof.is_none()
-                        && mode.without_proof + 1 < archive::members(&self.client)
-                    {
-                        self.mode.lock().without_proof = mode.without_proof + 1;
-                        bail!("a member does not prove that it has the last cut");
-                    }
                     return Ok(match response.proof {
                         Some(_) => Answer::Changes(response, None),
                         None => Answer::End(End::NoProof),
                     });
                 }
-            };
-            let since = *self
-                .mode
-                .lock()
-                .missing_since
-                .get_or_insert_with(Instant::now);
-            if request.proof.is_some()
-                && (error.is_denied() || since.elapsed() < OLDER_MEMBERS_LIMIT)
-            {
-                return Err(error.into());
             }
         }
-        if is_probe_due || mode.lists_stores {
-            self.refuse_stores().await?;
-        }
         if is_probe_due {
+            self.refuse_stores().await?;
             self.mode.lock().probed = Some(Instant::now());
         }
         self.feed.changes(request, evidence, patience).await
     }
 
+    /// etcd's API shows only one store, so the archive of a cluster that can have more would be incomplete.
     async fn refuse_stores(&self) -> Result<()> {
         match self.client.stores().list().await {
-            Ok(stores) if !stores.is_empty() => {
-                bail!(
-                    "the cluster has stores, and its members are older than this archiver: upgrade them first"
-                )
-            }
-            Err(error) if !is_not_offered(&error) => Err(error.into()),
-            listed => {
-                self.mode.lock().lists_stores = listed.is_ok();
-                Ok(())
-            }
+            Ok(_) => bail!(
+                "the members run a release that is too old for this archiver: upgrade them first"
+            ),
+            Err(error) if is_not_offered(&error) => Ok(()),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -224,7 +198,7 @@ impl Source for Cluster {
         match &answer {
             Ok(_) if began.elapsed() < SLOW_ANSWER || self.uses_feed() => {}
             Err(error) if is_left(error) => {}
-            Ok(_) | Err(_) => archive::change_member(&self.client),
+            Ok(_) | Err(_) => self.client.change_member(),
         }
         answer
     }
@@ -239,7 +213,7 @@ impl Source for Cluster {
             stamp: Some(stamp),
         };
         save(
-            archive::export(&self.client, request, SILENCE_MAX).await?,
+            calls::export(&self.client, request, SILENCE_MAX).await?,
             to,
             |_, _| {},
         )
@@ -251,7 +225,7 @@ impl Source for Cluster {
         if self.uses_feed() {
             return Ok(self.feed.proves(stamps).await);
         }
-        match archive::prove(&self.client, stamps).await {
+        match calls::prove(&self.client, stamps).await {
             Err(error) if is_not_offered(&error) => Ok(vec![false; stamps.len()]),
             proved => Ok(proved?),
         }

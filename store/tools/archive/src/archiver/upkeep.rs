@@ -215,13 +215,7 @@ impl<S: Source> Archiver<'_, S> {
                 findings.damage.extend(of_ended.damage);
             }
         }
-        let has_expired =
-            own.cutoff() > 0 && own.found_up_to.is_none() && findings.broken.is_empty();
-        let format_1 = self
-            .archive
-            .format_1()
-            .keep_up(has_expired, &self.settings.scratch_dir)
-            .await?;
+        let format_1 = self.archive.format_1().keep_up().await?;
         self.report_findings(&findings, &timelines, &format_1);
         if self.progress.borrow().from.is_some() && !findings.is_incomplete {
             self.report_first_time(current).await?;

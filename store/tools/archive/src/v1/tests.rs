@@ -7,7 +7,6 @@ use mainstay_bbolt::schema;
 use mainstay_proto::admin::StoreSettings;
 use prost::Message;
 
-use super::catalogue::Base;
 use super::segment::Mark;
 use crate::{Key, Restore, Target};
 use sample::{A, B, Sample, segment};
@@ -333,41 +332,4 @@ async fn verify_reads_the_files_of_each_store() {
             .await
             .contains("store s: cannot read stores/s/")
     );
-}
-
-#[tokio::test]
-async fn a_timeline_shrinks_only_to_a_base_that_was_read_back() {
-    for is_damaged in [false, true] {
-        let sample = Sample::new(None).await;
-        let restore = Restore {
-            target: revision(7),
-            keep_revision: true,
-            ..Restore::default()
-        };
-        let (file, _) = restore
-            .build(&sample.archive, sample.dir.path())
-            .await
-            .unwrap();
-        file.set_len(file.metadata().unwrap().len() - u64::from(is_damaged))
-            .unwrap();
-        let name = sample.timeline.base_name(&Base {
-            revision: 7,
-            users: 1,
-            time: 7000,
-            bytes: 0,
-        });
-        sample
-            .archive
-            .upload(&name, file, sample.dir.path())
-            .await
-            .unwrap();
-        sample
-            .archive
-            .format_1()
-            .keep_up(true, sample.dir.path())
-            .await
-            .unwrap();
-        assert_eq!(sample.get(&Target::default()).await.unwrap(), "v9");
-        assert_eq!(sample.get(&revision(3)).await.is_ok(), is_damaged);
-    }
 }

@@ -1,19 +1,18 @@
-//! What happens to format 1 after an archiver of format 2 has taken over. Each timeline shrinks to its last state.
+//! What happens to format 1 after an archiver of format 2 has taken over. Its files stay until a person deletes them.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use anyhow::{Result, bail};
 
 use super::catalogue::{self, Timeline};
-use super::{read, stores};
+use super::stores;
+use crate::Archive;
 use crate::files::STORES;
 use crate::place::SplitDamage;
 use crate::state::{DEFAULT_NAME, DEFAULT_STORE, State};
 use crate::timeline::{DESCRIPTION, DESCRIPTION_TEXT};
-use crate::{Archive, blocking};
 
-/// In the folder of each store, this one makes older releases refuse a state that is no longer the newest.
+/// In the folder of each store, this one makes a restore from that folder alone refuse a state that is no longer the newest.
 const MOVED: &str = "moved";
 /// Says that all stores have that folder.
 const ALL_MOVED: &str = "_moved";
@@ -77,8 +76,8 @@ impl super::Format1<'_> {
         }))
     }
 
-    /// Returns the timelines of the default store, oldest first.
-    pub async fn keep_up(self, has_expired: bool, scratch: &Path) -> Result<Vec<String>> {
+    /// Marks the folders of the stores as moved. Returns the timelines of the default store, oldest first.
+    pub async fn keep_up(self) -> Result<Vec<String>> {
         let (names, all_moved) = (
             stores::names(self.0).await?,
             format!("{STORES}/{ALL_MOVED}"),
@@ -89,17 +88,6 @@ impl super::Format1<'_> {
                 self.0.create(&moved, DESCRIPTION_TEXT.into()).await?;
             }
             self.0.create(&all_moved, DESCRIPTION_TEXT.into()).await?;
-        }
-        for name in names
-            .iter()
-            .map(String::as_str)
-            .chain([DEFAULT_NAME])
-            .filter(|_| has_expired)
-        {
-            let source = stores::archive_of(self.0, name)?;
-            for timeline in catalogue::timelines(&source).await? {
-                shrink(&source, &timeline, scratch).await?;
-            }
         }
         ids(self.0).await
     }
@@ -153,55 +141,6 @@ async fn ids(archive: &Archive) -> Result<Vec<String>> {
     folders.retain(|folder| catalogue::is_id(folder));
     folders.sort();
     Ok(folders)
-}
-
-async fn shrink(archive: &Archive, timeline: &Timeline, scratch: &Path) -> Result<()> {
-    for folder in ["base", "delta"] {
-        archive
-            .remove_leftovers(&format!("{}/{folder}", timeline.id))
-            .await?;
-    }
-    let Some(kept) = timeline
-        .bases
-        .iter()
-        .max_by_key(|base| (base.users, base.revision))
-    else {
-        return Ok(());
-    };
-    let bases = timeline.bases.iter().filter(|base| *base != kept);
-    // The last segment has the time at which the timeline ends, and the revision of the users then.
-    let deltas = timeline.deltas.iter().rev().skip(1).rev();
-    let deltas = deltas.filter(|delta| delta.last <= kept.revision || delta.first > delta.last);
-    let names = Vec::from_iter(
-        bases
-            .map(|base| timeline.base_name(base))
-            .chain(deltas.map(|delta| timeline.delta_name(delta))),
-    );
-    if names.is_empty() || timeline.check_key(archive).is_err() {
-        return Ok(());
-    }
-    let read_back = async {
-        let (replay, _) = read(
-            archive,
-            timeline,
-            &[kept],
-            timeline.last_revision(),
-            scratch,
-        )
-        .await?;
-        blocking(move || replay.writes(|_, _| Ok(())).map(drop)).await
-    };
-    match read_back.await {
-        Ok(()) => archive.delete_all(names).await.map(drop),
-        Err(error) => {
-            tracing::warn!(
-                error = format!("{error:#}"),
-                "timeline {} keeps all its files",
-                timeline.id
-            );
-            Ok(())
-        }
-    }
 }
 
 async fn delete_folder(archive: &Archive, folder: &str) -> Result<usize> {

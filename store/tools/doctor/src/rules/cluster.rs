@@ -1,6 +1,6 @@
 //! Leaders, the quorum, and URLs that lead to no member.
 
-use mainstay_client::reach::Obstacle;
+use mainstay_probe::reach::Obstacle;
 
 use super::{Findings, Kind};
 use crate::facts::{Facts, Member};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
+use mainstay_cli::text::size;
 use mainstay_client::maintenance::Usage;
-use mainstay_client::text::size;
 use mainstay_transport::Certificate;
 
 use super::{Findings, Kind, time_left};

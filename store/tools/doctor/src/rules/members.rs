@@ -1,6 +1,6 @@
 //! Members that are away, cut off or slow.
 
-use mainstay_client::reach::Obstacle;
+use mainstay_probe::reach::Obstacle;
 
 use super::cluster::has_leader;
 use super::{Findings, Kind};

@@ -1,6 +1,6 @@
 use std::time::SystemTime;
 
-use mainstay_client::reach::Obstacle;
+use mainstay_probe::reach::Obstacle;
 
 use crate::{Facts, Kind, Member, Metrics, Samples, Verdict, diagnose};
 

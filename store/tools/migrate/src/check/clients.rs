@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result};
 use futures::{StreamExt, TryStreamExt, stream};
-use mainstay_client::migration::etcd::{keys_of_lease, lease_ids};
 
 use super::Findings;
+use crate::calls::etcd::{keys_of_lease, lease_ids};
 use crate::source::Source;
 use crate::store::SOURCE;
 

@@ -1,12 +1,12 @@
 //! Compares the flags of the two sides, which a move does not copy.
 
 use anyhow::{Context as _, Result};
-use mainstay_client::migration as calls;
 use mainstay_client::stores::StoreSettings;
 use mainstay_proto::admin::{CheckRequest, CheckResponse, LargestKey};
 use serde_json::Value;
 
 use super::Findings;
+use crate::calls;
 use crate::source::Source;
 use crate::store::{DEFAULT, SOURCE};
 

@@ -1,7 +1,6 @@
 //! Compares what the source needs with the limits of its new home.
 
 use anyhow::{Context as _, Result};
-use mainstay_client::migration::etcd::lease_ids;
 use mainstay_client::stores::StoreSettings;
 use mainstay_proto::admin::CheckRequest;
 
@@ -9,6 +8,7 @@ use super::accepted::is_owner;
 use super::load::Load;
 use super::{Findings, size};
 use crate::Limits;
+use crate::calls::etcd::lease_ids;
 use crate::copy::Backup;
 use crate::source::Source;
 use crate::store::{DEFAULT, SOURCE, View};
@@ -40,14 +40,6 @@ pub fn settings_of(view: &View) -> StoreSettings {
 }
 
 impl Findings<'_> {
-    pub async fn is_target_0_2(&mut self) -> Result<bool> {
-        Ok(self
-            .ask_target(CheckRequest::default())
-            .await?
-            .compacts
-            .is_none())
-    }
-
     /// Returns the settings of the store: those of the source, the user's choices, and the target's defaults.
     pub async fn of_new_store(&mut self, limits: Limits<'_>) -> Result<StoreSettings> {
         let bytes = self.of_source_without_standby().await?;
@@ -90,9 +82,6 @@ impl Findings<'_> {
                 ..CheckRequest::default()
             })
             .await?;
-        if offer.compacts.is_none() {
-            self.block("a refill needs members of 0.3 or later; upgrade the target".to_owned());
-        }
         let limits = settings_of(view);
         self.of_size("the store's --quota", bytes, limits.quota_bytes);
         if limits.memory_bytes > 0 {

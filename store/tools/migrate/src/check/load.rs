@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mainstay_client::metrics_page::Metrics;
+use mainstay_probe::metrics_page::Metrics;
 use tokio::time::{Instant, sleep};
 
 use crate::etcd::Members;

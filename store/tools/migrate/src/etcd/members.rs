@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use futures::future::join_all;
 use mainstay_client::cluster::{Member, MemberList};
-use mainstay_client::migration::{Presence, Sign};
 use mainstay_client::{Builder, Client};
 
 use super::{Etcd, VERSION_MIN, series};
+use crate::presence::{Presence, Sign};
 use crate::store::SOURCE;
 
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);

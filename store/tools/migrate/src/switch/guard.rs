@@ -6,12 +6,12 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use mainstay_client::Client;
-use mainstay_client::migration::etcd as calls;
 use mainstay_proto::admin::StandbyState;
 use mainstay_proto::etcdserverpb::ResponseHeader;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::LOOK_TIMEOUT;
+use crate::calls::etcd as calls;
 use crate::etcd::{Etcd, Roster};
 use crate::fence::Fence;
 use crate::follower::Follower;

@@ -29,7 +29,6 @@ pub struct Prepared {
 }
 
 const USERS_WRITTEN: &str = "somebody has just written to the users of etcd, which would end the switch while etcd stops; pause that tool, and switch again";
-const OLD_TOKENS: &str = "the source has a higher auth revision, so at a target of 0.2 its signed tokens would outlast a change of their password; upgrade the target";
 
 pub async fn prepare(
     from: &SourceFlags,
@@ -101,10 +100,6 @@ pub async fn prepare(
             retry(|| follower.users.compare_if_written()).await?;
             let users = follower.users.version();
             ensure!(members.is_none() || users == users_before, USERS_WRITTEN);
-            ensure!(
-                users == newer.details.users_version || !findings.is_target_0_2().await?,
-                OLD_TOKENS
-            );
             reduce_lag(&follower).await?;
             Ok(members)
         })

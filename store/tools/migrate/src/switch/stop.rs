@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
-use mainstay_client::migration::Sign;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -12,6 +11,7 @@ use super::command::Processes;
 use crate::Scratch;
 use crate::etcd::Members;
 use crate::planted::Fault;
+use crate::presence::Sign;
 use crate::report::say;
 
 /// After SIGTERM, etcd serves its open streams for seven seconds.

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use mainstay_client::migration::Failure;
 use mainstay_proto::admin::standby_state::Phase;
 use mainstay_proto::phases::Step;
 use tokio::time::timeout;
 
 use super::{LOOK_TIMEOUT, Switch};
+use crate::calls::Failure;
 use crate::report::{failure, retry, say};
 use crate::store::next;
 

@@ -131,7 +131,7 @@ async fn cause_rare_metrics(hosting: &mut Hosting) -> Result<()> {
         lag_milliseconds: 1,
         ..ReplayRequest::default()
     };
-    mainstay_client::migration::replay(&hosting.root, &replay).await?;
+    mainstay_migrate::calls::replay(&hosting.root, &replay).await?;
 
     let mut tenant = hosting.act_as(STORE)?.connect(0).await?;
     for client in [&mut tenant, &mut root] {

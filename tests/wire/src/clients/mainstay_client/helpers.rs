@@ -148,7 +148,13 @@ pub async fn fences(fixture: &mut Fixture<'_>) -> Result<()> {
                 txn.then(Op::put(format!("{number}"), ""))
             });
             largest.clone().await?;
-            ensure!(largest.when(Compare::exists("0")).await?.succeeded);
+            // With conditions of its own, the transaction has no room for the fence, and must not be sent without it.
+            let too_large = largest.when(Compare::exists("0")).await;
+            ensure!(matches!(too_large, Err(Error::Refused { .. })));
+            let fitting = (1..128).fold(client.txn(), |txn, number| {
+                txn.then(Op::put(format!("{number}"), ""))
+            });
+            ensure!(fitting.when(Compare::exists("0")).await?.succeeded);
             report.send(client.with_current_fence())?;
             Ok(Action::AwaitChange)
         }

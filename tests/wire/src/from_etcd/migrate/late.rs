@@ -1,7 +1,7 @@
 //! Commands that come late, or name another move.
 
 use anyhow::Result;
-use mainstay_client::migration::{describe, set_standby};
+use mainstay_migrate::calls::{describe, set_standby};
 use mainstay_proto::admin::{
     DescribeRequest, SetStandbyRequest, StandbyState, standby_state::Phase,
 };

@@ -148,10 +148,11 @@ pub async fn users(options: &Options, etcd: &Path) -> Result<()> {
     scene.run("new user add root:a; new user grant-role root root; new auth enable; new --user eve:second get a").await.map(drop)
 }
 
-/// That release restores, follows, and leaves a fence. This one switches, before and after an upgrade of the member.
+/// That release restores, follows, and fences. This one switches. Both do so before and after an upgrade of the member.
 pub async fn of_previous_release(options: &Options) -> Result<()> {
-    let program = release::server(release::BEFORE_MARKS)?;
+    let program = release::server(release::PREVIOUS)?;
     let previous = program.display();
+    let failing_switch = format!("'{previous}' migrate switch $FROM $TO --stop-command false");
     for at_switch in [&program, options.subject()] {
         let mut scene = Scene::of_cluster(options, &options.peers, 1).await?;
         scene
@@ -165,18 +166,12 @@ pub async fn of_previous_release(options: &Options) -> Result<()> {
             .await?;
         scene.target.members[0].program.clone_from(&program);
         scene.start_standby().await?;
-        scene
-            .refused(
-                &format!("'{previous}' migrate switch $FROM $TO --stop-command false"),
-                "stop command",
-            )
-            .await?;
-        scene
-            .refused("mainstay migrate open --force $TO", "cannot raise")
-            .await?;
+        scene.refused(&failing_switch, "stop command").await?;
         scene.target.kill_all()?;
         scene.target.members[0].program = at_switch.to_owned();
         scene.start_standby().await?;
+        scene.run("move cancel").await?;
+        scene.refused(&failing_switch, "stop command").await?;
         scene.run("move cancel; old put c 3").await?;
         scene.expect(SWITCH, "opened at revision 4").await?;
         expect_content(&plain_client(&scene.target)?, "a=1 b=2 c=3").await?;

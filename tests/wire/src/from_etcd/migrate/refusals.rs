@@ -1,16 +1,14 @@
 //! Bad input gets a clear error, and changes nothing.
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use futures::future::try_join_all;
 use mainstay_harness::cluster::initial_cluster;
 use mainstay_harness::member::Member;
 use mainstay_harness::ports::free_port;
 use mainstay_harness::process::wait_async;
-use xtask::release;
 
 use super::scene::{MEMBER_FLAGS, READY, Scene, WAIT, etcd_plan, plain_client};
-use crate::operations::stores::hosting::{self, Hosting};
-use crate::support::cluster::{self, Cluster};
+use crate::support::cluster::Cluster;
 use crate::support::options::Options;
 
 pub async fn wrong_sides(options: &Options) -> Result<()> {
@@ -122,37 +120,6 @@ pub async fn limits(options: &Options) -> Result<()> {
         .run("! mainstay store list $TO | grep '^a '")
         .await
         .map(drop)
-}
-
-pub async fn old_member(options: &Options) -> Result<()> {
-    let host = Hosting::start(&hosting::plan(options, 3), &["b"]).await?;
-    let source = Cluster::start(&etcd_plan(&options.peers, 1)).await?;
-    let mut scene = Scene::new(options, &options.peers, source, host.cluster)?;
-    let replace = async |scene: &mut Scene, program| {
-        cluster::stop(&mut scene.target.members[2]).await?;
-        scene.target.members[2].program = program;
-        scene.target.start_all().await
-    };
-    replace(&mut scene, release::server(release::BEFORE_STANDBYS)?).await?;
-    scene
-        .refused(
-            "mainstay migrate back b.db --store b $TO",
-            "newer release on \"m2\"",
-        )
-        .await?;
-    let mut follower = scene
-        .start("move run --store a --client a", "newer release on \"m2\"")
-        .await?;
-    replace(&mut scene, options.subject().to_owned()).await?;
-    follower.wait_for(READY).await?;
-
-    scene.target.wait_ready().await?;
-    let downgraded = replace(&mut scene, release::server(release::BEFORE_STANDBYS)?).await;
-    ensure!(
-        downgraded.is_err_and(|error| error.to_string().contains("a newer release wrote")),
-        "a release without standbys starts with one"
-    );
-    Ok(())
 }
 
 /// The first member has other data than the majority. Later one member is down, and then one is a learner.

@@ -174,8 +174,8 @@ pub async fn oldest_etcd(options: &Options) -> Result<()> {
 }
 
 /// Members first, then the archiver. Each phase can be restored afterwards.
-pub async fn upgrade(options: &Options, commit: &str) -> Result<()> {
-    let old = release::server(commit)?;
+pub async fn upgrade(options: &Options) -> Result<()> {
+    let old = release::server(release::PREVIOUS)?;
     let plan = Plan {
         binary: old.clone(),
         ..hosting::plan(options, 1)
@@ -202,7 +202,6 @@ pub async fn upgrade(options: &Options, commit: &str) -> Result<()> {
             archiver = fixture.archiver().await?;
         }
         tenant.put("k", phase).await?;
-        // An idle store of format 1 gets its times only once a minute.
         let has_time = async || {
             tenant.put("t", "").await?;
             fixture.client.put("t", "").await?;

@@ -8,11 +8,16 @@ use mainstay_client::stores::StoreSettings;
 use mainstay_harness::process::wait_async;
 use tokio::process::Command;
 use tokio::time::sleep;
-use xtask::release;
+use xtask::paths;
 
 use super::fixture::{Fixture, WAIT};
 use crate::operations::stores::hosting::{self, expect_content};
+use crate::support::command;
 use crate::support::options::Options;
+
+const FORMAT_1: &str = "tests/chaos/data/6f1d977b-archive.tar.gz";
+const FORMAT_1_CLUSTER: &str = "3005f8499a0c5f67";
+const FORMAT_1_TIMELINE: &str = "20261229T093423Z-53953ec";
 
 pub async fn name_used_again(options: &Options) -> Result<()> {
     let mut fixture = Fixture::host(options, &hosting::plan(options, 1), &["a"]).await?;
@@ -129,41 +134,56 @@ pub async fn limits_and_keys(options: &Options) -> Result<()> {
     expect_content(&restored.client("full")?, "k=second").await
 }
 
-/// The archiver of format 1 sees the end of the store `b`, and only the new one sees the next `b`.
-pub async fn name_used_across_formats(options: &Options) -> Result<()> {
-    let mut fixture = Fixture::host(options, &hosting::plan(options, 1), &["a", "b"]).await?;
-    let mut run = Command::new(release::server(release::BEFORE_STANDBYS)?);
-    run.arg("archive");
-    let old = fixture.archiver_of(run).await?;
-    for store in ["a", "b"] {
-        fixture.tenant(store)?.put("k", "early").await?;
-        let get = ["get", "k", &format!("--store={store}")];
-        fixture.wait_output(&get, "early").await?;
-    }
-    let path = fixture.path("stores/b_settings");
-    let record = fs::read(&path)?;
-    fixture.client.stores().delete("b").await?;
-    wait_async("the deletion is recorded", WAIT, sleep, async || {
-        Ok(fs::read(&path)? != record)
-    })
-    .await?;
-    drop(old);
-    let mut settings = StoreSettings::named("b");
+/// The archiver of the frozen archive has seen the end of the store `deleted-late`, and only the new one sees the next store
+/// with that name.
+pub async fn after_format_1(options: &Options) -> Result<()> {
+    let mut fixture = Fixture::host(options, &hosting::plan(options, 1), &[]).await?;
+    fs::create_dir(fixture.path(""))?;
+    let mut tar = Command::new("tar");
+    tar.arg("-xzf").arg(paths::checkout()?.join(FORMAT_1));
+    command::output(tar.current_dir(fixture.path(""))).await?;
+    fixture.restore_in_place(&["--keep-revision"]).await?;
+    // The restored cluster stands for the one that was archived, whose id came from its ports.
+    let cluster = fixture.client.maintenance().status().await?.cluster_id;
+    let mut replace_id = Command::new("find");
+    replace_id.args([".", "-name", "timeline.json", "-exec", "sed", "-i"]);
+    replace_id
+        .arg(format!("s/{FORMAT_1_CLUSTER}/{cluster:x}/"))
+        .args(["{}", "+"]);
+    command::output(replace_id.current_dir(fixture.path(""))).await?;
+
+    let mut settings = StoreSettings::named("deleted-late");
     settings.clients = vec!["second".to_owned()];
     fixture.client.stores().create(&settings).await?;
-    for client in ["a", "second", "second"] {
-        fixture.tenant(client)?.put("k", "late").await?;
+    for client in ["late", "second", "second"] {
+        fixture.tenant(client)?.put("deleted-late", "new").await?;
     }
     let _archiver = fixture.archiver().await?;
-    for store in ["--store=a", "--store=b"] {
-        fixture.wait_output(&["get", "k", store], "late").await?;
+    for store in ["--store=late", "--store=deleted-late"] {
+        fixture
+            .wait_output(&["get", "deleted-late", store], "new")
+            .await?;
     }
+    for (get, expected) in [
+        ("get first/changed --store=limits --revision=12", "4"),
+        ("get deleted-late --store=deleted-late --revision=2", "new"),
+    ] {
+        let value = fixture.output(&Vec::from_iter(get.split(' '))).await?;
+        ensure!(value == expected, "{get} has given {value:?}");
+    }
+    wait_async("the old folder is marked", WAIT, sleep, async || {
+        Ok(fixture.path("stores/late/moved/timeline.json").exists())
+    })
+    .await?;
     fixture
-        .wait_output(&["get", "k", "--store=a", "--revision=2"], "early")
+        .wait_output(&["verify"], "store late: until")
         .await?;
-    let value = fixture
-        .output(&["get", "k", "--store=b", "--revision=2"])
+    let mut newest = fixture.restore_host(&[]).await?;
+    expect_content(&newest.client("late")?, "deleted-late=new late=8").await?;
+    let earlier = fixture
+        .restore_host(&["--revision=13", &format!("--timeline={FORMAT_1_TIMELINE}")])
         .await?;
-    ensure!(value == "late", "the second store has given {value:?}");
+    ensure!(earlier.root.get("second/changed").await?.kvs.is_empty());
+    ensure!(earlier.root.get("archived").await?.kvs.len() == 1);
     Ok(())
 }

@@ -255,7 +255,7 @@ async fn report_outages(client: &Client, keys: &Keys) -> Result<()> {
         match (&read, is_down) {
             (Err(error), false) => eprintln!(
                 "warning: the watch waits for the cluster: {}",
-                mainstay_client::text::line(error.to_string())
+                mainstay_cli::text::line(error.to_string())
             ),
             (Ok(_), true) => eprintln!("note: the cluster answers again"),
             _ => {}

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
 use clap::ValueEnum;
-use mainstay_client::Client;
 use mainstay_client::kv::Get;
-use mainstay_client::migration::Failure;
 use mainstay_client::watch::WatchBuilder;
+use mainstay_client::{Client, Error};
 use mainstay_connect::Server;
 
 use crate::commands::online;
@@ -49,7 +48,7 @@ impl Consistency {
 
     /// Adds the way to read without a quorum, if the lack of one can be the cause.
     pub fn explain(self, error: anyhow::Error) -> anyhow::Error {
-        let is_unanswered = error.downcast_ref().map(Failure::of) == Some(Failure::Unavailable);
+        let is_unanswered = error.downcast_ref().is_some_and(Error::is_unavailable);
         match is_unanswered && self == Consistency::Linearizable {
             true => anyhow!(
                 "{error:#}; if the cluster has no quorum, `--consistency s` reads from one member alone"

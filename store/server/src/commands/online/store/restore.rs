@@ -53,7 +53,13 @@ pub async fn run(arguments: Restore) -> Result<Store> {
             "{path} must be a complete file of `snapshot save` or `store backup`"
         )),
     })?;
-    let (stores, name) = (arguments.target.stores().await?, &arguments.target.name);
+    let client = arguments.target.server.patient_client().await?;
+    if arguments.standby {
+        // A member that does not know the flag would let the store serve.
+        let offer = mainstay_migrate::calls::check(&client, &Default::default()).await;
+        offer.context("the cluster cannot keep a standby")?;
+    }
+    let (stores, name) = (client.stores(), &arguments.target.name);
     let existing = stores.get(name).await?.filter(|store| !store.loading);
     ensure!(
         arguments.replace || existing.is_none(),

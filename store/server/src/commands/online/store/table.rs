@@ -1,7 +1,7 @@
 //! The table of stores.
 
+use mainstay_cli::text::{self, Align};
 use mainstay_client::stores::Store;
-use mainstay_client::text::{self, Align};
 
 struct Column {
     title: &'static str,

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use mainstay_client::text::size;
+use mainstay_cli::text::size;
 use mainstay_raft::{RESERVE_MIN, free_bytes, room_for_writes};
 use mainstay_wal::SEGMENT_BYTES;
 

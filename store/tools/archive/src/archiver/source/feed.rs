@@ -294,7 +294,7 @@ impl FeedSource {
         });
         let answer = Answer::Changes(response, Some(session.evidence.clone()));
         match is_slow {
-            true => mainstay_client::archive::change_member(&self.client),
+            true => self.client.change_member(),
             false => *self.session.lock() = Some(session),
         }
         Ok(answer)

@@ -6,27 +6,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper::client::conn::{http1, http2};
-use hyper_util::rt::TokioExecutor;
+use mainstay_client::grpc::{CallKind, Status};
+use mainstay_client::{Builder, Client, Error, Route, TlsFiles};
 use mainstay_proto::admin::{DescribeRequest, migration_client::MigrationClient};
 use mainstay_proto::etcdserverpb::watch_client::WatchClient;
 use mainstay_proto::etcdserverpb::watch_request::RequestUnion;
 use mainstay_proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
+use mainstay_transport::root_cause;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Status, Streaming};
-use tower::BoxError;
-
-use crate::calls::status_text;
-use crate::client::{Builder, Client};
-use crate::endpoint::{Address, Dialler};
-use crate::error::Error;
+use tonic::Streaming;
 
 /// A member that runs answers within this time.
 const SILENCE: Duration = Duration::from_secs(1);
-const METRICS_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
@@ -49,20 +42,21 @@ pub enum Sign {
 
 /// Whether any endpoint takes a connection, however slow its process is.
 pub async fn is_listening(client: &Client) -> bool {
-    let dialler = Dialler {
-        tls: None,
-        resolver: None,
-        timeout: SILENCE,
-    };
-    let addresses = client
-        .calls()
+    // No handshake follows, so the system needs no CAs.
+    let anonymous = Client::builder().tls(TlsFiles {
+        skip_verify: true,
+        ..TlsFiles::default()
+    });
+    let routes = client
         .endpoints()
         .iter()
-        .flat_map(|text| Address::parse(text, false));
-    join_all(addresses.map(|address| dialler.clone().dial_in_time(address)))
-        .await
-        .iter()
-        .any(Result::is_ok)
+        .flat_map(|text| anonymous.clone().endpoint(text).route());
+    let attempts = routes.map(async |route| takes_connections(&route).await);
+    join_all(attempts).await.contains(&true)
+}
+
+async fn takes_connections(route: &Route) -> bool {
+    matches!(timeout(SILENCE, route.socket()).await, Ok(Ok(_)))
 }
 
 /// Whether our own system has given up the connection. That says nothing about the other side.
@@ -82,9 +76,14 @@ fn is_given_up(status: &Status) -> bool {
         })
 }
 
+fn status_text(status: &Status) -> String {
+    status
+        .source()
+        .map_or_else(|| status.message().to_owned(), root_cause)
+}
+
 pub struct Presence {
-    dialler: Dialler,
-    address: Address,
+    route: Route,
     /// After SIGTERM, etcd takes no new connection, but renews leases on its open streams for several seconds.
     stream: Option<(mpsc::Sender<WatchRequest>, Streaming<WatchResponse>)>,
     is_given_up: bool,
@@ -105,10 +104,8 @@ fn ping() -> WatchRequest {
 impl Presence {
     /// For the first endpoint of the builder. It does not connect yet.
     pub fn new(builder: &Builder) -> Result<Presence, Error> {
-        let (dialler, address) = builder.route()?;
         Ok(Presence {
-            dialler,
-            address,
+            route: builder.route()?,
             stream: None,
             is_given_up: false,
         })
@@ -116,12 +113,12 @@ impl Presence {
 
     /// Opens a stream to the member, and keeps it. The error is the reason. A learner refuses the stream.
     pub async fn identify(&mut self) -> Result<Identity, String> {
-        let opened = timeout(self.dialler.timeout, self.open()).await;
+        let opened = timeout(self.route.connect_timeout(), self.open()).await;
         opened.unwrap_or_else(|_| Err("it does not respond".to_owned()))
     }
 
     async fn open(&mut self) -> Result<Identity, String> {
-        let channel = self.dialler.connect(self.address.clone()).await?;
+        let channel = self.route.channel().await?;
         let (sender, receiver) = mpsc::channel(1);
         sender.try_send(ping()).map_err(|error| error.to_string())?;
         let opened = WatchClient::new(channel)
@@ -144,7 +141,7 @@ impl Presence {
 
     /// A URL that now leads to Mainstay reaches no etcd.
     pub async fn look(&mut self) -> Sign {
-        let (dialler, address) = (&self.dialler, &self.address);
+        let route = &self.route;
         let on_old_stream = async {
             let Some((sender, responses)) = &mut self.stream else {
                 return false;
@@ -156,20 +153,25 @@ impl Presence {
             matches!(response, Ok(Some(_)))
         };
         let on_new_connection = async {
-            let Ok(channel) = dialler.connect(address.clone()).await else {
+            let Ok(channel) = route.channel().await else {
                 return false;
             };
-            let described = MigrationClient::new(channel)
-                .describe(DescribeRequest::default())
+            let send = |channel| async move {
+                MigrationClient::new(channel)
+                    .describe(DescribeRequest::default())
+                    .await
+            };
+            let described = Client::over(channel)
+                .call("Describe", CallKind::Read, send)
                 .await;
-            described.is_err_and(|status| status.code() == Code::Unimplemented)
+            described.is_err_and(|error| error.is_unimplemented())
         };
-        let (old, new, socket) = tokio::join!(
+        let (old, new, is_listening) = tokio::join!(
             timeout(SILENCE, on_old_stream),
             timeout(SILENCE, on_new_connection),
-            timeout(SILENCE, dialler.dial_socket(address))
+            takes_connections(route)
         );
-        match (old, new, matches!(socket, Ok(Ok(_)))) {
+        match (old, new, is_listening) {
             (Ok(true), _, _) | (_, Ok(true), _) => Sign::Answers,
             (Err(_), Err(_), true) => Sign::Hangs,
             (Err(_), _, _) | (_, Err(_), true) => Sign::Silent,
@@ -178,54 +180,9 @@ impl Presence {
         }
     }
 
-    /// Whether an etcd may still run. Silence counts as running.
-    #[deprecated(note = "use `look`")]
-    pub async fn is_running(&mut self) -> bool {
-        self.look().await != Sign::Gone
-    }
-
-    /// The page `/metrics`. The error is the reason.
-    #[deprecated(note = "use `page`")]
-    pub async fn metrics(&self) -> Result<String, String> {
-        self.page("/metrics").await
-    }
-
     /// A page such as `/metrics`. The error is the reason.
     pub async fn page(&self, path: &str) -> Result<String, String> {
-        let page = timeout(self.dialler.timeout, self.get(path)).await;
-        page.map_err(|error| error.to_string())?
-            .map_err(|error| error.to_string())
-    }
-
-    async fn get(&self, path: &str) -> Result<String, BoxError> {
-        let io = self
-            .dialler
-            .clone()
-            .dial_in_time(self.address.clone())
-            .await?;
-        let request = |uri: &str| {
-            hyper::Request::get(uri)
-                .header("host", "localhost")
-                .body(Empty::<Bytes>::new())
-        };
-        // The TLS handshake has agreed on HTTP/2. Without TLS, etcd takes all HTTP/2 for gRPC.
-        let response = if self.address.is_tls() {
-            let (mut sender, connection) = http2::handshake(TokioExecutor::new(), io).await?;
-            tokio::spawn(connection);
-            sender
-                .send_request(request(&format!("https://localhost{path}"))?)
-                .await?
-        } else {
-            let (mut sender, connection) = http1::handshake(io).await?;
-            tokio::spawn(connection);
-            sender.send_request(request(path)?).await?
-        };
-        if !response.status().is_success() {
-            return Err(response.status().to_string().into());
-        }
-        let page = Limited::new(response.into_body(), METRICS_BYTES_MAX)
-            .collect()
-            .await?;
-        Ok(String::from_utf8(page.to_bytes().into())?)
+        let page = mainstay_probe::page(&self.route, path).await;
+        page.map_err(|error| error.to_string())
     }
 }

@@ -3,14 +3,12 @@
 use std::io::ErrorKind;
 use std::time::{Duration, SystemTime};
 
-use mainstay_transport::{Certificate, ClientFiles, HandshakeError, root_cause};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use mainstay_client::{Builder, Error, Route};
+use mainstay_transport::{Certificate, ClientFiles, ClientTls, HandshakeError, root_cause};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{Instant, timeout_at};
 
-use crate::endpoint::{Address, Connection, Dialler};
-use crate::tls::Tls;
-use crate::{Builder, Error};
-
+const ALPN: &[&[u8]] = &[b"h2"];
 /// The preface of HTTP/2, with empty settings.
 const HELLO: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
@@ -63,48 +61,38 @@ pub async fn check(
     builder: &Builder,
     limit: Duration,
 ) -> Result<Result<Option<Certificate>, Obstacle>, Error> {
-    let (dialler, address) = builder.route()?;
+    let route = builder.route()?;
     let deadline = Instant::now() + limit;
-    let outcome = attempt(&dialler, &address, dialler.tls.as_deref(), deadline).await?;
+    let outcome = attempt(&route, route.tls().await?, deadline).await;
     if !matches!(outcome, Err(Obstacle::Closed | Obstacle::OtherProtocol)) {
         return Ok(outcome);
     }
     // A server often just closes a connection of the wrong kind. This attempt sends no credentials.
-    let anonymous = Tls::open(ClientFiles {
+    let anonymous = ClientFiles {
         skip_verify: true,
         ..ClientFiles::default()
-    })?;
-    let other_kind = attempt(
-        &dialler,
-        &address,
-        (!address.is_tls()).then_some(&anonymous),
-        deadline,
-    )
-    .await?;
+    };
+    let anonymous_tls = ClientTls::open(&anonymous, ALPN)?;
+    let other_kind = attempt(&route, (!route.is_tls()).then_some(anonymous_tls), deadline).await;
     Ok(match other_kind {
-        Ok(_) if address.is_tls() => Err(Obstacle::HasNoTls),
+        Ok(_) if route.is_tls() => Err(Obstacle::HasNoTls),
         Ok(_) | Err(Obstacle::Refused(_)) => Err(Obstacle::NeedsTls),
         Err(_) => outcome,
     })
 }
 
 async fn attempt(
-    dialler: &Dialler,
-    address: &Address,
-    tls: Option<&Tls>,
+    route: &Route,
+    tls: Option<ClientTls>,
     deadline: Instant,
-) -> Result<Result<Option<Certificate>, Obstacle>, Error> {
-    let tls = match tls {
-        Some(tls) => Some(tls.current().await?),
-        None => None,
-    };
-    let dialled = timeout_at(deadline, dialler.dial_socket(address)).await;
+) -> Result<Option<Certificate>, Obstacle> {
+    let dialled = timeout_at(deadline, route.socket()).await;
     let (socket, name) = match dialled.unwrap_or_else(|elapsed| Err(elapsed.into())) {
         Ok(dialled) => dialled,
         Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
-            return Ok(Err(Obstacle::NotListening(root_cause(&error))));
+            return Err(Obstacle::NotListening(root_cause(&error)));
         }
-        Err(error) => return Ok(Err(Obstacle::NoConnection(root_cause(&error)))),
+        Err(error) => return Err(Obstacle::NoConnection(root_cause(&error))),
     };
     let talk = async {
         let Some(tls) = tls else {
@@ -133,12 +121,12 @@ async fn attempt(
         });
         greet(stream).await.map(|()| certificate)
     };
-    Ok(timeout_at(deadline, talk)
+    timeout_at(deadline, talk)
         .await
-        .unwrap_or(Err(Obstacle::Silent)))
+        .unwrap_or(Err(Obstacle::Silent))
 }
 
-async fn greet(mut stream: impl Connection) -> Result<(), Obstacle> {
+async fn greet(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<(), Obstacle> {
     // With TLS 1.3, only the read tells why a write has failed.
     let sent = stream.write_all(HELLO).await.and(stream.flush().await);
     let mut answer = [0; 4];

@@ -1,15 +1,12 @@
-//! The calls with which an archiver reads all stores of a Mainstay cluster. Their messages are those of the server, so
-//! this module is not part of the stable API.
+//! The calls with which an archiver reads all stores of a Mainstay cluster.
 
 use std::time::Duration;
 
+use mainstay_client::grpc::CallKind;
+use mainstay_client::maintenance::Snapshot;
+use mainstay_client::{Client, Error};
 use mainstay_proto::admin::archive_client::ArchiveClient as Stub;
 use mainstay_proto::admin::{ChangesRequest, ChangesResponse, ExportRequest, ProveRequest, Stamp};
-
-use crate::calls::CallKind;
-use crate::client::Client;
-use crate::error::Error;
-use crate::maintenance::Snapshot;
 
 /// The call is not repeated if a member may have committed its stamp.
 pub async fn changes(
@@ -21,8 +18,8 @@ pub async fn changes(
         let mut stub = Stub::new(channel).max_decoding_message_size(usize::MAX);
         stub.changes(request.clone()).await
     };
-    let calls = client.calls();
-    calls.call("Changes", CallKind::Write, within, send).await
+    let patient = client.clone().with_deadline(within);
+    patient.call("Changes", CallKind::Write, send).await
 }
 
 /// `silence` is the longest time between two pieces.
@@ -42,14 +39,4 @@ pub async fn prove(client: &Client, stamps: &[Stamp]) -> Result<Vec<bool>, Error
         Stub::new(channel).prove(ProveRequest { stamps }).await
     };
     Ok(client.call("Prove", CallKind::Read, send).await?.proved)
-}
-
-/// Sends the next calls to another endpoint.
-pub fn change_member(client: &Client) {
-    client.calls().skip_current();
-}
-
-/// The number of endpoints.
-pub fn members(client: &Client) -> usize {
-    client.calls().members()
 }

@@ -1,25 +1,22 @@
-//! The calls of `mainstay migrate`. Their messages are those of the server, so this module is not part of the stable API.
+//! The calls of the service `Migration`, which only Mainstay has.
 
 pub mod etcd;
 mod failure;
-mod presence;
 
 use std::time::Duration;
 
-use futures::FutureExt;
+use futures::TryFutureExt;
+use mainstay_client::Client;
+use mainstay_client::grpc::{CallKind, MemberChannel, Response, Status};
+use mainstay_client::maintenance::Snapshot;
 use mainstay_proto::admin::migration_client::MigrationClient as Stub;
 use mainstay_proto::admin::{
     CheckRequest, CheckResponse, DescribeRequest, DescribeResponse, ExportClosedRequest,
     ReplayRequest, SetStandbyRequest,
 };
-use tonic::{Response, Status};
+use parking_lot::Mutex;
 
-pub use self::failure::Failure;
-pub use self::presence::{Identity, Presence, Sign, is_listening};
-use crate::calls::{CallKind, MemberChannel, refused};
-use crate::client::Client;
-use crate::error::Error;
-use crate::maintenance::Snapshot;
+pub use self::failure::{CallError, Failure};
 
 /// A replay gets the client's deadline once more for each of these.
 const BYTES_PER_DEADLINE: usize = 2 << 20;
@@ -31,42 +28,24 @@ async fn call<T, F: Future<Output = Result<Response<T>, Status>>>(
     client: &Client,
     (name, kind, within): (&'static str, CallKind, Duration),
     send: impl Fn(MemberChannel) -> F,
-) -> Result<T, Error> {
-    let send = |channel| {
-        send(channel).map(|answer| match answer {
-            Ok(response) => Ok(response.map(Ok)),
-            Err(status) => {
-                let failure = Failure::of_code(&status).ok_or_else(|| status.clone())?;
-                let refusal = Box::new(refused(name, &status));
-                Ok(Response::new(Err(Error::Coded { refusal, failure })))
-            }
-        })
-    };
-    client.calls().call(name, kind, within, send).await?
+) -> Result<T, CallError> {
+    let last_status = Mutex::new(None);
+    let keep = |status: &Status| *last_status.lock() = Some(status.clone());
+    let patient = client.clone().with_deadline(within);
+    let answer = patient
+        .call(name, kind, |channel| send(channel).inspect_err(keep))
+        .await;
+    answer.map_err(|error| CallError::new(error, last_status.into_inner()))
 }
 
 fn read(client: &Client, name: &'static str) -> (&'static str, CallKind, Duration) {
     (name, CallKind::Read, client.deadline())
 }
 
-/// During an upgrade, only some members know this service.
-async fn at_a_new_member<T, F: Future<Output = Result<T, Error>>>(
-    client: &Client,
-    call: impl Fn() -> F,
-) -> Result<T, Error> {
-    for _ in 1..client.calls().members() {
-        match call().await {
-            Err(error) if error.is_unimplemented() => client.calls().skip_current(),
-            answered => return answered,
-        }
-    }
-    call().await
-}
-
 pub async fn describe(
     client: &Client,
     request: &DescribeRequest,
-) -> Result<DescribeResponse, Error> {
+) -> Result<DescribeResponse, CallError> {
     let send = |channel| async move {
         let mut stub = Stub::new(channel).max_decoding_message_size(usize::MAX);
         stub.describe(request.clone()).await
@@ -75,24 +54,16 @@ pub async fn describe(
         true => ("Describe", CallKind::LongRead, HASH_TIMEOUT),
         false => read(client, "Describe"),
     };
-    at_a_new_member(client, || call(client, how, send)).await
+    call(client, how, send).await
 }
 
-pub async fn check(client: &Client, request: &CheckRequest) -> Result<CheckResponse, Error> {
+pub async fn check(client: &Client, request: &CheckRequest) -> Result<CheckResponse, CallError> {
     let send = |channel| async move { Stub::new(channel).check(request.clone()).await };
-    at_a_new_member(client, || call(client, read(client, "Check"), send)).await
-}
-
-/// For the calls of the stable API, whose refusals are [`Error::Refused`].
-pub(crate) async fn require_standbys(client: &Client) -> Result<(), Error> {
-    match check(client, &CheckRequest::default()).await {
-        Err(Error::Coded { refusal, .. }) => Err(*refusal),
-        checked => checked.map(drop),
-    }
+    call(client, read(client, "Check"), send).await
 }
 
 /// The member ignores a repeated request, so this call is retried like a read. After an error it may have been applied.
-pub async fn set_standby(client: &Client, request: SetStandbyRequest) -> Result<(), Error> {
+pub async fn set_standby(client: &Client, request: SetStandbyRequest) -> Result<(), CallError> {
     let send = |channel| async move { Stub::new(channel).set_standby(request).await };
     call(client, read(client, "SetStandby"), send)
         .await
@@ -100,7 +71,7 @@ pub async fn set_standby(client: &Client, request: SetStandbyRequest) -> Result<
 }
 
 /// Returns the revision of the standby. It is retried like [`set_standby`].
-pub async fn replay(client: &Client, request: &ReplayRequest) -> Result<i64, Error> {
+pub async fn replay(client: &Client, request: &ReplayRequest) -> Result<i64, CallError> {
     let send = |channel| async move { Stub::new(channel).replay(request.clone()).await };
     let within = client
         .deadline()
@@ -114,7 +85,7 @@ pub async fn export_closed(
     client: &Client,
     request: ExportClosedRequest,
     silence: Duration,
-) -> Result<Snapshot, Error> {
+) -> Result<Snapshot, CallError> {
     let send = |channel| async move { Stub::new(channel).export_closed(request).await };
     let stream = call(client, read(client, "ExportClosed"), send).await?;
     Ok(Snapshot::new(stream, silence))

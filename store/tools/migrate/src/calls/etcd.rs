@@ -1,26 +1,17 @@
 //! What a migration asks of etcd, beyond the usual calls.
 
 use bytes::Bytes;
+use mainstay_client::grpc::{CallKind, MemberChannel, Response, Status};
+use mainstay_client::{Client, Error, EtcdError};
 use mainstay_proto::admin::Users;
 use mainstay_proto::authpb::Permission;
 use mainstay_proto::etcdserverpb::auth_client::AuthClient;
+use mainstay_proto::etcdserverpb::kv_client::KvClient;
 use mainstay_proto::etcdserverpb::lease_client::LeaseClient;
 use mainstay_proto::etcdserverpb::{
     AuthRoleGetRequest, AuthStatusRequest, LeaseLeasesRequest, LeaseRevokeRequest,
     LeaseTimeToLiveRequest, RangeRequest, ResponseHeader,
 };
-use tonic::{Code, Response, Status};
-
-use crate::calls::{CallKind, MemberChannel};
-use crate::client::Client;
-use crate::error::Error;
-
-/// Only a change of users, or of authentication, causes these errors for credentials that have worked.
-const USERS_CHANGED_TEXTS: [&str; 3] = [
-    "user name is empty",
-    "revision of auth store is old",
-    "permission denied",
-];
 
 /// Whether the alarm CORRUPT has its effect. etcd 3.5 can list the alarm, and accept writes.
 pub async fn is_fenced(client: &Client) -> Result<bool, Error> {
@@ -30,9 +21,12 @@ pub async fn is_fenced(client: &Client) -> Result<bool, Error> {
             .lease_revoke(LeaseRevokeRequest { id: 0 })
             .await
         {
-            Err(status) if status.message().contains("corrupt cluster") => Ok(Response::new(true)),
-            Err(status) if status.code() != Code::NotFound => Err(status),
-            _ => Ok(Response::new(false)),
+            Ok(_) => Ok(Response::new(false)),
+            Err(status) => match EtcdError::in_message(status.message()) {
+                Some(EtcdError::Corrupt) => Ok(Response::new(true)),
+                Some(EtcdError::LeaseNotFound) => Ok(Response::new(false)),
+                _ => Err(status),
+            },
         }
     };
     client.call("LeaseRevoke", CallKind::Read, send).await
@@ -68,7 +62,7 @@ pub async fn is_denied(client: &Client) -> Result<bool, Error> {
             serializable: true,
             ..RangeRequest::default()
         };
-        match client.kv(channel).range(range).await {
+        match KvClient::new(channel).range(range).await {
             Err(status) if shows_other_users(&status) => Ok(Response::new(true)),
             read => read.map(|_| Response::new(false)),
         }
@@ -76,10 +70,9 @@ pub async fn is_denied(client: &Client) -> Result<bool, Error> {
     client.call("Range", CallKind::Read, send).await
 }
 
+/// Only a change of users, or of authentication, causes this error for credentials that have worked.
 fn shows_other_users(status: &Status) -> bool {
-    USERS_CHANGED_TEXTS
-        .iter()
-        .any(|text| status.message().contains(text))
+    EtcdError::in_message(status.message()) == Some(EtcdError::NotPermitted)
 }
 
 /// The permissions of a role, as they are stored.
@@ -102,7 +95,10 @@ pub async fn lease_ids(client: &Client) -> Result<Vec<i64>, Error> {
             count_only: true,
             ..RangeRequest::default()
         };
-        let read = client.kv(channel.clone()).range(range).await?.into_inner();
+        let read = KvClient::new(channel.clone())
+            .range(range)
+            .await?
+            .into_inner();
         let mut stub = LeaseClient::new(channel).max_decoding_message_size(usize::MAX);
         let listed = stub.lease_leases(LeaseLeasesRequest {}).await?.into_inner();
         let member = |header: Option<ResponseHeader>| header.map(|header| header.member_id);
