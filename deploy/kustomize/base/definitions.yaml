@@ -957,10 +957,6 @@ spec:
                   holdsLastWrites:
                     description: Only the archiver has the last writes, because it can neither store them nor reach the cluster.
                     type: boolean
-                  olderImage:
-                    description: The image of an archiver of release 0.1, which stays until all members are upgraded.
-                    nullable: true
-                    type: string
                   path:
                     default: ''
                     description: The folder of the archive, below the path or prefix of the destination.
@@ -3304,7 +3300,9 @@ spec:
                   rule: self.renewBeforeDays * 2 <= self.certificateDays
               version:
                 default: 0.4.0
-                description: 'Version of the server, which is the tag of its image. Default: the version of the operator.'
+                description: |-
+                  Version of the server, which is the tag of its image. Default: the version of the operator. Only a hibernated cluster
+                  can skip a minor version.
                 maxLength: 128
                 minLength: 1
                 pattern: ^[A-Za-z0-9_][A-Za-z0-9_.-]*$

@@ -446,10 +446,6 @@ spec:
                   holdsLastWrites:
                     description: Only the archiver has the last writes, because it can neither store them nor reach the cluster.
                     type: boolean
-                  olderImage:
-                    description: The image of an archiver of release 0.1, which stays until all members are upgraded.
-                    nullable: true
-                    type: string
                   path:
                     default: ''
                     description: The folder of the archive, below the path or prefix of the destination.

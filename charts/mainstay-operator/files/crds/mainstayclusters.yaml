@@ -2210,7 +2210,9 @@ spec:
                   rule: self.renewBeforeDays * 2 <= self.certificateDays
               version:
                 default: 0.4.0
-                description: 'Version of the server, which is the tag of its image. Default: the version of the operator.'
+                description: |-
+                  Version of the server, which is the tag of its image. Default: the version of the operator. Only a hibernated cluster
+                  can skip a minor version.
                 maxLength: 128
                 minLength: 1
                 pattern: ^[A-Za-z0-9_][A-Za-z0-9_.-]*$

@@ -5,14 +5,15 @@ use serde_json::Value;
 
 #[test]
 fn the_reference_of_custom_resources_is_up_to_date() {
-    let mut page = "# Custom resources\n\nAll are in `mainstay.dev/v1alpha1`. `kubectl explain` prints the same descriptions. \
-        [Conditions](conditions.md) explains their reasons.\n"
-        .to_owned();
+    let intro = "# Custom resources\n\nAll are in `mainstay.dev/v1alpha1`. `kubectl explain` prints the same descriptions. \
+        [Conditions](conditions.md) explains their reasons.\n";
     let mut printed = Printed::new();
-    for definition in definition::all().unwrap() {
+    let mut sections = String::new();
+    // The last kinds come first, because they have the shortest paths to the shared objects.
+    for definition in definition::all().unwrap().into_iter().rev() {
         let names = &definition["spec"]["names"];
         let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
-        page += &format!(
+        let mut page = format!(
             "\n## {}\n\n{}",
             text(&names["kind"]),
             text(&schema["description"])
@@ -31,7 +32,9 @@ fn the_reference_of_custom_resources_is_up_to_date() {
                 &schema["properties"][part],
             );
         }
+        sections.insert_str(0, &page);
     }
+    let page = format!("{intro}{sections}");
     let command = "cargo test --package mainstay-operator-api --test api reference";
     mainstay_harness::generated::check_page("docs/reference/crds.md", &page, command).unwrap();
 }
