@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
-use xtask::release::{self, RELEASES};
+use xtask::release::{self, PREVIOUS, RELEASES};
 
 use crate::helm::{NAMESPACE, RELEASE};
 use crate::install::create_restricted_namespace;
@@ -66,15 +66,18 @@ pub fn check<const RELEASE_INDEX: usize>(server: &Kubernetes) -> Result<()> {
     if release == 0 {
         store_what_is_refused_now(server)?;
     }
+    if RELEASES[release] == PREVIOUS {
+        store_removed_status(server)?;
+    }
     helm("upgrade", &server.helm.chart)?;
     Operator::during(server, &[], |operator| {
         let probe = [samples::cluster("new", json!({"commonLabels": {"a": "b"}}))];
         operator.wait("the API server uses the new CRDs", || {
             server.validate(SAMPLES, &probe).is_ok()
         })?;
-        check_meaning(server, operator, &version)?;
+        check_meaning(operator, &version)?;
         if release == 0 {
-            check_notes(operator)?;
+            operator.wait_object((SAMPLES, "statefulset/large-quota"), "exists", |_| true)?;
         }
         if release >= 2 {
             check_store(server)?;
@@ -86,7 +89,7 @@ pub fn check<const RELEASE_INDEX: usize>(server: &Kubernetes) -> Result<()> {
         check_forbidden_changes(server, &resources)?;
         server.apply(SAMPLES, &spelled(&resources, 1))?;
         check_forbidden_changes(server, &resources)?;
-        check_meaning(server, operator, &version)?;
+        check_meaning(operator, &version)?;
         server.apply(SAMPLES, &spelled(&resources, release))?;
         delete_all(server, operator)
     })
@@ -134,7 +137,33 @@ fn store_what_is_refused_now(server: &Kubernetes) -> Result<()> {
     server.apply(SAMPLES, &resources)
 }
 
-fn check_meaning(server: &Kubernetes, operator: &mut Operator<'_>, version: &str) -> Result<()> {
+/// Writes a condition and a field that this operator does not know, as the operator of the previous release does.
+fn store_removed_status(server: &Kubernetes) -> Result<()> {
+    let condition = json!({
+        "type": "Progressing", "status": "False", "reason": "AsAsked", "message": "", "lastTransitionTime": "2026-01-02T03:04:05Z",
+    });
+    let archive = json!({"path": "a", "timeline": "1", "reason": "new", "revision": 1, "olderImage": "operator:0.1.0"});
+    for (kind, name, status) in [
+        (
+            "MainstayCluster",
+            "classed",
+            json!({"conditions": [condition]}),
+        ),
+        (
+            "MainstayBackupSchedule",
+            "resting",
+            json!({"archive": archive}),
+        ),
+    ] {
+        let object = json!({"apiVersion": "mainstay.dev/v1alpha1", "kind": kind, "metadata": {"name": name}, "status": status});
+        let apply = "apply --server-side --subresource=status --field-manager=mainstay-operator-status -f -";
+        let arguments = Vec::from_iter(apply.split(' ').chain(["-n", SAMPLES]));
+        server.kubectl_with(&arguments, &object.to_string())?;
+    }
+    Ok(())
+}
+
+fn check_meaning(operator: &mut Operator<'_>, version: &str) -> Result<()> {
     let has_conditions = |object: &Value| object["status"]["conditions"].is_array();
     operator.wait_object((SAMPLES, "mainstay"), "all have a status", |list| {
         list["items"]
@@ -165,13 +194,11 @@ fn check_meaning(server: &Kubernetes, operator: &mut Operator<'_>, version: &str
         };
         operator.wait_object((SAMPLES, name), "is suspended", is_suspended)?;
     }
-    let cluster = server.get(SAMPLES, "msc/classed")?;
-    let [old, new] =
-        ["Progressing", "Reconciling"].map(|kind| &condition(&cluster, kind)["status"]);
-    ensure!(
-        old.is_string() && old == new,
-        "Progressing is {old}, Reconciling is {new}"
-    );
+    let is_new =
+        |object: &Value| is_observed(object) && condition(object, "Reconciling").is_object();
+    let cluster = operator.wait_object((SAMPLES, "msc/classed"), "has a new status", is_new)?;
+    let removed = condition(&cluster, "Progressing");
+    ensure!(removed.is_null(), "the cluster still has {removed}");
     Ok(())
 }
 
@@ -184,26 +211,6 @@ fn check_store(server: &Kubernetes) -> Result<()> {
         "the store is {store}"
     );
     Ok(())
-}
-
-fn check_notes(operator: &mut Operator<'_>) -> Result<()> {
-    let output = operator.doctor(SAMPLES, "classed")?;
-    for field in [
-        "storage.storageClassName",
-        "auth.rootSecret",
-        "destination.s3.credentialsSecret",
-        "suspend",
-        "password.secret",
-        "prune",
-    ] {
-        let note = format!(" spec.{field}: ");
-        ensure!(output.contains(&note), "doctor does not name{note}{output}");
-        let has_note = |events: &Value| events.to_string().contains(&note);
-        operator.wait_object((SAMPLES, "events"), &format!("name{note}"), has_note)?;
-    }
-    operator
-        .wait_object((SAMPLES, "statefulset/large-quota"), "exists", |_| true)
-        .map(drop)
 }
 
 fn check_forbidden_changes(server: &Kubernetes, resources: &Resources) -> Result<()> {

@@ -212,6 +212,7 @@ const RELEASES: [(&str, Step); release::RELEASES.len()] = [
     (release::RELEASES[2], releases::check::<2>),
     (release::RELEASES[3], releases::check::<3>),
     (release::RELEASES[4], releases::check::<4>),
+    (release::RELEASES[5], releases::check::<5>),
 ];
 
 /// The cases of the suite `platforms`.

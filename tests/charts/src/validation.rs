@@ -250,7 +250,7 @@ pub fn check_changes(server: &Kubernetes) -> Result<()> {
     let grown = cluster("grown", json!({"storage": {"size": "8Gi"}}));
     server.apply(SAMPLES, &[grown])?;
     let spec =
-        json!({"storage": {"size": "16Gi"}, "replicas": 5, "hibernated": true, "version": "0.4.0"});
+        json!({"storage": {"size": "16Gi"}, "replicas": 5, "hibernated": true, "version": "0.5.0"});
     let result = server.apply(SAMPLES, &[cluster("grown", spec)]);
     result.context("a valid change was rejected")?;
     server.kubectl(&["delete", "msc/grown", "-n", SAMPLES])?;

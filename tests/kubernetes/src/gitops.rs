@@ -1,4 +1,4 @@
-//! The chart and the operator under the real Argo CD, and upgrades of the previous release under Argo CD and both Helms.
+//! The chart and the operator under the real Argo CD, and upgrades of earlier releases under Argo CD and both Helms.
 
 mod application;
 mod argo_cd;
@@ -11,7 +11,7 @@ use std::thread;
 
 use anyhow::{Result, anyhow};
 use mainstay_harness::stage;
-use xtask::release::{self, PREVIOUS};
+use xtask::release::{self, BEFORE_PREVIOUS, PREVIOUS};
 
 use self::argo_cd::ArgoCd;
 use crate::chart::terminal::Terminal;
@@ -23,11 +23,15 @@ use crate::operator::install::Release;
 
 /// Runs the tests on a new node and stops the node afterwards. Returns true if all cases passed. `only` is for [`stage::run`].
 pub fn run(options: &Options, programs: &Programs, only: &[String]) -> Result<bool> {
-    // Their tag is the commit, because the previous release can have the version of today.
+    // Their tag is the commit, because two releases can report the same version.
     let mut older_images = Vec::new();
-    for name in ["mainstay", "mainstay-operator"] {
-        let program = release::program(PREVIOUS, name)?;
-        older_images.push(image::program(name, PREVIOUS, &program)?.write_temporary()?);
+    for (commit, name) in [
+        (PREVIOUS, "mainstay"),
+        (PREVIOUS, "mainstay-operator"),
+        (BEFORE_PREVIOUS, "mainstay"),
+    ] {
+        let program = release::program(commit, name)?;
+        older_images.push(image::program(name, commit, &program)?.write_temporary()?);
     }
     let mut options = options.clone();
     let paths = older_images.iter().map(|image| image.to_path_buf());
@@ -51,6 +55,9 @@ pub fn run(options: &Options, programs: &Programs, only: &[String]) -> Result<bo
         });
         terminal.case("helm: an upgrade in place, and fewer members", |it| {
             helm::upgrade(it)
+        });
+        terminal.case("helm: a stuck rollout, and a full stop", |it| {
+            helm::stop_fully(it)
         });
         node.step("no program of the node has exited", |node| node.check());
         node.finish("stop the node", Node::down);

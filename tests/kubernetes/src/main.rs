@@ -124,7 +124,7 @@ struct ScopeArguments {
     /// Only the live migration from etcd
     #[arg(long, group = "scope")]
     migration: bool,
-    /// Only the upgrade of a host from the previous release
+    /// Only the upgrades from earlier releases
     #[arg(long, group = "scope")]
     upgrade: bool,
     /// The standard tests, and additional tests and measurements

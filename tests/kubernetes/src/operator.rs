@@ -19,13 +19,13 @@ pub(crate) mod s3;
 mod same_name;
 mod scenarios;
 pub(crate) mod times;
+mod upgrade;
 
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use mainstay_harness::stage::{self, Stage};
 use serde_json::json;
-use xtask::release;
 
 use crate::image;
 use crate::kubectl::Kubectl;
@@ -37,7 +37,7 @@ pub use scenarios::Platform;
 
 /// The version to which scenarios update the members. Only the number is new: the image of this version
 /// contains the current server program.
-const NEXT_VERSION: &str = "0.3.1";
+const NEXT_VERSION: &str = "0.4.1";
 
 /// Programs and files that the tests need in addition to a node.
 #[derive(Clone, Debug)]
@@ -67,7 +67,7 @@ pub enum TestScope {
     CertManager,
     /// A running etcd moves in.
     Migration,
-    /// A host of 0.1, with an archive, gets this operator and then new members.
+    /// Clusters of earlier releases get this operator and then new members.
     Upgrade,
     /// Users, roles and key sets.
     Access,
@@ -103,16 +103,7 @@ pub fn run(
         images.push(s3::write_archive(&programs.s3_server)?);
     }
     if scope == TestScope::Upgrade {
-        for (commit, name) in [
-            (release::BEFORE_STANDBYS, "mainstay"),
-            (release::BEFORE_STANDBYS, "mainstay-operator"),
-            (release::BEFORE_MARKS, "mainstay"),
-        ] {
-            let program = release::program(commit, name)?;
-            images.push(
-                image::program(name, &release::version(commit)?, &program)?.write_temporary()?,
-            );
-        }
+        images.extend(upgrade::write_images()?);
     }
     let mut options = options.clone();
     if let TestScope::Platform(platform) = scope {
@@ -159,16 +150,13 @@ fn add_cases(node: &Stage<Node>, options: &Options, programs: &Programs, scope: 
             platform.prepare(&node.kubectl)?;
         }
         match scope {
-            TestScope::Upgrade => to_install.install_older(release::BEFORE_STANDBYS, "")?,
+            TestScope::Upgrade => upgrade::install_previous(&to_install)?,
             _ => to_install.install()?,
         }
         Ok(node.kubectl.clone())
     });
     if scope == TestScope::Upgrade {
-        let new = release.clone();
-        installed.case("a host is archived through an upgrade", move |kubectl| {
-            archived_host::upgrade(kubectl, &new)
-        });
+        upgrade::add_cases(&installed, release.clone());
     }
     if matches!(scope, TestScope::Access | TestScope::CoreAndAccess) || scope >= TestScope::Standard
     {

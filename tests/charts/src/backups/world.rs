@@ -182,11 +182,12 @@ impl<'a> World<'a> {
     pub fn complete(&self, backup: &Value) -> Result<Value> {
         self.apply(backup)?;
         let name = manifest::text(&backup["metadata"], "name")?;
-        self.end_pod(
-            &format!("{name}-take"),
-            0,
-            r#"{"bytes": 9, "sha256": "ab"}"#,
-        )?;
+        let job = format!("{name}-take");
+        let found = self.wait(&format!("job/{job}"), |_| true)?.to_string();
+        let path = found.split('"').find_map(|it| it.strip_prefix("--name="));
+        let path = path.context("the job names no file")?;
+        let outcome = json!({"bytes": 9, "sha256": "ab", "path": path});
+        self.end_pod(&job, 0, &outcome.to_string())?;
         self.wait(&format!("mbk/{name}"), |backup| {
             backup["status"]["phase"] == "Complete"
         })

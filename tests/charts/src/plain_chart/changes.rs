@@ -72,7 +72,6 @@ pub fn check_upgrades(server: &Kubernetes) -> Result<()> {
             "persistence.enabled=false",
             "without the data on its volumes",
         ),
-        ("replicaCount=3,image.tag=0.2.0", "cannot remove members"),
         ("auth.enabled=false", "needs auth.enabled=true"),
         ("auth.rootPassword=new", "differs from the Secret"),
         ("restore.file=a.db", "only for a new cluster"),

@@ -38,13 +38,15 @@ pub fn check_helm_4(server: &Kubernetes) -> Result<()> {
 }
 
 fn check(user: &User<'_>) -> Result<()> {
+    /// The first release that has this chart.
+    const FIRST_CHART: &str = release::RELEASES[3];
     create_restricted_namespace(user.server, user.namespace)?;
     check_facts_for_job(user)?;
     check_who_gets_a_role(user)?;
     check_upgrade(user, "same", &chart()?)?;
-    if release::is_available(release::BEFORE_MARKS) {
+    if release::is_available(FIRST_CHART) {
         let old = tempfile::tempdir()?;
-        release::extract(release::BEFORE_MARKS, &["charts/mainstay"], old.path())?;
+        release::extract(FIRST_CHART, &["charts/mainstay"], old.path())?;
         check_upgrade(
             user,
             "old",
@@ -81,55 +83,39 @@ impl User<'_> {
     }
 }
 
-/// No Job runs here, so each one is unfinished until it is deleted. An older image acts unless its revision is 0.
+/// No Job runs here, so each one is unfinished until it is deleted.
 fn check_facts_for_job(user: &User<'_>) -> Result<()> {
-    for (is_deleted, value, earlier, older_image_acts) in [
-        (false, "logLevel=info", "{}", true),
-        (false, "logLevel=warn", r#"{"restore":""}"#, true),
-        (
-            true,
-            "logLevel=warn",
-            r#"{"finished":"","restore":""}"#,
-            false,
-        ),
+    for (is_deleted, value, earlier) in [
+        (false, "logLevel=info", "{}"),
+        (false, "logLevel=warn", r#"{"restore":""}"#),
+        (true, "logLevel=warn", r#"{"finished":"","restore":""}"#),
         (
             false,
             "restore.file=s3://a",
             r#"{"finished":"","restore":""}"#,
-            true,
         ),
         (
             false,
             "restore.file=s3://a",
             r#"{"finished":"","restore":"s3://a"}"#,
-            true,
         ),
         (
             true,
             "restore.file=s3://a",
             r#"{"finished":"s3://a","restore":"s3://a"}"#,
-            false,
         ),
         (
             false,
             "init.again=true",
             r#"{"finished":"s3://a","restore":"s3://a"}"#,
-            true,
         ),
     ] {
         if is_deleted {
             user.kubectl("delete jobs --all")?;
         }
         user.helm("upgrade --install db", &chart()?, &[value])?;
-        let variable = |name| job_variable(user.server, user.namespace, name);
-        let found = (
-            variable("MAINSTAY_EARLIER")?,
-            variable("MAINSTAY_REVISION")? != "0",
-        );
-        ensure!(
-            found == (earlier.to_owned(), older_image_acts),
-            "{value}: {found:?}"
-        );
+        let found = job_variable(user.server, user.namespace, "MAINSTAY_EARLIER")?;
+        ensure!(found == earlier, "{value}: {found}");
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ use mainstay_harness::manual;
 use mainstay_harness::stage::Case;
 use serde_json::{Value, json};
 use xtask::paths;
-use xtask::release::{self, PREVIOUS};
+use xtask::release::{self, BEFORE_PREVIOUS, PREVIOUS};
 
 use super::application::Application;
 use super::argo_cd::ArgoCd;
@@ -22,7 +22,11 @@ pub const CASES: &[(&str, Case<ArgoCd>)] = &[
         with_both_applies(|options| life(argo, options))
     }),
     ("chart: an upgrade in place", |argo| {
-        with_both_applies(|options| upgrade(argo, options))
+        let server_side = &["ServerSideApply=true"][..];
+        with_both(
+            [(BEFORE_PREVIOUS, &[][..]), (PREVIOUS, server_side)],
+            |(chart, options)| upgrade(argo, chart, options),
+        )
     }),
     ("chart: lost volumes, and no Role", |argo| {
         let cases: [fn(&ArgoCd) -> Result<()>; 2] = [lose_volumes, live_without_role];
@@ -89,12 +93,13 @@ fn life(argo: &ArgoCd, options: &[&str]) -> Result<()> {
     app.discard()
 }
 
-/// First the chart is upgraded, and then the image. Then the client's CA, which Helm has generated, must sign a certificate.
-fn upgrade(argo: &ArgoCd, options: &[&str]) -> Result<()> {
+/// First the chart of the commit `chart` is upgraded, and then the image. Then the client's CA must sign a certificate, also
+/// if Helm has generated it, as it does in the chart of [`BEFORE_PREVIOUS`].
+fn upgrade(argo: &ArgoCd, chart: &str, options: &[&str]) -> Result<()> {
     let values = json!({"replicaCount": 1, "image": {"tag": PREVIOUS}});
     let app = prepare(argo, &format!("older-{}", options.len()), &values)?;
     let older = tempfile::tempdir()?;
-    release::extract(PREVIOUS, &["charts/mainstay"], older.path())?;
+    release::extract(chart, &["charts/mainstay"], older.path())?;
     fs::remove_dir_all(app.repository.join("app"))?;
     copy_directory(
         &older.path().join("charts/mainstay"),

@@ -65,14 +65,8 @@ fn discard(app: &Application, cluster: &Cluster) -> Result<()> {
 /// Leaves the operator of today installed.
 pub fn upgrade(argo: &ArgoCd, operator: &Release) -> Result<()> {
     operator.install_older(PREVIOUS, PREVIOUS)?;
-    // That operator calls a new cluster Degraded while its volume is not bound, which fails a sync.
-    let as_by_default = json!({"retry": {"limit": 5}});
-    let (app, cluster) = install(
-        argo,
-        "older-operator",
-        &json!({"replicas": 1}),
-        &as_by_default,
-    )?;
+    let spec = json!({"replicas": 1, "version": PREVIOUS});
+    let (app, cluster) = install(argo, "previous-operator", &spec, &json!({}))?;
     let (first_credentials, load) = (credentials(&app)?, Load::start(&cluster)?);
     load.wait_write()?;
     operator.apply_chart("upgrade")?;

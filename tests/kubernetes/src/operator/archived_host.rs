@@ -1,18 +1,16 @@
-//! A host of stores with an archive: it is lost, or upgraded from the previous release.
+//! A host of stores with an archive is lost.
 
 use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use jiff::Timestamp;
 use mainstay_harness::manual;
 use serde_json::json;
 use xtask::paths;
 
 use super::cluster::{Cluster, LIMIT};
 use super::etcdctl::Etcdctl;
-use super::install::Release;
 use super::scenarios::manual::run_commands;
 use super::{s3, times};
 use crate::kubectl::{Kubectl, wait_output};
@@ -150,111 +148,4 @@ fn wait_archived(host: &Cluster, value: &str) -> Result<()> {
     host.kubectl
         .wait_until("the last write is archived", &get, has_value)
         .map(drop)
-}
-
-/// Writes `value` into all stores. Returns a time after that, as soon as the archive has this time for each store.
-fn mark(host: &Cluster, value: &str) -> Result<Timestamp> {
-    let mut clients = connect(host)?;
-    clients
-        .iter()
-        .try_for_each(|tenant| tenant.put("k", value))?;
-    clients.push(Etcdctl::open(host)?);
-    let of_stores = TEAMS.map(|team| {
-        format!(
-            "--name=archives/{}/db/stores/{team}.control-plane",
-            host.namespace
-        )
-    });
-    // An idle store of format 1 gets its times only once a minute.
-    let touch = || clients.iter().try_for_each(|client| client.put("t", ""));
-    // A time before the first bases of a new archiver never comes into the archive.
-    let archive_a_time = || {
-        touch()?;
-        let time = Timestamp::now() + Duration::from_secs(3);
-        let get = |what: &str| {
-            host.kubectl
-                .output(&format!("{IN_ARCHIVER} get {what} --time={time}"))
-        };
-        let read = || {
-            touch()?;
-            for store in &of_stores {
-                ensure!(
-                    get(&format!("k {store}"))? == value,
-                    "{store} has an older value"
-                );
-            }
-            get("t")
-        };
-        wait_output("the time is archived", LIMIT / 6, read, |_| true)?;
-        Ok(time.to_string())
-    };
-    Ok(wait_output(value, LIMIT, archive_a_time, |_| true)?.parse()?)
-}
-
-/// The operator of 0.1 runs. `new` is the chart of this one.
-pub fn upgrade(kubectl: &Kubectl, new: &Release) -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let host = create(kubectl, "old-host", folder.path())?;
-    let version = env!("CARGO_PKG_VERSION");
-    let wait_archiver = |is_new: bool| {
-        let path = "{.spec.template.spec.containers[0].image}";
-        host.kubectl
-            .wait_field("deployment nightly-archiver", path, |image| {
-                image.ends_with(version) == is_new
-            })?;
-        host.kubectl
-            .run("rollout status deployment/nightly-archiver --timeout=120s")?;
-        host.kubectl
-            .run("wait mbs/nightly --for=condition=Archiving --timeout=120s")
-    };
-    let mut tenants = connect(&host)?;
-    let mut phases = vec![("all old", mark(&host, "all old")?)];
-
-    new.apply_chart("upgrade")?;
-    let kept = "{.metadata.annotations.mainstay\\.dev/archiver-of-format-1}";
-    host.kubectl
-        .wait_field("deployment nightly-archiver", kept, |image| {
-            !image.is_empty()
-        })?;
-    host.wait_ready(3)?;
-    wait_archiver(false)?;
-    phases.push(("new operator", mark(&host, "new operator")?));
-
-    // The operator changes a cluster by one minor version at a time.
-    for next in [
-        &xtask::release::version(xtask::release::BEFORE_MARKS)?,
-        version,
-    ] {
-        host.patch(&json!({"version": next}))?;
-        host.wait_ready(3)?;
-    }
-    wait_archiver(true)?;
-    phases.push(("all new", mark(&host, "all new")?));
-    host.kubectl.run(&format!("{IN_ARCHIVER} verify"))?;
-
-    fs::write(
-        folder.path().join("db.yaml"),
-        host.kubectl.output("get msc db -o=yaml")?,
-    )?;
-    run_commands(
-        &host,
-        folder.path(),
-        "kubectl get secret db-ca -o yaml > db-ca.yaml",
-    )?;
-    for (value, time) in phases {
-        host.delete()?;
-        let restore = format!(
-            "kubectl mainstay restore db --archive nightly --filename db.yaml --ca db-ca.yaml --time {time}"
-        );
-        run_commands(&host, folder.path(), &restore)?;
-        host.wait_ready(3)?;
-        for tenant in &mut tenants {
-            tenant.redirect(host.client_address()?)?;
-            tenant.wait_value("k", Some(value))?;
-        }
-        kubectl.run(
-            "wait mainstaystores --all --all-namespaces --for=condition=Ready --timeout=120s",
-        )?;
-    }
-    remove(&host)
 }
