@@ -176,6 +176,11 @@ pub const SUITES: &[Suite] = &[
         about: "the page on controllers, in a new crate that depends on the last commit",
         cases: manual::controller::cases,
     },
+    Suite {
+        name: "last-release",
+        about: "the examples, the demo and the guides of the last release, with today's client library",
+        cases: manual::last_release::cases,
+    },
 ];
 
 /// Runs the cases that the command line selects.

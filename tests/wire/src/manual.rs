@@ -4,6 +4,7 @@
 mod computer;
 pub mod controller;
 mod examples;
+pub mod last_release;
 mod machines;
 mod terminal;
 

@@ -16,7 +16,7 @@ mod image;
 mod installed;
 mod kube;
 mod kubernetes_fields;
-mod old_programs;
+mod last_release;
 mod status;
 mod step;
 mod suites;
@@ -78,8 +78,8 @@ enum Task {
     Dist(dist::Task),
     /// Install the server from an archive and a Debian package, and try it
     Installed(installed::Options),
-    /// Compile the programs of earlier releases against the client library
-    OldPrograms,
+    /// Compile the examples and guides of the last release against the client library, and run them
+    LastRelease,
     /// Install the client programs of tests/wire/clients
     Clients(ProgramOptions),
     /// Build the server and print its path
@@ -148,7 +148,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Test(options) => test::run(&options),
         Task::Step(task) => step::run(&task),
         Task::Installed(options) => installed::run(&options),
-        Task::OldPrograms => old_programs::run(),
+        Task::LastRelease => last_release::run(),
         Task::Bench(arguments) => bench::run(&arguments.arguments),
         Task::Fuzz(options) => fuzz::run(&options),
         Task::Peers(options) => options.build(peers::ensure),

@@ -107,6 +107,7 @@ impl Suite {
             "mainstay-",
             "xtask kube",
             "xtask installed",
+            "xtask last-release",
             "xtask step readme",
         ];
         let runs = |step: &str| prefixes.iter().any(|prefix| step.starts_with(prefix));

@@ -1,6 +1,7 @@
 //! Follows `docs/use/controller.md` in a crate outside of the checkout, which depends on the last commit by its git URL.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
@@ -12,7 +13,7 @@ use super::examples::{README_PROGRAMS, STORE, follow_texts, readme};
 use crate::support::case::Case;
 use crate::support::options::{Flags, Options};
 
-const PAGE: &str = "docs/use/controller.md";
+pub(super) const PAGE: &str = "docs/use/controller.md";
 
 pub fn cases(_flags: &Flags) -> Vec<Case> {
     vec![Case::new(PAGE, follow).needs("network namespaces", computer::is_possible())]
@@ -20,9 +21,7 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
 
 fn follow(options: &Options) -> Result<()> {
     let page = paths::read(PAGE)?;
-    let (making, running) = page
-        .split_once("## Run two replicas")
-        .context("a heading has changed")?;
+    let (making, _) = parts(&page)?;
     let folder = tempfile::tempdir()?;
     let target = paths::cache()?.join("guide");
     fs::write(
@@ -38,9 +37,20 @@ fn follow(options: &Options) -> Result<()> {
         .env("MAINSTAY", paths::checkout()?)
         .env("CARGO_TARGET_DIR", &target);
     tasks::run_command(shell.current_dir(folder.path()))?;
+    run_replicas(options, &page, &target.join("debug/sites"))
+}
 
+/// The part of the page that makes the crate, and the part that runs it.
+fn parts(page: &str) -> Result<(&str, &str)> {
+    let parts = page.split_once("## Run two replicas");
+    parts.context("a heading has changed")
+}
+
+/// Follows the second part of the page. `cargo run` starts `program`.
+pub(super) fn run_replicas(options: &Options, page: &str, program: &Path) -> Result<()> {
+    let (making, running) = parts(page)?;
     let computer = Computer::new(options, &[README_PROGRAMS, &["tail", "tr"]].concat())?;
-    computer.set_crate(&target.join("debug/sites"))?;
+    computer.set_crate(program)?;
     let with_line_numbers = "\n".repeat(making.lines().count()) + running;
     follow_texts(&computer, &[readme(STORE)?, (PAGE, with_line_numbers)])
 }

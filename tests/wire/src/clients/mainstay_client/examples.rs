@@ -1,5 +1,6 @@
 //! Runs every example program of our client, once with etcd and once with the subject.
 
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -50,7 +51,12 @@ const CONTROLLERS: &[ControllerExample] = &[
 
 /// Runs all examples without TLS and authentication.
 pub async fn all(fixture: &mut Fixture<'_>) -> Result<()> {
-    run_all(fixture, &fixture.client()?, |_| None).await
+    all_of(fixture, &paths::checkout()?).await
+}
+
+/// Like [`all`], for the examples in these sources of the repository.
+pub async fn all_of(fixture: &Fixture<'_>, sources: &Path) -> Result<()> {
+    run_all(fixture, sources, &fixture.client()?, |_| None).await
 }
 
 /// Runs all examples over TLS with client certificates. Authentication is enabled, and each example logs in.
@@ -75,7 +81,7 @@ pub async fn users(fixture: &mut Fixture<'_>) -> Result<()> {
     access.enable().await?;
     let root = builder().user(ROOT.0, ROOT.1).build()?;
     let account = |name: &str| Some(if name == "client" { SHOP } else { ROOT });
-    run_all(fixture, &root, account).await?;
+    run_all(fixture, &paths::checkout()?, &root, account).await?;
     let (users, roles) = (root.access().users().await?, root.access().roles().await?);
     ensure!(
         users == ["root", "shop"],
@@ -90,10 +96,11 @@ pub async fn users(fixture: &mut Fixture<'_>) -> Result<()> {
 
 async fn run_all(
     fixture: &Fixture<'_>,
+    sources: &Path,
     client: &Client,
     account: impl Fn(&str) -> Option<Account>,
 ) -> Result<()> {
-    let names = names()?;
+    let names = names(sources)?;
     for ControllerExample { program, .. } in CONTROLLERS {
         let exists = names.iter().any(|name| name == program);
         ensure!(exists, "the example {program} does not exist");
@@ -117,8 +124,8 @@ async fn run_all(
 
 /// The names of all examples. They come from the source files, not from the built programs, so that the test
 /// notices an example that was not built.
-fn names() -> Result<Vec<String>> {
-    let folder = paths::checkout()?.join(SOURCES);
+fn names(sources: &Path) -> Result<Vec<String>> {
+    let folder = sources.join(SOURCES);
     let mut names = Vec::new();
     for entry in std::fs::read_dir(&folder).with_context(|| folder.display().to_string())? {
         let path = entry?.path();
