@@ -234,7 +234,7 @@ mod tests {
         assert_eq!(read("memory-bytes", "1GiB"), Some(1 << 30));
         assert_eq!(read("cache-bytes", "010"), Some(8));
         assert_eq!(read("max-index-bytes", "-1"), Some(-1));
-        assert_eq!(read("write-buffer-bytes", "1.5MiB"), None);
+        assert_eq!(read("write-buffer-bytes", "1.5MiB"), Some(3 << 19));
         assert_eq!(read("quota-backend-bytes", "1GiB"), None);
     }
 

@@ -101,6 +101,7 @@ fn unusual_spellings_keep_their_meaning() {
         ("name: 007", "007"),
         ("name: 1_0", "1_0"),
         ("name: 1e999", "1e999"),
+        ("x: &x [12e345, .nan]\ny: *x\nname: -2e400", "-2e400"),
         ("name: !custom a", "a"),
         ("name: !!str 1.0", "1.0"),
         ("name:\ta\t# remark", "a"),
@@ -128,7 +129,7 @@ fn the_error_names_the_invalid_key() {
         ),
         ("<<: a", "<< needs a mapping"),
         ("<<: [{name: a}, b]", "<< needs a mapping"),
-        ("name: *nowhere", "unknown anchor"),
+        ("name: *nowhere", "unknown value at line 1"),
         ("a: &a [*a]", "line 1"),
         ("- a", "not a mapping of settings"),
         ("a: b: c", "line 1"),
@@ -301,7 +302,7 @@ fn encodings_and_line_ends_do_not_matter() {
         b"name: a\ndata-dir: caf\xe9s\n",
     ] {
         let error = super::read(latin1).unwrap_err();
-        assert!(error.to_lowercase().contains("utf-8"), "{error}");
+        assert!(error.contains("save it as UTF-8"), "{error}");
     }
 }
 

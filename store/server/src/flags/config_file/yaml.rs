@@ -5,9 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
-use serde_saphyr::{
-    DuplicateKeyPolicy, MergeKeyPolicy, NonFiniteFloatPolicy, UserMessageFormatter,
-};
+use serde_saphyr::{DuplicateKeyPolicy, MergeKeyPolicy, UserMessageFormatter};
 
 const MERGE_KEY: &str = "<<";
 
@@ -49,7 +47,6 @@ pub fn parse(bytes: &[u8]) -> Result<Node, String> {
         strict_booleans: true,
         leading_zero_numbers_as_strings: true,
         underscored_numbers_as_strings: true,
-        non_finite_float_policy: NonFiniteFloatPolicy::AsString,
         // Other lines of the file can contain passwords.
         with_snippet: false,
     };
@@ -61,6 +58,9 @@ pub fn parse(bytes: &[u8]) -> Result<Node, String> {
             Ok(())
         });
     match (first, whole_file) {
+        (None, Err(serde_saphyr::Error::IOError { .. })) => {
+            Err("the file is not UTF-8; save it as UTF-8".to_owned())
+        }
         (None, Err(error)) => Err(error.render_with_formatter(&UserMessageFormatter)),
         (first, _) => Ok(first.unwrap_or(Node::Null)),
     }
@@ -84,7 +84,15 @@ fn merged_entries(value: Node) -> Option<BTreeMap<String, Node>> {
 
 impl<'de> Deserialize<'de> for Node {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Node, D::Error> {
-        deserializer.deserialize_any(NodeVisitor)
+        // For etcd, a token such as `12e345` is a text, because no float is so large. The library gives that text only in its error.
+        deserializer.deserialize_any(NodeVisitor).or_else(|error| {
+            let message = error.to_string();
+            let text = message
+                .strip_prefix("non-finite float `")
+                .and_then(|rest| rest.split_once('`'));
+            text.map(|(text, _)| Node::Scalar(text.to_owned()))
+                .ok_or(error)
+        })
     }
 }
 
