@@ -105,8 +105,7 @@ impl Archive {
 
 /// The SHA-256 digest in hexadecimal.
 pub fn digest(bytes: &[u8]) -> String {
-    let digest = Sha256::digest(bytes);
-    digest.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(bytes))
 }
 
 pub fn header(kind: EntryType, size: u64, mode: u32) -> Header {

@@ -113,7 +113,7 @@ pub async fn stop_without_bucket(options: &Options, restarts: bool) -> Result<()
     }
     fixture.bucket()?.start().await?;
     fixture
-        .output(&["add", log.rsplit('\'').nth(1).context("no folder")?])
+        .output(&["add", log.split_whitespace().last().context("no folder")?])
         .await?;
     ensure!(fixture.output(&["get", "k"]).await? == "only in memory");
     Ok(())

@@ -134,9 +134,15 @@ async fn wait_for_spans(collector: &Collector) -> Result<BTreeMap<String, Vec<Co
 /// The spans of one trace, sorted by name, without values that depend on the server or the run.
 fn spans_of_trace(spans: &[Span], trace: &str) -> Result<Vec<ComparedSpan>> {
     let mut trace_spans = Vec::new();
-    for span in spans.iter().filter(|span| hex(&span.trace_id) == trace) {
-        let parent_id = hex(&span.parent_span_id);
-        let parent = match spans.iter().find(|other| hex(&other.span_id) == parent_id) {
+    for span in spans
+        .iter()
+        .filter(|span| hex::encode(&span.trace_id) == trace)
+    {
+        let parent_id = hex::encode(&span.parent_span_id);
+        let parent = match spans
+            .iter()
+            .find(|other| hex::encode(&other.span_id) == parent_id)
+        {
             Some(span) => span.name.clone(),
             None if parent_id == CLIENT_SPAN => "the client's span".to_owned(),
             None => bail!("{} has the unknown parent {parent_id:?}", span.name),
@@ -162,10 +168,6 @@ fn spans_of_trace(spans: &[Span], trace: &str) -> Result<Vec<ComparedSpan>> {
     }
     trace_spans.sort_unstable();
     Ok(trace_spans)
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn trace_id(call: usize) -> String {
