@@ -14,18 +14,19 @@ use tokio::time::sleep;
 use xtask::{paths, release::RELEASES};
 
 use super::{
-    LIMIT, archive,
-    content::{self, History},
+    LIMIT, archive, backup,
+    content::{self, History, PASSWORD},
     standbys, stores,
 };
 use crate::{
     cluster::{Cluster, Setup},
     options::Options,
     scenario::{Case, scenario},
+    stores::ROOT,
     tally::Tally,
 };
 
-/// Each release has a data directory without stores. From this index on, each also has one with stores, and an archive.
+/// The index of the first release that has stores and archives.
 const FIRST_WITH_STORES: usize = 2;
 const FOLDER: &str = "tests/chaos/data";
 /// Set this variable to the commit of a release to write its files, with the server in `MAINSTAY_BIN`.
@@ -35,61 +36,104 @@ const FREEZE: &str = "MAINSTAY_FREEZE";
 #[derive(Clone, Copy)]
 enum Kind {
     Data,
+    Backup,
     Stores,
+    StoreBackups,
     Archive,
+    EncryptedArchive,
 }
 
-impl Kind {
-    /// The name of its files, without an extension.
-    fn name(self, release: &str) -> String {
-        match self {
-            Kind::Data => release.to_owned(),
-            Kind::Stores => format!("{release}-stores"),
-            Kind::Archive => format!("{release}-archive"),
-        }
-    }
+/// Each kind with the end of its file names, and the index of the first release that can write it.
+const KINDS: [(Kind, &str, usize); 6] = [
+    (Kind::Data, "", 0),
+    (Kind::Backup, "-backup", 0),
+    (Kind::Stores, "-stores", FIRST_WITH_STORES),
+    (Kind::StoreBackups, "-store-backups", FIRST_WITH_STORES),
+    (Kind::Archive, "-archive", FIRST_WITH_STORES),
+    (
+        Kind::EncryptedArchive,
+        "-encrypted-archive",
+        FIRST_WITH_STORES,
+    ),
+];
 
-    fn open_case(self, title: &str, release: &str) -> Case {
-        let name = self.name(release);
+impl Kind {
+    /// `name` is that of its files, without an extension.
+    fn open_case(self, name: String) -> Case {
+        let title = format!("frozen {name}");
         let steps = async move |options: &Options, tally: &mut Tally| match self {
             Kind::Data => open(&name, prepare(options)?, describe, tally).await,
+            Kind::Backup => backup::open(&name, options, tally).await,
             Kind::Stores => {
                 let cluster = prepare_with_stores(options, &options.directory)?;
                 open(&name, cluster, describe_stores, tally).await
             }
-            Kind::Archive => archive::open(&name, options, tally).await,
+            Kind::StoreBackups => backup::open_stores(&name, options, tally).await,
+            Kind::Archive => archive::Archive::plain(options).open(&name, tally).await,
+            Kind::EncryptedArchive => {
+                archive::Archive::encrypted(options)?
+                    .open(&name, tally)
+                    .await
+            }
         };
-        scenario(&format!("{title} of {release}"), steps)
+        scenario(&title, steps)
     }
 
-    fn freeze_case(self, title: &str, release: &str) -> Case {
-        let name = self.name(release);
+    fn freeze_case(self, name: String) -> Case {
+        let title = format!("freeze {name}");
         let steps = async move |options: &Options, tally: &mut Tally| match self {
             Kind::Data => freeze(&name, options, tally).await,
+            Kind::Backup => backup::freeze(&name, options, tally).await,
             Kind::Stores => freeze_stores(&name, options, tally).await,
-            Kind::Archive => archive::freeze(&name, options, tally).await,
+            Kind::StoreBackups => backup::freeze_stores(&name, options, tally).await,
+            Kind::Archive => archive::Archive::plain(options).freeze(&name, tally).await,
+            Kind::EncryptedArchive => {
+                archive::Archive::encrypted(options)?
+                    .freeze(&name, tally)
+                    .await
+            }
         };
-        scenario(title, steps)
+        scenario(&title, steps)
     }
 }
 
 pub fn cases() -> Vec<Case> {
     if let Ok(release) = env::var(FREEZE) {
-        return vec![
-            Kind::Data.freeze_case("freeze", &release),
-            Kind::Stores.freeze_case("freeze stores", &release),
-            Kind::Archive.freeze_case("freeze archive", &release),
-        ];
+        return Vec::from(KINDS.map(|(kind, end, _)| kind.freeze_case(format!("{release}{end}"))));
     }
-    let mut cases = Vec::from(RELEASES.map(|release| Kind::Data.open_case("data", release)));
-    for release in &RELEASES[FIRST_WITH_STORES..] {
-        cases.push(Kind::Stores.open_case("stores", release));
-        cases.push(Kind::Archive.open_case("archive", release));
-    }
-    cases
+    let of_kind = |(kind, end, first): (Kind, &'static str, usize)| {
+        let releases = RELEASES[first..].iter();
+        releases.map(move |release| kind.open_case(format!("{release}{end}")))
+    };
+    KINDS.into_iter().flat_map(of_kind).collect()
 }
 
-fn prepare(options: &Options) -> anyhow::Result<Cluster> {
+/// A command of the member's program that connects to the member as root.
+pub fn client(cluster: &Cluster, arguments: &[&str]) -> Command {
+    let member = &cluster.members[0];
+    let mut command = Command::new(&member.program);
+    command
+        .args(arguments)
+        .args(["--endpoints", &member.client_url()]);
+    command.args(["--user", ROOT, "--password", PASSWORD]);
+    // The member's certificate selects the default store.
+    for (flag, of_member) in [
+        ("--cacert", "--trusted-ca-file="),
+        ("--cert", "--cert-file="),
+        ("--key", "--key-file="),
+    ] {
+        if let Some(file) = member
+            .flags
+            .iter()
+            .find_map(|flag| flag.strip_prefix(of_member))
+        {
+            command.args([flag, file]);
+        }
+    }
+    command
+}
+
+pub fn prepare(options: &Options) -> anyhow::Result<Cluster> {
     let mut cluster = Cluster::prepare(options, &Setup::without_mounts(1), &options.directory)?;
     // The first release does not have this flag.
     cluster.members[0].drop_flag("--client-threads");
@@ -166,7 +210,7 @@ async fn is_refused(member: &mut Member) -> anyhow::Result<()> {
 }
 
 /// Waits for a line in the log, because the data needs a login for each request.
-async fn start_member(member: &mut Member) -> anyhow::Result<()> {
+pub async fn start_member(member: &mut Member) -> anyhow::Result<()> {
     member.start()?;
     wait_async("the member serves", LIMIT, sleep, async || {
         match member.exit_report() {

@@ -19,7 +19,7 @@ use super::{
 use crate::{cluster::Cluster, connection::Connection, convert, stores::ROOT};
 
 /// The only store with authentication, besides the default store.
-const WITH_USERS: &str = "users";
+pub const WITH_USERS: &str = "users";
 
 /// The settings of a store whose client has the name of the store.
 pub fn settings(name: &str) -> StoreSettings {
@@ -51,7 +51,7 @@ pub async fn create(cluster: &mut Cluster, settings: StoreSettings) -> anyhow::R
     Ok(store)
 }
 
-async fn delete(cluster: &Cluster, name: &str) -> anyhow::Result<()> {
+pub async fn delete(cluster: &Cluster, name: &str) -> anyhow::Result<()> {
     let name = name.to_owned();
     admin(cluster)
         .delete(DeleteStoreRequest {
@@ -105,9 +105,10 @@ pub async fn write_first_part(cluster: &mut Cluster) -> anyhow::Result<()> {
 
 /// Writes more keys and leases, creates a store, changes its settings, adds standbys, and deletes another store.
 pub async fn write_second_part(cluster: &mut Cluster) -> anyhow::Result<()> {
+    // If another store changed first, an archive could not be restored to the last revision of the default store.
+    put(&connect(cluster, ROOT)?, "second/changed").await?;
     content::write_keys(&connect(cluster, "limits")?, "second", 3).await?;
     put(&connect(cluster, WITH_USERS)?, "second/changed").await?;
-    put(&connect(cluster, ROOT)?, "second/changed").await?;
     put(&create(cluster, settings("late")).await?, "late").await?;
     let update = UpdateStoreRequest {
         settings: Some(StoreSettings {

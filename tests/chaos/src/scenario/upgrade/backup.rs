@@ -1,0 +1,132 @@
+//! Restores the backup files in `tests/chaos/data`. The restored cluster must have the content that the original cluster had.
+
+use std::{fs, path::Path, process::Command};
+
+use mainstay_harness::command;
+
+use super::{
+    content::{self, History, Login},
+    frozen, standbys,
+    stores::{self, WITH_USERS},
+};
+use crate::{cluster::Cluster, options::Options, stores::ROOT, tally::Tally};
+
+const CLUSTER_FILE: &str = "cluster.db";
+/// The backup of the store [`WITH_USERS`].
+const STORE_FILE: &str = "store.db";
+
+/// Restores the only member of `cluster` from `file`, and starts it.
+pub async fn restore(cluster: &mut Cluster, file: &Path) -> anyhow::Result<()> {
+    let member = &mut cluster.members[0];
+    let mut restore = Command::new(&member.program);
+    restore.args(["snapshot", "restore"]).arg(file);
+    restore.args(["--name", &member.name]);
+    restore.arg("--data-dir").arg(member.data());
+    restore.args(["--initial-advertise-peer-urls", &member.peer_url()]);
+    let peers = format!("{}={}", member.name, member.peer_url());
+    command::output(restore.args(["--initial-cluster", &peers]))?;
+    frozen::start_member(member).await
+}
+
+async fn describe(cluster: &Cluster) -> anyhow::Result<String> {
+    let (member, mut out) = (cluster.probe(0), String::new());
+    let root = Login::new(member, ROOT).await?;
+    content::describe_store(member, &root, History::With, &mut out).await?;
+    Ok(out)
+}
+
+/// A backup records that a store is a standby, but not its phase.
+async fn describe_stores(cluster: &mut Cluster) -> anyhow::Result<String> {
+    let description = stores::describe(cluster, History::With).await?;
+    let lines = description.split_inclusive('\n');
+    Ok(lines.filter(|line| !line.starts_with("phase ")).collect())
+}
+
+pub async fn open(name: &str, options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
+    let folder = options.directory.join("backups");
+    let expected = frozen::unpack(name, &folder)?;
+    let mut cluster = frozen::prepare(options)?;
+    restore(&mut cluster, &folder.join(CLUSTER_FILE)).await?;
+    let found = describe(&cluster).await?;
+    tally.check(
+        "the restored cluster has the whole content",
+        &frozen::differences(&found, &expected),
+    );
+    Ok(())
+}
+
+pub async fn open_stores(name: &str, options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
+    let folder = options.directory.join("backups");
+    let expected = frozen::unpack(name, &folder)?;
+    let mut cluster = frozen::prepare_with_stores(options, &options.directory)?;
+    restore(&mut cluster, &folder.join(CLUSTER_FILE)).await?;
+    let found = describe_stores(&mut cluster).await?;
+    tally.check(
+        "the restored cluster has the whole content",
+        &frozen::differences(&found, &expected),
+    );
+
+    stores::delete(&cluster, WITH_USERS).await?;
+    let arguments = [
+        "store",
+        "restore",
+        WITH_USERS,
+        "--keep-revision",
+        "--client",
+        WITH_USERS,
+    ];
+    command::output(frozen::client(&cluster, &arguments).arg(folder.join(STORE_FILE)))?;
+    let found = describe_stores(&mut cluster).await?;
+    tally.check(
+        "the restored store has the whole content",
+        &frozen::differences(&found, &expected),
+    );
+    Ok(())
+}
+
+pub async fn freeze(name: &str, options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
+    let mut cluster = frozen::prepare(options)?;
+    frozen::start_member(&mut cluster.members[0]).await?;
+    content::write_first_part(cluster.probe(0)).await?;
+    content::write_second_part(cluster.probe(0)).await?;
+    let packed = save(
+        name,
+        options,
+        &cluster,
+        &[(&["snapshot", "save"], CLUSTER_FILE)],
+    );
+    tally.outcome("the backup is packed", packed);
+    frozen::save_description(name, &describe(&cluster).await?)
+}
+
+pub async fn freeze_stores(name: &str, options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
+    let mut cluster = frozen::prepare_with_stores(options, &options.directory)?;
+    cluster.recover().await?;
+    stores::write_first_part(&mut cluster).await?;
+    standbys::write(&mut cluster, "early").await?;
+    stores::write_second_part(&mut cluster).await?;
+    let files: [(&[&str], &str); 2] = [
+        (&["snapshot", "save"], CLUSTER_FILE),
+        (&["store", "backup", WITH_USERS], STORE_FILE),
+    ];
+    tally.outcome(
+        "the backups are packed",
+        save(name, options, &cluster, &files),
+    );
+    frozen::save_description(name, &describe_stores(&mut cluster).await?)
+}
+
+/// Writes each file with its command, and packs them all.
+fn save(
+    name: &str,
+    options: &Options,
+    cluster: &Cluster,
+    files: &[(&[&str], &str)],
+) -> anyhow::Result<()> {
+    let folder = options.directory.join("backups");
+    fs::create_dir_all(&folder)?;
+    for (arguments, file) in files {
+        command::output(frozen::client(cluster, arguments).arg(folder.join(file)))?;
+    }
+    frozen::pack(name, &folder, ".")
+}
