@@ -35,8 +35,6 @@ pub struct Machine {
     network: SharedNetwork,
     dir: PathBuf,
     starts: u32,
-    /// How long the machine has had no process.
-    offline_time: Duration,
     hardware: Arc<Hardware>,
     process: Option<Process>,
 }
@@ -83,7 +81,6 @@ impl Machine {
             network,
             dir: dir.join(host.to_string()),
             starts: 0,
-            offline_time: Duration::ZERO,
             hardware: Arc::new(hardware),
             process: None,
         }
@@ -124,7 +121,6 @@ impl Machine {
             return if state.power == Power::On {
                 self.start()
             } else {
-                self.offline_time += tick;
                 Ok(())
             };
         };
@@ -153,17 +149,8 @@ impl Machine {
             .build()?;
         let interface = Interface::listen(self.network.clone(), self.host);
         let name = format!("m{}-{}", self.host, self.starts);
-        // A real member knows only a part of this time.
-        let offline_time = mem::take(&mut self.offline_time) * (self.starts % 2);
         let member = runtime.block_on(async {
-            Member::start(
-                &self.climate,
-                self.host,
-                self.files(),
-                interface,
-                name,
-                offline_time,
-            )
+            Member::start(&self.climate, self.host, self.files(), interface, name)
         })?;
         self.process = Some(Process {
             runtime,

@@ -75,7 +75,6 @@ impl Member {
         files: Files,
         interface: Interface,
         name: String,
-        offline_time: Duration,
     ) -> Result<Member> {
         let settings = settings(climate, host, &files);
         let log_options = mainstay_wal::Options {
@@ -112,7 +111,6 @@ impl Member {
             removal: Default::default(),
             observer: Arc::new(NoObserver),
             term: Arc::default(),
-            offline_time,
         };
         let node = Arc::new(OnceLock::new());
         let task = tokio::spawn(run(settings, parts, node.clone(), name));

@@ -5,7 +5,7 @@ pub mod health;
 pub mod member;
 pub mod metrics;
 pub mod page_cache;
-mod readyz;
+pub mod readyz;
 mod redirect;
 mod serving;
 mod vars;

@@ -10,13 +10,15 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
+use mainstay_intent::reason::Cause;
+use mainstay_raft::OlderMembers;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::context::Context;
 use crate::dispatch;
 use crate::error::Error;
 use crate::http::member::{self, InactiveMember};
-use crate::http::{health, metrics};
+use crate::http::{health, metrics, readyz};
 use crate::limits::{HEADER_LIST_BYTES, HTTP1_BUFFER_BYTES};
 use crate::wire::grpc::{self, Body, text};
 
@@ -30,6 +32,8 @@ pub struct NotReady {
     /// Set only at the metrics URLs of a member that starts. As in etcd, these also answer `/metrics` and
     /// `/health?serializable=true`.
     pub start: Option<Start>,
+    /// While an older member runs, that is the reason.
+    pub older_members: OlderMembers,
 }
 
 /// How far the start of a member has come.
@@ -46,6 +50,7 @@ impl NotReady {
             code: None,
             member: None,
             start: None,
+            older_members: OlderMembers::default(),
         }
     }
 }
@@ -82,7 +87,10 @@ where
 }
 
 async fn respond(request: &Request<()>, state: &NotReady) -> Response<Body> {
-    let reason = state.reason.as_str();
+    let (reason, code) = match state.older_members.running() {
+        Some(older) => (older.to_string(), Some(Cause::OlderMember.name())),
+        None => (state.reason.clone(), state.code),
+    };
     if dispatch::is_grpc(request) {
         return grpc::error_response(&Error::TryAnotherMember.into());
     }
@@ -109,14 +117,10 @@ async fn respond(request: &Request<()>, state: &NotReady) -> Response<Body> {
         return unavailable(format!(r#"{{"health":"false","reason":{reason}}}"#) + "\n");
     }
     if let ("/member", Some(member)) = (path, &state.member) {
-        return member::respond_inactive(member, reason);
+        return member::respond_inactive(member, &reason);
     }
     if path == "/readyz" || path.starts_with("/readyz/") {
-        let code = state
-            .code
-            .map(|code| format!("code: {code}\n"))
-            .unwrap_or_default();
-        return unavailable(format!("[-]membership failed: {reason}\n\n{code}"));
+        return unavailable(readyz::membership_failure(&reason, code));
     }
     unavailable(format!("{reason}\n"))
 }

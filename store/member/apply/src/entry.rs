@@ -9,7 +9,7 @@ use mainstay_proto::{
         command::{Body, Origin},
         store_change::Change,
     },
-    etcdserverpb::{AlarmRequest, TxnRequest, request_op::Request as Op},
+    etcdserverpb::{TxnRequest, request_op::Request as Op},
 };
 use prost::Message;
 
@@ -74,11 +74,6 @@ pub fn encode_for(
     {
         return Err(ApplyError::TooDeep);
     }
-    // Of two bodies, a decoder takes the last one that it knows.
-    let (body, newer_body) = match body {
-        Body::Stamp(_) => (Body::Alarm(AlarmRequest::default()), Some(body)),
-        body => (body, None),
-    };
     let command = Command {
         format: format_of(store, &body) as u32,
         store,
@@ -88,11 +83,7 @@ pub fn encode_for(
         quota: quota::for_entry(quota),
         body: Some(body),
     };
-    let mut bytes = command.encode_to_vec();
-    if let Some(body) = newer_body {
-        body.encode(&mut bytes);
-    }
-    Ok(Bytes::from(bytes))
+    Ok(Bytes::from(command.encode_to_vec()))
 }
 
 /// An older release would ignore the fields that it does not know, such as the id of the store.
@@ -348,12 +339,12 @@ mod tests {
     }
 
     #[test]
-    fn a_stamp_is_a_list_of_alarms_for_a_release_that_does_not_know_it() {
+    fn a_stored_stamp_may_follow_a_list_of_alarms() {
         let stamp = Body::Stamp(mainstay_proto::admin::Stamp { id: 7, number: 8 });
-        let encoded = |body| encode(1, 2, Caller::Member, 0, body).unwrap();
-        let bytes = encoded(stamp.clone());
-        assert_eq!(decode(9, &bytes).unwrap().body, stamp);
-        assert!(bytes.starts_with(&encoded(Body::Alarm(AlarmRequest::default()))));
+        let list = encode(1, 2, Caller::Member, 0, Body::Alarm(Default::default()));
+        let mut bytes = list.unwrap().to_vec();
+        stamp.encode(&mut bytes);
+        assert_eq!(decode(9, &bytes.into()).unwrap().body, stamp);
     }
 
     #[test]

@@ -12,14 +12,12 @@ mod progress;
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::join_all;
 use mainstay_apply::{AppliedState, Tenant};
 use mainstay_proto::peer::{HashRequest, HashResponse};
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
 
 use crate::member_lists::Members;
 use crate::peer::frame::MessageKind;
@@ -28,10 +26,6 @@ pub use comparison::{HashComparison, HashError, MemberHash};
 use counts::{CheckCounts, CheckKind};
 pub use hasher::KeyHasher;
 use progress::{STALL_MAX, wait_for_hash};
-
-/// A member of a release without progress reports responds only when its hash is complete. It may
-/// take this many times as long as this member, in addition to [`STALL_MAX`].
-const SLOWNESS_MAX: u32 = 10;
 
 /// Compares the data of this member with all others.
 pub struct CorruptionChecker {
@@ -81,17 +75,11 @@ impl CorruptionChecker {
             return first;
         }
         let again = self.request_latest(tenant);
-        let second = if again.compact_revision == request.compact_revision {
-            // If the latest revision is compacted, older releases return the hash of that compaction.
-            self.request_kept(tenant, request.revision)
-        } else {
-            // The compaction may have reached some members before they began.
-            Some(again)
-        };
-        match second {
-            Some(second) => first.or_better(self.compare(second).await),
-            None => first,
+        if again.compact_revision == request.compact_revision {
+            return first;
         }
+        // The compaction may have reached some members before they began.
+        first.or_better(self.compare(again).await)
     }
 
     /// Compares the members once after each compaction, and again if a member was left out. Returns
@@ -187,30 +175,21 @@ impl CorruptionChecker {
     }
 
     async fn compare(&self, request: HashRequest) -> HashComparison {
-        let began = Instant::now();
         let own = wait_for_hash(request, || self.hasher.handle(request).map(Ok));
-        let own = own.map(|hash| (hash, began.elapsed())).shared();
         let others = self.members.others();
         let others = others.iter().map(|(member, node)| {
-            let (client, own) = (self.peers.client(*member, node), own.clone());
+            let client = self.peers.client(*member, node);
             let ask = move || {
-                let (client, own) = (client.clone(), own.clone());
+                let client = client.clone();
                 async move {
-                    let too_long = async { sleep(STALL_MAX + own.await.1 * SLOWNESS_MAX).await };
-                    let kind = MessageKind::Hash;
-                    let call = client.call_until::<_, HashResponse>(
-                        kind,
-                        &request,
-                        Duration::MAX,
-                        too_long,
-                    );
+                    let call = client.call::<HashResponse>(MessageKind::Hash, &request, STALL_MAX);
                     call.await.map_err(HashError::from)
                 }
             };
             let member = *member;
             wait_for_hash(request, ask).map(move |hash| MemberHash { member, hash })
         });
-        let ((hash, _), others) = tokio::join!(own.clone(), join_all(others));
+        let (hash, others) = tokio::join!(own, join_all(others));
         let member = self.members.own_id();
         HashComparison {
             store: request.store,

@@ -149,12 +149,8 @@ impl Handler {
             }
             MessageKind::Forward => {
                 let message = peer::ForwardRequest::decode(payload)?;
-                let term = self.proposer.accept_forward(message).await;
-                let response = peer::ForwardResponse {
-                    accepted: term.is_some(),
-                    term: term.unwrap_or(0),
-                };
-                Ok(response.encode_to_vec())
+                let accepted = self.proposer.accept_forward(message).await.is_some();
+                Ok(peer::ForwardResponse { accepted }.encode_to_vec())
             }
             MessageKind::LeaseRenew => {
                 let message = peer::LeaseRenewRequest::decode(payload)?;

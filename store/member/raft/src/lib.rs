@@ -63,6 +63,7 @@ pub use peer::first_data::{ADVICE as RESTORE_ADVICE, FirstData};
 pub use peer::fuzzing;
 pub use peer::handshake::{Dialler, fetch_members, fetch_removal};
 pub use peer::peers::PeerMetrics;
+pub use peer::protocol::{OlderMember, OlderMembers};
 pub use peer::simulated::SimulatedNetwork;
 pub use peer::{PeerError, ROUND_TRIP_BOUND_MICROS, SharedTraffic, Traffic};
 pub use process::file_system::FileSystem;

@@ -30,6 +30,7 @@ use crate::member_lists::{Member, is_learner, list_members};
 use crate::membership::change::MembershipChanger;
 use crate::membership::rules::MembershipChange;
 use crate::peer::peers::Peers;
+use crate::peer::protocol::OlderMember;
 use crate::process::planted::PlantedFault;
 use crate::process::random;
 use crate::process::removal::Removal;
@@ -95,6 +96,11 @@ impl Node {
     /// The leader; `None` if this member has not heard from one recently.
     pub fn leader(&self) -> Option<u64> {
         self.0.leadership.leader()
+    }
+
+    /// A member of this cluster that runs, but is too old to work with this one.
+    pub fn older_member(&self) -> Option<OlderMember> {
+        self.0.peers.dialler().older_members.running()
     }
 
     /// True if there is a leader, or one was lost only a moment ago. etcd's clients give up a watch when they hear "no leader".

@@ -73,8 +73,6 @@ pub struct Parts {
     pub observer: Arc<dyn Observer>,
     /// The current term, for response headers.
     pub term: Arc<AtomicU64>,
-    /// The member has certainly heard from no leader for this long, for example while it loaded its store.
-    pub offline_time: Duration,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -190,7 +188,7 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
         if !has_cluster {
             bootstrap.run().await?;
         } else if is_just_restored {
-            bootstrap.confirm_restore(&server, settings.joined).await;
+            bootstrap.confirm_restore(&server).await;
             first_data.take_part().map_err(StartError::FirstData)?;
             bootstrap.enable_raft();
         } else if is_claimed {

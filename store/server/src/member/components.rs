@@ -59,7 +59,6 @@ pub struct PeerWiring {
 /// Opens the components of the member in `dir`.
 pub fn open(settings: &Settings, dir: &DataDir, wiring: PeerWiring) -> Result<Components> {
     // `dir` is locked, so the previous process of this member has ended.
-    let began = std::time::Instant::now();
     let faults = planted::Faults::from_env()?;
     let ActiveMember {
         identity,
@@ -112,7 +111,6 @@ pub fn open(settings: &Settings, dir: &DataDir, wiring: PeerWiring) -> Result<Co
         dialler: wiring.dialler,
         removal: wiring.removal,
         term,
-        offline_time: began.elapsed(),
     };
     let mut raft_settings = raft_settings(settings, dir, identity, initial_cluster, store_options);
     raft_settings.joined = joined;

@@ -48,10 +48,10 @@ pub async fn serve(listeners: &[&BoundListener], state: NotReady) {
 }
 
 /// Serves the metrics URLs of a member that starts. Never returns.
-pub async fn serve_start(listeners: &[&BoundListener], reason: &str, start: Start) {
+pub async fn serve_start(listeners: &[&BoundListener], state: NotReady, start: Start) {
     let state = NotReady {
         start: Some(start),
-        ..NotReady::new(reason)
+        ..state
     };
     accept_and_serve(listeners, state).await;
 }

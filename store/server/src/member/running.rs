@@ -9,7 +9,8 @@ use mainstay_api::{NotReady, RefusalCounters, Start};
 use mainstay_intent::reason::Reason;
 use mainstay_intent::{Intent, Mode};
 use mainstay_raft::{
-    Dialler, FirstData, Identity, Node, REMOVAL_SHUTDOWN_DELAY, Removal, StartError, identity,
+    Dialler, FirstData, Identity, Node, OlderMembers, REMOVAL_SHUTDOWN_DELAY, Removal, StartError,
+    identity,
 };
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -101,7 +102,7 @@ pub async fn run(
     // `serve_not_ready` never returns: it only answers probes until another branch ends.
     let local_member = tokio::select! {
         local_member = local_member::determine(settings, &dir, &dialler) => local_member,
-        () = serve_not_ready(&listeners, watched_intent, Start::BeforeRaft, "the member is looking for its cluster") => return Ok(StopReason::IntentChanged),
+        () = serve_not_ready(&listeners, watched_intent, Start::BeforeRaft, NotReady::new("the member is looking for its cluster")) => return Ok(StopReason::IntentChanged),
         () = wait_for_changed_intent(watched_intent, None) => return Ok(StopReason::IntentChanged),
         signal = signals.recv() => {
             tracing::info!(signal, "shutting down: the member had no cluster yet");
@@ -124,6 +125,7 @@ pub async fn run(
     }
     let removal = Removal::default();
     let identity = local_member.identity;
+    let older_members = dialler.older_members.clone();
     let wiring = PeerWiring {
         local_member,
         peer_listeners,
@@ -136,7 +138,7 @@ pub async fn run(
         &listeners,
         watched_intent,
         Start::BeforeRaft,
-        "the member is opening its data",
+        NotReady::new("the member is opening its data"),
     );
     let components = not_ready::during_step(opening, probes).await?;
     let running = RunningMember {
@@ -147,6 +149,7 @@ pub async fn run(
         identity,
         watched_intent,
         refusals,
+        older_members,
     };
     running.run(components, listeners, removal, signals).await
 }
@@ -187,24 +190,24 @@ async fn wait_for_changed_intent(watched_intent: Option<&WatchedIntent>, cluster
     }
 }
 
-/// Answers probes with "not ready" and this reason. Never returns.
+/// Answers probes with "not ready" and the reason in `state`. Never returns.
 ///
 /// Without an intent file, the client URLs stay silent, as in etcd: their clients wait until the member serves.
 async fn serve_not_ready(
     listeners: &ClientListeners,
     watched_intent: Option<&WatchedIntent>,
     start: Start,
-    reason: &str,
+    state: NotReady,
 ) {
     let (clients, metrics) = listeners.split();
     let serve_clients = async {
         if watched_intent.is_some() {
-            not_ready::serve(&clients, NotReady::new(reason)).await;
+            not_ready::serve(&clients, state.clone()).await;
         }
     };
     tokio::join!(
         serve_clients,
-        not_ready::serve_start(&metrics, reason, start)
+        not_ready::serve_start(&metrics, state.clone(), start)
     );
 }
 
@@ -216,9 +219,17 @@ struct RunningMember<'a> {
     identity: Identity,
     watched_intent: Option<&'a WatchedIntent>,
     refusals: RefusalCounters,
+    older_members: OlderMembers,
 }
 
 impl RunningMember<'_> {
+    fn not_ready(&self, reason: &str) -> NotReady {
+        NotReady {
+            older_members: self.older_members.clone(),
+            ..NotReady::new(reason)
+        }
+    }
+
     async fn run(
         &self,
         components: Components,
@@ -350,7 +361,7 @@ impl RunningMember<'_> {
                 Err(StartError::Bootstrap(error)) => Ok(Err(StopReason::Refused(intent::refused_bootstrap(&error)))),
                 Err(error) => Err(error.into()),
             },
-            () = serve_not_ready(listeners, self.watched_intent, Start::BeforeRaft, "the member is waiting for the others to form a cluster") => {
+            () = serve_not_ready(listeners, self.watched_intent, Start::BeforeRaft, self.not_ready("the member is waiting for the others to form a cluster")) => {
                 Ok(Err(StopReason::IntentChanged))
             }
             () = wait_for_changed_intent(self.watched_intent, Some(self.identity.cluster)) => Ok(Err(StopReason::IntentChanged)),
@@ -386,7 +397,12 @@ impl RunningMember<'_> {
         };
         let probes = |reason: &'static str| {
             let start = Start::WithRaft(context.clone());
-            serve_not_ready(&listeners, self.watched_intent, start, reason)
+            serve_not_ready(
+                &listeners,
+                self.watched_intent,
+                start,
+                self.not_ready(reason),
+            )
         };
         tokio::select! {
             () = caught_up => {}

@@ -109,7 +109,12 @@ async fn prepare_directory(settings: &Settings) -> Result<Option<Import>> {
         let reason = "the member is checking its data directory";
         match bound {
             Ok(bound) => {
-                not_ready::serve_start(&Vec::from_iter(&bound), reason, Start::BeforeRaft).await
+                not_ready::serve_start(
+                    &Vec::from_iter(&bound),
+                    NotReady::new(reason),
+                    Start::BeforeRaft,
+                )
+                .await
             }
             Err(error) => {
                 tracing::warn!(error = format!("{error:#}"), "cannot listen for probes yet")
@@ -339,10 +344,9 @@ async fn serve_not_ready(settings: &Settings, tls: &TlsConfigs, reason: Reason) 
     not_ready::serve(
         &listeners,
         NotReady {
-            reason: reason.text,
             code: reason.cause.map(Cause::name),
             member,
-            start: None,
+            ..NotReady::new(reason.text)
         },
     )
     .await;

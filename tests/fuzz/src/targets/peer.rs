@@ -121,7 +121,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     };
     let forward = peer::ForwardRequest {
         commands: vec![put.encode_to_vec().into()],
-        term: None,
+        term: 0,
     };
     let transfer = peer::TransferRequest {
         from: vote,

@@ -1,6 +1,7 @@
 //! `/livez` and `/readyz`. Each of their checks also has its own path.
 
 use http::{Method, Response, StatusCode};
+use mainstay_intent::reason::Cause;
 use mainstay_proto::etcdserverpb::{AlarmType, RangeRequest};
 
 use super::{query_values, refuse_unless_get};
@@ -56,11 +57,25 @@ pub async fn respond(
     }
     if failed {
         tracing::warn!(reason = lines, "a health check failed");
-        return text(StatusCode::SERVICE_UNAVAILABLE, lines + "\n");
+        let node = &context.node;
+        let end = match node.older_member().filter(|_| node.leader().is_none()) {
+            Some(older) => membership_failure(&older.to_string(), Some(Cause::OlderMember.name())),
+            None => "\n".to_owned(),
+        };
+        return text(StatusCode::SERVICE_UNAVAILABLE, lines + &end);
     }
     let verbose = url::form_urlencoded::parse(query.as_bytes()).any(|(key, _)| key == "verbose");
     let head = if verbose { lines } else { String::new() };
     text(StatusCode::OK, head + "ok\n")
+}
+
+/// The end of a response that says why this process takes no part in its cluster. Programs compare the code in the last line.
+pub fn membership_failure(reason: &str, code: Option<&str>) -> String {
+    let code = code.map(|code| format!("code: {code}\n"));
+    format!(
+        "[-]membership failed: {reason}\n\n{}",
+        code.unwrap_or_default()
+    )
 }
 
 /// Tests whether a read of the key `\0` succeeds. The key need not exist. The read is linearizable

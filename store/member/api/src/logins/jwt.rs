@@ -75,7 +75,6 @@ struct Claims {
     exp: Option<f64>,
     nbf: Option<f64>,
     store: Option<u64>,
-    /// Missing in the tokens of 0.1.
     store_name: Option<String>,
 }
 
@@ -162,7 +161,7 @@ impl Jwt {
         }
         let claims = decode::<Claims>(claims)
             .filter(|claims| claims.store.unwrap_or(DEFAULT_STORE) == store.id)
-            .filter(|claims| claims.store_name.is_none() || claims.store_name == store.name)?;
+            .filter(|claims| claims.store_name == store.name)?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).ok()?;
         let now = now.as_secs_f64();
         if claims.exp.is_some_and(|end| now >= end) || claims.nbf.is_some_and(|start| now < start) {

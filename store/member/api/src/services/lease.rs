@@ -135,8 +135,6 @@ pub async fn keep_alive<B: IncomingBody>(
                     renewed => {
                         let responses = renewed?;
                         answered += responses.len();
-                        // A leader of an earlier release answers only one, so it must not get all the rest each time.
-                        part_size = 2 * responses.len();
                         for response in responses {
                             yield Bytes::from(response.encode_to_vec());
                         }

@@ -41,7 +41,7 @@ impl HashError {
 impl From<PeerError> for HashError {
     fn from(error: PeerError) -> HashError {
         match error {
-            PeerError::Cancelled { .. } => HashError::Stalled,
+            PeerError::Timeout { .. } => HashError::Stalled,
             error => HashError::Unreachable(error.to_string()),
         }
     }

@@ -43,10 +43,6 @@ impl KeyHasher {
 
     /// Responds with the hash or with a progress report. The caller then repeats its request.
     pub async fn handle(&self, request: HashRequest) -> HashResponse {
-        // The caller is of a release that does not understand progress reports.
-        if request.compact_revision.is_none() {
-            return self.hash(request).await;
-        }
         let Ok(response) = timeout(REPORT_AFTER, self.job(request)).await else {
             let caught_up = request
                 .applied_index
@@ -89,11 +85,7 @@ impl KeyHasher {
             };
             let hashing = Work::Read.spawn(move || {
                 let _permit = permit;
-                let hash = match request.compact_revision {
-                    Some(compact_revision) => store.hash_kv_at(request.revision, compact_revision),
-                    None => store.hash_kv(request.revision),
-                };
-                match hash {
+                match store.hash_kv_at(request.revision, request.compact_revision()) {
                     Ok(hash) => HashResponse {
                         hashed: true,
                         hash: hash.hash,
@@ -124,7 +116,7 @@ async fn catch_up(applied_state: &AppliedState, request: &HashRequest) -> bool {
         let index = applied_state.applied_index();
         let has_revisions = |store: Store| {
             store.revision() >= request.revision
-                && Some(store.compact_revision()) >= request.compact_revision
+                && store.compact_revision() >= request.compact_revision()
         };
         if index >= request.applied_index
             && store_of(applied_state, request).is_none_or(has_revisions)

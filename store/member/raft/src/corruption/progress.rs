@@ -21,16 +21,10 @@ where
     F: Future<Output = Result<HashResponse, HashError>>,
 {
     let (mut progress, mut progress_at) = (None, Instant::now());
-    let mut was_refused = false;
     loop {
         let response = ask().await?;
         if response.progress.is_none() {
-            // An older release gives no reason. It also refuses if it is one commit behind.
-            let is_unexplained = !response.hashed && response.reason.is_empty();
-            if was_refused || !is_unexplained {
-                return hash_of(request, response);
-            }
-            was_refused = true;
+            return hash_of(request, response);
         } else if response.progress != progress {
             (progress, progress_at) = (response.progress, Instant::now());
         } else if progress_at.elapsed() >= STALL_MAX {
@@ -45,9 +39,6 @@ fn hash_of(request: HashRequest, response: HashResponse) -> Result<u32, HashErro
         Ok(response.hash)
     } else if response.failed {
         Err(HashError::Failed(response.reason))
-    } else if response.reason.is_empty() {
-        let reason = "the member is behind, or has compacted to another revision";
-        Err(HashError::OtherRevision(reason.to_owned()))
     } else {
         Err(HashError::OtherRevision(response.reason))
     }
@@ -55,8 +46,6 @@ fn hash_of(request: HashRequest, response: HashResponse) -> Result<u32, HashErro
 
 #[cfg(test)]
 mod tests {
-    use std::cell::RefCell;
-
     use super::*;
 
     const HOUR: Duration = Duration::from_secs(3600);
@@ -97,21 +86,5 @@ mod tests {
     async fn a_member_has_time_as_long_as_it_makes_progress() {
         assert_eq!(slow_member(HOUR).await, Ok(77));
         assert_eq!(slow_member(HOUR / 2).await, Err(HashError::Stalled));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn the_responses_of_older_releases_are_understood() {
-        let refused = HashResponse::default;
-        for (responses, expected) in [
-            (vec![hashed(5)], Ok(77)),
-            (vec![refused(), hashed(5)], Ok(77)),
-            (vec![refused(), refused()], Err("other_revision")),
-            (vec![hashed(3)], Err("other_revision")),
-        ] {
-            let responses = RefCell::new(responses.into_iter());
-            let ask = || std::future::ready(Ok(responses.borrow_mut().next().unwrap()));
-            let hash = wait_for_hash(REQUEST, ask).await;
-            assert_eq!(hash.map_err(|skip| skip.label()), expected);
-        }
     }
 }

@@ -3,14 +3,12 @@
 use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::BytesMut;
 use futures::{Stream, StreamExt, stream};
 use parking_lot::Mutex;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{Mutex as AsyncMutex, OwnedSemaphorePermit, Semaphore, mpsc};
-use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::codec;
@@ -19,8 +17,6 @@ use crate::peer::connection::{Connection, Reader, Signs};
 use crate::peer::frame::{
     COMMIT_NOTICE, MessageKind, put_frame, put_sign_of_life, read_frame, send,
 };
-use crate::peer::protocol::SIGNS_OF_LIFE;
-use crate::replication::append_stream::RESPONSE_TIMEOUT;
 use crate::types::{AppendRange, AppendRequest, AppendResponse, AppendResult};
 
 /// Maximum appends of one connection that wait for raft (openraft's own pipeline has 64).
@@ -39,30 +35,13 @@ type PendingAppends = Arc<Mutex<VecDeque<PendingAppend>>>;
 
 pub async fn serve_appends(handler: &Arc<Handler>, connection: Connection) {
     let mut signs = Signs::new(connection.activity());
-    let Connection {
-        reader,
-        mut writer,
-        version,
-    } = connection;
-    let has_signs = version >= SIGNS_OF_LIFE;
+    let Connection { reader, mut writer } = connection;
     let (requests, receiver) = mpsc::channel(APPENDS_MAX);
     let (receiver, pending) = (
         Arc::new(AsyncMutex::new(receiver)),
         PendingAppends::default(),
     );
-    // Without signs of life, the leader gives up the connection, and this member would not notice it.
-    let room_timeout = if has_signs {
-        Duration::MAX
-    } else {
-        RESPONSE_TIMEOUT
-    };
-    let read = read_appends(
-        reader,
-        handler.clone(),
-        pending.clone(),
-        requests,
-        room_timeout,
-    );
+    let read = read_appends(reader, handler.clone(), pending.clone(), requests);
     let _reading = AbortOnDropHandle::new(tokio::spawn(read));
     let start_stream = || {
         handler
@@ -88,11 +67,11 @@ pub async fn serve_appends(handler: &Arc<Handler>, connection: Connection) {
                     signs.responded();
                 }
                 if has_refused {
-                    is_open &= has_signs && pending.lock().is_empty();
+                    is_open &= pending.lock().is_empty();
                     results.set(start_stream());
                 }
             }
-            () = signs.due(|| !pending.lock().is_empty()), if has_signs => put_sign_of_life(&mut out),
+            () = signs.due(|| !pending.lock().is_empty()) => put_sign_of_life(&mut out),
         }
         is_open &= send(&mut writer, &out).await.is_ok();
     }
@@ -135,7 +114,6 @@ async fn read_appends(
     handler: Arc<Handler>,
     pending: PendingAppends,
     requests: mpsc::Sender<AppendRequest>,
-    room_timeout: Duration,
 ) {
     // If the disk is slower than the network, unanswered appends accumulate, and a vote waits until all of them are written.
     let kib_max = (handler.admission.memory.log_queue_bytes() >> 10) as u32;
@@ -160,14 +138,12 @@ async fn read_appends(
             needs_response: frame.id != COMMIT_NOTICE,
             _permit: permit,
         });
-        let room = async {
-            if std::mem::take(&mut is_first) {
-                handler.admission.wait_for_earlier_connections().await;
-            }
-            handler.admission.wait_for_room().await;
-            handler.admission.wait_for_apply().await;
-        };
-        if timeout(room_timeout, room).await.is_err() || requests.send(request).await.is_err() {
+        if std::mem::take(&mut is_first) {
+            handler.admission.wait_for_earlier_connections().await;
+        }
+        handler.admission.wait_for_room().await;
+        handler.admission.wait_for_apply().await;
+        if requests.send(request).await.is_err() {
             return;
         }
     }

@@ -27,10 +27,8 @@ pub async fn serve_requests(handler: &Arc<Handler>, from: u64, connection: Conne
     let Connection {
         mut reader,
         mut writer,
-        version,
     } = connection;
     let channel = Arc::new(Channel {
-        version,
         closed: CancellationToken::new(),
     });
     let _closes = channel.closed.clone().drop_guard();

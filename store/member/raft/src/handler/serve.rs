@@ -28,7 +28,7 @@ use crate::peer::frame::{
     ConnectionKind, MessageKind, Preamble, put_frame, read_frame, read_preamble, send,
     write_preamble,
 };
-use crate::peer::protocol::{PROTOCOLS, SPLIT_OFF};
+use crate::peer::protocol::PROTOCOL;
 use crate::peer::spare::Offer;
 use crate::storage::snapshot::receive;
 
@@ -96,11 +96,7 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
         slot,
         is_verified,
     } = origin;
-    let Connection {
-        reader,
-        writer,
-        version,
-    } = &mut connection;
+    let Connection { reader, writer } = &mut connection;
     let preamble = match timeout(PREAMBLE_TIMEOUT, read_preamble(reader)).await {
         Ok(Ok(preamble)) => preamble,
         Ok(Err(error)) => {
@@ -130,9 +126,9 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
         .removed_by(preamble.from)
         .filter(|_| preamble.cluster == server.cluster);
     let response = Preamble {
-        version: PROTOCOLS.respond(preamble.version, &from),
+        version: PROTOCOL,
         kind: match removed_by {
-            Some(RemovedBy::Force) if preamble.version >= SPLIT_OFF => ConnectionKind::SplitOff,
+            Some(RemovedBy::Force) => ConnectionKind::SplitOff,
             Some(_) => ConnectionKind::Removed,
             None => preamble.kind,
         },
@@ -145,12 +141,18 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
     let known_index = client
         .as_ref()
         .map_or(0, |client| client.traffic().link.contacts().durable_index);
-    let is_too_old = preamble.version < response.version;
-    if write_preamble(writer, &response).await.is_err() || is_too_old {
+    if write_preamble(writer, &response).await.is_err() {
         return;
     }
-    *version = response.version;
     let dialler = server.handler.peers.dialler();
+    if let Err(error) = dialler
+        .older_members
+        .check(&preamble, server.cluster, &from)
+    {
+        tracing::debug!(%error, "refused a peer connection");
+        server.meet_stranger(&preamble, &mut connection).await;
+        return;
+    }
     let compare_histories = async |connection: &mut Connection| {
         let exchange = dialler
             .first_data
@@ -175,14 +177,7 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
     if preamble.kind == ConnectionKind::MemberList {
         return serve_member_list(server, connection).await;
     }
-    let member = preamble.from;
-    let is_stranger = server.is_stranger(member);
-    if is_stranger {
-        *server.last_stranger.lock() = Some(Stranger::Mainstay { member });
-        if server.must_yield(&preamble, &mut connection).await {
-            return server.yield_to(member);
-        }
-    }
+    let is_stranger = server.meet_stranger(&preamble, &mut connection).await;
     if is_stranger || preamble.cluster != server.cluster || preamble.to != server.own_id {
         tracing::warn!(
             from,
@@ -205,7 +200,7 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
             serve_appends(handler, connection).await
         }
         ConnectionKind::Snapshot if handler.is_raft_enabled() => {
-            let Connection { reader, writer, .. } = &mut connection;
+            let Connection { reader, writer } = &mut connection;
             let install = |vote, snapshot| receive::install(&handler.raft, vote, snapshot);
             if let Err(error) = server.snapshots.serve(reader, writer, install).await {
                 tracing::warn!(from, %error, "cannot use a received snapshot");

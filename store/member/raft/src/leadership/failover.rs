@@ -16,7 +16,6 @@ use super::Leadership;
 use super::elections::LastContact;
 use super::loyalty::{Candidate, Heartbeats};
 use crate::peer::PeerError;
-use crate::peer::protocol::FAST_FAILOVER;
 use crate::storage::state_machine::Raft;
 use crate::types::TypeConfig;
 
@@ -35,10 +34,7 @@ impl Failover {
         loop {
             let heartbeats = changes.borrow_and_update().clone();
             let watch = async {
-                // An earlier leader renews leases by its clock, so it must not be replaced early.
-                if let Some(heartbeats) =
-                    heartbeats.filter(|it| it.channel.version >= FAST_FAILOVER)
-                {
+                if let Some(heartbeats) = heartbeats {
                     tokio::join!(
                         self.after_death(&heartbeats),
                         self.after_silence(&heartbeats)
@@ -68,9 +64,6 @@ impl Failover {
             }
             pause = self.timeout().min(pause * 2);
         }
-        if self.has_earlier_release() {
-            return None;
-        }
         tracing::info!(
             leader = format!("{leader:x}"),
             "the process of the leader seems to be gone"
@@ -92,7 +85,7 @@ impl Failover {
                 continue;
             }
             TypeConfig::sleep_until(contact.at? + self.timeout()).await;
-            if self.contact_with(heartbeats).await? == contact && !self.has_earlier_release() {
+            if self.contact_with(heartbeats).await? == contact {
                 self.campaign(heartbeats, |last| last == contact).await?;
             }
         }
@@ -149,15 +142,6 @@ impl Failover {
         LastContact::read(&self.raft)
             .await
             .filter(|contact| contact.vote == heartbeats.vote)
-    }
-
-    fn has_earlier_release(&self) -> bool {
-        let peers = &self.leadership.peers;
-        let mut versions = peers
-            .ids()
-            .into_iter()
-            .filter_map(|id| peers.link(id).contacts().protocol);
-        versions.any(|version| version < FAST_FAILOVER.into())
     }
 
     fn timeout(&self) -> Duration {

@@ -12,7 +12,6 @@ use crate::types::{LogId, Vote};
 
 /// A control connection on which this member gets requests.
 pub struct Channel {
-    pub version: u8,
     pub closed: CancellationToken,
 }
 

@@ -22,10 +22,12 @@ impl Other {
     /// The delay of a member that could lead. It may have grown since the member reported it, so a
     /// report that is older than usual counts with its age.
     pub fn delay_if_fit(&self, election_timeout: Duration, now: Instant) -> Option<Duration> {
-        let probe = self.contacts.probe?;
-        let health = probe.health.filter(|health| health.has_quorum)?;
+        let probe = self
+            .contacts
+            .probe
+            .filter(|probe| probe.health.has_quorum)?;
         let age = now - probe.sent_at - probe.round_trip;
-        let delay = Duration::from_millis(health.delay_millis);
+        let delay = Duration::from_millis(probe.health.delay_millis);
         let delay = if age > election_timeout / 2 {
             delay.saturating_add(age)
         } else {

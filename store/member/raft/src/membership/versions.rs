@@ -12,7 +12,7 @@ use mainstay_proto::peer;
 use prost::encoding::decode_varint;
 
 use crate::codec::{KIND_COMMAND, KIND_MEMBERSHIP};
-use crate::peer::protocol::PROTOCOLS;
+use crate::peer::protocol::PROTOCOL;
 use crate::types::AppendRequest;
 
 /// The first byte of a command: the key of its field `format`.
@@ -29,15 +29,8 @@ pub struct Versions {
 }
 
 impl Versions {
-    /// What the releases know that do not tell their versions.
-    pub const FIRST: Versions = Versions {
-        protocol: 1,
-        format: 1,
-        api: (3, 7),
-    };
-
     pub const OWN: Versions = Versions {
-        protocol: PROTOCOLS.newest as u32,
+        protocol: PROTOCOL as u32,
         format: mainstay_apply::FORMAT,
         api: (3, 7),
     };
@@ -51,12 +44,12 @@ impl Versions {
         }
     }
 
-    pub(crate) fn decode(message: Option<peer::Versions>) -> Versions {
-        message.map_or(Versions::FIRST, |message| Versions {
+    pub(crate) fn decode(message: peer::Versions) -> Versions {
+        Versions {
             protocol: message.protocol,
             format: message.format,
             api: (message.api_major, message.api_minor),
-        })
+        }
     }
 }
 
@@ -92,15 +85,14 @@ impl ClusterVersions {
     /// Fails unless every member knows this format. The error names a member that does not.
     pub fn require_format(&self, needed: u32) -> Result<(), FormatError> {
         for (&member, versions) in &self.0 {
-            let known = versions.unwrap_or(Versions::FIRST).format;
+            let known = versions
+                .ok_or(FormatError::Unknown { member, needed })?
+                .format;
             if known < needed {
-                return Err(match versions {
-                    Some(_) => FormatError::TooOld {
-                        member,
-                        known,
-                        needed,
-                    },
-                    None => FormatError::Unknown { member, needed },
+                return Err(FormatError::TooOld {
+                    member,
+                    known,
+                    needed,
                 });
             }
         }

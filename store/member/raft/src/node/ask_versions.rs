@@ -31,7 +31,7 @@ impl Node {
                     .call(MessageKind::Probe, request, PROBE_TIMEOUT)
                     .await;
                 let versions = response.map(|response: peer::ProbeResponse| response.versions);
-                (id, versions.ok().map(Versions::decode))
+                (id, versions.ok().flatten().map(Versions::decode))
             });
         let mut versions = BTreeMap::from_iter(join_all(responses).await);
         versions.insert(own_id, Some(Versions::OWN));

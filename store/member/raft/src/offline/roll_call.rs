@@ -1,6 +1,6 @@
 //! Finds out, without raft, whether a majority of the voters runs Mainstay. The others may still run etcd.
 //!
-//! A call is a request for the member list, so a running member of any release answers it. Only an answer at a voter's listed URL
+//! A call is a request for the member list, so a running member answers it. Only an answer at a voter's listed URL
 //! counts. A caller proves nothing, because it may be a copy or a removed member.
 
 use std::collections::BTreeMap;
@@ -10,7 +10,6 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use mainstay_proto::peer::MembersResponse;
-use mainstay_transport::RemoteAddress;
 use tokio::time::{sleep, timeout};
 
 use super::callers::{answer_callers, send_members};
@@ -20,7 +19,7 @@ use crate::membership::own_urls::ANSWER_TIMEOUT;
 use crate::peer::connection::Connection;
 use crate::peer::frame::{self, ConnectionKind, Preamble};
 use crate::peer::handshake::{Dialler, negotiate, request_members, runs_etcd};
-use crate::peer::protocol::PROTOCOLS;
+use crate::peer::protocol::PROTOCOL;
 
 const ROUND_PAUSE: Duration = Duration::from_millis(250);
 
@@ -48,8 +47,8 @@ impl RollCall {
     /// After each round without a majority, `report` gets the voters that are absent.
     pub async fn wait_for_majority(self, mut report: impl FnMut(&BTreeMap<u64, Absence>)) {
         let (own, first_data) = (self.own, self.dialler.first_data.mark());
-        let answering = answer_callers(&self.listeners, move |connection, from| {
-            answer(connection, from, own, first_data)
+        let answering = answer_callers(&self.listeners, move |connection, _| {
+            answer(connection, own, first_data)
         });
         let calling = async {
             while let Err(absent) = self.call_all().await {
@@ -89,7 +88,7 @@ impl RollCall {
 
     async fn call(&self, member: u64, url: &str) -> Result<(), Absence> {
         let offer = Preamble {
-            version: PROTOCOLS.newest,
+            version: PROTOCOL,
             kind: ConnectionKind::MemberList,
             cluster: self.own.cluster,
             from: 0,
@@ -99,7 +98,7 @@ impl RollCall {
             if runs_etcd(&self.dialler, url).await? {
                 return Err(Absence::RunsEtcd);
             }
-            let (connection, other) = negotiate(&self.dialler, url, offer, PROTOCOLS).await?;
+            let (connection, other) = negotiate(&self.dialler, url, offer).await?;
             let list = request_members(connection).await?;
             let is_voter = (other.cluster, other.from) == (offer.cluster, member);
             match is_voter && self.dialler.first_data.fits(list.first_data)? {
@@ -114,7 +113,6 @@ impl RollCall {
 
 async fn answer(
     mut connection: Connection,
-    from: RemoteAddress,
     own: Identity,
     first_data: Option<u64>,
 ) -> io::Result<()> {
@@ -126,7 +124,7 @@ async fn answer(
         return Ok(());
     }
     let preamble = Preamble {
-        version: PROTOCOLS.respond(offer.version, &from.to_string()),
+        version: PROTOCOL,
         from: own.member,
         to: offer.from,
         ..offer

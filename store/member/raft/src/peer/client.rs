@@ -63,7 +63,6 @@ type Pending = Arc<Mutex<HashMap<u64, oneshot::Sender<Bytes>>>>;
 
 #[derive(Clone)]
 struct Link {
-    version: u8,
     frames: mpsc::Sender<BytesMut>,
     pending: Pending,
     next_id: Arc<AtomicU64>,
@@ -135,24 +134,24 @@ impl PeerClient {
         time_limit: Duration,
         cancelled: impl Future<Output = ()>,
     ) -> Result<A, PeerError> {
-        self.call_with::<Q, A, _>(kind, |_| Some(request), time_limit, cancelled)
+        self.call_with::<Q, A, _>(kind, || Some(request), time_limit, cancelled)
             .await
     }
 
-    /// Like `call_until`, with a request that is made when the connection can take it. `make_request` gets the protocol version
-    /// of the connection. If it returns `None`, nothing is sent.
+    /// Like `call_until`, with a request that is made when the connection can take it. If `make_request` returns `None`,
+    /// nothing is sent.
     pub async fn call_with<Q: prost::Message, A: prost::Message + Default, R: Borrow<Q>>(
         &self,
         kind: MessageKind,
-        make_request: impl FnOnce(u8) -> Option<R>,
+        make_request: impl FnOnce() -> Option<R>,
         time_limit: Duration,
         cancelled: impl Future<Output = ()>,
     ) -> Result<A, PeerError> {
         let member = self.0.target.to;
         let started = Instant::now();
         let sent = AtomicBool::new(false);
-        let make_frame = |version: u8, id: u64| {
-            let request = make_request(version)?;
+        let make_frame = |id: u64| {
+            let request = make_request()?;
             sent.store(true, Ordering::Relaxed);
             let mut frame = BytesMut::new();
             put_frame(&mut frame, kind, id, request.borrow());
@@ -192,7 +191,7 @@ impl PeerClient {
 
     async fn exchange(
         &self,
-        make_frame: impl FnOnce(u8, u64) -> Option<BytesMut>,
+        make_frame: impl FnOnce(u64) -> Option<BytesMut>,
     ) -> Result<Bytes, PeerError> {
         let lost = || PeerError::Lost {
             member: self.0.target.to,
@@ -207,7 +206,7 @@ impl PeerClient {
             id,
         };
         let permit = link.frames.reserve().await.map_err(|_| lost())?;
-        permit.send(make_frame(link.version, id).ok_or_else(lost)?);
+        permit.send(make_frame(id).ok_or_else(lost)?);
         response.await.map_err(|_| lost())
     }
 
@@ -276,14 +275,13 @@ fn open(connection: Connection, traffic: SharedTraffic, removal: Removal) -> Lin
     let (frames, queue) = mpsc::channel(QUEUE_FRAMES_MAX);
     let pending = Pending::default();
     let link = Link {
-        version: connection.version,
         frames,
         pending: pending.clone(),
         next_id: Arc::default(),
         activity: connection.activity(),
         close: CancellationToken::new(),
     };
-    let Connection { reader, writer, .. } = connection;
+    let Connection { reader, writer } = connection;
     let read = read_responses(reader, pending.clone(), traffic.clone(), removal);
     let write = write_requests(writer, queue, traffic);
     // One task owns both halves, so if either fails, the connection closes and all waiting requests

@@ -19,7 +19,7 @@ use super::PeerError;
 use super::connection::Connection;
 use super::frame::{ConnectionKind, Preamble};
 use super::handshake::{Dialler, exchange_preambles, negotiate};
-use super::protocol::PROTOCOLS;
+use super::protocol::PROTOCOL;
 use super::reachability::Reachability;
 use super::spare::Spare;
 use crate::process::removal::Removal;
@@ -153,7 +153,7 @@ async fn try_routes(
 ) -> Option<(Connection, Route)> {
     target.dialler.own_place.wait_until_confirmed().await;
     let offer = Preamble {
-        version: PROTOCOLS.newest,
+        version: PROTOCOL,
         kind,
         cluster: target.cluster,
         from: target.from,
@@ -191,7 +191,7 @@ async fn try_routes(
 
 async fn dial_url(target: &Target, url: &str, offer: Preamble) -> io::Result<Connection> {
     let close = target.urls.0.lock().close.clone();
-    let (mut connection, response) = negotiate(&target.dialler, url, offer, PROTOCOLS).await?;
+    let (mut connection, response) = negotiate(&target.dialler, url, offer).await?;
     check_member(target, url, &response, &mut connection).await?;
     connection.close_with(close);
     Ok(connection)
@@ -199,7 +199,8 @@ async fn dial_url(target: &Target, url: &str, offer: Preamble) -> io::Result<Con
 
 async fn use_spare(target: &Target, spare: Connection, offer: Preamble) -> io::Result<Connection> {
     let peer = "the other side of a spare connection";
-    let (mut connection, response) = exchange_preambles(spare, peer, &offer, PROTOCOLS).await?;
+    let (mut connection, response) =
+        exchange_preambles(&target.dialler, spare, peer, &offer).await?;
     check_member(target, peer, &response, &mut connection).await?;
     Ok(connection)
 }
@@ -216,13 +217,11 @@ async fn check_member(
         && response.cluster == target.cluster
     {
         // A restore or a second founding uses the first ids again, so a removal counts only within one history.
-        // Members of 0.3.0 and earlier close the connection instead of showing theirs. A forced survivor also ends
-        // other histories, unless they were restored.
-        if (by == RemovedBy::Quorum || first_data.is_restored())
-            && let Err(error) = first_data.exchange(connection, response.from, false).await
-            && error.kind() == io::ErrorKind::InvalidData
-        {
-            return Err(error);
+        // A forced survivor also ends other histories, unless they were restored.
+        if by == RemovedBy::Quorum || first_data.is_restored() {
+            first_data
+                .exchange(connection, response.from, false)
+                .await?;
         }
         target.removal.record(by);
         return Err(io::Error::other(

@@ -25,7 +25,6 @@ use self::imports::{Imports, conflict, conflict_in_history};
 use self::restores::{NOT_RESTORED, Restores, is_another};
 use super::connection::Connection;
 use super::frame::{MessageKind, put_frame, read_frame, send};
-use super::protocol::FIRST_DATA;
 use crate::process::{random, small_file};
 
 /// In the member's directory.
@@ -189,8 +188,7 @@ impl FirstData {
         member: u64,
     ) -> io::Result<bool> {
         let own = self.0.lock().introduction(member);
-        Ok(connection.version >= FIRST_DATA
-            && swap(connection, &own).await?.mark.is_some_and(is_copy))
+        Ok(swap(connection, &own).await?.mark.is_some_and(is_copy))
     }
 
     /// Both sides call this after the preambles. After an error the connection must not be used. The other side is
@@ -202,9 +200,6 @@ impl FirstData {
         is_at_its_url: bool,
     ) -> io::Result<()> {
         let own = self.0.lock().introduction(member);
-        if connection.version < FIRST_DATA {
-            return self.fits(None).map(drop);
-        }
         let other = swap(connection, &own).await?;
         let state = self.0.lock().applied.clone();
         let reason = if !self.fits(other.mark)? {

@@ -211,7 +211,7 @@ pub fn put_sign_of_life(out: &mut BytesMut) {
     put_encoded(out, MessageKind::Probe, u64::MAX, &[]);
 }
 
-/// On a control connection, a response with this id tells a member that it was removed. Older releases ignore it.
+/// On a control connection, a response with this id tells a member that it was removed.
 pub const REMOVAL_NOTICE: u64 = u64::MAX - 1;
 
 /// On an append connection, the id of an append that only tells the commit index. A response would tell the leader nothing new.

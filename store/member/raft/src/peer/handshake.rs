@@ -20,7 +20,7 @@ use super::first_data::FirstData;
 use super::frame::{self, ConnectionKind, MessageKind, Preamble};
 use super::own_place::OwnPlace;
 use super::pace::Pace;
-use super::protocol::{PROTOCOLS, Protocols};
+use super::protocol::{OlderMembers, PROTOCOL};
 use super::simulated::SimulatedNetwork;
 
 /// etcd's peer port, for URLs without a port.
@@ -32,6 +32,7 @@ pub struct Dialler {
     pub resolver: Resolver,
     pub tls: Option<Tls>,
     pub first_data: FirstData,
+    pub older_members: OlderMembers,
     pub(crate) own_place: OwnPlace,
     pub(crate) pace: Pace,
     /// Replaces the sockets of this member, also those that it accepts.
@@ -44,6 +45,7 @@ impl Dialler {
             resolver,
             tls,
             first_data: FirstData::default(),
+            older_members: OlderMembers::default(),
             own_place: OwnPlace::default(),
             pace: Pace::new(election_timeout),
             simulated: None,
@@ -63,44 +65,31 @@ impl Dialler {
 pub(crate) async fn negotiate(
     dialler: &Dialler,
     url: &str,
-    mut offer: Preamble,
-    known: Protocols,
+    offer: Preamble,
 ) -> io::Result<(Connection, Preamble)> {
-    let result =
-        exchange_preambles(dialler.connect(url, offer.kind).await?, url, &offer, known).await;
-    // The first releases close the connection without a response if they do not know the offer.
-    let is_closed = |error: &io::Error| {
-        use io::ErrorKind::{ConnectionReset, UnexpectedEof};
-        matches!(error.kind(), UnexpectedEof | ConnectionReset)
-    };
-    if offer.version > known.oldest && result.as_ref().is_err_and(is_closed) {
-        offer.version = known.oldest;
-        let oldest =
-            exchange_preambles(dialler.connect(url, offer.kind).await?, url, &offer, known).await?;
-        // A restart or a proxy closes a connection too. Now that the member answers, a second refusal means something.
-        offer.version = known.newest;
-        let again =
-            exchange_preambles(dialler.connect(url, offer.kind).await?, url, &offer, known).await;
-        return if again.as_ref().is_err_and(is_closed) {
-            Ok(oldest)
-        } else {
-            again
-        };
-    }
-    result
+    let connection = dialler.connect(url, offer.kind).await?;
+    exchange_preambles(dialler, connection, url, &offer).await
 }
 
-/// `peer` describes the other side for the log.
+/// `peer` describes the other side for messages.
 pub(super) async fn exchange_preambles(
+    dialler: &Dialler,
     mut connection: Connection,
     peer: &str,
     offer: &Preamble,
-    known: Protocols,
 ) -> io::Result<(Connection, Preamble)> {
     frame::write_preamble(&mut connection.writer, offer).await?;
     let response = frame::read_preamble(&mut connection.reader).await?;
-    known.accept(offer.version, response.version, peer)?;
-    connection.version = response.version;
+    dialler
+        .older_members
+        .check(&response, offer.cluster, peer)?;
+    if response.version > PROTOCOL {
+        let reason = format!(
+            "{peer} needs peer protocol {}, but this member knows only {PROTOCOL}; upgrade this member",
+            response.version
+        );
+        return Err(io::Error::new(io::ErrorKind::Unsupported, reason));
+    }
     Ok((connection, response))
 }
 
@@ -121,13 +110,13 @@ pub async fn fetch_removal(
     member: u64,
 ) -> io::Result<Option<RemovedBy>> {
     let offer = Preamble {
-        version: PROTOCOLS.newest,
+        version: PROTOCOL,
         kind: ConnectionKind::MemberList,
         cluster,
         from: member,
         to: 0,
     };
-    let (_, response) = negotiate(dialler, url, offer, PROTOCOLS).await?;
+    let (_, response) = negotiate(dialler, url, offer).await?;
     Ok(response.kind.removed_by())
 }
 
@@ -140,13 +129,13 @@ pub(crate) async fn fetch_members_of(
     to: u64,
 ) -> io::Result<peer::MembersResponse> {
     let offer = Preamble {
-        version: PROTOCOLS.newest,
+        version: PROTOCOL,
         kind: ConnectionKind::MemberList,
         cluster: 0,
         from,
         to,
     };
-    let (connection, _) = negotiate(dialler, url, offer, PROTOCOLS).await?;
+    let (connection, _) = negotiate(dialler, url, offer).await?;
     request_members(connection).await
 }
 
@@ -262,57 +251,39 @@ fn parse_url(url: &str) -> io::Result<PeerAddress> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-
     use super::*;
 
-    /// The version that a member with versions 1 to 3 uses with a member that responds like this.
-    async fn version_with(respond: fn(u8) -> Option<u8>) -> io::Result<u8> {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
-        let url = format!("http://{}", listener.local_addr()?);
-        tokio::spawn(async move {
-            while let Ok((mut socket, _)) = listener.accept().await {
-                let offer = frame::read_preamble(&mut socket).await.unwrap();
-                if let Some(version) = respond(offer.version) {
-                    let response = Preamble { version, ..offer };
-                    frame::write_preamble(&mut socket, &response).await.unwrap();
-                }
-            }
-        });
-        let dialler = Dialler::new(
-            Resolver::system().unwrap(),
-            None,
-            std::time::Duration::from_secs(1),
-        );
+    #[tokio::test]
+    async fn a_connection_is_used_only_if_the_response_has_our_version() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
         let offer = Preamble {
-            version: 3,
+            version: PROTOCOL,
             kind: ConnectionKind::Control,
             cluster: 1,
             from: 2,
             to: 3,
         };
-        let known = Protocols {
-            oldest: 1,
-            newest: 3,
-        };
-        Ok(negotiate(&dialler, &url, offer, known).await?.1.version)
-    }
-
-    #[tokio::test]
-    async fn a_later_release_finds_a_common_version_with_each_earlier_one() {
-        assert_eq!(version_with(Some).await.unwrap(), 3);
-        let this_release = |offer| Some(PROTOCOLS.respond(offer, ""));
-        assert_eq!(version_with(this_release).await.unwrap(), 3);
-        let first_release = |offer| (offer == 1).then_some(1);
-        assert_eq!(version_with(first_release).await.unwrap(), 1);
-        static HAS_CLOSED: AtomicBool = AtomicBool::new(false);
-        let after_a_reset = |offer| HAS_CLOSED.swap(true, Relaxed).then_some(offer);
-        assert_eq!(version_with(after_a_reset).await.unwrap(), 3);
-        let error = version_with(|_| Some(4)).await.unwrap_err().to_string();
-        assert!(
-            error.contains("version 4, but this member knows only versions 1 to 3"),
-            "{error}"
-        );
+        for (version, expected) in [
+            (PROTOCOL, "connected"),
+            (PROTOCOL - 1, "a release that is too old"),
+            (PROTOCOL + 1, "upgrade this member"),
+        ] {
+            let respond = async {
+                let (mut socket, _) = listener.accept().await.unwrap();
+                let offer = frame::read_preamble(&mut socket).await.unwrap();
+                let response = Preamble { version, ..offer };
+                frame::write_preamble(&mut socket, &response).await.unwrap();
+            };
+            let dialler = Dialler::new(Resolver::system().unwrap(), None, Duration::from_secs(1));
+            let (result, ()) = tokio::join!(negotiate(&dialler, &url, offer), respond);
+            let found = result.map_or_else(|error| error.to_string(), |_| "connected".to_owned());
+            assert!(found.contains(expected), "{found}");
+            assert_eq!(
+                dialler.older_members.running().is_some(),
+                version < PROTOCOL
+            );
+        }
     }
 
     #[test]

@@ -30,16 +30,13 @@ pub struct Contacts {
     pub election_timeout: Option<Duration>,
     /// The last one that the member has reported; see [`peer::ProbeResponse::durable_index`].
     pub durable_index: u64,
-    /// The newest version of the protocol that the member knew at its last answer.
-    pub protocol: Option<u32>,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct AnsweredProbe {
     pub sent_at: Instant,
     pub round_trip: Duration,
-    /// `None` from a member of an older release.
-    pub health: Option<peer::Health>,
+    pub health: peer::Health,
     /// See [`peer::ProbeResponse::has_spare`].
     pub has_spare: Option<bool>,
 }
@@ -65,16 +62,13 @@ impl Link {
         let mut contacts = self.contacts.lock();
         if let Some(response) = response {
             contacts.durable_index = response.durable_index.unwrap_or(contacts.durable_index);
-            contacts.protocol = Some(response.versions.map_or(1, |versions| versions.protocol));
             let millis = response.health.map(|health| health.election_timeout_millis);
-            contacts.election_timeout = millis
-                .filter(|millis| *millis > 0)
-                .map(Duration::from_millis);
+            contacts.election_timeout = millis.map(Duration::from_millis);
         }
         contacts.probe = response.map(|response| AnsweredProbe {
             sent_at,
             round_trip: sent_at.elapsed(),
-            health: response.health,
+            health: response.health.unwrap_or_default(),
             has_spare: response.has_spare,
         });
     }

@@ -1,115 +1,124 @@
-//! How two members choose the version of the peer protocol for a connection.
+//! The version of the peer protocol, and the members that are too old for it.
 //!
-//! The member that connects offers its newest version in its preamble. The other member responds
-//! with the version closest to the offer that it knows. If both know that version, they use it.
-//! Otherwise both log the two versions and close the connection.
+//! The member that connects offers its newest version in its preamble. The other member responds with the version closest
+//! to the offer that it knows. If both know that version, they use it. Otherwise they close the connection.
 
-use std::collections::BTreeMap;
 use std::io;
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
+use mainstay_intent::reason::{Cause, OLDER_MEMBER, Reason};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
-/// The versions of the peer protocol that a release knows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Protocols {
-    pub oldest: u8,
-    pub newest: u8,
-}
+use super::frame::Preamble;
 
-/// Increase `newest` when an older member would misread a frame. Keep `oldest` at most as high as
-/// `newest` of the previous release, or a rolling upgrade is not possible.
-pub const PROTOCOLS: Protocols = Protocols {
-    oldest: 1,
-    newest: 5,
-};
+/// A release that raises this version must also know the version of the previous release, or a rolling upgrade is not possible.
+pub const PROTOCOL: u8 = 5;
 
-/// From this version on, append and snapshot connections have signs of life while bytes arrive, and an append connection
-/// stays open after a refused append.
-pub const SIGNS_OF_LIFE: u8 = 2;
-/// From this version on, the members compare the marks of `first_data.rs`.
-pub const FIRST_DATA: u8 = 3;
-/// From this version on, a leader appends forwarded commands only in their term, and may be replaced at any moment.
-pub const FAST_FAILOVER: u8 = 4;
-/// From this version on, a member knows `ConnectionKind::SplitOff`.
-pub const SPLIT_OFF: u8 = 4;
-/// From this version on, an append with the id `COMMIT_NOTICE` gets no response.
-pub const COMMIT_NOTICES: u8 = 5;
-
-/// Members connect several times per second, so each version is logged at most once in this time.
+/// An older member counts as stopped if it was not met for this long. Running members connect more often.
+const MEMORY: Duration = Duration::from_secs(5);
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
-impl Protocols {
-    /// The version for the response to an offer. `peer` describes the other side for the log.
-    /// The connection can be used unless the result is higher than the offer.
-    pub fn respond(self, offer: u8, peer: &str) -> u8 {
-        let version = offer.clamp(self.oldest, self.newest);
-        if version != offer && may_log(offer) {
-            let (Protocols { oldest, newest }, is_usable) = (self, version < offer);
-            tracing::warn!(
-                peer,
-                theirs = offer,
-                oldest,
-                newest,
-                is_usable,
-                "another member offers peer protocol version {offer}, but this member uses version {version}"
-            );
-        }
-        version
-    }
+/// A member of this cluster that does not know [`PROTOCOL`].
+#[derive(Clone, Debug, thiserror::Error)]
+#[error(
+    "{OLDER_MEMBER}: member {member:x} at {address} uses peer protocol {version}, and this member needs {PROTOCOL}. Stop all \
+     members, upgrade them, and start them again. Or start this member with its previous release. \
+     See docs/upgrade.md#upgrade-with-a-full-stop"
+)]
+pub struct OlderMember {
+    member: u64,
+    address: String,
+    version: u8,
+}
 
-    /// Fails if this member cannot use the version in the response to its offer.
-    pub fn accept(self, offer: u8, response: u8, peer: &str) -> io::Result<()> {
-        if (self.oldest..=offer).contains(&response) {
-            return Ok(());
-        }
-        let Protocols { oldest, newest } = self;
-        let reason = format!(
-            "the other member uses peer protocol version {response}, but this member knows only \
-             versions {oldest} to {newest}; upgrade the older member"
-        );
-        if may_log(response) {
-            tracing::warn!(peer, theirs = response, oldest, newest, "{reason}");
-        }
-        Err(io::Error::new(io::ErrorKind::InvalidData, reason))
+impl OlderMember {
+    pub fn reason(&self) -> Reason {
+        Cause::OlderMember.with_text(self)
     }
 }
 
-fn may_log(version: u8) -> bool {
-    static LOGGED: Mutex<BTreeMap<u8, Instant>> = Mutex::new(BTreeMap::new());
-    let mut logged = LOGGED.lock();
-    let is_recent = logged
-        .get(&version)
-        .is_some_and(|at| at.elapsed() < LOG_INTERVAL);
-    if !is_recent {
-        logged.insert(version, Instant::now());
+/// Remembers that an older member runs. Such a member answers no question, so whoever concludes something from the silence
+/// of the other members must also ask here. Clones share the state.
+#[derive(Clone, Default)]
+pub struct OlderMembers(Arc<Mutex<Option<Meeting>>>);
+
+struct Meeting {
+    member: OlderMember,
+    at: Instant,
+    logged_at: Instant,
+}
+
+impl OlderMembers {
+    pub fn running(&self) -> Option<OlderMember> {
+        let last = self.0.lock();
+        let recent = last.as_ref().filter(|last| last.at.elapsed() < MEMORY)?;
+        Some(recent.member.clone())
     }
-    !is_recent
+
+    /// Fails if the sender of `other` is too old. It is remembered only if it belongs to `cluster`; 0 stands for any cluster.
+    pub(crate) fn check(&self, other: &Preamble, cluster: u64, address: &str) -> io::Result<()> {
+        if other.version >= PROTOCOL {
+            return Ok(());
+        }
+        let member = OlderMember {
+            member: other.from,
+            address: address.to_owned(),
+            version: other.version,
+        };
+        if cluster == 0 || cluster == other.cluster {
+            self.record(member.clone());
+        }
+        Err(io::Error::new(io::ErrorKind::Unsupported, member))
+    }
+
+    fn record(&self, member: OlderMember) {
+        let (mut last, at) = (self.0.lock(), Instant::now());
+        let logged_at = last.as_ref().map(|last| last.logged_at);
+        let logged_at = logged_at.filter(|logged_at| at - *logged_at < LOG_INTERVAL);
+        if logged_at.is_none() {
+            tracing::error!("{member}");
+        }
+        *last = Some(Meeting {
+            member,
+            at,
+            logged_at: logged_at.unwrap_or(at),
+        });
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::peer::frame::ConnectionKind;
 
-    #[test]
-    fn two_members_use_the_newest_version_that_both_know() {
-        let releases =
-            (1..=4).flat_map(|oldest| (oldest..=4).map(move |newest| Protocols { oldest, newest }));
-        for ours in releases.clone() {
-            for theirs in releases.clone() {
-                let knows = |release: Protocols, version| {
-                    (release.oldest..=release.newest).contains(&version)
-                };
-                let expected =
-                    (1..=4).rfind(|version| knows(ours, *version) && knows(theirs, *version));
-                let response = theirs.respond(ours.newest, "a");
-                let accepted = ours.accept(ours.newest, response, "b");
-                assert_eq!(
-                    accepted.ok().map(|()| response),
-                    expected,
-                    "{ours:?} {theirs:?}"
-                );
-            }
+    fn preamble(version: u8, cluster: u64) -> Preamble {
+        Preamble {
+            version,
+            kind: ConnectionKind::Control,
+            cluster,
+            from: 0xa,
+            to: 0xb,
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_older_member_of_the_same_cluster_is_remembered_while_it_runs() {
+        let older = OlderMembers::default();
+        for version in [PROTOCOL, PROTOCOL + 1] {
+            older.check(&preamble(version, 1), 1, "there").unwrap();
+        }
+        assert!(older.check(&preamble(4, 2), 1, "there").is_err());
+        assert!(older.running().is_none());
+
+        for version in 1..PROTOCOL {
+            let error = older.check(&preamble(version, 1), 1, "there").unwrap_err();
+            let expected = format!("member a at there uses peer protocol {version},");
+            assert!(error.to_string().contains(&expected), "{error}");
+            assert_eq!(older.running().unwrap().to_string(), error.to_string());
+        }
+        tokio::time::advance(MEMORY).await;
+        assert!(older.running().is_none());
     }
 }

@@ -31,7 +31,6 @@ use crate::peer::dial::dial;
 use crate::peer::frame::{
     COMMIT_NOTICE, ConnectionKind, Frame, MessageKind, put_frame, read_frame, send,
 };
-use crate::peer::protocol::{COMMIT_NOTICES, SIGNS_OF_LIFE};
 use crate::replication::network::{RpcResult, append_response, append_result, rpc_error};
 use crate::storage::snapshot::pins::LogPins;
 use crate::types::{self, AppendRange, AppendRequest, LogId};
@@ -41,12 +40,11 @@ type AppendResult = RpcResult<types::AppendResult>;
 /// The stream fails if appends wait, and neither a response nor a sign of life arrives within this time. When the link works
 /// again, a new connection is faster than TCP's next retransmission.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
-/// The same for a follower that sends no signs of life, as long as it answers probes.
-pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// A new stream sends its entries from their first byte. So each timeout doubles the next one, this many times at most.
-const DOUBLINGS_MAX: u32 = 6;
-/// Signs of life keep a slow stream open. So a longer wait would only be one for TCP's next retransmission.
-const SIGNS_DOUBLINGS_MAX: u32 = 1;
+/// The time limit for the rest of a response whose first byte has arrived.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// A new stream sends its entries from their first byte. So each timeout doubles the next one, this many times at most. Signs
+/// of life keep a slow stream open, so a longer wait would only be one for TCP's next retransmission.
+const DOUBLINGS_MAX: u32 = 1;
 /// How often a stream that gets no response checks whether it must fail.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -88,7 +86,7 @@ impl Follower {
     }
 
     /// Fails if nothing has moved for too long.
-    fn check_silence(&self, since: Instant, version: u8) -> Result<(), PeerError> {
+    fn check_silence(&self, since: Instant) -> Result<(), PeerError> {
         let (target, link, now) = (
             self.client.target(),
             &self.client.traffic().link,
@@ -102,12 +100,8 @@ impl Follower {
         if !link.contacts().has_answered_within(silence_max, now) {
             return timeout;
         }
-        let (first_limit, doublings_max) = match version >= SIGNS_OF_LIFE {
-            true => (silence_max, SIGNS_DOUBLINGS_MAX),
-            false => (target.dialler.pace.stretch(RESPONSE_TIMEOUT), DOUBLINGS_MAX),
-        };
         let timeouts = link.stream_timeouts.load(Relaxed);
-        if now - since < first_limit * (1 << timeouts.min(doublings_max)) {
+        if now - since < silence_max * (1 << timeouts.min(DOUBLINGS_MAX)) {
             return Ok(());
         }
         if link.stream_timeouts.fetch_add(1, Relaxed) == 1 {
@@ -180,16 +174,9 @@ where
     S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
 {
     let sent = SentAppends::default();
-    let writing = write(
-        connection.writer,
-        connection.version,
-        input,
-        sent.clone(),
-        follower.clone(),
-    );
+    let writing = write(connection.writer, input, sent.clone(), follower.clone());
     let responses = Responses {
         reader: connection.reader,
-        version: connection.version,
         writing: AbortOnDropHandle::new(tokio::spawn(writing)),
         writer: None,
         sent,
@@ -207,7 +194,6 @@ where
 /// proxies then close both directions, and pending responses are lost.
 async fn write<S>(
     mut writer: BoxedWriter,
-    version: u8,
     mut input: S,
     sent: SentAppends,
     follower: Follower,
@@ -224,7 +210,7 @@ where
         let range = AppendRange::of(&request);
         // The response to an earlier append of this stream says whether the follower has this position.
         let is_repeated = sent_upto.replace(range.last) == Some(range.last);
-        let is_notice = version >= COMMIT_NOTICES && is_repeated && !range.has_entries();
+        let is_notice = is_repeated && !range.has_entries();
         if !is_notice {
             let sent_at = Instant::now();
             sent.lock().push_back(SentAppend { sent_at, range });
@@ -245,7 +231,6 @@ where
 
 struct Responses {
     reader: Reader,
-    version: u8,
     writing: AbortOnDropHandle<Option<BoxedWriter>>,
     /// Set once openraft has ended the stream and all appends were sent.
     writer: Option<BoxedWriter>,
@@ -293,18 +278,13 @@ impl Responses {
     }
 
     fn keep_connection(self) {
-        let Responses {
-            reader, version, ..
-        } = self;
         if let Some(writer) = self.writer
-            && version >= SIGNS_OF_LIFE
             && self.sent.lock().is_empty()
         {
-            self.follower.client.keep_idle(Connection {
-                reader,
-                writer,
-                version,
-            });
+            let reader = self.reader;
+            self.follower
+                .client
+                .keep_idle(Connection { reader, writer });
         }
     }
 
@@ -344,14 +324,9 @@ impl Responses {
                 let since = began.max(oldest.sent_at);
                 if self.sent.lock().iter().any(|it| it.range.has_entries()) {
                     follower.check_position(oldest.range.prev)?;
-                    let link = &follower.client.traffic().link;
-                    // Without signs of life, a large entry on a slow link would look like a stall.
-                    match self.version >= SIGNS_OF_LIFE {
-                        true => link.begin_stall(since),
-                        false => link.end_stall(),
-                    }
+                    follower.client.traffic().link.begin_stall(since);
                 }
-                follower.check_silence(since, self.version)?;
+                follower.check_silence(since)?;
             } else if self.writer.is_some() {
                 return Ok(None);
             }

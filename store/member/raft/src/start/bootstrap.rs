@@ -129,7 +129,7 @@ impl Bootstrap {
             if let Some(member) = self.peers.dialler().first_data.stranger() {
                 return Err(BootstrapError::OtherData { member });
             }
-            if members_without_cluster > members.len() / 2 {
+            if members_without_cluster > members.len() / 2 && !self.has_older_member() {
                 return self.initialise(members).await;
             }
             if rounds.is_multiple_of(ROUNDS_PER_LOG) {
@@ -145,6 +145,11 @@ impl Bootstrap {
             rounds = rounds.wrapping_add(1);
             sleep(ROUND_PAUSE).await;
         }
+    }
+
+    /// An older member does not answer probes, but may have the data of this cluster.
+    fn has_older_member(&self) -> bool {
+        self.peers.dialler().older_members.running().is_some()
     }
 
     /// The responses of the other members that answer.

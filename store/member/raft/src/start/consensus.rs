@@ -118,9 +118,7 @@ impl Consensus {
         let log = Log::new(parts.wal.clone(), health.log.clone()).map_err(StartError::Log)?;
         let committed_at_start = CommittedAtStart::read(&parts.wal, applied_log_id, log.vote());
         let committed_at_start = committed_at_start.map_err(StartError::Log)?;
-        if parts.offline_time >= settings.election_timeout {
-            log.forget_leader();
-        }
+        log.forget_leader();
         let raft = open_raft(settings, log, machine, factory).await?;
         let leadership = Leadership::new(member, &raft, peers.clone(), health.clone());
         let admission = Admission {

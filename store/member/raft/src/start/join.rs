@@ -14,6 +14,7 @@ use tokio::time::{Instant, timeout};
 use crate::membership::identity::{Identity, InitialCluster};
 use crate::membership::same_urls::{RESOLVE_TIMEOUT, UrlComparison, compare_text, same_urls};
 use crate::peer::handshake::{Dialler, fetch_members};
+use crate::peer::protocol::OlderMember;
 use crate::types::Peer;
 
 /// Timeout of one request to one member.
@@ -34,6 +35,8 @@ pub enum JoinError {
     AlreadyBootstrapped { member: u64 },
     #[error("member {0} is not in the initial cluster")]
     NotListed(String),
+    #[error(transparent)]
+    OlderMember(OlderMember),
 }
 
 /// Asks the other members of `initial` one after the other, and returns the identity of member
@@ -65,7 +68,8 @@ pub async fn join(
             Err(_) => last_error = format!("{url} did not respond in time"),
         }
     }
-    Err(JoinError::Unreachable(last_error))
+    let older = dialler.older_members.running();
+    Err(older.map_or(JoinError::Unreachable(last_error), JoinError::OlderMember))
 }
 
 async fn identify(

@@ -53,9 +53,9 @@ impl Log {
         *self.vote.lock()
     }
 
-    /// After a start, openraft votes for nobody for one election timeout if the vote names a leader: that leader may still
-    /// rely on this member. Call this before raft starts if that time has already passed. The file keeps its vote, and the
-    /// member still cannot vote twice in this term. openraft treats the vote of a former leader in the same way.
+    /// After a start, openraft votes for nobody for one election timeout if the vote names a leader. No leader relies on
+    /// that, so call this before raft starts. The file keeps its vote, and the member still cannot vote twice in this term.
+    /// openraft treats the vote of a former leader in the same way.
     pub fn forget_leader(&self) {
         if let Some(vote) = self.vote.lock().as_mut() {
             vote.committed = false;

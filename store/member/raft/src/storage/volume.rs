@@ -35,13 +35,7 @@ pub fn reported_room(leadership: &Leadership, id: u64) -> Option<Room> {
     if id == leadership.own_id {
         return Some(leadership.health.room());
     }
-    let health = leadership
-        .peers
-        .link(id)
-        .contacts()
-        .probe?
-        .health
-        .unwrap_or_default();
+    let health = leadership.peers.link(id).contacts().probe?.health;
     Some(match (health.refuses_small_writes, health.is_volume_full) {
         (true, _) => Room::NoneForData,
         (false, true) => Room::OnlyReserve,

@@ -339,7 +339,6 @@ async fn start(
         removal: Removal::default(),
         observer: Arc::new(NoopObserver),
         term: Arc::new(AtomicU64::new(0)),
-        offline_time: Duration::ZERO,
     };
     let settings = settings(
         identity,

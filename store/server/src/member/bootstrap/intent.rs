@@ -49,8 +49,7 @@ pub fn incarnation(member_dir: &Path) -> Result<u64, String> {
     }
 }
 
-/// The reason that a member reports if it has lost a part of its data. It contains the text that
-/// operators without [`Cause`] search for.
+/// The reason that a member reports if it has lost a part of its data.
 pub fn data_lost(details: impl std::fmt::Display) -> Reason {
     Cause::DataLost.with_text(format!(
         "this member has {} or incomplete: {details}",
@@ -64,6 +63,7 @@ pub fn refused_join(error: &JoinError) -> Reason {
         JoinError::Unreachable(_) => Cause::NoClusterFound.with_text(error),
         JoinError::Mismatch { .. } => Cause::MembersDiffer.with_text(error),
         JoinError::AlreadyBootstrapped { .. } => Cause::DataLost.with_text(error),
+        JoinError::OlderMember(older) => older.reason(),
         JoinError::NotListed(_) => error.to_string().into(),
     }
 }

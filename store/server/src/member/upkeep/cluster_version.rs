@@ -43,15 +43,18 @@ pub async fn run(node: Node, applied_state: AppliedState) {
     }
 }
 
+/// The version of the API that every release knows.
+const FIRST_API: (u32, u32) = (3, 7);
+
 /// The version that all members know. While a member does not respond, the version stays as it
-/// is, but is at least the one that every release knows.
+/// is, but is at least [`FIRST_API`].
 fn decide(members: &ClusterVersions, current: Option<&str>) -> String {
     let parse = |text: &str| {
         let mut numbers = text.split('.').map(str::parse);
         Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
     };
     let unchanged = current.and_then(parse).unwrap_or_default();
-    let (major, minor) = members.api().unwrap_or(unchanged.max(Versions::FIRST.api));
+    let (major, minor) = members.api().unwrap_or(unchanged.max(FIRST_API));
     format!("{major}.{minor}.0")
 }
 

@@ -14,9 +14,26 @@ pub enum Stranger {
 }
 
 impl PeerServer {
+    /// Returns true if the caller is a stranger. This member then remembers the call, and stops if it must yield.
+    pub(super) async fn meet_stranger(
+        &self,
+        caller: &Preamble,
+        connection: &mut Connection,
+    ) -> bool {
+        let member = caller.from;
+        if caller.kind == ConnectionKind::MemberList || !self.is_stranger(member) {
+            return false;
+        }
+        *self.last_stranger.lock() = Some(Stranger::Mainstay { member });
+        if self.must_yield(caller, connection).await {
+            self.yield_to(member);
+        }
+        true
+    }
+
     /// The only voter knows every member that its cluster has had. So any other caller has another
     /// history: this member was emptied, restored or copied back, and its old cluster still counts on it.
-    pub(super) fn is_stranger(&self, caller: u64) -> bool {
+    fn is_stranger(&self, caller: u64) -> bool {
         let members = &self.handler.changer.members;
         let is_alone = members.is_only_voter() || (self.founds_alone && !members.is_known());
         is_alone && members.peer(caller).is_none() && !self.handler.applied_state.has_had(caller)
@@ -24,11 +41,7 @@ impl PeerServer {
 
     /// A member that was restored or has removed others may be the result of a recovery. It yields only to a cluster that
     /// serves, which shows when its leader sends entries. Any other member yields to each stranger but a rehearsal's.
-    pub(super) async fn must_yield(
-        &self,
-        stranger: &Preamble,
-        connection: &mut Connection,
-    ) -> bool {
+    async fn must_yield(&self, stranger: &Preamble, connection: &mut Connection) -> bool {
         // A member of another cluster may only have an outdated address. Without raft, the start waits for silence.
         if stranger.cluster != self.cluster
             || !(self.founds_alone || self.handler.is_raft_enabled())
@@ -54,7 +67,7 @@ impl PeerServer {
     }
 
     /// Clients of the old cluster come to this member too, so it must not serve them.
-    pub(super) fn yield_to(&self, member: u64) {
+    fn yield_to(&self, member: u64) {
         if let Err(error) = self
             .handler
             .peers

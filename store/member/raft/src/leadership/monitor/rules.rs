@@ -164,18 +164,15 @@ impl Rules {
         })
     }
 
-    /// True if the link works in both directions and the other member's disks work. A member of an
-    /// older release reports nothing and sends few probes, so its answers are enough.
+    /// True if the link works in both directions and the other member's disks work.
     fn is_good(&self, contacts: &Contacts, now: Instant) -> bool {
         let timeout = self.election_timeout;
         let is_recent = |at: Instant| now - at < timeout;
         contacts.probe.is_some_and(|probe| {
             is_recent(probe.sent_at)
                 && probe.round_trip < timeout.mul_f32(ROUND_TRIP_ELECTION_TIMEOUTS)
-                && probe.health.is_none_or(|health| {
-                    Duration::from_millis(health.delay_millis) < timeout
-                        && contacts.request.is_some_and(is_recent)
-                })
+                && Duration::from_millis(probe.health.delay_millis) < timeout
+                && contacts.request.is_some_and(is_recent)
         })
     }
 }

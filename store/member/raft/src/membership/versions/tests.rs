@@ -20,26 +20,22 @@ const LIMIT: Duration = Duration::from_secs(60);
 const LEARNER: u64 = 77;
 
 /// A member of another release. It answers probes with these versions, and nothing else.
-async fn other_release(listener: TcpListener, versions: Option<peer::Versions>) {
+async fn other_release(listener: TcpListener, versions: peer::Versions) {
     let mut connections = Vec::new();
     while let Ok((mut socket, _)) = listener.accept().await {
         connections.push(AbortOnDropHandle::new(tokio::spawn(async move {
             let offer = frame::read_preamble(&mut socket).await?;
             let (from, to) = (offer.to, offer.from);
-            frame::write_preamble(
-                &mut socket,
-                &Preamble {
-                    version: 2,
-                    from,
-                    to,
-                    ..offer
-                },
-            )
-            .await?;
+            frame::write_preamble(&mut socket, &Preamble { from, to, ..offer }).await?;
+            let mut first_data = BytesMut::new();
+            let introduction = peer::FirstData::default();
+            frame::put_frame(&mut first_data, MessageKind::Probe, 0, &introduction);
+            frame::read_frame(&mut socket).await?;
+            frame::send(&mut socket, &first_data).await?;
             while let Some(request) = frame::read_frame(&mut socket).await? {
                 if request.kind == MessageKind::Probe {
                     let response = peer::ProbeResponse {
-                        versions,
+                        versions: Some(versions),
                         ..Default::default()
                     };
                     let mut out = BytesMut::new();
@@ -71,7 +67,7 @@ fn a_format_is_used_only_if_every_voter_and_learner_knows_it() {
     member.put("key", LIMIT).unwrap();
     let node = &member.node;
     let newer = Versions {
-        protocol: 2,
+        protocol: 6,
         format: 5,
         api: (3, 8),
     };
@@ -101,7 +97,7 @@ fn a_format_is_used_only_if_every_voter_and_learner_knows_it() {
             (versions.require_format(5), versions.api())
         };
 
-        let learner = run_learner(Some(newer.encode()));
+        let learner = run_learner(newer.encode());
         let versions = versions_with(node, Some(newer)).await;
         assert_eq!(
             versions.require_format(5),
@@ -112,19 +108,18 @@ fn a_format_is_used_only_if_every_voter_and_learner_knows_it() {
 
         drop(learner);
         let versions = versions_with(node, None).await;
-        assert_eq!(versions.require_format(1), Ok(()));
         let unknown = FormatError::Unknown {
             member: LEARNER,
             needed: 5,
         };
         assert_eq!(after_own_upgrade(versions), (Err(unknown), None));
 
-        // The learner goes back to a release that does not tell its versions.
-        let _learner = run_learner(None);
-        let versions = versions_with(node, Some(Versions::FIRST)).await;
+        // The learner goes back to this release.
+        let _learner = run_learner(Versions::OWN.encode());
+        let versions = versions_with(node, Some(Versions::OWN)).await;
         assert_eq!(
             after_own_upgrade(versions),
-            (Err(too_old(LEARNER, 1)), Some((3, 7)))
+            (Err(too_old(LEARNER, 4)), Some((3, 7)))
         );
     });
 }

@@ -12,12 +12,16 @@ use crate::handler::listen::PeerListener;
 use crate::offline::callers::{answer_callers, send_members};
 use crate::peer::connection::Connection;
 use crate::peer::frame::{self, ConnectionKind, Preamble};
-use crate::peer::protocol::PROTOCOLS;
+use crate::peer::protocol::{OlderMembers, PROTOCOL};
 
-pub async fn announce(listeners: &[PeerListener], response: &MembersResponse) -> Infallible {
-    let response = response.clone();
+pub async fn announce(
+    listeners: &[PeerListener],
+    response: &MembersResponse,
+    older_members: &OlderMembers,
+) -> Infallible {
+    let (response, older_members) = (response.clone(), older_members.clone());
     answer_callers(listeners, move |connection, from| {
-        answer(connection, from, response)
+        answer(connection, from, response, older_members)
     })
     .await
 }
@@ -26,14 +30,16 @@ async fn answer(
     mut connection: Connection,
     from: RemoteAddress,
     response: MembersResponse,
+    older_members: OlderMembers,
 ) -> io::Result<()> {
     let offer = frame::read_preamble(&mut connection.reader).await?;
+    older_members.check(&offer, response.cluster, &from.to_string())?;
     // Any other caller would take the answer for a cluster without members.
     if offer.kind != ConnectionKind::MemberList || offer.from == 0 {
         return Ok(());
     }
     let own = Preamble {
-        version: PROTOCOLS.respond(offer.version, &from.to_string()),
+        version: PROTOCOL,
         cluster: response.cluster,
         ..offer
     };

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::io;
+use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -18,6 +19,8 @@ use crate::process::random;
 use crate::start::{Parts, Settings};
 
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
+/// A running member connects to the other members at least once in this time.
+const CALL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Whether the other members reach this process at the member's URLs.
 #[derive(PartialEq)]
@@ -26,8 +29,8 @@ pub enum Place {
     Copy,
 }
 
-/// Fails if the other members have a quorum, or if one of them runs and has a later log than `last`. A copy at another
-/// URL may always continue: it removes nobody, because nobody connects to it.
+/// Fails if the other members have a quorum, or if one of them runs and has a later log than `last` or is too old to say.
+/// A copy at another URL may always continue: it removes nobody, because nobody connects to it.
 pub async fn ensure_lost(
     membership: &Membership,
     own: &Node,
@@ -72,7 +75,7 @@ pub async fn ensure_lost(
     };
     tokio::select! {
         place = check => place,
-        never = announce(&parts.peer_listeners, &announcement) => match never {},
+        never = announce(&parts.peer_listeners, &announcement, &dialler.older_members) => match never {},
     }
 }
 
@@ -109,7 +112,11 @@ async fn find_objection(
                 node.peer_urls.join(",")
             )
         });
-        let objection = objection(membership, &running, last).or(rival);
+        let older = dialler
+            .older_members
+            .running()
+            .map(|older| older.to_string());
+        let objection = older.or(objection(membership, &running, last)).or(rival);
         if objection.is_some() || forced.is_empty() {
             return objection;
         }
@@ -154,7 +161,16 @@ async fn ask(dialler: &Dialler, own_id: u64, node: &Node) -> Vec<MembersResponse
     let urls = node.peer_urls.iter();
     let answers =
         join_all(urls.map(|url| timeout(limit, fetch_members_of(dialler, url, own_id, 0)))).await;
-    Vec::from_iter(answers.into_iter().flatten().flatten())
+    let answers = Vec::from_iter(answers.into_iter().flatten());
+    // Members of 0.1 close the connection without a response. They are recognised as older members when they call this one.
+    let is_closed = |error: &io::Error| matches!(error.kind(), UnexpectedEof | ConnectionReset);
+    if answers
+        .iter()
+        .any(|answer| answer.as_ref().is_err_and(is_closed))
+    {
+        sleep(dialler.pace.stretch(CALL_INTERVAL)).await;
+    }
+    Vec::from_iter(answers.into_iter().flatten())
 }
 
 #[cfg(test)]

@@ -39,42 +39,35 @@ fn start<S>(input: S) -> (BoxStream<'static, AppendResult>, DuplexStream)
 where
     S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
 {
-    start_with(&follower(), 1, input)
+    start_with(&follower(), input)
 }
 
-fn start_with<S>(
-    follower: &Follower,
-    version: u8,
-    input: S,
-) -> (BoxStream<'static, AppendResult>, DuplexStream)
+fn start_with<S>(follower: &Follower, input: S) -> (BoxStream<'static, AppendResult>, DuplexStream)
 where
     S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
 {
     let (near, far) = duplex(1 << 16);
     let (reader, writer) = split(near);
-    let mut connection = Connection::new(Box::new(reader), Box::new(writer));
-    connection.version = version;
+    let connection = Connection::new(Box::new(reader), Box::new(writer));
     (stream_over(connection, follower.clone(), input), far)
 }
 
 #[tokio::test(start_paused = true)]
 async fn each_timeout_doubles_the_next_one_up_to_a_limit() {
-    for (version, limits) in [(1, [5, 10, 20]), (SIGNS_OF_LIFE, [2, 4, 4])] {
-        let follower = follower();
-        for limit in limits {
-            let (mut responses, _far) = start_with(&follower, version, stream::iter([append()]));
-            let began = Instant::now();
-            assert!(matches!(responses.next().await, Some(Err(_))));
-            assert_eq!(began.elapsed().as_secs(), limit);
-            assert!(follower.client.take_idle().is_none());
-        }
+    let follower = follower();
+    for limit in [2, 4, 4] {
+        let (mut responses, _far) = start_with(&follower, stream::iter([append()]));
+        let began = Instant::now();
+        assert!(matches!(responses.next().await, Some(Err(_))));
+        assert_eq!(began.elapsed().as_secs(), limit);
+        assert!(follower.client.take_idle().is_none());
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_stream_waits_as_long_as_signs_of_life_arrive_and_then_keeps_its_connection() {
     let follower = follower();
-    let (responses, mut far) = start_with(&follower, SIGNS_OF_LIFE, stream::iter([append()]));
+    let (responses, mut far) = start_with(&follower, stream::iter([append()]));
     let respond = async {
         let (mut sign, mut response) = (BytesMut::new(), BytesMut::new());
         put_sign_of_life(&mut sign);
@@ -94,8 +87,8 @@ async fn a_stream_waits_as_long_as_signs_of_life_arrive_and_then_keeps_its_conne
     assert!(follower.client.take_idle().is_some());
 }
 
-/// The follower needs 4 s to respond. The second append is sent 4 s after the first response. So 8 s pass
-/// between the responses, but no append waits as long as `RESPONSE_TIMEOUT`.
+/// The follower needs 1.5 s to respond. The second append is sent 6.5 s after the first response. So 8 s pass
+/// between the responses, but no append waits as long as `SILENCE_MAX`.
 #[tokio::test(start_paused = true)]
 async fn the_response_timeout_begins_when_an_append_is_sent() {
     let second_append = stream::once(async {
@@ -108,7 +101,7 @@ async fn the_response_timeout_begins_when_an_append_is_sent() {
         let mut reader = BufReader::new(reader);
         for _ in 0..2 {
             read_frame(&mut reader).await.unwrap().unwrap();
-            sleep(Duration::from_secs(4)).await;
+            sleep(Duration::from_millis(1500)).await;
             let mut out = BytesMut::new();
             let result = codec::encode_append_response(&AppendResponse::Success);
             put_frame(&mut out, MessageKind::Append, 0, &result);
@@ -184,23 +177,11 @@ async fn only_an_append_that_tells_the_leader_something_gets_a_response() {
         leader_commit: Some(first),
         ..append()
     };
-    let cases = [
-        (
-            COMMIT_NOTICES,
-            vec![&with_entry, &commit],
-            vec![0, COMMIT_NOTICE],
-        ),
-        (
-            COMMIT_NOTICES,
-            vec![&commit, &commit],
-            vec![0, COMMIT_NOTICE],
-        ),
-        (COMMIT_NOTICES - 1, vec![&with_entry, &commit], vec![0, 0]),
-    ];
-    for (version, appends, ids) in cases {
+    let ids = [0, COMMIT_NOTICE];
+    for appends in [[&with_entry, &commit], [&commit, &commit]] {
         let follower = follower();
         let input = stream::iter(Vec::from_iter(appends.into_iter().cloned()));
-        let (responses, mut far) = start_with(&follower, version, input);
+        let (responses, mut far) = start_with(&follower, input);
         let success = codec::encode_append_response(&AppendResponse::Success);
         let respond = async {
             for id in &ids {
@@ -213,10 +194,7 @@ async fn only_an_append_that_tells_the_leader_something_gets_a_response() {
             }
         };
         let (responses, ()) = tokio::join!(responses.collect::<Vec<_>>(), respond);
-        assert_eq!(
-            responses.len(),
-            ids.iter().filter(|id| **id != COMMIT_NOTICE).count()
-        );
+        assert_eq!(responses.len(), 1);
         assert!(
             responses
                 .iter()

@@ -62,13 +62,13 @@ impl Proposer {
         }
     }
 
-    /// Appends the commands of a follower's frame and returns the term. Returns `None` if this
+    /// Appends the commands of a follower's frame. Returns `None` if this
     /// member does not lead, or raft refused the commands. The follower then sends them again.
-    pub async fn accept_forward(&self, request: ForwardRequest) -> Option<u64> {
+    pub async fn accept_forward(&self, request: ForwardRequest) -> Option<()> {
         let term = self
             .leadership
             .leading_term()
-            .filter(|own| request.term.is_none_or(|term| term == *own))?;
+            .filter(|own| request.term == *own)?;
         let commands = check_forwarded(request.commands).await?;
         let permit = timeout(
             FORWARD_BUDGET_TIMEOUT,
@@ -97,7 +97,7 @@ impl Proposer {
             results.for_each(|_| async {}).await;
             drop(permit);
         });
-        Some(term)
+        Some(())
     }
 
     /// Raft refuses the commands in any other term.

@@ -13,10 +13,6 @@ pub(super) enum Stage {
     Queued,
     /// Appended in this term, or not at all.
     Bound(u64),
-    /// Sent to a leader of an earlier release, which has not responded.
-    Sending,
-    /// Sent to the leader of this term. It is of an earlier release, and could append it in a later one.
-    Unbound(u64),
     /// Raft has failed. The command may or may not be in the log.
     Unknown,
 }
@@ -67,14 +63,6 @@ impl ProposalState {
         self.0.lock().stage = next;
     }
 
-    /// For a command that the leader of `term` may have appended.
-    pub fn end_sending(&self, term: u64) {
-        let mut state = self.0.lock();
-        if state.stage == Stage::Sending {
-            state.stage = Stage::Unbound(term);
-        }
-    }
-
     /// Ends an attempt that cannot succeed any more. The check and the withdrawal are one step, so that
     /// [`End::NotSent`] stays true.
     pub fn give_up(&self, answered_term: u64, is_late: bool) -> Option<End> {
@@ -83,7 +71,6 @@ impl ProposalState {
             Stage::Queued if is_late || state.command.is_none() => End::NotSent,
             // Terms never decrease in the log.
             Stage::Bound(term) if answered_term > term => End::TermIsOver,
-            Stage::Unbound(term) if answered_term > term => End::Unknown(Doubt::LeaderLost),
             Stage::Unknown => End::Unknown(Doubt::LeaderLost),
             _ if is_late => End::Unknown(Doubt::Timeout),
             _ => return None,
@@ -110,20 +97,16 @@ mod tests {
         for (stage, term, is_late, expected) in [
             (Stage::Queued, 9, false, None),
             (Stage::Queued, 9, true, Some(End::NotSent)),
-            (Stage::Sending, 9, false, None),
-            (Stage::Sending, 9, true, Some(End::Unknown(timeout))),
             (Stage::Bound(7), 7, false, None),
             (Stage::Bound(7), 7, true, Some(End::Unknown(timeout))),
             (Stage::Bound(7), 8, false, Some(End::TermIsOver)),
-            (Stage::Unbound(7), 7, false, None),
-            (Stage::Unbound(7), 8, false, Some(End::Unknown(leader_lost))),
             (Stage::Unknown, 0, false, Some(End::Unknown(leader_lost))),
         ] {
             let state = ProposalState::new("put".into());
             state.advance(stage);
             assert_eq!(state.give_up(term, is_late), expected, "{stage:?}");
             assert_eq!(
-                state.send(Stage::Sending).is_some(),
+                state.send(Stage::Bound(term)).is_some(),
                 expected.is_none(),
                 "an attempt that has ended is never sent"
             );

@@ -16,7 +16,6 @@ use super::proposal_state::{ProposalState, Stage};
 use crate::leadership::KnownLeader;
 use crate::peer::client::{LONG_WAIT, PeerClient};
 use crate::peer::frame::{BATCH_BYTES_MAX, MessageKind};
-use crate::peer::protocol::FAST_FAILOVER;
 use crate::process::planted::PlantedFault;
 use crate::types::Command;
 
@@ -139,29 +138,21 @@ impl Proposer {
             sleep(LATE_RESPONSE_TIMEOUT).await;
         };
         // The connection can take long, and the callers may leave meanwhile. So the frame is made last.
-        let make_frame = |version: u8| {
-            let stage = match version >= FAST_FAILOVER {
-                true => Stage::Bound(leader.term),
-                false => Stage::Sending,
-            };
-            let commands = take_commands(&mut batch, stage);
-            let term = Some(leader.term);
+        let make_frame = || {
+            let term = leader.term;
+            let commands = take_commands(&mut batch, Stage::Bound(term));
             (!commands.is_empty()).then_some(peer::ForwardRequest { commands, term })
         };
         let response: Result<peer::ForwardResponse, _> = client
             .call_with(MessageKind::Forward, make_frame, LONG_WAIT, leader_lost)
             .await;
-        let sent_in = |term: u64| batch.iter().for_each(|request| request.end_sending(term));
         match response {
-            Ok(response) if response.accepted => sent_in(response.term),
+            Ok(response) if response.accepted => {}
             Ok(_) => self.requeue_after_delay(batch).await,
             Err(error) if error.never_sent() || PlantedFault::ResendForward.is_planted() => {
                 self.requeue_after_delay(batch).await
             }
-            Err(error) => {
-                tracing::debug!(%error, "the result of forwarded requests is unknown");
-                sent_in(leader.term);
-            }
+            Err(error) => tracing::debug!(%error, "the result of forwarded requests is unknown"),
         }
     }
 

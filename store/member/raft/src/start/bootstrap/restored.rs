@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
-use mainstay_proto::peer;
 use tokio::time::sleep;
 
 use super::{Bootstrap, ROUND_PAUSE, ROUNDS_PER_LOG};
 use crate::handler::serve::{PeerServer, Stranger, claimed_by};
 use crate::member_lists::list_members;
 use crate::peer::first_data::ADVICE;
-use crate::peer::protocol::FIRST_DATA;
 use crate::types::Peer;
 
 /// Members try to connect several times in this time.
@@ -19,7 +17,7 @@ impl Bootstrap {
     /// Returns once a member that was just restored may take part: a majority responds, and none of them has known it
     /// before. Otherwise it has forgotten its votes and entries, like a member without data. The marks do not show that
     /// if the cluster has none, or began with the same backup.
-    pub async fn confirm_restore(&self, server: &PeerServer, is_from_etcdutl: bool) {
+    pub async fn confirm_restore(&self, server: &PeerServer) {
         let members = list_members(&self.bootstrap_state.applied_state).into_iter();
         let members = Vec::from_iter(members.map(|member| {
             let peer = Peer {
@@ -32,20 +30,11 @@ impl Bootstrap {
         if members.len() == 1 {
             return self.wait_for_silence(server).await;
         }
-        // If 0.2 imports the output of etcdutl, it records all members as started.
-        let can_tell = |response: &peer::ProbeResponse| {
-            !is_from_etcdutl
-                || response
-                    .versions
-                    .is_some_and(|known| known.protocol >= FIRST_DATA.into())
-        };
         for round in (0..ROUNDS_PER_LOG).cycle() {
             let responses = self.probe(&members).await;
-            let witness = responses
-                .iter()
-                .find(|response| response.bootstrapped && can_tell(response));
+            let witness = responses.iter().find(|response| response.bootstrapped);
             match witness {
-                None if responses.len() >= members.len() / 2 => return,
+                None if responses.len() >= members.len() / 2 && !self.has_older_member() => return,
                 _ if round > 0 => {}
                 None => tracing::info!("waiting for a majority of the restored cluster"),
                 Some(witness) => tracing::error!(

@@ -4,14 +4,13 @@
 //! ```text
 //! sender                               receiver
 //! SnapshotBegin: the files        ->
-//!                                 <-   SnapshotChunk without data: the file and offset that it needs   (*)
+//!                                 <-   SnapshotChunk without data: the file and offset that it needs
 //! SnapshotChunk, in order         ->
 //! SnapshotEnd                     ->
 //!                                 <-   SnapshotEnd: its vote, or an error
 //! ```
 //!
-//! (*) Only if `SnapshotBegin` has a `transfer`. Then the receiver also sends signs of life while the sender waits for
-//! it, and from version 2 of the protocol on also while chunks arrive. The first releases know neither.
+//! The receiver sends signs of life while chunks arrive, and while the sender waits for it.
 
 use std::io::{self, ErrorKind};
 use std::pin::pin;
@@ -27,10 +26,8 @@ use crate::peer::frame::{Frame, MessageKind, PART_BYTES, put_frame, read_frame, 
 
 /// The time limit for a connection on which nothing moves.
 pub const SILENCE_MAX: Duration = Duration::from_secs(60);
-/// The same if the receiver sends signs of life all the time.
+/// The same for the sender, once the receiver has asked for its first chunk.
 pub const SIGNS_SILENCE_MAX: Duration = Duration::from_secs(8);
-/// The first releases are silent while they read all files.
-pub const OLD_SILENCE_MAX: Duration = Duration::from_secs(3600);
 pub const SIGN_OF_LIFE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Reads the next frame that is not a sign of life.
@@ -70,25 +67,23 @@ pub async fn write<W: AsyncWrite + Unpin>(
     Ok(out.len())
 }
 
-/// Runs `work` to its end, even if the connection breaks. Meanwhile sends signs of life, if there is a `writer` and
-/// the work `moves`.
+/// Runs `work` to its end, even if the connection breaks. Meanwhile sends signs of life, as long as the work `moves`.
 pub async fn with_signs_of_life<T, W: AsyncWrite + Unpin>(
-    mut writer: Option<&mut W>,
+    writer: &mut W,
     moves: impl Fn() -> bool,
     work: impl Future<Output = T>,
 ) -> T {
     let mut work = pin!(work);
-    while let Some(open) = &mut writer {
+    loop {
         if let Ok(result) = timeout(SIGN_OF_LIFE_INTERVAL, work.as_mut()).await {
             return result;
         }
         if moves()
-            && write(open, MessageKind::Probe, &peer::Empty {})
+            && write(writer, MessageKind::Probe, &peer::Empty {})
                 .await
                 .is_err()
         {
-            writer = None;
+            return work.await;
         }
     }
-    work.await
 }

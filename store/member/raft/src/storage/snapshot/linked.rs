@@ -47,17 +47,6 @@ impl LinkedSnapshot {
             .map_err(io::Error::other)?
             .inspect_err(report_damage)
     }
-
-    /// The checksum of each file. The first releases need them before the first chunk.
-    pub async fn checksums(&self) -> io::Result<Vec<u32>> {
-        let mut checksums = Vec::new();
-        for file in &self.info.files {
-            let mut chunks = Chunks::open(&self.links.dir.join(&file.name), file.size).await?;
-            while chunks.next().await?.is_some() {}
-            checksums.push(chunks.crc32c);
-        }
-        Ok(checksums)
-    }
 }
 
 /// If the files are damaged, logs what the administrator must do. No receiver would be able to use

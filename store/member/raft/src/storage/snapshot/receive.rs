@@ -13,9 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep};
 
-use super::frames::{
-    self, OLD_SILENCE_MAX, SIGN_OF_LIFE_INTERVAL, SILENCE_MAX, with_signs_of_life,
-};
+use super::frames::{self, SIGN_OF_LIFE_INTERVAL, SILENCE_MAX, with_signs_of_life};
 use super::received_files::ReceivedFiles;
 use super::transfers::KEEP_TIME;
 use super::{Snapshot, SnapshotData};
@@ -136,7 +134,7 @@ impl Receiver {
         W: AsyncWrite + Unpin,
         F: Future<Output = Result<Vote, ReceiveError>>,
     {
-        let first = frames::read(reader, OLD_SILENCE_MAX).await?;
+        let first = frames::read(reader, SILENCE_MAX).await?;
         if first.kind != MessageKind::SnapshotBegin {
             return Err(ReceiveError::Protocol(
                 "the first message is not SnapshotBegin",
@@ -146,11 +144,9 @@ impl Receiver {
         let mut files = ReceivedFiles::new(&self.scratch, &begin)?;
         let (transfer, began) = (begin.transfer, Instant::now());
         let (vote, meta) = decode(begin)?;
-        let resumes = transfer != 0;
         let mut newer_connection = self.take_over(vote.leader_id.term)?;
-        let mut last =
-            with_signs_of_life(resumes.then_some(&mut *writer), || true, self.last.lock()).await;
-        if let Some((_, response)) = last.installed.filter(|(id, _)| resumes && *id == transfer) {
+        let mut last = with_signs_of_life(writer, || true, self.last.lock()).await;
+        if let Some((_, response)) = last.installed.filter(|(id, _)| *id == transfer) {
             return Ok(response);
         }
         let is_same = |kept: &ReceivedFiles| kept.transfer == transfer && kept.info == files.info;
@@ -163,7 +159,7 @@ impl Receiver {
             _ = newer_connection.changed() => Err(ReceiveError::Replaced),
         };
         if let Err(error) = received {
-            if resumes && (files.complete > 0 || files.offset() > 0) {
+            if files.complete > 0 || files.offset() > 0 {
                 last.interrupted = Some((files, Instant::now()));
                 tokio::spawn(self.clone().delete_unless_resumed());
             }
@@ -173,8 +169,7 @@ impl Receiver {
             let snapshot = SnapshotData::Received(self.open(files, began).await?);
             install(vote, Snapshot { meta, snapshot }).await
         };
-        let response =
-            with_signs_of_life(resumes.then_some(writer), || true, open_and_install).await?;
+        let response = with_signs_of_life(writer, || true, open_and_install).await?;
         last.installed = Some((transfer, response));
         Ok(response)
     }
@@ -224,19 +219,14 @@ async fn receive_files<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     writer: &mut W,
 ) -> Result<(), ReceiveError> {
     files.prepare().await?;
-    if files.transfer != 0 {
-        let next = peer::SnapshotChunk {
-            file: u32::try_from(files.complete).unwrap_or(u32::MAX),
-            offset: files.offset(),
-            ..peer::SnapshotChunk::default()
-        };
-        frames::write(writer, MessageKind::SnapshotChunk, &next).await?;
-    }
+    let next = peer::SnapshotChunk {
+        file: u32::try_from(files.complete).unwrap_or(u32::MAX),
+        offset: files.offset(),
+        ..peer::SnapshotChunk::default()
+    };
+    frames::write(writer, MessageKind::SnapshotChunk, &next).await?;
     let mut reader = Watched::new(reader);
-    let (activity, writer) = (
-        reader.activity.clone(),
-        (files.transfer != 0).then_some(writer),
-    );
+    let activity = reader.activity.clone();
     let moves = || activity.waiting_time() < SIGN_OF_LIFE_INTERVAL;
     let silence = async {
         while activity.waiting_time() < SILENCE_MAX {

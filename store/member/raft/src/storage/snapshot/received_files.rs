@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Component, Path};
+use std::time::Duration;
 
 use mainstay_mvcc::{SnapshotFile, SnapshotInfo};
 use mainstay_proto::peer;
@@ -11,7 +12,7 @@ use prost::Message;
 use tokio::io::AsyncRead;
 use tokio::task::JoinHandle;
 
-use super::frames::{self, OLD_SILENCE_MAX};
+use super::frames;
 use super::progress::{Progress, total_bytes};
 use super::receive::ReceiveError;
 use super::scratch_dir::ScratchDir;
@@ -33,8 +34,6 @@ pub struct ReceivedFiles {
     pub complete: usize,
     /// The next file, if a part of it has arrived.
     open: Option<OpenFile>,
-    /// The checksums of the files, if the sender is one of the first releases. Otherwise the chunks have them.
-    checksums: Vec<u32>,
 }
 
 struct OpenFile {
@@ -60,7 +59,6 @@ impl ReceivedFiles {
                 _ => Err(ReceiveError::Name(name)),
             }
         });
-        let listed = begin.files.iter().filter(|_| begin.transfer == 0);
         Ok(ReceivedFiles {
             transfer: begin.transfer,
             info: SnapshotInfo {
@@ -71,7 +69,6 @@ impl ReceivedFiles {
             dir: ScratchDir::new(scratch, "receive"),
             complete: 0,
             open: None,
-            checksums: listed.map(|file| file.crc32c).collect(),
         })
     }
 
@@ -108,7 +105,7 @@ impl ReceivedFiles {
             self.receive_file(reader, &file, &mut progress).await?;
             self.complete += 1;
         }
-        match frames::read(reader, OLD_SILENCE_MAX).await?.kind {
+        match frames::read(reader, Duration::MAX).await?.kind {
             MessageKind::SnapshotEnd => Ok(()),
             _ => Err(ReceiveError::Protocol("expected the end")),
         }
@@ -121,13 +118,11 @@ impl ReceivedFiles {
         progress: &mut Progress,
     ) -> Result<(), ReceiveError> {
         while self.offset() < listed.size {
-            let frame = frames::read(reader, OLD_SILENCE_MAX).await?;
+            let frame = frames::read(reader, Duration::MAX).await?;
             if frame.kind != MessageKind::SnapshotChunk {
                 return Err(ReceiveError::Protocol("expected a chunk"));
             }
             let chunk = peer::SnapshotChunk::decode(frame.payload)?;
-            // A sender with version 1 of the protocol resumes at the start of the file.
-            self.open.take_if(|_| chunk.offset == 0);
             let end = chunk.offset.saturating_add(chunk.data.len() as u64);
             if (chunk.file as usize, chunk.offset) != (self.complete, self.offset())
                 || end > listed.size
@@ -152,13 +147,7 @@ impl ReceivedFiles {
             expected, writing, ..
         } = self.take_open(listed);
         let (file, crc32c) = writing.await.map_err(io::Error::other)??;
-        if crc32c
-            != self
-                .checksums
-                .get(self.complete)
-                .copied()
-                .unwrap_or(expected)
-        {
+        if crc32c != expected {
             return Err(ReceiveError::Checksum(listed.name.clone()));
         }
         // One large sync at the end would delay the syncs of the log for a long time.

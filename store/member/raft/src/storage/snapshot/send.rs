@@ -10,7 +10,7 @@ use prost::Message;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
-use super::frames::{self, OLD_SILENCE_MAX, SIGNS_SILENCE_MAX, SILENCE_MAX};
+use super::frames::{self, SIGNS_SILENCE_MAX, SILENCE_MAX};
 use super::linked::{Chunks, LinkedSnapshot};
 use super::pins::LogPins;
 use super::progress::{Progress, total_bytes};
@@ -20,7 +20,6 @@ use crate::codec::{self, applied};
 use crate::peer::client::PeerClient;
 use crate::peer::dial::dial;
 use crate::peer::frame::{ConnectionKind, MessageKind};
-use crate::peer::protocol::SIGNS_OF_LIFE;
 use crate::peer::{PeerError, SharedTraffic};
 use crate::types::{SnapshotMeta, Vote};
 
@@ -83,9 +82,7 @@ pub async fn send_snapshot(
     let receiver: peer::ProbeResponse = client
         .call(MessageKind::Probe, &probe, PROBE_TIMEOUT)
         .await?;
-    let versions = receiver.versions.unwrap_or_default();
-    // The first releases do not tell their versions.
-    let (member, known) = (target.to, versions.format.max(1));
+    let (member, known) = (target.to, receiver.versions.unwrap_or_default().format);
     if known < format {
         return Err(SendError::Format {
             member,
@@ -99,12 +96,9 @@ pub async fn send_snapshot(
         None => begin_transfer(source, pins, target.to, snapshot.meta).await?,
     };
     let linked = &attempt.transfer.linked;
-    let begin = describe(linked, vote, receiver.resumes_snapshots).await?;
-    let has_signs = versions.protocol >= u32::from(SIGNS_OF_LIFE);
-    let signs_within = has_signs.then(|| target.dialler.pace.stretch(SIGNS_SILENCE_MAX));
-    if has_signs {
-        traffic.link.begin_stall(Instant::now());
-    }
+    let begin = describe(linked, vote)?;
+    let signs_within = target.dialler.pace.stretch(SIGNS_SILENCE_MAX);
+    traffic.link.begin_stall(Instant::now());
     let mut connection = dial(target, ConnectionKind::Snapshot).await?;
     let (reader, writer) = (&mut connection.reader, &mut connection.writer);
     let result = exchange(reader, writer, traffic, linked, &begin, signs_within).await;
@@ -140,23 +134,15 @@ async fn begin_transfer(
     Ok(transfers.begin(member, Arc::new(Transfer { meta, linked, pin })))
 }
 
-/// The first message, for a receiver that can resume or for one of the first releases.
-pub(super) async fn describe(
+/// The first message.
+pub(super) fn describe(
     linked: &LinkedSnapshot,
     vote: Vote,
-    resumes: bool,
 ) -> Result<peer::SnapshotBegin, SendError> {
-    let mut checksums = Vec::new();
-    if !resumes {
-        linked.verify().await?;
-        checksums = linked.checksums().await?;
-    }
     let (last, membership) = applied::decode_id_and_membership(&linked.info.applied)?;
-    let files = linked.info.files.iter().enumerate();
-    let files = files.map(|(number, file)| peer::SnapshotFile {
+    let files = linked.info.files.iter().map(|file| peer::SnapshotFile {
         name: file.name.clone(),
         size: file.size,
-        crc32c: checksums.get(number).copied().unwrap_or(0),
     });
     Ok(peer::SnapshotBegin {
         vote: Some(codec::encode_vote(&vote)),
@@ -167,47 +153,37 @@ pub(super) async fn describe(
             revision: linked.info.revision,
         }),
         files: files.collect(),
-        transfer: if resumes { linked.id } else { 0 },
+        transfer: linked.id,
     })
 }
 
 /// Sends what the receiver lacks, and waits until it has installed the snapshot. `signs_within` is the time limit
-/// for a receiver that sends signs of life all the time.
+/// between two of the receiver's signs of life.
 pub(super) async fn exchange<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     reader: &mut R,
     writer: &mut W,
     traffic: &SharedTraffic,
     linked: &LinkedSnapshot,
     begin: &peer::SnapshotBegin,
-    signs_within: Option<Duration>,
+    signs_within: Duration,
 ) -> Result<Vote, SendError> {
     let on_sign = || {
-        if signs_within.is_some() {
-            traffic.link.end_stall();
-            traffic.link.begin_stall(Instant::now());
-        }
+        traffic.link.end_stall();
+        traffic.link.begin_stall(Instant::now());
     };
     frames::write(writer, MessageKind::SnapshotBegin, begin).await?;
-    let (mut first, mut silence_max) = (peer::SnapshotChunk::default(), OLD_SILENCE_MAX);
-    if begin.transfer != 0 {
-        silence_max = SILENCE_MAX;
-        let response = frames::read_with_signs(reader, silence_max, on_sign).await?;
-        if response.kind == MessageKind::SnapshotEnd {
-            return vote_of(peer::SnapshotEnd::decode(response.payload)?);
-        }
-        first = peer::SnapshotChunk::decode(response.payload)?;
+    let response = frames::read_with_signs(reader, SILENCE_MAX, on_sign).await?;
+    if response.kind == MessageKind::SnapshotEnd {
+        return vote_of(peer::SnapshotEnd::decode(response.payload)?);
     }
-    let mut response = pin!(frames::read_with_signs(
-        reader,
-        signs_within.unwrap_or(silence_max),
-        on_sign
-    ));
+    let first = peer::SnapshotChunk::decode(response.payload)?;
+    let mut response = pin!(frames::read_with_signs(reader, signs_within, on_sign));
     let response = tokio::select! {
         sent = send_files(writer, traffic, linked, &first) => {
             sent?;
             response.await?
         }
-        early = &mut response, if signs_within.is_some() => early?,
+        early = &mut response => early?,
     };
     vote_of(peer::SnapshotEnd::decode(response.payload)?)
 }

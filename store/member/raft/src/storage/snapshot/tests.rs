@@ -15,7 +15,7 @@ use mainstay_mvcc::{Options, Store, Writer};
 
 use super::linked::LinkedSnapshot;
 use super::receive::{ReceiveError, Receiver};
-use super::send::{SendError, describe, send_files};
+use super::send::{describe, send_files};
 use super::{SnapshotData, Source, frames};
 use crate::members::NoopObserver;
 use crate::peer::SharedTraffic;
@@ -58,10 +58,10 @@ fn vote() -> Vote {
     Vote::new_committed(TERM, 1)
 }
 
-/// The bytes that the receiver reads from the connection. Without `resumes`, they are those of the first releases.
-async fn sent_bytes(linked: &LinkedSnapshot, resumes: bool) -> Vec<u8> {
+/// The bytes that the receiver reads from the connection.
+async fn sent_bytes(linked: &LinkedSnapshot) -> Vec<u8> {
     let mut bytes = Vec::new();
-    let begin = describe(linked, vote(), resumes).await.unwrap();
+    let begin = describe(linked, vote()).unwrap();
     frames::write(&mut bytes, MessageKind::SnapshotBegin, &begin)
         .await
         .unwrap();
@@ -108,26 +108,24 @@ async fn a_follower_refuses_damaged_snapshots_and_accepts_the_next_valid_one() {
     fill(&mut follower_writer, 1..=3);
 
     let linked = link(&leader_dir, &leader).await;
-    for resumes in [false, true] {
-        let valid_bytes = sent_bytes(&linked, resumes).await;
-        // Damage a table file: nearly all of the data is in tables.
-        let mut damaged_bytes = valid_bytes.clone();
-        damaged_bytes[valid_bytes.len() / 2] ^= 0x10;
-        let result = receive(&options, &damaged_bytes).await.map(drop);
+    let valid_bytes = sent_bytes(&linked).await;
+    // Damage a table file: nearly all of the data is in tables.
+    let mut damaged_bytes = valid_bytes.clone();
+    damaged_bytes[valid_bytes.len() / 2] ^= 0x10;
+    let result = receive(&options, &damaged_bytes).await.map(drop);
+    assert!(
+        matches!(result, Err(ReceiveError::Checksum(_))),
+        "{result:?}"
+    );
+    for length in [0, 3, 200, valid_bytes.len() / 2, valid_bytes.len() - 1] {
+        let result = receive(&options, &valid_bytes[..length]).await;
         assert!(
-            matches!(result, Err(ReceiveError::Checksum(_))),
-            "{result:?}"
+            result.is_err(),
+            "the receiver accepted {length} of {} bytes",
+            valid_bytes.len()
         );
-        for length in [0, 3, 200, valid_bytes.len() / 2, valid_bytes.len() - 1] {
-            let result = receive(&options, &valid_bytes[..length]).await;
-            assert!(
-                result.is_err(),
-                "the receiver accepted {length} of {} bytes",
-                valid_bytes.len()
-            );
-        }
-        receive(&options, &valid_bytes).await.unwrap();
     }
+    receive(&options, &valid_bytes).await.unwrap();
 
     // Damage a table on the leader, without changing its store.
     let damaged = link(&leader_dir, &leader).await;
@@ -136,35 +134,15 @@ async fn a_follower_refuses_damaged_snapshots_and_accepts_the_next_valid_one() {
     bytes[20] ^= 1;
     fs::remove_file(&path).unwrap();
     fs::write(&path, &bytes).unwrap();
-    let result = receive(&options, &sent_bytes(&damaged, true).await).await;
+    let result = receive(&options, &sent_bytes(&damaged).await).await;
     assert!(matches!(result, Err(ReceiveError::Store(_))));
 
     assert_eq!(follower.revision(), 4, "the follower keeps its store");
-    let snapshot = receive(&options, &sent_bytes(&linked, true).await)
-        .await
-        .unwrap();
+    let snapshot = receive(&options, &sent_bytes(&linked).await).await.unwrap();
     let SnapshotData::Received(received) = snapshot.snapshot else {
         panic!("not a received snapshot");
     };
     let (installed, _writer) = received.install().unwrap();
     assert_eq!(installed.revision(), 501);
     assert_eq!(installed.hash_kv(0).unwrap(), leader.hash_kv(0).unwrap());
-}
-
-#[tokio::test]
-async fn a_leader_does_not_send_damaged_files_to_an_old_release() {
-    let dir = tempfile::tempdir().unwrap();
-    let (store, mut writer) = Store::open(Options::new(dir.path().join("store"))).unwrap();
-    fill(&mut writer, 1..=500);
-    store.flush().unwrap();
-    let path = any_table_file(&dir.path().join("store/db-000001"));
-    let mut bytes = fs::read(&path).unwrap();
-    bytes[20] ^= 1;
-    fs::write(&path, bytes).unwrap();
-    let result = describe(&link(dir.path(), &store).await, vote(), false).await;
-    let is_corrupt = matches!(
-        result,
-        Err(SendError::Store(mainstay_mvcc::Error::Corrupt { .. }))
-    );
-    assert!(is_corrupt, "{result:?}");
 }

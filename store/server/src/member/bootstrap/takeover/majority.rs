@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use mainstay_api::{RefusalCounters, Start};
+use mainstay_api::{NotReady, RefusalCounters, Start};
 use mainstay_raft::{Absence, Dialler, RESTORE_ADVICE, RollCall};
 use mainstay_snapshot::Member;
 
@@ -62,7 +62,7 @@ pub async fn wait(import: &Import, settings: &Settings, tls: &TlsConfigs) -> Res
     let (_, metrics) = clients.split();
     tokio::select! {
         () = waiting => {}
-        () = not_ready::serve_start(&metrics, REASON, Start::BeforeRaft) => {}
+        () = not_ready::serve_start(&metrics, NotReady::new(REASON), Start::BeforeRaft) => {}
     }
     Ok(())
 }

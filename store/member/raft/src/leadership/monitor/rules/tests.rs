@@ -19,7 +19,6 @@ enum Voter {
     Isolated,
     /// It is fast, but lacks committed entries.
     Behind,
-    OlderRelease,
 }
 use Voter::*;
 
@@ -37,18 +36,17 @@ fn other(id: u64, voter: Voter, now: Instant) -> Other {
         sent_at: now - round_trip,
         round_trip,
         has_spare: None,
-        health: (!matches!(voter, OlderRelease)).then_some(health),
+        health,
     };
     Other {
         id,
         contacts: Contacts {
             ack: None,
-            protocol: None,
             durable_index: 0,
             election_timeout: None,
             stalled_since: None,
             probe: (!matches!(voter, Unreachable)).then_some(probe),
-            request: (!matches!(voter, OneWay | OlderRelease)).then_some(now),
+            request: (!matches!(voter, OneWay)).then_some(now),
         },
         matched: Some(1),
         has_all_entries: false,
@@ -93,7 +91,6 @@ fn a_leader_with_a_hung_disk_hands_over_to_the_fastest_member_that_has_the_log()
     assert_eq!(successor(&[Fine(90), Fine(3)]), Some((3, Unfit::HungDisk)));
     assert_eq!(successor(&[Fine(90), Behind]), Some((2, Unfit::HungDisk)));
     assert_eq!(successor(&[Isolated, Behind]), None);
-    assert_eq!(successor(&[OlderRelease, Unreachable]), None);
 }
 
 #[test]
@@ -144,7 +141,6 @@ fn a_leader_with_a_working_quorum_stays() {
     for voters in [
         &[Fine(0), Unreachable][..],
         &[Isolated, OneWay],
-        &[OlderRelease, OneWay],
         &[Fine(0), Fine(5000), Behind, Unreachable],
     ] {
         let verdict = verdict(60, (0, 0), voters);
@@ -184,5 +180,5 @@ fn a_member_that_cannot_lead_is_the_last_choice_of_a_leader_that_resigns() {
         assert_eq!(chosen([unfit, Behind]), Some(3));
         assert_eq!(chosen([Fine(900), unfit]), Some(2));
     }
-    assert_eq!(chosen([Unreachable, OlderRelease]), Some(3));
+    assert_eq!(chosen([Unreachable, Isolated]), Some(3));
 }

@@ -57,7 +57,7 @@ fn a_snapshot_waits_until_the_previous_one_is_installed() {
             let last = *entries.end();
             fill(&mut writer, entries);
             commit(&mut writer, term, last, &voters);
-            let bytes = sent_bytes(&link(dir.path(), &store).await, true).await;
+            let bytes = sent_bytes(&link(dir.path(), &store).await).await;
             snapshots.push(receive(&options, &bytes).await.unwrap());
         }
         let second = snapshots.pop().unwrap();

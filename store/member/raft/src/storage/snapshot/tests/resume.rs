@@ -68,14 +68,14 @@ impl Pair {
         let (near, far) = duplex(1024);
         let sending = async {
             let ((mut reader, mut writer), traffic) = (split(near), SharedTraffic::default());
-            let begin = describe(&self.linked, self.vote, true).await.unwrap();
+            let begin = describe(&self.linked, self.vote).unwrap();
             exchange(
                 &mut reader,
                 &mut writer,
                 &traffic,
                 &self.linked,
                 &begin,
-                Some(SIGNS_SILENCE_MAX),
+                SIGNS_SILENCE_MAX,
             )
             .await
         };
@@ -136,7 +136,7 @@ async fn the_files_of_another_transfer_are_not_used() {
 #[tokio::test]
 async fn a_new_connection_replaces_a_silent_one() {
     let pair = Pair::new().await;
-    let bytes = super::sent_bytes(&pair.linked, true).await;
+    let bytes = super::sent_bytes(&pair.linked).await;
     let ((_silent, rest), (mut responses, mut writer)) = (duplex(1), duplex(1024));
     let mut reader = bytes[..bytes.len() / 2].chain(rest);
     let old = pair
