@@ -1,4 +1,4 @@
-# Tests a change of a format, or of the peer protocol, with the servers from before the previous release.
+# Tests a change of a format, or of the peer protocol, with the operator's upgrades.
 name: formats
 
 on:
@@ -14,10 +14,10 @@ on:
 permissions: {}
 
 jobs:
-  older-releases:
+  operator-upgrade:
     uses: ./.github/workflows/test.yml
     permissions:
       contents: read
     with:
-      command: cargo xtask test --only older-releases,operator-upgrade --no-skip
-      parts: "[1, 2]"
+      command: cargo xtask test --only operator-upgrade --no-skip
+      parts: "[1]"

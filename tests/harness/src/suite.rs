@@ -18,33 +18,6 @@ use crate::interrupt;
 /// The exit code if this machine can run none of the selected cases.
 pub const ALL_SKIPPED: u8 = 77;
 
-/// Former names of suites, each with its current name. The test programs and `cargo xtask test --only` accept both.
-const RENAMED: &[(&str, &str)] = &[
-    ("client", "mainstay-client"),
-    ("clients", "languages"),
-    ("diff", "random"),
-    ("go-client", "etcd-benchmark"),
-    ("habits", "client-expectations"),
-    ("installations", "drop-in"),
-    ("lawful", "within-limits"),
-    ("observe", "telemetry"),
-    ("on-call", "diagnostics"),
-    ("outcomes", "failed-calls"),
-    ("pasts", "old-data"),
-    ("rust-client", "etcd-client-crate"),
-    ("slips", "admin-mistakes"),
-];
-
-/// Replaces a former name of a suite in `filter`, which is `SUITE` or `SUITE::CASE`. `suites` lists the existing names.
-pub fn with_current_name(filter: &str, suites: &[&str]) -> String {
-    let (suite, case) = filter.split_at(filter.find("::").unwrap_or(filter.len()));
-    let mut renamed = RENAMED.iter();
-    match renamed.find(|(former, current)| *former == suite && suites.contains(current)) {
-        Some((_, current)) => format!("{current}{case}"),
-        None => filter.to_owned(),
-    }
-}
-
 /// A group of test cases. `F` has the flags of the command line. `P` has the programs and settings that
 /// the cases use.
 pub struct Suite<F, P> {
@@ -61,8 +34,6 @@ pub struct Case<P> {
     pub(crate) name: String,
     /// Something that the case needs but this machine does not have. If it is `Some`, the case is skipped.
     missing: Option<&'static str>,
-    /// See [`Case::of_older_release`].
-    is_of_older_release: bool,
     /// The case also runs after an interrupt.
     pub(crate) cleans_up: bool,
     pub(crate) run: Run<P>,
@@ -88,18 +59,9 @@ impl<P> Case<P> {
         Case {
             name: name.into(),
             missing: None,
-            is_of_older_release: false,
             cleans_up: false,
             run: Box::new(run),
         }
-    }
-
-    /// The case runs a server from before the last two releases, whose build takes long. So only `--older-releases`
-    /// selects it.
-    #[must_use]
-    pub fn of_older_release(mut self) -> Case<P> {
-        self.is_of_older_release = true;
-        self
     }
 
     /// Skips the case unless `exists` is true. `need` is what the case needs, for example `root`.
@@ -118,9 +80,6 @@ impl<P> Case<P> {
 struct CommandLine<F: Args> {
     #[command(flatten)]
     test: Arguments,
-    /// Select the cases that run a server from before the last two releases, instead of the others
-    #[arg(long)]
-    older_releases: bool,
     #[command(flatten)]
     flags: F,
 }
@@ -145,18 +104,10 @@ fn run_selected<F: Args, P: Send + Sync + 'static>(
     suites: &[Suite<F, P>],
     prepare: impl FnOnce(F, &[&str]) -> Result<P>,
 ) -> Result<ExitCode> {
-    let CommandLine {
-        mut test,
-        older_releases,
-        flags,
-    } = line;
+    let CommandLine { mut test, flags } = line;
     // Each case starts several servers, and some cases measure time.
     test.test_threads = Some(1);
-    let names = Vec::from_iter(suites.iter().map(|suite| suite.name));
-    for filter in test.filter.iter_mut().chain(&mut test.skip) {
-        *filter = with_current_name(filter, &names);
-    }
-    if test.filter.is_none() && !test.list && !older_releases {
+    if test.filter.is_none() && !test.list {
         print_suites(suites);
         return Ok(ExitCode::FAILURE);
     }
@@ -165,9 +116,7 @@ fn run_selected<F: Args, P: Send + Sync + 'static>(
     for suite in suites {
         for mut case in (suite.cases)(&flags) {
             case.name = format!("{}::{}", suite.name, case.name);
-            if case.is_of_older_release == older_releases
-                && is_selected(&test, suites, suite.name, &case.name)
-            {
+            if is_selected(&test, suites, suite.name, &case.name) {
                 suite_names.push(suite.name);
                 selected.push(case);
             }
@@ -175,10 +124,7 @@ fn run_selected<F: Args, P: Send + Sync + 'static>(
     }
     suite_names.dedup();
     // Otherwise `cargo xtask test` would not notice that a suite was renamed.
-    ensure!(
-        !selected.is_empty(),
-        "no test is selected; see `--list`, and `--list --older-releases`"
-    );
+    ensure!(!selected.is_empty(), "no test is selected; see `--list`");
     if test.list {
         let trial = |case: Case<P>| Trial::test(case.name, || Ok(()));
         return Ok(
@@ -220,7 +166,6 @@ fn trial<P: Send + Sync + 'static>(case: Case<P>, programs: Arc<P>) -> Trial {
         missing,
         cleans_up,
         run,
-        ..
     } = case;
     if let Some(need) = missing {
         println!("skipped, needs {need}: {name}");
@@ -271,7 +216,6 @@ mod tests {
                 vec![
                     Case::new("plain", |()| Ok(())),
                     Case::new("mounts", |()| Ok(())).needs("root", false),
-                    Case::new("pinned", |()| Ok(())).of_older_release(),
                 ]
             },
         }];
@@ -285,39 +229,11 @@ mod tests {
     }
 
     #[test]
-    fn a_former_name_selects_the_renamed_suite_of_this_program() {
-        for (filter, expected) in [
-            ("slips", "admin-mistakes"),
-            ("slips::restore::alone", "admin-mistakes::restore::alone"),
-            ("admin-mistakes", "admin-mistakes"),
-            ("tls::slips", "tls::slips"),
-            ("slipstream", "slipstream"),
-            // Its new name belongs to another program.
-            ("client", "client"),
-        ] {
-            let suites = ["admin-mistakes", "tls"];
-            assert_eq!(with_current_name(filter, &suites), expected);
-        }
-    }
-
-    #[test]
     fn a_program_that_runs_no_case_fails() {
-        for arguments in [
-            "one",
-            "plain",
-            "--older-releases",
-            "pinned --older-releases",
-        ] {
+        for arguments in ["one", "plain"] {
             assert!(passes(arguments), "{arguments}");
         }
-        for arguments in [
-            "",
-            "typo",
-            "one --skip one",
-            "mounts",
-            "pinned",
-            "plain --older-releases",
-        ] {
+        for arguments in ["", "typo", "one --skip one", "mounts"] {
             assert!(!passes(arguments), "{arguments}");
         }
     }

@@ -21,9 +21,6 @@ pub const FIRST: &str = RELEASES[0];
 pub const PREVIOUS: &str = RELEASES[RELEASES.len() - 1];
 /// The newest release that needs a full stop for its upgrade.
 pub const BEFORE_PREVIOUS: &str = RELEASES[RELEASES.len() - 2];
-pub const BEFORE_STORES: &str = RELEASES[1];
-pub const BEFORE_STANDBYS: &str = RELEASES[2];
-pub const BEFORE_MARKS: &str = RELEASES[3];
 /// What a test lacks if a release is not [available](is_available).
 pub const NEED: &str = "git history";
 

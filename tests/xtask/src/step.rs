@@ -24,10 +24,8 @@ pub enum Task {
     DocTests,
     /// Send the README's requests to the members of `cargo xtask up`
     Readme,
-    /// Build the server of the previous release
-    OldServer,
-    /// Build the older servers that the tests upgrade with a full stop
-    OlderServers,
+    /// Build the servers of the releases that the tests upgrade
+    OldServers,
     /// Lint all crates and their tests
     Clippy,
     /// Check the Go clients of the benchmarks and tests
@@ -45,8 +43,9 @@ pub fn run(task: &Task) -> Result<()> {
             tasks::run_command(&mut builds::quick("test --locked --workspace --doc")?)
         }
         Task::Readme => readme::run(),
-        Task::OldServer => build_servers(&[release::PREVIOUS]),
-        Task::OlderServers => build_servers(&[release::FIRST, release::BEFORE_PREVIOUS]),
+        Task::OldServers => {
+            build_servers(&[release::PREVIOUS, release::BEFORE_PREVIOUS, release::FIRST])
+        }
         Task::Clippy => {
             // The features are those of a release. With this profile, the build scripts optimise no RocksDB.
             let mut clippy = builds::with_shared_features(

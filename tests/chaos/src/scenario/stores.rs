@@ -2,13 +2,11 @@
 
 use std::{mem::take, time::Duration};
 
-use anyhow::{Context, ensure};
 use mainstay_proto::admin::{CreateStoreRequest, StoreSettings, stores_client::StoresClient};
 use mainstay_proto::etcdserverpb::{self as pb, auth_client::AuthClient};
 use rand::{SeedableRng, rngs::StdRng};
 use tokio::time::Instant;
-use tonic::{Code, Status};
-use xtask::release;
+use tonic::Status;
 
 use super::{Case, scenario};
 use crate::{
@@ -27,13 +25,7 @@ const STORES: [&str; 3] = ["a", "b", "c"];
 const MIN_RESPONSES_PER_SECOND: u64 = 3;
 
 pub fn cases(_: &Flags) -> Vec<Case> {
-    vec![
-        scenario("faults under load", with_faults),
-        release::with_server(
-            release::BEFORE_STORES,
-            scenario("first store after an upgrade", upgrade),
-        ),
-    ]
+    vec![scenario("faults under load", with_faults)]
 }
 
 fn setup(setup: Setup) -> Setup {
@@ -164,84 +156,4 @@ pub async fn run(
         cluster = take(&mut session.cluster);
     }
     Ok(findings)
-}
-
-async fn upgrade(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
-    let old = Options {
-        bin: release::server(release::BEFORE_STORES)?,
-        ..options.clone()
-    };
-    let mut cluster =
-        Cluster::start(&old, &setup(Setup::without_mounts(3)), &options.directory).await?;
-    enable_auth(&cluster).await?;
-    for index in 0..3 {
-        restart(&mut cluster, index, options).await?;
-        if index == 2 {
-            break;
-        }
-        let refusal = create(&cluster, "a")
-            .await
-            .err()
-            .context("a store was created beside an old member")?;
-        let names_old =
-            (index + 1..3).any(|old| refusal.message().contains(&format!("\"m{old}\"")));
-        let is_right = refusal.code() == Code::FailedPrecondition && names_old;
-        tally.note(refusal.message().to_owned());
-        tally.outcome(
-            "the refusal names an old member",
-            is_right.then_some(()).ok_or(refusal),
-        );
-    }
-    // The old release would stop at the command of a store that only apply refuses.
-    let user = pb::AuthUserAddRequest {
-        name: "taken".into(),
-        options: Some(mainstay_proto::authpb::UserAddOptions { no_password: true }),
-        ..Default::default()
-    };
-    AuthClient::new(cluster.probe(0).channel())
-        .user_add(user)
-        .await?;
-    let refusal = create(&cluster, "taken").await.err();
-    let refusal = refusal.context("a user became the client of a store")?;
-    ensure!(
-        refusal.message().contains("a user of the default store"),
-        "{refusal}"
-    );
-    tally.outcome(
-        "the way back is open until a store exists",
-        restart(&mut cluster, 1, &old).await,
-    );
-    restart(&mut cluster, 1, options).await?;
-    tally.outcome(
-        "a store is created when all members are new",
-        create(&cluster, "a").await,
-    );
-    cluster.act_as("a")?;
-    cluster
-        .probe(0)
-        .kv()
-        .put(pb::PutRequest {
-            key: "k".into(),
-            ..Default::default()
-        })
-        .await?;
-    cluster.recover().await?;
-    ensure!(
-        restart(&mut cluster, 1, &old).await.is_err(),
-        "the old release has opened a member with stores"
-    );
-    restart(&mut cluster, 1, options).await?;
-    let mut hashes = cluster.hashes(2).await?;
-    hashes.dedup();
-    tally.check(
-        "the old release has changed nothing",
-        &Vec::from_iter(hashes.iter().skip(1).map(|hash| hash.0)),
-    );
-    Ok(())
-}
-
-async fn restart(cluster: &mut Cluster, index: usize, with: &Options) -> anyhow::Result<()> {
-    cluster.members[index].stop()?;
-    cluster.members[index].program.clone_from(&with.bin);
-    cluster.recover().await
 }

@@ -1,9 +1,11 @@
-//! Replaces the members of an earlier release one by one under load, goes back, and upgrades
-//! again. The module `frozen` opens the data of each release.
+//! Replaces the members of the previous release one by one under load, goes back, and upgrades again.
+//! The module `full_stop` upgrades older releases, and `frozen` opens the data of each release.
 
 mod archive;
+mod backup;
 mod content;
 mod frozen;
+mod full_stop;
 mod standbys;
 mod stores;
 
@@ -36,44 +38,40 @@ const REVISIONS: i64 = 40;
 
 pub fn cases(_: &Flags) -> Vec<Case> {
     let mut cases = frozen::cases();
-    for (name, commit, store) in [
-        (
-            "rolling upgrade and the way back",
-            release::BEFORE_STORES,
-            None,
-        ),
-        (
-            "rolling upgrade with a store and the way back",
-            release::BEFORE_MARKS,
-            Some("a"),
-        ),
-        (
-            "rolling upgrade from the previous release and the way back",
-            release::PREVIOUS,
-            Some("a"),
-        ),
-        (
-            "rolling upgrade from peer protocol 1 and the way back",
-            release::BEFORE_STANDBYS,
-            Some("a"),
-        ),
+    for (name, store) in [
+        ("rolling, and the way back", None),
+        ("rolling with a store, and the way back", Some("a")),
     ] {
-        let steps = async move |options: &Options, tally: &mut Tally| {
-            rolling(commit, store, options, tally).await
-        };
-        cases.push(release::with_server(commit, scenario(name, steps)));
+        let steps =
+            async move |options: &Options, tally: &mut Tally| rolling(store, options, tally).await;
+        cases.push(release::with_server(
+            release::PREVIOUS,
+            scenario(name, steps),
+        ));
     }
+    for commit in [release::FIRST, release::BEFORE_PREVIOUS] {
+        let steps = async move |options: &Options, tally: &mut Tally| {
+            full_stop::run(commit, options, tally).await
+        };
+        cases.push(release::with_server(
+            commit,
+            scenario(&format!("full stop from {commit}"), steps),
+        ));
+    }
+    let empty_majority = scenario(
+        "an empty majority beside an older member",
+        full_stop::empty_majority,
+    );
+    cases.push(release::with_server(
+        release::BEFORE_PREVIOUS,
+        empty_majority,
+    ));
     cases
 }
 
-/// The clients use `store`, which the earlier release creates, or else the default store.
-async fn rolling(
-    commit: &str,
-    store: Option<&str>,
-    options: &Options,
-    tally: &mut Tally,
-) -> anyhow::Result<()> {
-    let old = release::server(commit)?;
+/// The clients use `store`, which the previous release creates, or else the default store.
+async fn rolling(store: Option<&str>, options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
+    let old = release::server(release::PREVIOUS)?;
     let new = options.bin.clone();
     let old_options = Options {
         bin: old.clone(),

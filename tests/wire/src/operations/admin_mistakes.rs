@@ -40,7 +40,7 @@ pub fn cases(_: &Flags) -> Vec<Case> {
             before_import::forced_start,
         ),
         one_is_off(Beginning::SameBackup),
-        release::with_server(release::BEFORE_MARKS, one_is_off(Beginning::EarlierRelease)),
+        release::with_server(release::FIRST, one_is_off(Beginning::FirstRelease)),
         case(
             "the founder of a grown cluster is restored alone",
             async |options: &Options| {
@@ -67,7 +67,7 @@ pub fn cases(_: &Flags) -> Vec<Case> {
         alone(Beginning::Empty),
         alone(Beginning::SameBackup),
         alone(Beginning::Etcd),
-        release::with_server(release::BEFORE_MARKS, alone(Beginning::EarlierRelease)),
+        release::with_server(release::FIRST, alone(Beginning::FirstRelease)),
         case(
             "one member is left out, or gets another backup or revision",
             restores::one_differs,
@@ -81,7 +81,7 @@ pub fn cases(_: &Flags) -> Vec<Case> {
             restores::joiner,
         ),
         release::with_server(
-            release::BEFORE_MARKS,
+            release::PREVIOUS,
             case(
                 "different tools restore the same data",
                 restores::mixed_tools,

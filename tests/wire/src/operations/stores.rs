@@ -70,12 +70,10 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         format!("search for costly requests, seed {seed}"),
         async move |options: &Options| search::run(options, seed).await,
     ));
-    for (name, commit) in [
-        ("members of 0.2", release::BEFORE_MARKS),
-        ("members with peer protocol 1", release::BEFORE_STANDBYS),
-    ] {
-        let steps = async move |options: &Options| mixed::run(options, commit, seed).await;
-        cases.push(release::with_server(commit, case(name, steps)));
-    }
+    let steps = async move |options: &Options| mixed::run(options, seed).await;
+    cases.push(release::with_server(
+        release::PREVIOUS,
+        case("a member of the previous release", steps),
+    ));
     cases
 }

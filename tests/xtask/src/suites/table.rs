@@ -25,8 +25,7 @@ pub const SUITES: &[Suite] = &[
     programs(Optimised, "xtask step programs optimised").with(&[Protoc]),
     compiler(ByName, "build", 100, "xtask step build-tests product").uses(Cargo),
     compiler(ByName, "build-tools", 0, "xtask step build-tests workspace").uses(Cargo).with(&[Protoc]),
-    compiler(ByName, "old-servers", 0, "xtask step old-server").uses(Cargo).with(&[Git]),
-    compiler(ByName, "older-servers", 0, "xtask step older-servers").uses(Cargo).with(&[Git]),
+    compiler(ByName, "old-servers", 0, "xtask step old-servers").uses(Cargo).with(&[Git]),
     compiler(Ci, "clippy", 0, "xtask step clippy").uses(Cargo).with(&[Protoc]),
     compiler(Ci, "doc", 0, "xtask step doc-tests").uses(Cargo).with(&[Protoc]),
     compiler(Ci, "old-programs", 0, "xtask old-programs").uses(Cargo).requires(History),
@@ -61,7 +60,7 @@ pub const SUITES: &[Suite] = &[
     suite(Test, "leaders", 10, 80, "mainstay-chaos leaders"),
     suite(Test, "disasters", 10, 40, "mainstay-chaos histories::search --seed 2 --seeds 3")
         .long("mainstay-chaos histories::search --seeds 200"),
-    suite(Test, "frozen", 10, 60, "mainstay-chaos upgrade --skip rolling"),
+    suite(Test, "frozen", 10, 60, "mainstay-chaos upgrade::frozen"),
     suite(Test, "readme", 5, 20, "xtask step readme"),
     suite(Ci, "tools", 15, 100, "xtask step run-tests tools").after("build-tools").with(&[Git]),
     suite(Full, "charts", 25, 90, "mainstay-charts lint && mainstay-charts api-server")
@@ -89,10 +88,7 @@ pub const SUITES: &[Suite] = &[
         .long_with(&[Micromamba, Strace]),
     suite(Full, "backup-resources", 20, 50, "mainstay-charts backups").after("etcd api-server helm"),
     suite(Full, "resources", 25, 100, "mainstay-charts mistakes && mainstay-charts releases").after("etcd api-server helm"),
-    suite(Full, "upgrade", 20, 100, "mainstay-chaos upgrade").after("old-servers"),
-    suite(All, "older-releases", 30, 100, "mainstay-chaos --older-releases && mainstay-wire --older-releases")
-        .after("etcd older-servers")
-        .requires(History),
+    suite(Full, "upgrade", 20, 100, "mainstay-chaos upgrade --skip frozen").after("old-servers"),
     suite(Full, "manual", 15, 40, "mainstay-wire manual").after("etcd old-servers").with(&[Ip, Jq]),
     suite(Full, "guide", 30, 100, "mainstay-wire guide").after("etcd").requires(History).with(&[Ip]),
     suite(Ci, "backup", 20, 80, "mainstay-wire snapshot")
@@ -192,7 +188,7 @@ pub const SUITES: &[Suite] = &[
         .with(&[Perf]),
     // The first run also builds the old operator.
     demanding(All, "operator-upgrade", 45, 100, "xtask kube test operator --upgrade")
-        .after("etcd api-server node-peers old-servers older-servers")
+        .after("etcd api-server node-peers old-servers")
         .requires(History)
         .on_node(),
     demanding(All, "node", 10, 100, "xtask kube test && xtask kube test --datastore mainstay")

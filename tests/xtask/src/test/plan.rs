@@ -1,7 +1,6 @@
 //! Chooses the suites of a run.
 
 use anyhow::Result;
-use mainstay_harness::suite::with_current_name;
 use xtask::release::{self, RELEASES};
 use xtask::tools::Tool;
 use xtask::{setup, tasks};
@@ -34,9 +33,8 @@ fn forms(tier: Tier) -> impl DoubleEndedIterator<Item = Suite> {
 /// The suites in `only`, or all suites of the tier if `only` is empty.
 pub fn choose(tier: Tier, only: &[String]) -> Result<Vec<Suite>> {
     let names: Vec<&str> = SUITES.iter().map(|suite| suite.name).collect();
-    let only = Vec::from_iter(only.iter().map(|name| with_current_name(name, &names)));
-    tasks::check_names("suite", &only, &names)?;
-    let is_chosen = |suite: &Suite| match only.as_slice() {
+    tasks::check_names("suite", only, &names)?;
+    let is_chosen = |suite: &Suite| match only {
         [] => suite.tier <= tier,
         _ => only.iter().any(|name| name == suite.name),
     };
@@ -143,7 +141,6 @@ mod tests {
             ("quick-programs", Tier::Test, Tier::Ci),
             ("programs", Tier::Ci, Tier::Full),
             ("old-servers", Tier::Ci, Tier::Full),
-            ("older-servers", Tier::Full, Tier::All),
         ] {
             assert!(!has(without, name) && has(with, name), "{name}");
         }

@@ -24,7 +24,7 @@ pub enum Beginning {
     Empty,
     SameBackup,
     Etcd,
-    EarlierRelease,
+    FirstRelease,
 }
 
 struct Scene<'a> {
@@ -159,7 +159,7 @@ async fn begin(options: &Options, beginning: Beginning) -> Result<(Scene<'_>, Pa
     let program = match beginning {
         Beginning::Empty | Beginning::SameBackup => options.subject.clone(),
         Beginning::Etcd => options.etcd(),
-        Beginning::EarlierRelease => release::server(release::BEFORE_MARKS)?,
+        Beginning::FirstRelease => release::server(release::FIRST)?,
     };
     let mut scene = Scene::start(options, &program).await?;
     let file = scene.save("old").await?;
@@ -385,7 +385,7 @@ pub async fn joiner(options: &Options) -> Result<()> {
 
 /// Each member gets the backup that it has saved itself as an etcd, so the files differ.
 pub async fn mixed_tools(options: &Options) -> Result<()> {
-    let earlier = release::server(release::BEFORE_MARKS)?;
+    let earlier = release::server(release::PREVIOUS)?;
     let etcdutl = options.program("etcdutl")?;
     let mut scene = Scene::start(options, &options.etcd()).await?;
     for line in [
@@ -410,12 +410,6 @@ pub async fn mixed_tools(options: &Options) -> Result<()> {
         {
             scene.restore(at, tool, &files[at], flags).await?;
         }
-        // The first two must accept each other without the third, which has no mark.
-        scene.cluster.members[..2]
-            .iter_mut()
-            .try_for_each(Member::start)?;
-        scene.wait_for_leader().await?;
-        scene.cluster.members[2].program = earlier.clone();
         scene.cluster.start_all().await?;
         scene.expect_value("old").await?;
     }

@@ -18,9 +18,9 @@ use crate::support::options::Options;
 pub fn cases() -> Vec<Case> {
     vec![
         release::with_server(
-            release::PREVIOUS,
+            release::BEFORE_PREVIOUS,
             case(
-                "a cluster of the previous release gets a mark, and can go back",
+                "a cluster that was founded without a mark gets one",
                 upgraded,
             ),
         ),
@@ -233,21 +233,15 @@ async fn forced_once(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// The member that stays on the previous release must store the mark too, or it would propose another one later.
 async fn upgraded(options: &Options) -> Result<()> {
-    let previous = release::server(release::PREVIOUS)?;
-    let mut cluster = Cluster::start(&Plan::new(&previous, "previous", 3)).await?;
-    for (at, program) in [
-        (0, options.subject()),
-        (0, &previous),
-        (1, options.subject()),
-        (2, options.subject()),
-    ] {
-        cluster.members[at].kill()?;
-        cluster.members[at].program = program.to_owned();
-        cluster.start_all().await?;
-        calls::put(&cluster.members[at], "old").await?;
+    let without_marks = release::server(release::BEFORE_PREVIOUS)?;
+    let mut cluster = Cluster::start(&Plan::new(&without_marks, "old", 3)).await?;
+    cluster.kill_all()?;
+    for member in &mut cluster.members {
+        member.program.clone_from(&options.subject);
     }
+    cluster.start_all().await?;
+    calls::put(&cluster.members[0], "old").await?;
     cluster.kill_all()?;
     let [old, founders @ ..] = &mut cluster.members[..] else {
         anyhow::bail!("no members");
@@ -257,7 +251,6 @@ async fn upgraded(options: &Options) -> Result<()> {
         founder.start()?;
     }
     calls::put(&founders[0], "new").await?;
-    old.program.clone_from(&options.subject);
     old.start()?;
     eventually(async || {
         old.log_since_start()?

@@ -1,4 +1,4 @@
-//! A cluster with members of an earlier release and of this build keeps equal data in all stores.
+//! A cluster with members of the previous release and of this build keeps equal data in all stores.
 
 use anyhow::{Context, Result, ensure};
 use mainstay_proto::etcdserverpb::LeaseGrantRequest;
@@ -18,13 +18,12 @@ use crate::support::options::Options;
 
 const CASES: usize = 60;
 
-/// The last member has the release of `commit`.
-pub async fn run(options: &Options, commit: &str, seed: u64) -> Result<()> {
+pub async fn run(options: &Options, seed: u64) -> Result<()> {
     let plan = hosting::plan(options, 3).flag("--quota-backend-bytes=40000000");
     let mut hosting = Hosting::start(&plan, &[TENANT, "a", "b"]).await?;
     let old = &mut hosting.cluster.members[2];
     cluster::stop(old).await?;
-    old.program = release::server(commit)?;
+    old.program = release::server(release::PREVIOUS)?;
     old.start()?;
     hosting.act_as(ROOT)?;
     hosting.cluster.wait_ready().await?;
@@ -53,7 +52,6 @@ async fn change_everything(hosting: &mut Hosting, seed: u64) -> Result<()> {
     expect_equal(hosting).await.context("with a full cluster")
 }
 
-/// The data is small, because the old member has no bounds on its memory.
 async fn generate(hosting: &mut Hosting, random: &mut StdRng) -> Result<()> {
     let client = hosting.client(TENANT)?;
     Data::new(client.clone(), false).await?;
