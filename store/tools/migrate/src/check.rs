@@ -21,7 +21,7 @@ use crate::etcd::{Members, explain};
 use crate::fence::Fence;
 use crate::report::{Waiting, say};
 use crate::source::Source;
-use crate::store::{SOURCE, Store, TARGET, View};
+use crate::store::{OLD_TARGET, SOURCE, Store, TARGET, View};
 use crate::{Target, compare, members, users};
 
 const DEFAULT_QUOTA_BYTES: i64 = 2 << 30;
@@ -35,9 +35,6 @@ pub struct Findings<'a> {
     pub blockers: BTreeSet<String>,
     pub notes: BTreeSet<String>,
 }
-
-pub const OLD_TARGET: &str =
-    "the target runs a release that is too old for this command; upgrade it first";
 
 fn size(bytes: i64) -> String {
     text::size(bytes.max(0).unsigned_abs())

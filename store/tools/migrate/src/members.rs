@@ -6,9 +6,8 @@ use anyhow::{Result, ensure};
 use mainstay_proto::admin::{DescribeRequest, MemberState};
 use tokio::time::sleep;
 
-use crate::check::OLD_TARGET;
 use crate::report::retry;
-use crate::store::Store;
+use crate::store::{OLD_TARGET, Store};
 
 /// A compaction can spoil a comparison, and the others need a moment to reach a member that has just started.
 const ATTEMPTS: u32 = 4;

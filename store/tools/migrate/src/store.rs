@@ -16,6 +16,8 @@ use crate::calls::{self, CallError, Failure};
 pub const DEFAULT: &str = "default";
 pub const TARGET: &str = "the target";
 pub const SOURCE: &str = "the source";
+pub const OLD_TARGET: &str =
+    "the target runs a release that is too old for this command; upgrade it first";
 
 /// A name is not an identity, so each call checks the ids.
 #[derive(Clone)]
@@ -64,8 +66,17 @@ impl Target {
             Err(CallError { error, .. }) if error.is_unimplemented() => bail!(
                 "the target is etcd, or a release of Mainstay that is too old; check --endpoints"
             ),
+            // A target that is too old gives no code for a missing store.
+            Err(error) if error.failure == Failure::Other && self.is_too_old().await => {
+                bail!(OLD_TARGET)
+            }
             found => found.context(TARGET),
         }
+    }
+
+    async fn is_too_old(&self) -> bool {
+        let offer = calls::check(&self.client, &Default::default()).await;
+        offer.is_ok_and(|offer| offer.compacts.is_none())
     }
 
     pub(crate) async fn get(&self) -> Result<Store> {

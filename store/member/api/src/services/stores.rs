@@ -154,7 +154,7 @@ pub fn check_format(
     versions: &ClusterVersions,
     format: Format,
 ) -> Result<(), Status> {
-    // The commands of 0.2 read these texts.
+    // `migrate run` of the last release waits for a member if the text contains "standbys need a".
     let feature = match format {
         Format::First | Format::Stores => "stores",
         Format::Standbys => "standbys",
