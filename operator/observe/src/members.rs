@@ -12,6 +12,7 @@ use mainstay_operator_member::maintenance::Status;
 use mainstay_operator_member::member_info::{self, MemberInfo};
 use mainstay_operator_member::metrics::{self, Metrics};
 use mainstay_operator_member::{Address, Credentials, Error, Member, probe_port};
+use mainstay_operator_plan::observed::Probe;
 
 /// The time limit of requests to a pod that is being deleted. Its IP address can disappear at any moment, and then nothing
 /// answers. With the usual time limits, the operator would notice the replacement pod several seconds too late.
@@ -124,6 +125,7 @@ async fn read_info(address: SocketAddr) -> Result<InfoResponse, String> {
 ///
 /// The state of the process can change between these two requests. For example, `/member` may respond while the process reads
 /// its log, and `/readyz` a moment later, when the member is held. Together, these responses would describe an empty volume.
+/// The report of an older member says nothing about the volume, and each response can name another member.
 fn consistent_info(
     response: InfoResponse,
     unready_reason: &Result<Option<String>, String>,
@@ -131,6 +133,11 @@ fn consistent_info(
     match (response, unready_reason) {
         (InfoResponse::Member(info), _) => Ok(Some(info)),
         (InfoResponse::NoMember { reason }, Ok(Some(text))) if text.contains(&reason) => Ok(None),
+        (InfoResponse::NoMember { .. }, Ok(text))
+            if Probe::of_readiness(text.as_deref()).has_met_older_member() =>
+        {
+            Ok(None)
+        }
         (InfoResponse::NoMember { reason }, _) => Err(format!(
             "/readyz does not confirm the response of /member: {reason}"
         )),
@@ -278,6 +285,9 @@ mod tests {
         assert!(matches!(same_state, Ok(None)));
         assert!(consistent_info(no_member("the member is reading its log"), &held).is_err());
         assert!(consistent_info(no_member("the member is catching up"), &Ok(None)).is_err());
+        let older = Ok(Some("member b is too old\n\ncode: OlderMember".to_owned()));
+        let other_member = consistent_info(no_member("member a is too old"), &older);
+        assert!(matches!(other_member, Ok(None)));
     }
 
     #[test]

@@ -194,8 +194,7 @@ fn check_meaning(operator: &mut Operator<'_>, version: &str) -> Result<()> {
         };
         operator.wait_object((SAMPLES, name), "is suspended", is_suspended)?;
     }
-    let is_new =
-        |object: &Value| is_observed(object) && condition(object, "Reconciling").is_object();
+    let is_new = |object: &Value| condition(object, "Reconciling").is_object();
     let cluster = operator.wait_object((SAMPLES, "msc/classed"), "has a new status", is_new)?;
     let removed = condition(&cluster, "Progressing");
     ensure!(removed.is_null(), "the cluster still has {removed}");

@@ -91,21 +91,22 @@ fn roll_and_go_back(cluster: &Cluster) -> Result<()> {
 
 fn leave_stuck_rollout(cluster: &Cluster) -> Result<()> {
     let (old, members) = (tag(BEFORE_PREVIOUS)?, identities(cluster)?);
-    let get_stuck = || {
+    content::put(cluster, "before", "value")?;
+    let get_stuck = |key: &str| {
         cluster.patch(&json!({"version": VERSION}))?;
         cluster.wait_condition("Stalled", "OlderMember", &[OLDER_MEMBER, "spec.hibernated"])?;
         plugin::expect(cluster, "doctor", &[OLDER_MEMBER, r#""hibernated":true"#])?;
-        // The new member lacks these writes.
-        content::fill(cluster)?;
+        // The new member lacks this write.
+        content::put(cluster, key, "value")?;
         expect_pods(cluster, VERSION, 1)?;
         Content::read(cluster)
     };
-    let written = get_stuck()?;
+    let written = get_stuck("cancelled")?;
     cluster.patch(&json!({"version": old}))?;
     wait_runs(cluster, &old)?;
     ensure!(Content::read(cluster)? == written, "the keys have changed");
 
-    let written = get_stuck()?;
+    let written = get_stuck("finished")?;
     stop_and_start(cluster, VERSION)?;
     ensure!(Content::read(cluster)? == written, "the keys have changed");
     ensure!(identities(cluster)? == members, "a member was replaced");
