@@ -5,7 +5,7 @@
 //! returns the reason.
 
 use std::fs;
-use std::io::{ErrorKind, Write};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -98,12 +98,7 @@ pub fn lost_identity(member_dir: &Path) -> Option<Reason> {
 
 /// Saves the incarnation durably.
 pub fn save_incarnation(member_dir: &Path, incarnation: u64) -> std::io::Result<()> {
-    let temporary = member_dir.join("incarnation.tmp");
-    let mut file = fs::File::create(&temporary)?;
-    writeln!(file, "{incarnation}")?;
-    file.sync_all()?;
-    fs::rename(&temporary, member_dir.join(INCARNATION))?;
-    fs::File::open(member_dir)?.sync_all()
+    mainstay_durable::write(&member_dir.join(INCARNATION), format!("{incarnation}\n"))
 }
 
 /// Renames a directory with old data: appends the incarnation of the data, as in `member.3`. Returns the new path.
