@@ -28,7 +28,7 @@ pub const SUITES: &[Suite] = &[
     compiler(ByName, "old-servers", 0, "xtask step old-servers").uses(Cargo).with(&[Git]),
     compiler(Ci, "clippy", 0, "xtask step clippy").uses(Cargo).with(&[Protoc]),
     compiler(Ci, "doc", 0, "xtask step doc-tests").uses(Cargo).with(&[Protoc]),
-    compiler(Ci, "old-programs", 0, "xtask old-programs").uses(Cargo).requires(History),
+    suite(Ci, "last-release", 60, 100, "xtask last-release").uses(Cargo).after("etcd").requires(History).with(&[Ip]),
     // Releases build each program alone, and users the client. Their dependencies then lack the features that only other crates enable.
     compiler(Full, "alone", 0, "cargo check --locked --package mainstay-server && cargo check --locked --package mainstay-client && \
         cargo check --locked --package mainstay-operator && cargo check --locked --package kubectl-mainstay").uses(Cargo),

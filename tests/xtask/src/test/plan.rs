@@ -187,11 +187,11 @@ mod tests {
 
     #[test]
     fn nothing_is_built_for_a_skipped_suite() {
-        let plan = plan(Tier::Test, "operator,old-programs,fmt", |_| false);
+        let plan = plan(Tier::Test, "operator,last-release,fmt", |_| false);
         assert_eq!(names(&plan), "fmt");
         let skipped = Vec::from_iter(plan.skipped.iter().map(|(suite, why)| (suite.name, *why)));
         let expected = [
-            ("old-programs", Requirement::History),
+            ("last-release", Requirement::History),
             ("operator", Requirement::Root),
         ];
         assert_eq!(skipped, expected);
