@@ -16,22 +16,37 @@ const BEGIN: &str = "<!-- bench ";
 const END: &str = "<!-- end -->";
 
 /// The rows of the README: a title, and the first cells of a row of the page.
-const HEADLINES: [(&str, [&str; 2]); 4] = [
+const HEADLINES: [(&str, [&str; 2]); 7] = [
     (
-        "CPU for each put, at 300 puts a second",
+        "CPU of all members for a put, at 300 puts a second",
         ["300 puts a second", "CPU for each put"],
     ),
     (
-        "repeated renewals of Kubernetes node leases",
+        "the same at 1,000 puts a second",
+        ["1,000 puts a second", "CPU for each put"],
+    ),
+    (
+        "most renewals of Kubernetes node leases, after the first of each",
         ["leases, later renewals", "throughput"],
     ),
     (
-        "memory of a member with a million keys",
+        "objects that the first list after a start returns",
+        [
+            "100,000 objects of 4 KiB, one member",
+            "first `RangeStream`",
+        ],
+    ),
+    (
+        "resident memory of a member with a million keys",
         ["1 million keys of 256 B", "resident memory per member"],
     ),
     (
-        "pause of writes after the leader is killed",
+        "pause of writes after the leader's process is killed",
         ["3 members, killed leader", "pause"],
+    ),
+    (
+        "pause of writes after the leader's machine dies (a frozen process)",
+        ["3 members, frozen leader", "pause"],
     ),
 ];
 

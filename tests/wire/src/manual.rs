@@ -66,11 +66,13 @@ async fn operate(options: &Options) -> Result<()> {
         .await?;
     ensure!(read.contains(r#""value":"aGVsbG8=""#), "{read}");
 
-    let [prepare, replace, wait, go_back] = page("docs/upgrade.md")?;
+    let [prepare, replace, wait, stop, start_again, go_back] = page("docs/upgrade.md")?;
     machines.run(0, &as_root(&prepare)).await?;
-    let upgrade = as_root(&[replace, wait].concat());
-    for script in [&upgrade, &as_root(&go_back), &upgrade] {
-        machines.run_on_all(script).await?;
+    let upgrade = [replace, wait.clone()].concat();
+    for scripts in [&[&upgrade][..], &[&go_back], &[&stop, &start_again, &wait]] {
+        for script in scripts {
+            machines.run_on_all(&as_root(script)).await?;
+        }
         ensure!(machines.run(0, &greeting).await? == "hello\n");
     }
 

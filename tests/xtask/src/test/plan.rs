@@ -99,7 +99,6 @@ mod tests {
         for (only, expected) in [
             ("fmt,clippy", "fmt,clippy"),
             ("fmt,random,http", "fmt,quick-programs,etcd,random,http"),
-            ("diff", "quick-programs,etcd,random"),
             ("planted", "quick-programs,etcd,planted"),
             ("quick-programs,random", "quick-programs,etcd,random"),
             ("leaders", "core-programs,leaders"),

@@ -36,6 +36,8 @@ const PREFIXES: &[&str] = &[
     "process_",
     "promhttp_",
 ];
+/// The page only names the metrics that begin like this.
+const NOT_DESCRIBED: [&str; 2] = ["etcd_debugging_", "go_"];
 
 const MEMBER: &str = "# Metrics\n\n\
     [Monitoring](../monitoring.md) says which metrics to start with.\n\n\
@@ -45,6 +47,17 @@ const MEMBER: &str = "# Metrics\n\n\
     `mainstay_store_*` needs a [store](../stores.md#see-who-uses-what).\n\n";
 const ARCHIVER: &str = "\n## The archiver\n\n\
     [`mainstay archive run --listen`](../continuous-backup.md#prove-that-it-works) serves these at `/metrics`.\n\n";
+
+fn member_rows(metrics: &str) -> String {
+    let is_named = |name: &str| NOT_DESCRIBED.iter().any(|prefix| name.starts_with(prefix));
+    let is_described = |line: &&str| !line.strip_prefix("# HELP ").is_some_and(is_named);
+    let rows = metric_rows(&Vec::from_iter(metrics.lines().filter(is_described)).join("\n"));
+    let names = families(metrics).into_iter().filter(|name| is_named(name));
+    let names = Vec::from_iter(names.map(|name| format!("`{name}`"))).join(", ");
+    format!(
+        "{rows}\nA member also serves etcd's metrics for debugging and for the Go runtime. `/metrics` describes them: {names}.\n"
+    )
+}
 
 pub async fn check(options: &Options) -> Result<()> {
     if options.flags.etcd_as_subject {
@@ -74,7 +87,7 @@ pub async fn check(options: &Options) -> Result<()> {
         missing = declared.iter().filter(is_missing).collect();
         page = [
             MEMBER,
-            &metric_rows(&of_member.body),
+            &member_rows(&of_member.body),
             ARCHIVER,
             &metric_rows(&with_total_suffixes(&of_archiver.body)),
         ]
