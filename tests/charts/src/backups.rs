@@ -145,12 +145,7 @@ pub fn apply_from_git(server: &Kubernetes) -> Result<()> {
         "{status}"
     );
     world.apply(&backup("new", "files"))?;
-    // An agent of an earlier release has no exit code for a missing file.
-    world.end_pod(
-        "new-find",
-        1,
-        "the destination has no file of an earlier backup",
-    )?;
+    world.end_pod("new-find", 3, "there is no such file")?;
     world.wait_deleted("job/new-find")?;
     world.wait("mbk/new", |backup| {
         message(backup) == "MainstayCluster db is not available"
