@@ -59,6 +59,11 @@ fn add_fields(
             Value::Null | Value::Object(_) => String::new(),
             value => format!("`{value}`"),
         };
+        // The default has a column of its own.
+        meaning = meaning.replace(
+            &format!(" Default: {}.", default.trim_matches(['`', '"'])),
+            "",
+        );
         let path = format!("{path}.{name}");
         let (inner_path, inner) = match field.get("items") {
             Some(items) => (format!("{path}[]"), items),

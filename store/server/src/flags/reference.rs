@@ -11,9 +11,19 @@ fn page() -> String {
     let mut page = format!("# Flags and commands\n\n{RULES}\n");
     for (heading, flags) in TOPICS {
         page += &format!("\n## {heading}\n\n| flag | default | meaning |\n|---|---|---|\n");
-        for flag in *flags {
-            let usage = format!("--{} {}", flag.name, flag.value_name);
-            page += &row(usage.trim_end(), flag.default, &description(flag));
+        for alike in flags.chunk_by(|one, other| {
+            (one.default, description(one)) == (other.default, description(other))
+        }) {
+            let usages = alike.iter().map(|flag| {
+                format!("--{} {}", flag.name, flag.value_name)
+                    .trim_end()
+                    .to_owned()
+            });
+            page += &row(
+                &Vec::from_iter(usages).join("`, `"),
+                alike[0].default,
+                &description(&alike[0]),
+            );
         }
     }
     let mut program = crate::commands::definitions();
