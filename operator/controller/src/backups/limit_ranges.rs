@@ -13,7 +13,7 @@ use crate::reconciler::context::Context;
 pub struct LimitRanges(Vec<LimitRangeItem>);
 
 impl LimitRanges {
-    /// The Role of an older chart may not read them. The status of the backup then has the refusal of its pod.
+    /// A Role that a user maintains may not allow reading them. The status of the backup then has the refusal of its pod.
     pub async fn read(context: &Context, namespace: Option<&str>) -> LimitRanges {
         let api = context.api::<LimitRange>(namespace);
         let ranges = match api.list(&ListParams::default()).await {

@@ -92,6 +92,12 @@ impl Release {
         })
     }
 
+    /// Returns to the revision before the last upgrade.
+    pub fn roll_back(&self) -> Result<()> {
+        let rollback = format!("rollback mainstay-operator --namespace={NAMESPACE} --wait");
+        command::output(&mut self.helm(&rollback)).map(drop)
+    }
+
     /// Uninstalls the chart. The CRDs must remain, because deleting them would delete all clusters.
     pub fn uninstall(&self) -> Result<()> {
         let uninstall = format!("uninstall mainstay-operator --namespace={NAMESPACE} --wait");

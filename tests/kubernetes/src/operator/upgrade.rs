@@ -41,8 +41,9 @@ pub fn install_previous(operator: &Release) -> Result<()> {
 }
 
 pub fn add_cases(installed: &Stage<Kubectl>, operator: Release) {
+    let to_upgrade = operator.clone();
     let upgraded = installed.step("upgrade the operator", move |kubectl| {
-        upgrade_operator(kubectl, &operator)
+        upgrade_operator(kubectl, &to_upgrade)
     });
     upgraded.case("the previous release rolls, and goes back", |[it, ..]| {
         roll_and_go_back(it)
@@ -52,6 +53,16 @@ pub fn add_cases(installed: &Stage<Kubectl>, operator: Release) {
     });
     upgraded.case("the first release skips versions", |[.., it]| {
         skip_versions(it)
+    });
+    upgraded.case("the operator is rolled back", move |[cluster, ..]| {
+        let pods = cluster.pods()?;
+        operator.roll_back()?;
+        cluster.wait_until("the previous operator writes the status", |object| {
+            condition(object, "Progressing").is_object()
+        })?;
+        cluster.wait_ready(MEMBERS)?;
+        expect_same_pods(&pods, &cluster.pods()?)?;
+        cluster.delete()
     });
 }
 
@@ -85,8 +96,7 @@ fn roll_and_go_back(cluster: &Cluster) -> Result<()> {
         })?;
         load.wait_write()?;
     }
-    load.finish()?;
-    cluster.delete()
+    load.finish().map(drop)
 }
 
 fn leave_stuck_rollout(cluster: &Cluster) -> Result<()> {

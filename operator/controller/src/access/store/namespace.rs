@@ -48,7 +48,7 @@ impl Tenant {
 pub enum Lookup {
     Found(Tenant),
     Missing,
-    /// The operator does not watch the namespace, or has the rights of an earlier release.
+    /// The operator does not watch the namespace, or may not read it.
     Forbidden,
 }
 
