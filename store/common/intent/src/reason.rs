@@ -13,7 +13,8 @@ pub const MEMBERS_DIFFER: &str = "error validating peerURLs";
 /// The snapshot is missing or damaged, or there is no space for it.
 pub const CANNOT_RESTORE: &str = "cannot be restored";
 /// Another member knows no peer protocol that this one knows.
-pub const OLDER_MEMBER: &str = "another member runs a release that is too old to work with this one";
+pub const OLDER_MEMBER: &str =
+    "another member runs a release that is too old to work with this one";
 
 /// Why a member is not ready. It is the last line of `/readyz`, as in `code: DataLost`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

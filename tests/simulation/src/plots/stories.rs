@@ -57,7 +57,7 @@ pub const ALL: &[Story] = &[
     ("missed-leader-behind-firewall", |it| it.initial_members = 4, missed_leader_behind_firewall),
     ("return-by-snapshot", |it| (it.log_limits.catchup_entries, it.log_limits.unflushed_entries_max) = (5, 5), return_by_snapshot),
     ("snapshots-of-two-leaders", |it| (it.log_limits.catchup_entries, it.log_limits.unflushed_entries_max) = (5, 5), snapshots_of_two_leaders),
-    ("quick-restart-of-all", |_| {}, |run| restart_of_all(run, SECOND / 10, SECOND * 3 / 2)),
+    ("quick-restart-of-all", |_| {}, |run| restart_of_all(run, SECOND / 10, SECOND)),
     ("slow-restart-of-all", |_| {}, |run| restart_of_all(run, SECOND * 2, SECOND)),
     ("delay-follows-leader", |_| {}, delay_follows_leader),
     ("killed-leaders", |_| {}, |run| failover::lose_leaders(run, Power::Killed, SECOND * 3 / 10)),
@@ -268,21 +268,18 @@ fn snapshots_of_two_leaders(run: &mut Run) -> Result<()> {
     expect_writes(run, SECOND * 40, SECOND * 25)
 }
 
-/// A member that starts votes for nobody until one timeout has passed since it may have heard from its leader.
+/// A member that starts votes at once, however short its downtime was.
 fn restart_of_all(run: &mut Run, downtime: Duration, limit: Duration) -> Result<()> {
     run.set_faults(vec![Fault::Hosts(
         HostFault::Power(Power::Killed),
         vec![0, 1, 2],
     )]);
     run.wait(downtime)?;
-    let (timeout, started) = (run.cluster.climate.timeout, now());
     run.set_faults(Vec::new());
     ensure!(
         run.run_until(limit, |run| run.cluster.leader().is_some())?,
         "no leader after {limit:?}"
     );
-    let silence = downtime + (now() - started);
-    ensure!(silence >= timeout, "a new leader after only {silence:?}");
     Ok(())
 }
 

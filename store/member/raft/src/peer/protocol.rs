@@ -3,6 +3,7 @@
 //! The member that connects offers its newest version in its preamble. The other member responds with the version closest
 //! to the offer that it knows. If both know that version, they use it. Otherwise they close the connection.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,18 +43,27 @@ impl OlderMember {
 /// Remembers that an older member runs. Such a member answers no question, so whoever concludes something from the silence
 /// of the other members must also ask here. Clones share the state.
 #[derive(Clone, Default)]
-pub struct OlderMembers(Arc<Mutex<Option<Meeting>>>);
+pub struct OlderMembers(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    meetings: BTreeMap<u64, Meeting>,
+    logged_at: Option<Instant>,
+}
 
 struct Meeting {
+    /// As it was first met, so that the message stays the same.
     member: OlderMember,
     at: Instant,
-    logged_at: Instant,
 }
 
 impl OlderMembers {
     pub fn running(&self) -> Option<OlderMember> {
-        let last = self.0.lock();
-        let recent = last.as_ref().filter(|last| last.at.elapsed() < MEMORY)?;
+        let state = self.0.lock();
+        let recent = state
+            .meetings
+            .values()
+            .find(|it| it.at.elapsed() < MEMORY)?;
         Some(recent.member.clone())
     }
 
@@ -74,17 +84,16 @@ impl OlderMembers {
     }
 
     fn record(&self, member: OlderMember) {
-        let (mut last, at) = (self.0.lock(), Instant::now());
-        let logged_at = last.as_ref().map(|last| last.logged_at);
-        let logged_at = logged_at.filter(|logged_at| at - *logged_at < LOG_INTERVAL);
-        if logged_at.is_none() {
+        let (mut state, now) = (self.0.lock(), Instant::now());
+        if state.logged_at.is_none_or(|at| now - at >= LOG_INTERVAL) {
+            state.logged_at = Some(now);
             tracing::error!("{member}");
         }
-        *last = Some(Meeting {
-            member,
-            at,
-            logged_at: logged_at.unwrap_or(at),
-        });
+        state
+            .meetings
+            .retain(|_, meeting| now - meeting.at < MEMORY);
+        let known = state.meetings.entry(member.member);
+        known.or_insert(Meeting { member, at: now }).at = now;
     }
 }
 
@@ -116,9 +125,14 @@ mod tests {
             let error = older.check(&preamble(version, 1), 1, "there").unwrap_err();
             let expected = format!("member a at there uses peer protocol {version},");
             assert!(error.to_string().contains(&expected), "{error}");
+            tokio::time::advance(MEMORY / 2).await;
+            older
+                .check(&preamble(version, 1), 1, "another port")
+                .unwrap_err();
+            tokio::time::advance(MEMORY / 2).await;
             assert_eq!(older.running().unwrap().to_string(), error.to_string());
+            tokio::time::advance(MEMORY / 2).await;
+            assert!(older.running().is_none());
         }
-        tokio::time::advance(MEMORY).await;
-        assert!(older.running().is_none());
     }
 }

@@ -18,6 +18,14 @@ fn append() -> AppendRequest {
     }
 }
 
+/// It has another position than [`append`], so it is no mere notice of a commit.
+fn next_append() -> AppendRequest {
+    AppendRequest {
+        prev_log_id: Some(LogId::new_term_index(1, 0)),
+        ..append()
+    }
+}
+
 /// A follower that answers probes.
 fn follower() -> Follower {
     let resolver = mainstay_transport::Resolver::system().unwrap();
@@ -93,7 +101,7 @@ async fn a_stream_waits_as_long_as_signs_of_life_arrive_and_then_keeps_its_conne
 async fn the_response_timeout_begins_when_an_append_is_sent() {
     let second_append = stream::once(async {
         sleep(Duration::from_secs(8)).await;
-        append()
+        next_append()
     });
     let (mut responses, far) = start(stream::iter([append()]).chain(Box::pin(second_append)));
     let follower = tokio::spawn(async move {
@@ -110,7 +118,7 @@ async fn the_response_timeout_begins_when_an_append_is_sent() {
     });
     for _ in 0..2 {
         let response = responses.next().await;
-        assert!(matches!(response, Some(Ok(Ok(None)))), "{response:?}");
+        assert!(matches!(response, Some(Ok(Ok(_)))), "{response:?}");
     }
     follower.await.unwrap();
 }
@@ -138,7 +146,7 @@ async fn a_stream_tries_to_connect_again_before_it_fails() {
 /// Some proxies close both directions when one is closed. No response may be lost.
 #[tokio::test]
 async fn the_connection_stays_open_until_all_responses_have_arrived() {
-    let (mut responses, far) = start(stream::iter([append(), append()]));
+    let (mut responses, far) = start(stream::iter([append(), next_append()]));
     let follower = tokio::spawn(async move {
         let (reader, mut writer) = split(far);
         let mut reader = BufReader::new(reader);
@@ -158,7 +166,7 @@ async fn the_connection_stays_open_until_all_responses_have_arrived() {
         assert!(reader.read_u8().await.is_err());
     });
     for _ in 0..2 {
-        assert!(matches!(responses.next().await, Some(Ok(Ok(None)))));
+        assert!(matches!(responses.next().await, Some(Ok(Ok(_)))));
     }
     assert!(responses.next().await.is_none());
     drop(responses);
