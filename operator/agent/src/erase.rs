@@ -1,20 +1,9 @@
 //! `agent erase`: deletes a stored snapshot, because its MainstayBackup is being deleted.
 
-use std::path::PathBuf;
-
 use anyhow::Result;
-use clap::Args;
 
+use super::find::Arguments;
 use super::{SnapshotLocation, report_failure};
-
-#[derive(Debug, Args)]
-pub struct Arguments {
-    #[command(flatten)]
-    location: SnapshotLocation,
-    /// File for the reason of a failure: the termination message of the container.
-    #[arg(long, default_value = "/dev/termination-log")]
-    outcome: PathBuf,
-}
 
 pub async fn run(arguments: &Arguments) -> Result<()> {
     report_failure(&arguments.outcome, erase(&arguments.location).await)

@@ -29,10 +29,10 @@ impl std::error::Error for NotFound {}
 #[derive(Debug, Args)]
 pub struct Arguments {
     #[command(flatten)]
-    location: SnapshotLocation,
+    pub location: SnapshotLocation,
     /// File for the reason of a failure: the termination message of the container.
     #[arg(long, default_value = "/dev/termination-log")]
-    outcome: PathBuf,
+    pub outcome: PathBuf,
 }
 
 pub async fn check(arguments: &Arguments) -> Result<()> {

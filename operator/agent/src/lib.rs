@@ -37,7 +37,7 @@ pub enum Task {
     /// Checks that a stored snapshot exists.
     Check(find::Arguments),
     /// Deletes a stored snapshot.
-    Erase(erase::Arguments),
+    Erase(find::Arguments),
     /// Continuous backup: writes or reads an archive.
     #[command(subcommand)]
     Archive(archive::Action),

@@ -45,6 +45,12 @@ fn assert_steps(world: &mut World, expected: &[&str]) {
     );
 }
 
+/// Reconciles until there is nothing left to do. Then the cluster must be ready.
+fn assert_becomes_ready(world: &mut World) {
+    world.settle();
+    assert_ready(world);
+}
+
 fn assert_ready(world: &World) {
     assert_eq!(
         world.condition("Ready"),

@@ -3,7 +3,7 @@
 use mainstay_operator_api::annotation;
 use mainstay_operator_api::storage::Retention;
 
-use super::{assert_ready, assert_steps};
+use super::{assert_becomes_ready, assert_ready, assert_steps};
 use crate::simulated::driver::running_cluster;
 use crate::simulated::world::{Data, SimVolume, World};
 
@@ -62,8 +62,7 @@ fn a_member_without_volume_gets_its_data_from_the_others() {
         let former_id = cluster_id(&world);
         world.create_again();
         world.volumes.remove(&ordinal);
-        world.settle();
-        assert_ready(&world);
+        assert_becomes_ready(&mut world);
         assert_eq!(
             (cluster_id(&world), world.clusters_formed),
             (former_id, 1),
@@ -89,8 +88,7 @@ fn with_a_minority_of_volumes_a_person_must_decide() {
     let mut world = cluster_with_incomplete_adoption();
     assert!(world.message("QuorumLost").contains("1 of 3 voters"));
     world.annotate(annotation::RECOVER_QUORUM, "0");
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_eq!(world.clusters_formed, 1);
 }
 
@@ -102,14 +100,12 @@ fn volumes_of_removed_members_are_not_adopted() {
     world.settle();
     assert_eq!(world.volumes.len(), 5);
     world.create_again();
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_eq!(world.raft.as_ref().unwrap().list.len(), 3);
     assert_eq!((world.volumes.len(), world.pods.len()), (5, 3));
     // The ordinals of the removed members can be used again: the data on their volumes has an old incarnation.
     world.spec.replicas = 5;
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 /// A removed member never starts again. So the status must not say that a restart of the pods will restore the quorum.
@@ -152,8 +148,7 @@ fn volumes_of_two_clusters_are_not_mixed() {
     let message = world.message("Degraded");
     assert!(message.contains("data-db-2 of cluster 99"), "{message}");
     world.volumes.get_mut(&2).unwrap().data = own_data;
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 #[test]
@@ -183,8 +178,7 @@ fn a_claim_with_an_impossible_ordinal_is_ignored() {
     let mut world = running_cluster(3);
     world.create_again();
     world.volumes.insert(4_000_000_000, SimVolume::default());
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_eq!(world.pods.len(), 3);
 }
 
@@ -198,8 +192,7 @@ fn a_new_cluster_is_formed_on_empty_volumes() {
     for volume in world.volumes.values_mut() {
         volume.data = None;
     }
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_eq!(world.clusters_formed, 1);
 }
 
@@ -248,8 +241,7 @@ fn a_rebuilt_record_keeps_the_number_of_recoveries() {
     world.reachable = false;
     world.settle();
     world.reachable = true;
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_eq!(world.stored_record.unwrap().record.recoveries, 2);
 }
 
@@ -258,7 +250,6 @@ fn a_lost_record_is_rebuilt_while_a_member_is_down() {
     let mut world = running_cluster(3);
     world.stored_record = None;
     world.pods.remove(&2);
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_eq!(world.clusters_formed, 1);
 }

@@ -5,7 +5,7 @@ use crate::observed::{Alarm, AlarmKind, Member};
 use mainstay_operator_api::annotation;
 use mainstay_operator_api::recovery::Repair;
 
-use super::{assert_ready, assert_steps};
+use super::{assert_becomes_ready, assert_ready, assert_steps};
 use crate::simulated::driver::{fill_store, running_cluster};
 use crate::simulated::world::World;
 
@@ -101,8 +101,7 @@ fn a_member_whose_claim_was_deleted_is_replaced() {
     assert_eq!(world.condition("Ready"), "True Hibernated");
     assert_eq!(world.volumes.len(), 3);
     world.spec.hibernated = false;
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 /// `kubectl delete pvc -l` deletes all claims, but the members still serve.
@@ -158,8 +157,7 @@ fn the_only_member_is_not_stopped_after_its_claim_was_deleted() {
     // The status advises to add members, which get a copy of the data.
     world.spec.replicas = 3;
     world.spec.hibernated = false;
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_eq!(world.clusters_formed, 1);
     assert!(world.volumes.values().all(|volume| !volume.deleting));
 }
@@ -196,8 +194,7 @@ fn a_removed_member_waits_until_its_url_is_free() {
     assert_steps(&mut world, &[]);
     assert_eq!(world.condition("Degraded"), "True UnknownMember");
     remove_member(&mut world, 0x77);
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 #[test]
@@ -252,8 +249,7 @@ fn with_manual_repair_the_status_says_how_to_replace_a_member() {
             .contains("mainstay.dev/replace-member: \"1:1\"")
     );
     world.annotate(annotation::REPLACE_MEMBER, "1:1");
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_eq!(
         world.stored_record.clone().unwrap().record.members[&1].incarnation,
         2
@@ -271,8 +267,7 @@ fn a_crashing_member_is_replaced_but_only_a_few_times_per_hour() {
     assert_ready(&world);
     for incarnation in 2..4 {
         world.annotate(annotation::REPLACE_MEMBER, &format!("1:{incarnation}"));
-        world.settle();
-        assert_ready(&world);
+        assert_becomes_ready(&mut world);
     }
     world.annotate(annotation::REPLACE_MEMBER, "1:4");
     assert_steps(&mut world, &[]);
@@ -314,8 +309,7 @@ fn disks_that_were_lost_with_their_nodes_count_as_lost_volumes() {
     assert_eq!(world.run_for(900), Vec::<String>::new());
     assert_eq!(world.condition("QuorumLost"), "True VolumesLost");
     world.annotate(annotation::RECOVER_QUORUM, "0");
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 /// strimzi/strimzi-kafka-operator#13101: Kubernetes cannot know whether a silent node is off, so its pods never finish stopping.
@@ -340,8 +334,7 @@ fn the_status_says_what_to_do_about_a_silent_node() {
     assert_eq!(world.condition("Reconciling"), "False MemberUnavailable");
     let pod = world.pods.get_mut(&2).unwrap();
     (pod.silent, pod.node_gone) = (false, true);
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 #[test]

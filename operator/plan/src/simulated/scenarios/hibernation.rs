@@ -3,7 +3,7 @@
 use mainstay_operator_api::MainstayClusterSpec;
 use mainstay_operator_api::storage::Retention;
 
-use super::{assert_ready, assert_steps};
+use super::{assert_becomes_ready, assert_ready, assert_steps};
 use crate::simulated::driver::running_cluster;
 use crate::simulated::world::World;
 
@@ -35,8 +35,7 @@ fn a_cluster_can_be_created_hibernated() {
     assert_steps(&mut world, &["add the finalizer"]);
     assert_eq!(world.condition("Available"), "False Hibernated");
     world.spec.hibernated = false;
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 /// The operator has written the hibernation into its record, but has not stopped the pods yet.
@@ -53,8 +52,7 @@ fn a_claim_that_is_deleted_just_before_the_pods_stop_loses_no_data() {
     assert_eq!(world.condition("Ready"), "True Hibernated");
     assert_eq!(world.volumes.len(), 3);
     world.spec.hibernated = false;
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 #[test]
@@ -95,8 +93,7 @@ fn the_volumes_of_a_hibernated_cluster_are_not_deleted_with_its_statefulset() {
     assert_steps(&mut world, &["apply the StatefulSet"]);
     assert_eq!(world.volumes.len(), 3);
     world.spec.hibernated = false;
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_eq!(world.clusters_formed, 1);
 }
 
@@ -110,7 +107,6 @@ fn the_volumes_of_removed_members_are_not_deleted_with_the_statefulset() {
     let steps = ["recreate the StatefulSet", "apply the StatefulSet"];
     assert_steps(&mut world, &steps);
     delete_stateful_set(&mut world);
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_eq!(world.volumes.len(), 5);
 }

@@ -3,7 +3,7 @@
 use mainstay_operator_api::annotation;
 use mainstay_operator_api::storage::Retention;
 
-use super::{assert_ready, assert_steps};
+use super::{assert_becomes_ready, assert_ready, assert_steps};
 use crate::simulated::driver::running_cluster;
 use crate::simulated::world::World;
 
@@ -44,8 +44,7 @@ fn a_cluster_can_be_scaled_repeatedly() {
     let mut world = running_cluster(3);
     for replicas in [5, 3, 1, 3] {
         world.spec.replicas = replicas;
-        world.settle();
-        assert_ready(&world);
+        assert_becomes_ready(&mut world);
         assert_eq!(world.raft.clone().unwrap().list.len(), replicas as usize);
     }
     // The operator remembers the last incarnation of an ordinal, even while the ordinal has no member.
@@ -115,8 +114,7 @@ fn a_new_member_can_use_a_retained_volume() {
     world.settle();
     assert_eq!(world.volumes.len(), 3);
     world.spec.replicas = 3;
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 #[test]
@@ -161,8 +159,7 @@ fn an_unschedulable_learner_does_not_delay_a_ca_rotation_or_spec_changes() {
     assert!(record.rotation.is_empty() && record.handled.contains_key(annotation::ROTATE_CA));
     assert!((0..3).all(|ordinal| world.volumes[&ordinal].request == 16 << 30));
     world.unschedulable.clear();
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 #[test]
@@ -179,8 +176,7 @@ fn an_unschedulable_learner_does_not_delay_the_replacement_of_a_failed_member() 
         Some(true)
     );
     world.unschedulable.clear();
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 #[test]
@@ -205,8 +201,7 @@ fn a_learner_has_no_time_limit() {
     assert_eq!(additions.count(), 1, "{steps:#?}");
     assert!(world.message("Reconciling").contains("entries behind"));
     world.slow_learners = false;
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 /// k0sproject/k0smotron#1481: a rolling replacement removed the next voter before the previous new member had caught up.
@@ -230,8 +225,7 @@ fn a_second_member_is_replaced_after_the_first_has_become_a_voter() {
     let list = &world.raft.as_ref().unwrap().list;
     assert_eq!(list.iter().filter(|member| !member.learner).count(), 2);
     world.slow_learners = false;
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_eq!((incarnation(&world, 1), incarnation(&world, 2)), (2, 2));
 }
 
@@ -246,8 +240,7 @@ fn no_member_is_removed_while_too_many_others_are_down() {
     assert_steps(&mut world, &[]);
     assert_eq!(world.condition("Reconciling"), "False WaitingForMembers");
     world.unschedulable.clear();
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use mainstay_operator_api::annotation;
 use mainstay_operator_api::storage::Retention;
 
-use super::assert_ready;
+use super::{assert_becomes_ready, assert_ready};
 use crate::simulated::driver::running_cluster;
 use crate::simulated::world::World;
 
@@ -32,8 +32,7 @@ fn claims_without_labels_are_adopted() {
     world.spec.bootstrap = bootstrap;
     // The former cluster had more members than the new spec requests.
     world.spec.replicas = 3;
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_eq!(identity(&world), before);
 }
 
@@ -52,8 +51,7 @@ fn claims_of_other_applications_are_not_adopted() {
     assert!(message.contains("kubectl label pvc data-db-1"), "{message}");
     world.foreign_volumes.clear();
     world.volumes.extend(volume.map(|volume| (1, volume)));
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 /// A person has created claims, and a new cluster must adopt them. The volumes at `foreign_ordinals` have the data of another
@@ -118,8 +116,7 @@ fn a_person_can_let_a_cluster_use_empty_volumes() {
     }
     // The cluster that had these volumes no longer exists.
     world.raft = None;
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 #[test]
@@ -166,8 +163,7 @@ fn a_restored_namespace_is_taken_over_while_its_members_run() {
         pods.map(|pod| pod.uid.clone()).collect()
     };
     let uids_before = pod_uids(&world);
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_eq!(identity(&world), before);
     assert_eq!(pod_uids(&world), uids_before);
 }
@@ -184,8 +180,7 @@ fn restored_objects_are_only_taken_over_if_the_spec_says_so() {
     let advice = "set spec.bootstrap.adoptVolumes to true";
     assert!(message.contains(advice), "{message}");
     world.spec.bootstrap = bootstrap;
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_eq!(identity(&world), before);
 }
 
@@ -250,8 +245,7 @@ fn a_member_that_continues_with_a_copy_of_its_volume_is_replaced() {
     let mut world = running_cluster(1);
     replace_volume(&mut world, 0);
     (0..5).for_each(|_| world.tick());
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_eq!(incarnations(&world), [1]);
 }
 
@@ -263,8 +257,7 @@ fn the_data_of_a_hibernated_cluster_can_be_moved_to_other_volumes() {
     world.settle();
     (0..3).for_each(|ordinal| replace_volume(&mut world, ordinal));
     world.spec.hibernated = false;
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_eq!(incarnations(&world), [1, 1, 1]);
 }
 
@@ -278,19 +271,16 @@ fn copies_are_also_compared_if_their_members_run_already() {
     (0..10).for_each(|_| world.tick());
     assert!(world.has_quorum());
     let before = identity(&world);
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_eq!(identity(&world), before);
     let recoveries = |world: &World| world.stored_record.as_ref().unwrap().record.recoveries;
     assert_eq!(recoveries(&world), 1);
     // Now the volumes have the same data. The next cluster continues with all of them.
     world.create_again();
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_eq!(recoveries(&world), 0);
     // Velero also restores the label that marks a claim as checked. But the label has the old uid, so it does not count.
     world.restore_namespace();
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_eq!(recoveries(&world), 1);
 }

@@ -4,7 +4,7 @@ use crate::observed::{Member, Workload};
 use mainstay_operator_api::MainstayClusterSpec;
 use mainstay_operator_api::storage::Retention;
 
-use super::{assert_ready, assert_steps};
+use super::{assert_becomes_ready, assert_ready, assert_steps};
 use crate::simulated::driver::running_cluster;
 use crate::simulated::world::{SimVolume, World};
 
@@ -35,8 +35,7 @@ fn volumes_of_a_former_cluster_prevent_a_new_one() {
     );
     assert_blocked(&mut world, "VolumesFound", "data-db-N (N = 1)");
     world.volumes.clear();
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 /// `helm uninstall etcd` leaves the claim `data-etcd-0`. A member of a new cluster `etcd` needs this name for its own claim.
@@ -50,8 +49,7 @@ fn a_volume_of_others_prevents_a_new_cluster() {
         "PersistentVolumeClaim data-db-2",
     );
     world.foreign_volumes.clear();
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 #[test]
@@ -62,8 +60,7 @@ fn a_new_member_does_not_use_a_volume_of_others() {
     assert_steps(&mut world, &[]);
     assert_eq!(world.condition("Degraded"), "True ObjectForeign");
     world.foreign_volumes.clear();
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 #[test]
@@ -97,8 +94,7 @@ fn a_record_of_a_former_cluster_is_refused() {
     world.stored_record = former.stored_record;
     assert_blocked(&mut world, "RecordForeign", "former cluster");
     world.stored_record = None;
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 #[test]
@@ -145,8 +141,7 @@ fn an_unknown_member_stops_all_changes_to_members() {
         .unwrap()
         .list
         .retain(|member| member.id != 0x77);
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 #[test]

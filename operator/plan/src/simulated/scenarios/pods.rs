@@ -2,7 +2,7 @@
 
 use mainstay_operator_api::{MainstayClusterSpec, annotation};
 
-use super::{assert_ready, assert_steps};
+use super::{assert_becomes_ready, assert_ready, assert_steps};
 use crate::simulated::driver::running_cluster;
 use crate::simulated::world::World;
 use crate::{Step, is_operator_upgrade, plan, pod_to_replace_after};
@@ -60,8 +60,7 @@ fn the_observed_generation_does_not_change_before_the_status_shows_a_step() {
     let mut observed = world.observe(&world);
     observed.workload.as_mut().unwrap().update_revision.clear();
     assert_eq!(plan(&observed).status.observed_generation, Some(1));
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     let status = world.status.clone().unwrap();
     assert_eq!(status.observed_generation, Some(2));
     assert!(
@@ -88,8 +87,7 @@ fn the_cluster_is_not_ready_between_two_steps_of_one_change() {
         rounds += 1;
         assert!(rounds < 500, "the cluster does not reach five members");
     }
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 #[test]
@@ -97,8 +95,7 @@ fn pods_of_small_clusters_are_replaced_too() {
     for replicas in [1, 2] {
         let mut world = running_cluster(replicas);
         world.spec.version = "0.4.9".to_owned();
-        world.settle();
-        assert_ready(&world);
+        assert_becomes_ready(&mut world);
         assert!(
             world
                 .pods
@@ -136,8 +133,7 @@ fn a_member_that_crashes_with_a_new_version_keeps_its_volume() {
     assert_eq!(steps, expected);
     assert_eq!(world.condition("Reconciling"), "False RolloutStalled");
     world.spec.version = env!("CARGO_PKG_VERSION").to_owned();
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     let record = world.stored_record.clone().unwrap().record;
     assert_eq!(record.members[&2].incarnation, 1);
 }
@@ -153,8 +149,7 @@ fn a_cluster_is_formed_after_its_image_was_corrected() {
     world.settle();
     assert_eq!(world.condition("Degraded"), "True ImageUnavailable");
     world.spec.version = "0.4.0".to_owned();
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_eq!(world.clusters_formed, 1);
 }
 
@@ -183,8 +178,7 @@ fn a_refused_version_is_not_rolled_out_by_other_changes() {
     }
     // An allowed version is rolled out.
     world.spec.version = "0.6.0".to_owned();
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 /// CrunchyData/postgres-operator#3428: an upgrade of the operator restarted the pods of all clusters at the same time.
@@ -279,8 +273,7 @@ fn a_member_that_does_not_answer_in_time_keeps_running() {
     assert!(world.has_quorum());
     world.pods.get_mut(&2).unwrap().silent = false;
     world.silent_members.clear();
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 /// All pods crash, for example because the spec sets a flag that the server does not know, or gives them too little memory.
@@ -296,7 +289,6 @@ fn a_corrected_spec_reaches_crashing_pods_even_without_a_quorum() {
         assert_eq!(world.condition("QuorumLost"), "True PodsDown");
         let annotations = &mut world.spec.pod_template.annotations;
         annotations.insert("corrected".to_owned(), "yes".to_owned());
-        world.settle();
-        assert_ready(&world);
+        assert_becomes_ready(&mut world);
     }
 }

@@ -3,7 +3,7 @@
 use mainstay_operator_api::annotation;
 use mainstay_operator_api::recovery::Repair;
 
-use super::{assert_ready, assert_steps};
+use super::{assert_becomes_ready, assert_ready, assert_steps};
 use crate::record::RecoveryPhase;
 use crate::simulated::driver::running_cluster;
 use crate::simulated::world::World;
@@ -50,8 +50,7 @@ fn conditions_of_an_unreachable_cluster_are_unknown() {
             .contains("3 pods are ready, but no member answers")
     );
     world.reachable = true;
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 #[test]
@@ -103,8 +102,7 @@ fn a_person_can_name_the_survivor() {
     let record = world.stored_record.clone().unwrap().record;
     assert_eq!(record.members[&2].incarnation, 2);
     world.unschedulable.clear();
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 /// The members do not report the end of their logs, so the operator cannot choose the member with the newest log.
@@ -116,8 +114,7 @@ fn the_survivor_must_be_named_if_several_members_have_volumes() {
     world.lose_volume(2);
     world.settle();
     world.annotate(annotation::RECOVER_QUORUM, "0");
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 
     let mut world = running_cluster(5);
     world.hides_logs = true;
@@ -130,8 +127,7 @@ fn the_survivor_must_be_named_if_several_members_have_volumes() {
     assert_eq!(world.condition("Reconciling"), "False RecoveryRefused");
     assert!(world.message("Reconciling").contains("\"1:<ordinal>\""));
     world.annotate(annotation::RECOVER_QUORUM, "1:4");
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 #[test]
@@ -146,8 +142,7 @@ fn a_member_without_data_cannot_be_the_survivor() {
     let message = world.message("Reconciling");
     assert!(message.contains("names db-1, whose volume"), "{message}");
     world.annotate(annotation::RECOVER_QUORUM, "0:0");
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 /// Two of five members have their data. The first survivor loses its data before it has formed a cluster.
@@ -177,8 +172,7 @@ fn a_person_can_name_another_survivor_during_a_recovery() {
         annotation::RECOVER_QUORUM,
         &format!("1:{}", 1 - first_survivor),
     );
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_eq!(world.status.unwrap().recoveries, 2);
 }
 
@@ -196,8 +190,7 @@ fn a_recovery_can_continue_without_a_member_that_crashes() {
     assert!(message.contains("\"1:<ordinal>\""), "{message}");
     world.annotate(annotation::RECOVER_QUORUM, "1:0");
     world.run_for(900);
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 /// A cluster that is being recovered from db-0, the only member that still has its volume.
@@ -224,8 +217,7 @@ fn a_corrected_spec_reaches_the_pods_during_a_recovery() {
     world.settle();
     assert_eq!(world.condition("Degraded"), "True ImageUnavailable");
     world.spec.version = "0.4.9".to_owned();
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 #[test]
@@ -233,8 +225,7 @@ fn a_deleted_statefulset_is_created_again_during_a_recovery() {
     let mut world = recovering_cluster(running_cluster(3));
     world.workload = None;
     world.pods.clear();
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 /// The disks are full. A person requests a recovery first, and raises the size of the volumes only later.
@@ -250,8 +241,7 @@ fn volumes_grow_during_a_recovery() {
     world.settle();
     assert_eq!(world.condition("Reconciling"), "True Recovering");
     world.spec.storage.size = "16Gi".to_owned();
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 #[test]
@@ -263,8 +253,7 @@ fn a_recovery_can_be_automatic() {
     assert_steps(&mut world, &[]);
     let steps = world.run_for(900);
     assert_eq!(steps[0], "record 0 1 2 recovery Fencing None", "{steps:#?}");
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use crate::is_rolling_out;
 use crate::observed::{Leaf, Plane};
 use crate::step::{ObjectGroup, Part};
 
-use super::assert_ready;
+use super::{assert_becomes_ready, assert_ready};
 use crate::simulated::driver::running_cluster;
 use crate::simulated::world::World;
 
@@ -76,8 +76,7 @@ fn volumes_grow_while_the_template_is_refused() {
     // The operator has kept the old StatefulSet. Without it, lost pods would not be created again.
     assert!(world.workload.is_some());
     world.interference.refused.clear();
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 #[test]
@@ -95,8 +94,7 @@ fn members_are_replaced_while_certificates_are_refused() {
     assert_eq!(expiry(&world, Leaf::Server), soon);
     assert!(expiry(&world, Leaf::Peer) > soon);
     world.interference.refused.clear();
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert!(expiry(&world, Leaf::Server) > soon);
 }
 
@@ -135,8 +133,7 @@ fn members_are_replaced_while_another_controller_changes_an_object_back() {
     let message = world.message("Degraded");
     assert!(message.contains("change it back"), "{message}");
     world.interference.reverted.clear();
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 /// After an upgrade of the operator, one cluster at a time replaces its pods. Here another controller keeps reverting the

@@ -2,7 +2,7 @@
 
 use mainstay_operator_api::annotation::REPLACE_DATA;
 
-use super::{assert_ready, assert_steps};
+use super::{assert_becomes_ready, assert_ready, assert_steps};
 use crate::simulated::people::{MISSING_BACKUP, Object};
 use crate::simulated::world::{BACKUP_REVISION, World};
 
@@ -73,8 +73,7 @@ fn data_is_replaced_in_every_state_of_the_old_cluster() {
         world.run_for(10);
         let old = volumes(&world);
         world.replace_data("nightly");
-        world.settle();
-        assert_ready(&world);
+        assert_becomes_ready(&mut world);
         assert_eq!(world.clusters_formed, 2);
         assert!(volumes(&world).iter().all(|uid| !old.contains(uid)));
     }
@@ -90,12 +89,10 @@ fn a_backup_that_cannot_be_fetched_costs_no_data() {
         assert_eq!(world.condition("Degraded"), "True RestoreFailed");
         let mut corrected = world.clone();
         corrected.replace_data("nightly");
-        corrected.settle();
-        assert_ready(&corrected);
+        assert_becomes_ready(&mut corrected);
         assert_eq!(corrected.clusters_formed, 2);
         world.cluster.annotations.remove(REPLACE_DATA);
-        world.settle();
-        assert_ready(&world);
+        assert_becomes_ready(&mut world);
         assert_eq!((volumes(&world), world.clusters_formed), (old, 1));
     }
 }
@@ -108,8 +105,7 @@ fn a_request_replaces_data_only_once() {
         world.settle();
         let restored = volumes(&world);
         world.delete(object);
-        world.settle();
-        assert_ready(&world);
+        assert_becomes_ready(&mut world);
         assert_eq!((volumes(&world), world.clusters_formed), (restored, 2));
     }
 }
@@ -149,8 +145,7 @@ fn a_manifest_that_adopts_empty_volumes_restores_its_backup() {
         .volumes
         .values_mut()
         .for_each(|volume| volume.data = None);
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_eq!(
         world.record().unwrap().bootstrap.restore.as_deref(),
         Some("nightly")
@@ -164,8 +159,7 @@ fn a_wrong_source_of_a_new_cluster_can_be_corrected() {
     world.settle();
     assert_eq!(world.condition("Degraded"), "True RestoreFailed");
     world.restore_from("nightly");
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     world.spec.bootstrap = None;
     assert_steps(&mut world, &[]);
 }

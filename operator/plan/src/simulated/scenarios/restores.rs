@@ -3,7 +3,7 @@
 use crate::observed::{Observed, Probe, RestoreView};
 use mainstay_operator_api::MainstayClusterSpec;
 
-use super::{assert_ready, assert_steps};
+use super::{assert_becomes_ready, assert_ready, assert_steps};
 use crate::simulated::world::World;
 use crate::{Step, plan};
 
@@ -49,8 +49,7 @@ fn a_restored_cluster_starts_with_one_member_and_grows() {
     // If the first member loses its volume now, it gets the data from the others. The backup is not used again.
     world.restore = RestoreView::Missing("there is no backup nightly".to_owned());
     world.lose_volume(0);
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_eq!(world.clusters_formed, 1);
     assert_eq!(
         world
@@ -87,8 +86,7 @@ fn a_damaged_snapshot_is_reported() {
         degraded.message
     );
     world.unschedulable.clear();
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 /// A new cluster whose backup needs volumes of this size, in GiB.
@@ -133,8 +131,7 @@ fn a_restore_starts_again_if_its_small_claim_was_deleted() {
     assert_steps(&mut world, &["scale to 0 pods", "scale to 1 pods"]);
     assert_eq!(world.condition("Degraded"), "True VolumeFull");
     world.spec.storage.size = "16Gi".to_owned();
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 #[test]
@@ -202,6 +199,5 @@ fn a_restore_continues_after_the_storage_class_allows_larger_volumes() {
     let message = world.message("Degraded");
     assert!(message.contains("refuses growth"), "{message}");
     world.no_expansion = false;
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }

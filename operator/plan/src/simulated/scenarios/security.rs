@@ -8,7 +8,7 @@ use mainstay_operator_api::MainstayClusterSpec;
 use mainstay_operator_api::annotation;
 use mainstay_operator_api::tls::TlsSource;
 
-use super::{assert_ready, assert_steps};
+use super::{assert_becomes_ready, assert_ready, assert_steps};
 use crate::simulated::driver::running_cluster;
 use crate::simulated::world::World;
 
@@ -48,8 +48,7 @@ fn a_paused_cluster_warns_before_its_certificates_expire() {
     assert_steps(&mut world, &[]);
     assert_eq!(world.condition("Ready"), "False CertificatesExpired");
     world.spec.paused = false;
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 #[test]
@@ -106,8 +105,7 @@ fn a_rotation_waits_for_members_that_have_not_loaded_the_new_ca() {
     world.settle();
     assert_eq!(world.tls.cas[&Plane::Client].signing.fingerprint, before);
     world.pods.get_mut(&1).unwrap().crashing = false;
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_ne!(world.tls.cas[&Plane::Client].signing.fingerprint, before);
 }
 
@@ -174,8 +172,7 @@ fn the_ca_of_a_hibernated_cluster_is_replaced() {
     let steps = world.settle();
     assert!(steps.contains(&"SwitchCa(Peer)".to_owned()), "{steps:#?}");
     world.spec.hibernated = false;
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 /// A cluster that gets its certificates from cert-manager, signed by `ca`.
@@ -184,8 +181,7 @@ fn cluster_with_issuer(ca: &str) -> World {
     spec.tls.source = TlsSource::CertManager;
     let mut world = World::new(spec);
     world.issue_by(ca);
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     world
 }
 
@@ -281,8 +277,7 @@ fn members_trust_each_other_while_the_source_of_certificates_changes() {
             }
             _ => world.issue_by(ca),
         }
-        world.settle();
-        assert_ready(&world);
+        assert_becomes_ready(&mut world);
         let certificate = &world.tls.leaves[&Leaf::Peer];
         match source {
             TlsSource::Operator => {
@@ -346,8 +341,7 @@ fn a_short_lived_ca_is_not_replaced_too_early() {
     let mut spec = MainstayClusterSpec::default();
     spec.tls.ca_days = 60;
     let mut world = World::new(spec);
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_steps(&mut world, &[]);
     world.expire_ca(Plane::Peer);
     let steps = world.settle();

@@ -4,7 +4,7 @@
 use mainstay_operator_api::annotation;
 use mainstay_operator_api::recovery::Repair;
 
-use super::{assert_ready, assert_steps};
+use super::{assert_becomes_ready, assert_ready, assert_steps};
 use crate::simulated::driver::running_cluster;
 use crate::simulated::world::{SimPod, World};
 
@@ -55,8 +55,7 @@ fn with_manual_repair_a_crashing_learner_is_replaced_on_request() {
     world.run_for(1200);
     assert_eq!(world.condition("Reconciling"), "False MemberStalled");
     world.annotate(annotation::REPLACE_MEMBER, "4:2");
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 #[test]
@@ -76,8 +75,7 @@ fn a_learner_on_a_silent_node_does_not_delay_the_replacement_of_failed_members()
     assert_eq!(world.condition("Reconciling"), "False MemberUnavailable");
     let pod = world.pods.get_mut(&4).unwrap();
     (pod.silent, pod.node_gone) = (false, true);
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 #[test]
@@ -93,8 +91,7 @@ fn a_removed_member_on_a_silent_node_does_not_delay_the_replacement_of_a_failed_
     world.run_for(300);
     assert_pod_is_ready(&world, 1);
     world.pods.get_mut(&4).unwrap().silent = false;
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_eq!(world.raft.clone().unwrap().list.len(), 4);
 }
 
@@ -112,8 +109,7 @@ fn a_cluster_with_a_learner_that_does_not_run_can_be_hibernated() {
     assert_eq!(world.condition("Ready"), "True Hibernated");
     world.unschedulable.clear();
     world.spec.hibernated = false;
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
 }
 
 #[test]
@@ -148,7 +144,6 @@ fn a_recovery_waits_for_a_member_on_a_silent_node() {
     assert!(message.contains("kubectl delete node far"), "{message}");
     let pod = world.pods.get_mut(&0).unwrap();
     (pod.silent, pod.node_gone) = (false, true);
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     assert_eq!(world.stored_record.clone().unwrap().record.recoveries, 1);
 }

@@ -1,6 +1,6 @@
 //! Volumes that grow, because the spec says so or because they are nearly full.
 
-use super::{assert_ready, assert_steps};
+use super::{assert_becomes_ready, assert_ready, assert_steps};
 use crate::simulated::driver::running_cluster;
 use crate::simulated::world::World;
 
@@ -44,8 +44,7 @@ fn full_volumes_are_enlarged_while_their_members_are_down() {
         assert_eq!(world.has_quorum(), full_volumes == 1);
         assert_eq!(world.condition("Degraded"), "True VolumeFull");
         world.spec.storage.size = "16Gi".to_owned();
-        world.settle();
-        assert_ready(&world);
+        assert_becomes_ready(&mut world);
     }
 }
 
@@ -65,8 +64,7 @@ fn full_volumes_are_enlarged_after_a_refusal() {
         let message = world.message("Degraded");
         assert!(message.contains("refuses growth"), "{message}");
         world.no_expansion = false;
-        world.settle();
-        assert_ready(&world);
+        assert_becomes_ready(&mut world);
     }
 }
 
@@ -206,8 +204,7 @@ fn a_storage_class_without_expansion_does_not_delay_an_upgrade_or_a_new_member()
     assert_eq!(status.version.as_deref(), Some("0.4.9"));
     assert_eq!(status.ready.as_deref(), Some("4/4"));
     world.no_expansion = false;
-    world.settle();
-    assert_ready(&world);
+    assert_becomes_ready(&mut world);
     let volumes = world.volumes.values();
     assert!(volumes.into_iter().all(|volume| volume.request == 16 << 30));
 }
