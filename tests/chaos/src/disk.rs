@@ -199,13 +199,9 @@ fn unmount(directory: &Path) -> anyhow::Result<()> {
 /// The name of the loop device that is mounted at `mount`, such as `loop3`.
 fn device_of(mount: &Path) -> anyhow::Result<String> {
     let mount = fs::canonicalize(mount)?;
-    let mounts = fs::read_to_string("/proc/mounts")?;
-    let device = mounts.lines().find_map(|line| {
-        let mut fields = line.split(' ');
-        let device = fields.next()?;
-        (Path::new(fields.next()?) == mount).then_some(device)
-    });
-    let device = device.and_then(|device| device.strip_prefix("/dev/"));
+    let mounts = procfs::mounts()?;
+    let entry = mounts.iter().find(|it| Path::new(&it.fs_file) == mount);
+    let device = entry.and_then(|it| it.fs_spec.strip_prefix("/dev/"));
     let device = device.with_context(|| format!("{} is not mounted", mount.display()))?;
     Ok(device.to_owned())
 }

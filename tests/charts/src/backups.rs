@@ -6,9 +6,10 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
 use crate::kubernetes::Kubernetes;
+use crate::running::condition;
 use crate::samples::resource;
 pub use world::prepare;
-use world::{World, condition, message, on_claim};
+use world::{World, message, on_claim};
 
 const SCHEDULE: &str = "mainstay.dev/schedule";
 

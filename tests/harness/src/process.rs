@@ -1,19 +1,14 @@
 //! CPU time, memory and signals of a process, and loops that wait for a condition.
 
-use std::fs;
 use std::process::Child;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use procfs::process::{Process, Status};
 use rustix::process::{
     Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, waitid,
 };
 
-/// Times in `/proc/<pid>/stat` are in ticks. The kernel never changes the length of a tick.
-const TICKS_PER_SECOND: u64 = 100;
-/// The numbers that proc(5) gives to the fields with user times.
-const OWN_TIMES: usize = 14;
-const TIMES_OF_CHILDREN: usize = 16;
 /// The interval of loops that wait for a condition.
 pub const POLL: Duration = Duration::from_millis(20);
 /// The pause after a slow check of a condition.
@@ -21,7 +16,8 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(250);
 
 /// User and system time of all threads of a process since its start, with a resolution of 10 ms.
 pub fn cpu_time(pid: u32) -> Result<Duration> {
-    read_cpu_time(pid, OWN_TIMES)
+    let stat = process(pid)?.stat()?;
+    Ok(ticks(stat.utime + stat.stime))
 }
 
 /// The CPU time of a child process and of all processes that it has waited for, or `None` while it runs. The caller
@@ -31,64 +27,46 @@ pub fn final_cpu_time(child: &Child) -> Result<Option<Duration>> {
     if waitid(WaitId::Pid(Pid::from_child(child)), options)?.is_none() {
         return Ok(None);
     }
-    let own = read_cpu_time(child.id(), OWN_TIMES)?;
-    Ok(Some(own + read_cpu_time(child.id(), TIMES_OF_CHILDREN)?))
+    let stat = process(child.id())?.stat()?;
+    let of_children = u64::try_from(stat.cutime + stat.cstime)?;
+    Ok(Some(ticks(stat.utime + stat.stime + of_children)))
 }
 
-fn read_cpu_time(pid: u32, field: usize) -> Result<Duration> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).context("the process has ended")?;
-    parse_cpu_time(&stat, field).with_context(|| format!("unexpected /proc/{pid}/stat: {stat}"))
+fn process(pid: u32) -> Result<Process> {
+    Process::new(pid.try_into()?).context("the process has ended")
 }
 
-/// Adds the user time in `field` and the system time after it. The process name in parentheses may contain
-/// spaces and parentheses, so fields are counted after the last `)`.
-fn parse_cpu_time(stat: &str, field: usize) -> Option<Duration> {
-    let (_, after_name) = stat.rsplit_once(") ")?;
-    let mut fields = after_name.split_whitespace().skip(field - 3);
-    let user: u64 = fields.next()?.parse().ok()?;
-    let system: u64 = fields.next()?.parse().ok()?;
-    let millis = user.checked_add(system)?.checked_mul(1000)? / TICKS_PER_SECOND;
-    Some(Duration::from_millis(millis))
+fn ticks(count: u64) -> Duration {
+    Duration::from_millis(count * 1000 / procfs::ticks_per_second())
 }
 
 /// Resident memory of a process in bytes.
 pub fn resident(pid: u32) -> Result<u64> {
-    memory(pid, "VmRSS")
+    memory(pid, |status| status.vmrss)
 }
 
 /// The highest resident memory of a process so far, in bytes.
 pub fn peak_resident(pid: u32) -> Result<u64> {
-    memory(pid, "VmHWM")
+    memory(pid, |status| status.vmhwm)
 }
 
 /// The resident pages of mapped files, such as the program, in bytes.
 pub fn resident_of_files(pid: u32) -> Result<u64> {
-    memory(pid, "RssFile")
+    memory(pid, |status| status.rssfile)
 }
 
-fn memory(pid: u32, row: &str) -> Result<u64> {
-    let status =
-        fs::read_to_string(format!("/proc/{pid}/status")).context("the process has ended")?;
-    let line = status.lines().find_map(|line| line.strip_prefix(row));
-    let text = line.and_then(|rest| rest.strip_prefix(':')?.trim().strip_suffix(" kB"));
-    let kib = text.and_then(|text| text.trim().parse::<u64>().ok());
-    Ok(kib.with_context(|| format!("no {row} in /proc/{pid}/status"))? * 1024)
+fn memory(pid: u32, kib: fn(Status) -> Option<u64>) -> Result<u64> {
+    Ok(kib(process(pid)?.status()?).context("the process has ended")? * 1024)
 }
 
 /// Whether every thread of a process is stopped or dead.
 pub fn is_stopped(pid: u32) -> Result<bool> {
-    for task in fs::read_dir(format!("/proc/{pid}/task"))? {
-        // A thread may end after it was listed.
-        let Ok(stat) = fs::read_to_string(task?.path().join("stat")) else {
-            continue;
-        };
-        let state = stat.rsplit(") ").next();
-        let state = state.and_then(|rest| rest.chars().next());
-        if !matches!(state, Some('T' | 't' | 'Z' | 'X')) {
-            return Ok(false);
-        }
-    }
-    Ok(true)
+    // A thread may end after it was listed.
+    let mut threads = process(pid)?
+        .tasks()?
+        .flatten()
+        .flat_map(|task| task.stat());
+    Ok(threads.all(|thread| matches!(thread.state, 'T' | 't' | 'Z' | 'X')))
 }
 
 /// Sends SIGTERM. It is not an error if the process has already ended.
@@ -176,16 +154,6 @@ pub async fn wait_async<F: Future>(
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn cpu_time_is_found_after_a_name_with_parentheses() {
-        let stat = "12 (a) b) (c) S 1 1 1 0 -1 4194560 100 0 0 0 250 50 0 0 20 0 9 0 1 2 3";
-        assert_eq!(
-            parse_cpu_time(stat, OWN_TIMES),
-            Some(Duration::from_millis(3000))
-        );
-        assert_eq!(parse_cpu_time("12 (a) S 1", OWN_TIMES), None);
-    }
 
     #[test]
     fn resident_finds_the_memory_of_this_process() {

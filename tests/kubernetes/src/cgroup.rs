@@ -18,23 +18,15 @@ use crate::folder::create_folder;
 /// How long killed processes may take to exit.
 const EXIT_LIMIT: Duration = Duration::from_secs(30);
 
-/// The node's group in every cgroup hierarchy of this machine.
+/// The node's group in every cgroup hierarchy of this machine. A machine may have both versions, and runc uses both.
 fn roots() -> Result<Vec<PathBuf>> {
-    let mounts =
-        fs::read_to_string("/proc/self/mounts").context("cannot read the list of mounts")?;
-    let hierarchies = hierarchies(&mounts);
-    Ok(hierarchies.iter().map(|path| path.join(NAME)).collect())
-}
-
-/// Mount points of type `cgroup` and `cgroup2`. A machine may have both, and runc uses both.
-fn hierarchies(mounts: &str) -> Vec<PathBuf> {
-    let fields = mounts
-        .lines()
-        .map(|line| line.split(' ').collect::<Vec<_>>());
-    let cgroups = fields.filter(|fields| matches!(fields.get(2), Some(&"cgroup" | &"cgroup2")));
-    cgroups
-        .filter_map(|fields| fields.get(1).map(PathBuf::from))
-        .collect()
+    let mounts = procfs::mounts().context("cannot read the list of mounts")?;
+    let hierarchies = mounts
+        .iter()
+        .filter(|mount| mount.fs_vfstype.starts_with("cgroup"));
+    Ok(hierarchies
+        .map(|mount| Path::new(&mount.fs_file).join(NAME))
+        .collect())
 }
 
 /// Creates the node's groups. A process joins `system` by writing its id to the returned file.
@@ -108,7 +100,7 @@ pub fn processes() -> Result<Vec<u32>> {
 pub fn first_process() -> Result<Option<u32>> {
     let has_inner_id_1 = |pid: &u32| {
         let ids = namespace_pids(*pid);
-        ids.len() > 1 && ids.last().is_some_and(|id| id == "1")
+        ids.len() > 1 && ids.last() == Some(&1)
     };
     // The first process of a pod also has id 1. But the pod's namespace is nested inside the node's namespace,
     // so that process has more ids. The process with the fewest ids is therefore the first process of the node.
@@ -120,11 +112,9 @@ pub fn first_process() -> Result<Option<u32>> {
 }
 
 /// The ids of a process in each of its process namespaces, the outermost namespace first.
-fn namespace_pids(pid: u32) -> Vec<String> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("NSpid:"));
-    let ids = line.unwrap_or_default().split_whitespace();
-    ids.map(str::to_owned).collect()
+fn namespace_pids(pid: u32) -> Vec<i32> {
+    let status = procfs::process::Process::new(pid.cast_signed()).and_then(|it| it.status());
+    status.ok().and_then(|it| it.nspid).unwrap_or_default()
 }
 
 /// Kills all processes of the node, waits until they have exited, and removes the groups.
@@ -159,19 +149,4 @@ fn groups(root: &Path) -> Vec<PathBuf> {
         index += 1;
     }
     found
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn hierarchies_of_both_cgroup_versions_are_found() {
-        let both = "tmpfs /sys/fs/cgroup tmpfs rw 0 0\n\
-                    cgroup /sys/fs/cgroup/cpu cgroup rw,cpu 0 0\n\
-                    cgroup2 /sys/fs/cgroup/unified cgroup2 rw 0 0\n";
-        let found = ["/sys/fs/cgroup/cpu", "/sys/fs/cgroup/unified"];
-        assert_eq!(hierarchies(both), found.map(PathBuf::from));
-        assert!(hierarchies("proc /proc proc rw 0 0\n").is_empty());
-    }
 }

@@ -9,12 +9,12 @@ mod machines;
 mod terminal;
 
 use anyhow::{Result, ensure};
-use mainstay_harness::manual::blocks;
-use xtask::{paths, release};
+use xtask::release;
 
 use crate::support::case::{Case, case};
 use crate::support::options::{Flags, Options};
 use machines::Machines;
+pub use xtask::paths::shell_blocks as page;
 
 const ARCHIVE_SETTINGS: &str = "ARCHIVE=archive CERTS=certs/clients/root\n";
 
@@ -28,14 +28,6 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
         case("a migration from etcd, and back", migrate),
     ]);
     cases
-}
-
-/// The shell blocks of a page, or of the section that its anchor names. Fails if it has another number, so that no new block goes untested.
-pub fn page<const COUNT: usize>(link: &str) -> Result<[String; COUNT]> {
-    let found = blocks(&paths::read_page(link)?, "sh");
-    let count = found.len();
-    let found = found.try_into();
-    found.map_err(|_| anyhow::anyhow!("{link} has {count} shell blocks; this test runs {COUNT}"))
 }
 
 async fn operate(options: &Options) -> Result<()> {

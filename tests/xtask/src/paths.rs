@@ -44,6 +44,12 @@ pub fn read_page(link: &str) -> Result<String> {
     }
 }
 
+/// The shell blocks of [`read_page`]. Fails if there is another number of them, so that no new block goes untested.
+pub fn shell_blocks<const COUNT: usize>(link: &str) -> Result<[String; COUNT]> {
+    let found = manual::blocks(&read_page(link)?, "sh").try_into();
+    found.map_err(|found| anyhow::anyhow!("{link} must have {COUNT} shell blocks: {found:?}"))
+}
+
 /// The folder for RocksDB, built peers, tools, and the data of `cargo xtask up`: `$MAINSTAY_CACHE`, or
 /// `$HOME/.cache/mainstay`. `store/member/rocksdb/build.rs` uses the same folder.
 pub fn cache() -> Result<PathBuf> {

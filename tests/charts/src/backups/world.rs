@@ -61,16 +61,6 @@ pub fn message(object: &Value) -> &str {
     object["status"]["message"].as_str().unwrap_or_default()
 }
 
-pub fn condition<'a>(object: &'a Value, kind: &str) -> &'a Value {
-    let mut conditions = object["status"]["conditions"]
-        .as_array()
-        .into_iter()
-        .flatten();
-    conditions
-        .find(|condition| condition["type"] == kind)
-        .unwrap_or(&Value::Null)
-}
-
 fn object(kind: &str, name: &str, spec: Value) -> Value {
     json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, "spec": spec})
 }

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
-use mainstay_harness::{command, manual};
+use mainstay_harness::command;
 use tempfile::TempDir;
 use xtask::paths;
 
@@ -25,14 +25,9 @@ pub struct Terminal {
     pub peers: PathBuf,
 }
 
-/// The commands below a heading of a page in `docs/kubernetes`. Fails if their number of blocks is not `N`, so that no new
-/// block stays untested.
+/// The commands below a heading of a page in `docs/kubernetes`.
 pub fn section<const N: usize>(page: &str, heading: &str) -> Result<[String; N]> {
-    let section = paths::read_page(&format!("docs/kubernetes/{page}#{heading}"))?;
-    match manual::blocks(&section, "sh").try_into() {
-        Ok(blocks) => Ok(blocks),
-        Err(blocks) => bail!("{heading:?} must have {N} blocks of commands: {blocks:?}"),
-    }
+    paths::shell_blocks(&format!("docs/kubernetes/{page}#{heading}"))
 }
 
 impl Terminal {

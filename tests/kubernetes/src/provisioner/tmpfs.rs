@@ -41,12 +41,8 @@ fn size_option(size: &str) -> Result<String> {
 }
 
 fn is_mounted(path: &Path) -> Result<bool> {
-    let mounts =
-        std::fs::read_to_string("/proc/self/mounts").context("cannot read the list of mounts")?;
-    let path = path.display().to_string();
-    Ok(mounts
-        .lines()
-        .any(|line| line.split(' ').nth(1) == Some(&path)))
+    let mounts = procfs::mounts().context("cannot read the list of mounts")?;
+    Ok(mounts.iter().any(|mount| Path::new(&mount.fs_file) == path))
 }
 
 fn run(command: &mut Command) -> Result<()> {

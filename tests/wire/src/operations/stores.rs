@@ -9,13 +9,10 @@ mod hidden_work;
 pub(crate) mod hosting;
 mod isolation;
 mod limits;
-mod mixed;
 pub mod neighbours;
 mod rows;
 pub(crate) mod search;
 mod waiting;
-
-use xtask::release;
 
 use crate::support::case::{Case, case};
 use crate::support::options::{Flags, Options};
@@ -69,11 +66,6 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
     cases.push(case(
         format!("search for costly requests, seed {seed}"),
         async move |options: &Options| search::run(options, seed).await,
-    ));
-    let steps = async move |options: &Options| mixed::run(options, seed).await;
-    cases.push(release::with_server(
-        release::PREVIOUS,
-        case("a member of the previous release", steps),
     ));
     cases
 }

@@ -122,7 +122,7 @@ pub const SUITES: &[Suite] = &[
     suite(Ci, "apiserver", 10, 80, "mainstay-wire apiserver --tls --objects 1000")
         .long("mainstay-wire apiserver && mainstay-wire apiserver --tls")
         .after("etcd api-server"),
-    suite(Full, "stores", 15, 80, "mainstay-wire stores --seeds 2").long("mainstay-wire stores --seeds 30").after("etcd api-server old-servers"),
+    suite(Full, "stores", 15, 80, "mainstay-wire stores --seeds 2").long("mainstay-wire stores --seeds 30").after("etcd api-server"),
     suite(Full, "within-limits", 15, 80, "mainstay-wire within-limits --seeds 2").long("mainstay-wire within-limits --long").after("etcd api-server"),
     demanding(Full, "memory-mix", 20, 200, "mainstay-wire memory-mix --seeds 1")
         .long("mainstay-wire memory-mix --long --seeds 1")

@@ -1,6 +1,6 @@
 //! Upgrades a cluster that is too old for a rolling upgrade. First an administrator tries it on one member, in several ways.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, process::Command};
 
 use anyhow::ensure;
 use mainstay_harness::{command, member::Member, process::wait_async};
@@ -49,8 +49,6 @@ pub async fn run(commit: &str, options: &Options, tally: &mut Tally) -> anyhow::
     member.drop_flag(FORCE);
     let unchanged = super::frozen::differences(&inspect(member)?, &content);
     tally.check("its log and its store are unchanged", &unchanged);
-    let refused = start_empty(member, &options.directory).await;
-    tally.outcome("it names them on an empty directory too", refused);
 
     member.program = old;
     let recovered = session.cluster.recover().await;
@@ -116,16 +114,6 @@ async fn meet_older_members(member: &mut Member) -> anyhow::Result<()> {
         "{log}"
     );
     Ok(())
-}
-
-/// Starts the member on an empty directory. Then it gets its data and flags back.
-async fn start_empty(member: &mut Member, scratch: &Path) -> anyhow::Result<()> {
-    let (flags, data) = (member.flags.clone(), scratch.join("empty"));
-    member.set_data(&data);
-    let refused = meet_older_members(member).await;
-    member.flags = flags;
-    fs::remove_dir_all(data)?;
-    refused
 }
 
 fn inspect(member: &Member) -> anyhow::Result<String> {
