@@ -127,6 +127,11 @@ fn migrate(action: &str, etcd: &RunningCluster, members: &[Member]) -> Command {
 }
 
 impl Standby {
+    fn urls_with(&self, etcd: &RunningCluster) -> Vec<String> {
+        let members = etcd.cluster.members.iter().chain(&self.members);
+        members.map(Member::client_url).collect()
+    }
+
     fn start(etcd: &RunningCluster) -> Result<Standby> {
         let program = Product::mainstay()?.program;
         let folder = clear_folder("mainstay")?;
@@ -204,13 +209,7 @@ fn measure_pause(peers: &Path, data: &Data, scale: f64) -> Result<[f64; 2]> {
     block_on(grant_leases(&etcd, etcd.scaled(data.leases)))?;
     let standby = Standby::start(&etcd)?;
 
-    let urls = Vec::from_iter(
-        etcd.cluster
-            .members
-            .iter()
-            .chain(&standby.members)
-            .map(Member::client_url),
-    );
+    let urls = standby.urls_with(&etcd);
     let datastore = [format!("--etcd-servers={}", urls.join(","))];
     let server = ApiServer::start(
         &peers.join("kube-apiserver"),

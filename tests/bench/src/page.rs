@@ -16,38 +16,15 @@ const BEGIN: &str = "<!-- bench ";
 const END: &str = "<!-- end -->";
 
 /// The rows of the README: a title, and the first cells of a row of the page.
+#[rustfmt::skip]
 const HEADLINES: [(&str, [&str; 2]); 7] = [
-    (
-        "CPU of all members for a put, at 300 puts a second",
-        ["300 puts a second", "CPU for each put"],
-    ),
-    (
-        "the same at 1,000 puts a second",
-        ["1,000 puts a second", "CPU for each put"],
-    ),
-    (
-        "most renewals of Kubernetes node leases, after the first of each",
-        ["leases, later renewals", "throughput"],
-    ),
-    (
-        "objects that the first list after a start returns",
-        [
-            "100,000 objects of 4 KiB, one member",
-            "first `RangeStream`",
-        ],
-    ),
-    (
-        "resident memory of a member with a million keys",
-        ["1 million keys of 256 B", "resident memory per member"],
-    ),
-    (
-        "pause of writes after the leader's process is killed",
-        ["3 members, killed leader", "pause"],
-    ),
-    (
-        "pause of writes after the leader's machine dies (a frozen process)",
-        ["3 members, frozen leader", "pause"],
-    ),
+    ("CPU of all members for a put, at 300 puts a second", ["300 puts a second", "CPU for each put"]),
+    ("the same at 1,000 puts a second", ["1,000 puts a second", "CPU for each put"]),
+    ("most renewals of Kubernetes node leases, after the first of each", ["leases, later renewals", "throughput"]),
+    ("objects that the first list after a start returns", ["100,000 objects of 4 KiB, one member", "first `RangeStream`"]),
+    ("resident memory of a member with a million keys", ["1 million keys of 256 B", "resident memory per member"]),
+    ("pause of writes after the leader's process is killed", ["3 members, killed leader", "pause"]),
+    ("pause of writes after the leader's machine dies (a frozen process)", ["3 members, frozen leader", "pause"]),
 ];
 
 /// Writes each table as soon as it is measured. Without `selected`, measures all.

@@ -96,14 +96,8 @@ impl Session {
     ) -> anyhow::Result<Session> {
         let directory = options.directory.join(name);
         let cluster = Cluster::start(options, setup, &directory).await?;
-        Session::on(
-            cluster,
-            options,
-            directory,
-            Recorder::default(),
-            config,
-            random,
-        )
+        let recorder = Recorder::default();
+        Session::on(cluster, options, directory, recorder, config, random)
     }
 
     /// Starts the clients for a cluster that runs.

@@ -46,9 +46,8 @@ MainstayKeySet/resting:
 
 type Resources = BTreeMap<String, [Value; 3]>;
 
-/// `RELEASE_INDEX` is an index into [`RELEASES`].
-pub fn check<const RELEASE_INDEX: usize>(server: &Kubernetes) -> Result<()> {
-    let release = RELEASE_INDEX;
+/// `release` is an index into [`RELEASES`].
+pub fn check(server: &Kubernetes, release: usize) -> Result<()> {
     let version = release::version(RELEASES[release])?;
     let resources: Resources = serde_yaml::from_str(RESOURCES)?;
     let folder = tempfile::tempdir()?;

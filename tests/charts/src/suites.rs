@@ -56,13 +56,19 @@ pub const SUITES: &[suite::Suite<Flags, Helm>] = &[
         name: "releases",
         about: "the samples of earlier releases after an upgrade of the CRDs and the operator",
         cases: |_| {
-            let alone = |(commit, step)| {
+            // Each release has its own API server.
+            let alone = |(index, commit)| {
+                let step = move |server: &Kubernetes| releases::check(server, index);
                 let cases = with_server(Ipv4Addr::LOCALHOST.into(), &[(commit, step)]);
-                let needs =
-                    move |case: Case| case.needs(release::NEED, release::is_available(commit));
-                cases.into_iter().map(needs)
+                cases
+                    .into_iter()
+                    .map(move |case| release::with_server(commit, case))
             };
-            RELEASES.iter().copied().flat_map(alone).collect()
+            release::RELEASES
+                .into_iter()
+                .enumerate()
+                .flat_map(alone)
+                .collect()
         },
     },
     suite::Suite {
@@ -133,7 +139,10 @@ fn without_server(flags: &Flags) -> Vec<Case> {
 }
 
 /// Cases that share an API server with this address. Each case needs the objects of the cases before it.
-fn with_server(address: IpAddr, steps: &[(&'static str, Step)]) -> Vec<Case> {
+fn with_server<F>(address: IpAddr, steps: &[(&'static str, F)]) -> Vec<Case>
+where
+    F: Fn(&Kubernetes) -> Result<()> + Copy + Send + 'static,
+{
     let mut cases = SharedCases::new(move |helm: &Helm| Kubernetes::start(address, helm));
     for (name, step) in steps.iter().copied() {
         cases.add_dependent(name, move |_, server| step(server));
@@ -203,16 +212,6 @@ const MISTAKES: &[(&str, Step)] = &[
         "unreadable-resources",
         isolation::check_unreadable_resources,
     ),
-];
-
-/// The cases of the suite `releases`. Each has its own API server.
-const RELEASES: [(&str, Step); release::RELEASES.len()] = [
-    (release::RELEASES[0], releases::check::<0>),
-    (release::RELEASES[1], releases::check::<1>),
-    (release::RELEASES[2], releases::check::<2>),
-    (release::RELEASES[3], releases::check::<3>),
-    (release::RELEASES[4], releases::check::<4>),
-    (release::RELEASES[5], releases::check::<5>),
 ];
 
 /// The cases of the suite `platforms`.

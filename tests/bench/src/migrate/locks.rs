@@ -4,7 +4,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use mainstay_harness::member::Member;
 use xtask::peers;
 
 use super::{Standby, row, start_etcd, switch_under};
@@ -41,15 +40,8 @@ fn measure(peers: &Path, users: u32) -> Result<[f64; 2]> {
         anyhow::Ok(client.auth_enable().await?)
     })?;
     let standby = Standby::start(&etcd)?;
-    let urls = Vec::from_iter(
-        etcd.cluster
-            .members
-            .iter()
-            .chain(&standby.members)
-            .map(Member::client_url),
-    );
     let client = GoClient::prepare(
-        &urls,
+        &standby.urls_with(&etcd),
         &format!("--count={users} --duration={LOAD_TIME:?} locks"),
     )?;
     let (_, readings) = switch_under(client, "locks", LOAD_TIME, &etcd, &standby)?;

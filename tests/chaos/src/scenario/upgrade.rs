@@ -16,7 +16,7 @@ use mainstay_harness::{member::Member, process::wait_async};
 use mainstay_proto::etcdserverpb as pb;
 use rand::{SeedableRng, rngs::StdRng};
 use tokio::time::sleep;
-use xtask::release;
+use xtask::release::{self, BEFORE_PREVIOUS, FIRST, PREVIOUS};
 
 use super::{
     Case, scenario,
@@ -38,40 +38,26 @@ const REVISIONS: i64 = 40;
 
 pub fn cases(_: &Flags) -> Vec<Case> {
     let mut cases = frozen::cases();
-    for (name, store) in [
-        ("rolling, and the way back", None),
-        ("rolling with a store, and the way back", Some("a")),
-    ] {
+    let mut add = |commit, case| cases.push(release::with_server(commit, case));
+    for (name, store) in [("rolling", None), ("rolling with a store", Some("a"))] {
         let steps =
             async move |options: &Options, tally: &mut Tally| rolling(store, options, tally).await;
-        cases.push(release::with_server(
-            release::PREVIOUS,
-            scenario(name, steps),
-        ));
+        add(PREVIOUS, scenario(name, steps));
     }
-    for commit in [release::FIRST, release::BEFORE_PREVIOUS] {
+    for commit in [FIRST, BEFORE_PREVIOUS] {
         let steps = async move |options: &Options, tally: &mut Tally| {
             full_stop::run(commit, options, tally).await
         };
-        cases.push(release::with_server(
-            commit,
-            scenario(&format!("full stop from {commit}"), steps),
-        ));
+        add(commit, scenario(&format!("full stop from {commit}"), steps));
     }
-    let empty_majority = scenario(
-        "an empty majority beside an older member",
-        full_stop::empty_majority,
-    );
-    cases.push(release::with_server(
-        release::BEFORE_PREVIOUS,
-        empty_majority,
-    ));
+    let name = "an empty majority beside an older member";
+    add(BEFORE_PREVIOUS, scenario(name, full_stop::empty_majority));
     cases
 }
 
 /// The clients use `store`, which the previous release creates, or else the default store.
 async fn rolling(store: Option<&str>, options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
-    let old = release::server(release::PREVIOUS)?;
+    let old = release::server(PREVIOUS)?;
     let new = options.bin.clone();
     let old_options = Options {
         bin: old.clone(),
@@ -100,14 +86,8 @@ async fn rolling(store: Option<&str>, options: &Options, tally: &mut Tally) -> a
         cluster.recover().await?;
         cluster.act_as(store)?;
     }
-    let mut session = Session::on(
-        cluster,
-        options,
-        directory,
-        Recorder::default(),
-        config,
-        &mut random,
-    )?;
+    let recorder = Recorder::default();
+    let mut session = Session::on(cluster, options, directory, recorder, config, &mut random)?;
     if store.is_some() {
         // Only root may move the leader.
         session.cluster.act_as(ROOT)?;

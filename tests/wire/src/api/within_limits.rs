@@ -104,12 +104,7 @@ async fn delete_many(options: &Options) -> Result<()> {
     let connection = hosting.act_as(hosting::ROOT)?.connect(0).await?;
     put_many(&connection, &"k".repeat(93), 0..240_000, 1, 0).await?;
     hosting.root.delete("k").prefix().await?;
-    let peak = peak(&hosting.cluster)?;
-    ensure!(
-        peak < MEMORY_BYTES * 3 / 4,
-        "the member has used {peak} bytes"
-    );
-    Ok(())
+    expect_peak_below(&hosting.cluster, MEMORY_BYTES * 3 / 4)
 }
 
 async fn backups(options: &Options) -> Result<()> {
@@ -130,12 +125,7 @@ async fn backups(options: &Options) -> Result<()> {
         lengths.iter().all(|&bytes| bytes > 100_000_000),
         "{lengths:?}"
     );
-    let peak = peak(&cluster)?;
-    ensure!(
-        peak < MEMORY_BYTES * 3 / 8,
-        "the member has used {peak} bytes"
-    );
-    Ok(())
+    expect_peak_below(&cluster, MEMORY_BYTES * 3 / 8)
 }
 
 async fn catch_up(options: &Options) -> Result<()> {
@@ -150,12 +140,7 @@ async fn catch_up(options: &Options) -> Result<()> {
     cluster.members[0].start()?;
     cluster.wait_ready().await?;
     cluster.connect(0).await?.kv.range(prefix("none")).await?;
-    let peak = peak(&cluster)?;
-    ensure!(
-        peak < MEMORY_BYTES * 3 / 4,
-        "the member has used {peak} bytes"
-    );
-    Ok(())
+    expect_peak_below(&cluster, MEMORY_BYTES * 3 / 4)
 }
 
 async fn leaked_watches(options: &Options) -> Result<()> {
@@ -219,6 +204,12 @@ async fn metric(cluster: &Cluster, series: &str) -> Result<u64> {
 fn peak(cluster: &Cluster) -> Result<u64> {
     let pid = cluster.members[0].pid().context("the member has died")?;
     Ok(peak_resident(pid)? - resident_of_files(pid)?)
+}
+
+fn expect_peak_below(cluster: &Cluster, limit: u64) -> Result<()> {
+    let peak = peak(cluster)?;
+    ensure!(peak < limit, "the member has used {peak} bytes");
+    Ok(())
 }
 
 async fn work(program: &Path, cluster: &mut Cluster, seed: u64) -> Result<Outcome> {

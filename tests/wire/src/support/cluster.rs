@@ -93,6 +93,17 @@ pub struct NewMember {
     pub initial_cluster: String,
 }
 
+impl NewMember {
+    pub fn restore_flags(&self) -> [String; 4] {
+        [
+            format!("--name={}", self.name),
+            format!("--data-dir={}", self.data_dir.display()),
+            format!("--initial-cluster={}", self.initial_cluster),
+            format!("--initial-advertise-peer-urls={}", self.peer_url),
+        ]
+    }
+}
+
 impl Cluster {
     /// Starts all members and waits until each answers a linearizable read.
     pub async fn start(plan: &Plan) -> Result<Self> {

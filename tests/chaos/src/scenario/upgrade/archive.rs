@@ -17,7 +17,6 @@ const HEADING: &str = "restore ";
 /// Once a second the archiver notes the revision of each store. A restore needs such a note to find the state of another
 /// store at a revision of the default store.
 const NOTE_TIME: Duration = Duration::from_secs(3);
-const KEY: &str = "the key of all frozen archives, which is no secret";
 
 pub struct Archive<'a> {
     options: &'a Options,
@@ -26,21 +25,14 @@ pub struct Archive<'a> {
 }
 
 impl Archive<'_> {
-    pub fn plain(options: &Options) -> Archive<'_> {
-        Archive {
-            options,
-            directory: options.directory.join("archive"),
-            key_file: None,
-        }
-    }
-
-    pub fn encrypted(options: &Options) -> anyhow::Result<Archive<'_>> {
+    pub fn new<'a>(options: &'a Options, key: Option<&str>) -> anyhow::Result<Archive<'a>> {
         let key_file = options.directory.join("archive.key");
         fs::create_dir_all(&options.directory)?;
-        fs::write(&key_file, KEY)?;
+        fs::write(&key_file, key.unwrap_or_default())?;
         Ok(Archive {
-            key_file: Some(key_file),
-            ..Archive::plain(options)
+            options,
+            directory: options.directory.join("archive"),
+            key_file: key.map(|_| key_file),
         })
     }
 
@@ -52,12 +44,9 @@ impl Archive<'_> {
         for state in states {
             let (target, expected) = state.split_once('\n').context("a state is empty")?;
             let found = self.restore(target).await?;
-            tally.check(
-                &format!("the restore of {target} has the whole content"),
-                &frozen::differences(&found, expected),
-            );
+            frozen::compare(tally, &format!("the restore of {target}"), &found, expected);
         }
-        let without_key = Archive::plain(self.options);
+        let without_key = Archive::new(self.options, None)?;
         ensure!(
             self.key_file.is_none() || without_key.restore("newest").await.is_err(),
             "the archive is not encrypted"
@@ -100,7 +89,7 @@ impl Archive<'_> {
         let mut cluster = frozen::prepare_with_stores(self.options, scratch)?;
         cluster.recover().await?;
         stores::write_first_part(&mut cluster).await?;
-        let mut run = frozen::client(&cluster, &["archive", "run", "--interval=1s"]);
+        let mut run = frozen::client(&cluster, "archive run --interval=1s");
         self.add_flags(&mut run).arg("--scratch-dir").arg(scratch);
         let archiver = Background::start(&mut run, &scratch.join("archiver.log"))?;
         self.wait_until_archived(&mut cluster).await?;

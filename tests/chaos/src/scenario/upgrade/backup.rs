@@ -48,10 +48,7 @@ pub async fn open(name: &str, options: &Options, tally: &mut Tally) -> anyhow::R
     let mut cluster = frozen::prepare(options)?;
     restore(&mut cluster, &folder.join(CLUSTER_FILE)).await?;
     let found = describe(&cluster).await?;
-    tally.check(
-        "the restored cluster has the whole content",
-        &frozen::differences(&found, &expected),
-    );
+    frozen::compare(tally, "the restored cluster", &found, &expected);
     Ok(())
 }
 
@@ -61,26 +58,14 @@ pub async fn open_stores(name: &str, options: &Options, tally: &mut Tally) -> an
     let mut cluster = frozen::prepare_with_stores(options, &options.directory)?;
     restore(&mut cluster, &folder.join(CLUSTER_FILE)).await?;
     let found = describe_stores(&mut cluster).await?;
-    tally.check(
-        "the restored cluster has the whole content",
-        &frozen::differences(&found, &expected),
-    );
+    frozen::compare(tally, "the restored cluster", &found, &expected);
 
     stores::delete(&cluster, WITH_USERS).await?;
-    let arguments = [
-        "store",
-        "restore",
-        WITH_USERS,
-        "--keep-revision",
-        "--client",
-        WITH_USERS,
-    ];
-    command::output(frozen::client(&cluster, &arguments).arg(folder.join(STORE_FILE)))?;
+    let line =
+        format!("store restore {WITH_USERS} {STORE_FILE} --keep-revision --client {WITH_USERS}");
+    command::output(frozen::client(&cluster, &line).current_dir(folder))?;
     let found = describe_stores(&mut cluster).await?;
-    tally.check(
-        "the restored store has the whole content",
-        &frozen::differences(&found, &expected),
-    );
+    frozen::compare(tally, "the restored store", &found, &expected);
     Ok(())
 }
 
@@ -89,12 +74,7 @@ pub async fn freeze(name: &str, options: &Options, tally: &mut Tally) -> anyhow:
     frozen::start_member(&mut cluster.members[0]).await?;
     content::write_first_part(cluster.probe(0)).await?;
     content::write_second_part(cluster.probe(0)).await?;
-    let packed = save(
-        name,
-        options,
-        &cluster,
-        &[(&["snapshot", "save"], CLUSTER_FILE)],
-    );
+    let packed = save(name, options, &cluster, &[]);
     tally.outcome("the backup is packed", packed);
     frozen::save_description(name, &describe(&cluster).await?)
 }
@@ -105,28 +85,18 @@ pub async fn freeze_stores(name: &str, options: &Options, tally: &mut Tally) -> 
     stores::write_first_part(&mut cluster).await?;
     standbys::write(&mut cluster, "early").await?;
     stores::write_second_part(&mut cluster).await?;
-    let files: [(&[&str], &str); 2] = [
-        (&["snapshot", "save"], CLUSTER_FILE),
-        (&["store", "backup", WITH_USERS], STORE_FILE),
-    ];
-    tally.outcome(
-        "the backups are packed",
-        save(name, options, &cluster, &files),
-    );
+    let line = format!("store backup {WITH_USERS} {STORE_FILE}");
+    let packed = save(name, options, &cluster, &[&line]);
+    tally.outcome("the backups are packed", packed);
     frozen::save_description(name, &describe_stores(&mut cluster).await?)
 }
 
-/// Writes each file with its command, and packs them all.
-fn save(
-    name: &str,
-    options: &Options,
-    cluster: &Cluster,
-    files: &[(&[&str], &str)],
-) -> anyhow::Result<()> {
+/// Saves the cluster, runs the commands in `more`, and packs all their files.
+fn save(name: &str, options: &Options, cluster: &Cluster, more: &[&str]) -> anyhow::Result<()> {
     let folder = options.directory.join("backups");
     fs::create_dir_all(&folder)?;
-    for (arguments, file) in files {
-        command::output(frozen::client(cluster, arguments).arg(folder.join(file)))?;
+    for line in [&[&*format!("snapshot save {CLUSTER_FILE}")], more].concat() {
+        command::output(frozen::client(cluster, line).current_dir(&folder))?;
     }
     frozen::pack(name, &folder, ".")
 }

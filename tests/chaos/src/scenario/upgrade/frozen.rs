@@ -14,7 +14,9 @@ use tokio::time::sleep;
 use xtask::{paths, release::RELEASES};
 
 use super::{
-    LIMIT, archive, backup,
+    LIMIT,
+    archive::Archive,
+    backup,
     content::{self, History, PASSWORD},
     standbys, stores,
 };
@@ -28,6 +30,7 @@ use crate::{
 
 /// The index of the first release that has stores and archives.
 const FIRST_WITH_STORES: usize = 2;
+const KEY: Option<&str> = Some("the key of all frozen archives, which is no secret");
 const FOLDER: &str = "tests/chaos/data";
 /// Set this variable to the commit of a release to write its files, with the server in `MAINSTAY_BIN`.
 const FREEZE: &str = "MAINSTAY_FREEZE";
@@ -39,8 +42,8 @@ enum Kind {
     Backup,
     Stores,
     StoreBackups,
-    Archive,
-    EncryptedArchive,
+    /// With its key.
+    Archive(Option<&'static str>),
 }
 
 /// Each kind with the end of its file names, and the index of the first release that can write it.
@@ -49,12 +52,8 @@ const KINDS: [(Kind, &str, usize); 6] = [
     (Kind::Backup, "-backup", 0),
     (Kind::Stores, "-stores", FIRST_WITH_STORES),
     (Kind::StoreBackups, "-store-backups", FIRST_WITH_STORES),
-    (Kind::Archive, "-archive", FIRST_WITH_STORES),
-    (
-        Kind::EncryptedArchive,
-        "-encrypted-archive",
-        FIRST_WITH_STORES,
-    ),
+    (Kind::Archive(None), "-archive", FIRST_WITH_STORES),
+    (Kind::Archive(KEY), "-encrypted-archive", FIRST_WITH_STORES),
 ];
 
 impl Kind {
@@ -69,12 +68,7 @@ impl Kind {
                 open(&name, cluster, describe_stores, tally).await
             }
             Kind::StoreBackups => backup::open_stores(&name, options, tally).await,
-            Kind::Archive => archive::Archive::plain(options).open(&name, tally).await,
-            Kind::EncryptedArchive => {
-                archive::Archive::encrypted(options)?
-                    .open(&name, tally)
-                    .await
-            }
+            Kind::Archive(key) => Archive::new(options, key)?.open(&name, tally).await,
         };
         scenario(&title, steps)
     }
@@ -86,12 +80,7 @@ impl Kind {
             Kind::Backup => backup::freeze(&name, options, tally).await,
             Kind::Stores => freeze_stores(&name, options, tally).await,
             Kind::StoreBackups => backup::freeze_stores(&name, options, tally).await,
-            Kind::Archive => archive::Archive::plain(options).freeze(&name, tally).await,
-            Kind::EncryptedArchive => {
-                archive::Archive::encrypted(options)?
-                    .freeze(&name, tally)
-                    .await
-            }
+            Kind::Archive(key) => Archive::new(options, key)?.freeze(&name, tally).await,
         };
         scenario(&title, steps)
     }
@@ -108,12 +97,12 @@ pub fn cases() -> Vec<Case> {
     KINDS.into_iter().flat_map(of_kind).collect()
 }
 
-/// A command of the member's program that connects to the member as root.
-pub fn client(cluster: &Cluster, arguments: &[&str]) -> Command {
+/// A command of the member's program that connects to the member as root. Spaces separate the words of `line`.
+pub fn client(cluster: &Cluster, line: &str) -> Command {
     let member = &cluster.members[0];
     let mut command = Command::new(&member.program);
     command
-        .args(arguments)
+        .args(line.split(' '))
         .args(["--endpoints", &member.client_url()]);
     command.args(["--user", ROOT, "--password", PASSWORD]);
     // The member's certificate selects the default store.
@@ -178,13 +167,15 @@ async fn open(
     for start in ["first", "second"] {
         start_member(&mut cluster.members[0]).await?;
         let found = describe(&mut cluster).await?;
-        tally.check(
-            &format!("the {start} start has the whole content"),
-            &differences(&found, &expected),
-        );
+        compare(tally, &format!("the {start} start"), &found, &expected);
         cluster.members[0].stop()?;
     }
     Ok(())
+}
+
+pub fn compare(tally: &mut Tally, what: &str, found: &str, expected: &str) {
+    let name = format!("{what} has the whole content");
+    tally.check(&name, &differences(found, expected));
 }
 
 pub fn differences(found: &str, expected: &str) -> Vec<String> {

@@ -11,7 +11,7 @@ use mainstay_network::relay::{Action, Flow, Link, Relay};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::scene::{MEMBER_FLAGS, OPENED, READY, Scene, WAIT};
+use super::scene::{OPENED, READY, Scene, WAIT};
 use crate::clients::apiserver::control_plane::ControlPlane;
 use crate::clients::apiserver::load::{self, NAMESPACE};
 use crate::support::options::Options;
@@ -42,14 +42,7 @@ pub async fn lists_both(options: &Options) -> Result<()> {
         more_events.wait().await?;
 
         scene.run("mainstay migrate back back.db $TO").await?;
-        scene.source.kill_all()?;
-        scene
-            .restore(
-                &scene.source,
-                &format!("etcdutl snapshot restore back.db {MEMBER_FLAGS}"),
-            )
-            .await?;
-        scene.source.start_all().await?;
+        scene.restore_source("back.db").await?;
         scene
             .start("move run", "the hashes are equal")
             .await

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use mainstay_client::maintenance::{Alarm, AlarmKind};
 use mainstay_harness::ports::free_port;
 
-use super::scene::{MEMBER_FLAGS, OPENED, READY, Scene, plain_client};
+use super::scene::{OPENED, READY, Scene, plain_client};
 use crate::operations::stores::hosting::expect_content;
 use crate::support::options::Options;
 
@@ -191,14 +191,7 @@ pub async fn hidden_changes(options: &Options, etcd: &Path) -> Result<()> {
         "user grant-role eve app",
         "role grant-permission app read b --prefix",
     ] {
-        scene.source.kill_all()?;
-        scene
-            .restore(
-                &scene.source,
-                &format!("etcdutl snapshot restore early.db {MEMBER_FLAGS}"),
-            )
-            .await?;
-        scene.source.start_all().await?;
+        scene.restore_source("early.db").await?;
         scene
             .refused(
                 &format!("old {change}; move switch --stop-command false"),

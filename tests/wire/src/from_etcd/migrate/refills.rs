@@ -197,13 +197,7 @@ pub async fn auth_revisions(options: &Options) -> Result<()> {
         ))
         .await?;
     scene.source = Cluster::new(&etcd_plan(&options.peers, 2))?;
-    scene
-        .restore(
-            &scene.source,
-            &format!("etcdutl snapshot restore $NAME.db {MEMBER_FLAGS}"),
-        )
-        .await?;
-    scene.source.start_all().await?;
+    scene.restore_source("$NAME.db").await?;
     scene.expect(SWITCH, OPENED).await?;
     scene
         .run("new auth status | grep 'AuthRevision: [45]'")

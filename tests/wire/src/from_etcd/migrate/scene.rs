@@ -230,6 +230,14 @@ impl Scene {
         Ok(())
     }
 
+    /// Restores each member of the source from `file` with etcdutl, and starts them.
+    pub async fn restore_source(&mut self, file: &str) -> Result<()> {
+        self.source.kill_all()?;
+        let script = format!("etcdutl snapshot restore {file} {MEMBER_FLAGS}");
+        self.restore(&self.source, &script).await?;
+        self.source.start_all().await
+    }
+
     /// Starts the members of a standby, which answer no read of a client.
     pub async fn start_standby(&mut self) -> Result<()> {
         self.target.members.iter_mut().try_for_each(Member::start)?;

@@ -7,7 +7,7 @@ use mainstay_client::Client;
 
 use crate::operations::archive::fixture::Fixture;
 use crate::operations::snapshot::Product;
-use crate::operations::snapshot::tools::{Tools, new_cluster_flags};
+use crate::operations::snapshot::tools::Tools;
 use crate::operations::stores::hosting::expect_content;
 use crate::support::cluster::{Cluster, NewMember};
 use crate::support::command::output;
@@ -67,9 +67,7 @@ pub async fn expect_in_backup(
 ) -> Result<()> {
     let restore = async |member: &NewMember| {
         let mut restore = fixture.mainstay("snapshot");
-        restore
-            .args(["restore", url])
-            .args(new_cluster_flags(member));
+        restore.args(["restore", url]).args(member.restore_flags());
         output(&mut restore).await.map(drop)
     };
     let plan = Product::Mainstay.plan(&Tools::new(options)?, 1);

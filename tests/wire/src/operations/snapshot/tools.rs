@@ -89,14 +89,14 @@ impl Tools {
             Product::Mainstay => &self.mainstay,
         });
         restore.args(["snapshot", "restore"]).arg(file);
-        restore.args(new_cluster_flags(member)).args(flags);
+        restore.args(member.restore_flags()).args(flags);
         command::output(&mut restore).await.map(drop)
     }
 
     /// Imports the data directory of etcd. Fails if the import did not have to apply any log entries.
     pub async fn import(&self, old_dir: &Path, member: &NewMember) -> Result<()> {
         let mut import = self.command("import --from-data-dir");
-        import.arg(old_dir).args(new_cluster_flags(member));
+        import.arg(old_dir).args(member.restore_flags());
         let output = command::output(&mut import).await?;
         ensure!(
             output.starts_with("applied "),
@@ -129,15 +129,6 @@ impl Tools {
         command.args(line.split(' '));
         command
     }
-}
-
-pub fn new_cluster_flags(member: &NewMember) -> [String; 4] {
-    [
-        format!("--name={}", member.name),
-        format!("--data-dir={}", member.data_dir.display()),
-        format!("--initial-cluster={}", member.initial_cluster),
-        format!("--initial-advertise-peer-urls={}", member.peer_url),
-    ]
 }
 
 fn text(path: &Path) -> Result<&str> {

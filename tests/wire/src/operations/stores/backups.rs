@@ -21,13 +21,10 @@ use crate::support::options::Options;
 async fn restore(tool: &Path, plan: &Plan, file: &Path) -> Result<Cluster> {
     let prepare = async |member: &NewMember| {
         let mut command = Command::new(tool);
-        command.args(["snapshot", "restore"]).arg(file).args([
-            format!("--name={}", member.name),
-            format!("--data-dir={}", member.data_dir.display()),
-            format!("--initial-cluster={}", member.initial_cluster),
-            format!("--initial-advertise-peer-urls={}", member.peer_url),
-        ]);
-        command::output(&mut command).await.map(drop)
+        command.args(["snapshot", "restore"]).arg(file);
+        command::output(command.args(member.restore_flags()))
+            .await
+            .map(drop)
     };
     Cluster::start_prepared(plan, prepare).await
 }

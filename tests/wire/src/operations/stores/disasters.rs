@@ -59,14 +59,7 @@ pub async fn restored_cluster(options: &Options) -> Result<()> {
     let restore = async |member: &NewMember| {
         let mut restore =
             hosting.program("snapshot restore all.db --bump-revision=1000 --mark-compacted");
-        restore.arg("--data-dir").arg(&member.data_dir);
-        restore.args([
-            "--name",
-            &member.name,
-            "--initial-cluster",
-            &member.initial_cluster,
-        ]);
-        command::output(restore.args(["--initial-advertise-peer-urls", &member.peer_url]))
+        command::output(restore.args(member.restore_flags()))
             .await
             .map(drop)
     };
@@ -136,16 +129,8 @@ pub async fn hashes(options: &Options) -> Result<()> {
         let restore = async |member: &NewMember| {
             let number = numbers[usize::from(member.initial_cluster.starts_with(&member.name))];
             let mut restore = sources[number].program("snapshot restore all.db");
-            restore.arg("--data-dir").arg(&member.data_dir);
-            restore.args([
-                "--name",
-                &member.name,
-                "--initial-cluster",
-                &member.initial_cluster,
-            ]);
-            command::output(restore.args(["--initial-advertise-peer-urls", &member.peer_url]))
-                .await?;
-            // As after a restore by 0.2. With their marks, the members would refuse each other.
+            command::output(restore.args(member.restore_flags())).await?;
+            // With their marks, the members would refuse each other.
             Ok(std::fs::remove_file(
                 member.data_dir.join("member/first-data"),
             )?)
