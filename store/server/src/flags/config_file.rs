@@ -26,8 +26,7 @@ use yaml::{Map, Node};
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// In a file, etcd reads these values as if the key were missing.
-const SAME_AS_MISSING: [(&str, &str); 6] = [
-    ("cors", ""),
+const SAME_AS_MISSING: [(&str, &str); 5] = [
     ("host-whitelist", ""),
     ("initial-cluster", DEFAULT_INITIAL_CLUSTER),
     ("initial-cluster-state", ""),

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use mainstay_transport::{MemberTlsFiles, TlsPolicy, TlsVersion, supports_cipher_suite};
 
 use super::error::FlagError;
-use super::values::Values;
+use super::values::{Values, items};
 use crate::settings::{ListenUrl, TlsCertificate, TlsSettings};
 
 /// The names of the flags, which differ for clients and peers.
@@ -286,12 +286,8 @@ fn path(values: &Values, flag: &str) -> Option<PathBuf> {
         .map(PathBuf::from)
 }
 
-/// The entries of a comma-separated list, without empty ones.
 fn names(values: &Values, flag: &str) -> Vec<String> {
-    let all = values.text(flag).split(',').map(str::trim);
-    all.filter(|name| !name.is_empty())
-        .map(str::to_owned)
-        .collect()
+    items(values.text(flag)).map(str::to_owned).collect()
 }
 
 #[cfg(test)]

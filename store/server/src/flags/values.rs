@@ -163,6 +163,12 @@ impl Values {
     }
 }
 
+/// The entries of a comma-separated list, without empty ones.
+pub fn items(list: &str) -> impl Iterator<Item = &str> {
+    let all = list.split(',').map(str::trim);
+    all.filter(|item| !item.is_empty())
+}
+
 /// Whether a value is equal to the default.
 fn is_default(flag: &Flag, value: &str) -> bool {
     match flag.kind {

@@ -213,7 +213,8 @@ fn values_that_only_a_file_may_have_mean_the_default() {
          listen-client-urls: http://127.0.0.1:1\nraft-read-timeout: long\n1: one\n",
     )
     .unwrap();
-    assert_eq!(settings.access.origins, mainstay_api::AllowList::All);
+    let no_origin = mainstay_api::AllowList::Only([].into());
+    assert_eq!(settings.access.origins, no_origin);
     assert_eq!(settings.access.hosts, mainstay_api::AllowList::All);
     assert_eq!(settings.log.outputs, [LogOutput::Stderr]);
     assert_eq!(settings.max_concurrent_streams, u32::MAX);

@@ -121,6 +121,7 @@ const VALUES: &[(&str, &str)] = &[
 /// Flags and values that only one of the servers accepts. The third column says what etcd does.
 const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("corrupt-check-time", "-1s", "etcd panics"),
+    ("cors", "", "etcd needs an origin"),
     ("logger", "capnslog", "only etcd 3.4 starts"),
     ("discovery-fallback", "proxy", "only etcd 3.4 and 3.5 start"),
     ("v2-deprecation", "not-yet", "only etcd 3.5 starts"),
