@@ -19,6 +19,8 @@ pub const MEMBER: &[Flag] = &[
          in etcd."),
     flag("require-etcd-data", "false", Bool, "",
         "Like `--import-etcd-data`, but refuses to start if the data directory is empty. Not in etcd."),
+    flag("accept-v2-keys", "false", Bool, "",
+        "Lets the import drop etcd's v2 keys. Not in etcd."),
     flag("membership-intent-file", "", Text, "FILE",
         "A JSON file in which an operator says whether this member forms, joins or restores a \
          cluster. Not in etcd."),
