@@ -50,6 +50,14 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
             majority::promotion,
         ),
         case(
+            "majority: a dead learner is not promoted",
+            majority::dead_learner,
+        ),
+        case(
+            "majority: a ready learner is promoted at once",
+            majority::ready_learners,
+        ),
+        case(
             "majority: without the strict check it is",
             majority::promotion_without_strict_check,
         ),
