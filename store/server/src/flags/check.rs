@@ -391,7 +391,9 @@ mod tests {
                 _ => continue,
             };
             let argument = format!("--{}={largest}", flag.name);
-            assert_eq!(read(&[&argument, "--peer-auto-tls"], &[]).err(), None);
+            let https = "--listen-peer-urls=https://127.0.0.1:2380";
+            let flags = [argument.as_str(), "--peer-auto-tls", https];
+            assert_eq!(read(&flags, &[]).err(), None);
         }
         let settings = read(
             &["--max-request-bytes=104857600", "--max-txn-ops=16384"],

@@ -36,7 +36,7 @@ fn start(file: Option<&str>, words: &str) -> Result<(), String> {
 }
 
 fn assert_refused(file: Option<&str>, words: &str, correction: &str) {
-    let error = start(file, words).expect_err(&format!("{file:?} {words}"));
+    let error = start(file, words).err().unwrap_or_default();
     assert!(error.contains(correction), "{file:?} {words}: {error}");
 }
 
@@ -231,7 +231,7 @@ fn the_flags_and_variables_of_the_products_of_etcds_image_are_accepted() {
     for product in &products {
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(&file, product["config"].as_str().unwrap_or_default()).unwrap();
-        let list = |key| product["container"][key].as_array().into_iter().flatten();
+        let list = |key: &str| product["container"][key].as_array().into_iter().flatten();
         let words = list("command").chain(list("args")).skip(1);
         let words = Vec::from_iter(words.map(|word| {
             word.as_str()
