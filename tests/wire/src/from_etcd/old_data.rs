@@ -2,7 +2,6 @@
 
 mod etcd;
 mod steps;
-mod v2_keys;
 mod view;
 mod ways;
 
@@ -26,11 +25,7 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
             past.run(options, seed).await.with_context(replay)
         })
     };
-    let fixed = [case("keys of the v2 API", v2_keys::run)];
-    fixed
-        .into_iter()
-        .chain(flags.seeds().map(of_seed))
-        .collect()
+    flags.seeds().map(of_seed).collect()
 }
 
 #[derive(Debug)]

@@ -134,8 +134,7 @@ impl Context {
             if shape.costly_steps == 0 {
                 return Ok(permit);
             }
-            self.barrier_before_write().await?;
-            self.ensure_not_standby()?;
+            self.read_barrier().await?;
             let work = self.estimate(body.clone(), shape, checks_leases).await?;
             count = count.max(permits(
                 of_text + work / (self.allowance() / STORE_WRITE_PERMITS as u64),

@@ -105,8 +105,17 @@ pub async fn member_promote(
     metadata: RequestMetadata,
     request: MemberPromoteRequest,
 ) -> Result<MemberPromoteResponse, Status> {
-    let change = MembershipChange::Promote { id: request.id };
-    let result = propose_change(&context, &metadata, change).await;
+    let promoted = propose_change(
+        &context,
+        &metadata,
+        MembershipChange::Promote { id: request.id },
+    )
+    .await;
+    let result = promoted.map_err(|error| match error {
+        // The error of etcd.
+        Error::DeadlineExceeded => Error::NoLeader,
+        error => error,
+    });
     context.metrics.promotions.count(result.err());
     result?;
     Ok(MemberPromoteResponse {
