@@ -19,9 +19,9 @@ const END: &str = "<!-- end -->";
 #[rustfmt::skip]
 const HEADLINES: [(&str, [&str; 2]); 7] = [
     ("CPU of all members for a put, at 300 puts a second", ["300 puts a second", "CPU for each put"]),
-    ("the same at 1,000 puts a second", ["1,000 puts a second", "CPU for each put"]),
-    ("most renewals of Kubernetes node leases, after the first of each", ["leases, later renewals", "throughput"]),
-    ("objects that the first list after a start returns", ["100,000 objects of 4 KiB, one member", "first `RangeStream`"]),
+    ("CPU of all members for a put, at 1,000 puts a second", ["1,000 puts a second", "CPU for each put"]),
+    ("highest rate of repeated renewals of Kubernetes node leases", ["leases, later renewals", "throughput"]),
+    ("speed of the first list after a start, in objects of 4 KiB", ["100,000 objects of 4 KiB, one member", "first `RangeStream`"]),
     ("resident memory of a member with a million keys", ["1 million keys of 256 B", "resident memory per member"]),
     ("pause of writes after the leader's process is killed", ["3 members, killed leader", "pause"]),
     ("pause of writes after the leader's machine dies (a frozen process)", ["3 members, frozen leader", "pause"]),
