@@ -28,7 +28,6 @@ pub const SUITES: &[Suite] = &[
     compiler(ByName, "old-servers", 0, "xtask step old-servers").uses(Cargo).with(&[Git]),
     compiler(Ci, "clippy", 0, "xtask step clippy").uses(Cargo).with(&[Protoc]),
     compiler(Ci, "doc", 0, "xtask step doc-tests").uses(Cargo).with(&[Protoc]),
-    suite(Ci, "last-release", 60, 100, "xtask last-release").uses(Cargo).after("etcd").requires(History).with(&[Ip]),
     // Releases build each program alone, and users the client. Their dependencies then lack the features that only other crates enable.
     compiler(Full, "alone", 0, "cargo check --locked --package mainstay-server && cargo check --locked --package mainstay-client && \
         cargo check --locked --package mainstay-operator && cargo check --locked --package kubectl-mainstay").uses(Cargo),
@@ -47,6 +46,7 @@ pub const SUITES: &[Suite] = &[
     peers("azurite", "xtask clients azurite").with(&[Npm]),
     peers("other-clients", "xtask clients").with(CLIENTS),
     compiler(Ci, "go-lint", 0, "xtask step go-lint").after("etcd"),
+    suite(Ci, "last-release", 60, 100, "xtask last-release").uses(Cargo).after("etcd").requires(History).with(&[Ip]),
 
     demanding(Full, "operator", 45, 100, "xtask kube test operator --core --access")
         .long("xtask kube test operator --long")
