@@ -6,6 +6,7 @@
 
 use std::error::Error as _;
 
+use mainstay_proto::error_code;
 use tonic::{Code, ConnectError, Status};
 
 /// Errors that a new login can solve: the token is unknown, or users and roles have changed since it was issued.
@@ -53,7 +54,9 @@ impl ErrorClass {
         if TOKEN_TEXTS.iter().any(|text| message.contains(text)) {
             return ErrorClass::TokenStale;
         }
+        let code = status.metadata().get(error_code::KEY);
         if never_sent(status)
+            || code.is_some_and(|code| code == error_code::BACKUP_UNCONFIRMED)
             || NOT_PROCESSED_TEXTS
                 .iter()
                 .any(|text| message.contains(text))

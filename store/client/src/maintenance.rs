@@ -14,6 +14,7 @@ mod usage;
 
 use std::time::Duration;
 
+use mainstay_proto::WITHOUT_QUORUM_HEADER;
 use mainstay_proto::admin::{TopRequest, admin_client::AdminClient};
 use mainstay_proto::etcdserverpb::alarm_request::AlarmAction;
 use mainstay_proto::etcdserverpb::downgrade_request::DowngradeAction;
@@ -22,6 +23,8 @@ use mainstay_proto::etcdserverpb::{
     AlarmRequest, AlarmType, DefragmentRequest, DowngradeRequest, HashKvRequest, MoveLeaderRequest,
     SnapshotRequest, StatusRequest,
 };
+use tonic::Request;
+use tonic::metadata::{MetadataMap, MetadataValue};
 
 use crate::calls::CallKind;
 use crate::client::Client;
@@ -154,9 +157,24 @@ impl Maintenance {
     }
 
     /// Starts a backup in etcd's file format. The deadline applies to the start and to each message of the
-    /// member.
+    /// member. A quorum confirms that the backup contains every acknowledged write; etcd does not check that.
     pub async fn snapshot(&self) -> Result<Snapshot, Error> {
-        let send = |channel| async move { Stub::new(channel).snapshot(SnapshotRequest {}).await };
+        self.start_snapshot(MetadataMap::new()).await
+    }
+
+    /// Like [`Maintenance::snapshot`], for a member that has lost its quorum. The backup can lack acknowledged writes.
+    pub async fn snapshot_without_quorum(&self) -> Result<Snapshot, Error> {
+        let mut metadata = MetadataMap::new();
+        metadata.insert(WITHOUT_QUORUM_HEADER, MetadataValue::from_static("true"));
+        self.start_snapshot(metadata).await
+    }
+
+    async fn start_snapshot(&self, metadata: MetadataMap) -> Result<Snapshot, Error> {
+        let send = |channel| {
+            let mut request = Request::new(SnapshotRequest {});
+            *request.metadata_mut() = metadata.clone();
+            async move { Stub::new(channel).snapshot(request).await }
+        };
         let stream = self
             .client
             .call(snapshot::CALL, CallKind::Read, send)

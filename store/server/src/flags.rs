@@ -28,6 +28,7 @@ pub mod suggest;
 mod table;
 mod telemetry;
 mod tls;
+mod unheeded;
 pub mod urls;
 mod values;
 
@@ -111,10 +112,13 @@ fn with_variables_or_file(
     mut given: Values,
     environment: &[(String, String)],
 ) -> Result<Values, FlagError> {
-    match config_file::path(&given, environment) {
-        Some(path) => config_file::load(&given, &path, environment),
-        None => env::read(&mut given, environment.iter().cloned()).map(|()| given),
+    if let Some(path) = config_file::path(&given, environment) {
+        return config_file::load(&given, &path, environment);
     }
+    env::read(&mut given, environment.iter().cloned())?;
+    env::note_unheeded(&mut given, environment);
+    config_file::note_file_of_old_flag(&mut given);
+    Ok(given)
 }
 
 /// The data directory and all given values of a member with these arguments. `None` if they are wrong, or those of a command.

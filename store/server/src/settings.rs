@@ -47,6 +47,8 @@ pub struct Settings {
     pub import_etcd_data: bool,
     /// Do not start if the data directory contains neither the data of etcd nor our own.
     pub require_etcd_data: bool,
+    /// An import may leave out the keys of etcd's v2 API.
+    pub accept_v2_keys: bool,
     /// File with the membership intent, in which an operator says what this member must do.
     pub intent_file: Option<PathBuf>,
     pub heartbeat: Duration,

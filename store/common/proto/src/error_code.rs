@@ -3,6 +3,7 @@
 /// The key in the metadata.
 pub const KEY: &str = "mainstay-error";
 
+pub const BACKUP_UNCONFIRMED: &str = "BackupUnconfirmed";
 pub const MEMBER_SILENT: &str = "MemberSilent";
 pub const MEMBER_TOO_OLD: &str = "MemberTooOld";
 pub const STANDBY_DIVERGED: &str = "StandbyDiverged";

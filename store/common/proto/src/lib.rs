@@ -58,5 +58,8 @@ pub use mainstay::entry;
 /// The messages between members.
 pub use mainstay::peer;
 
+/// If this request header is `true`, a member sends a backup of its own data, which no quorum has confirmed.
+pub const WITHOUT_QUORUM_HEADER: &str = "mainstay-without-quorum";
+
 /// Encoded `FileDescriptorSet` of all packages, for gRPC reflection.
 pub const FILE_DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

@@ -10,19 +10,21 @@ use crate::certificate::Certificate;
 /// webpki wants two labels after a wildcard. Go also accepts `*.etcd`, which covers the short names of pods.
 pub(crate) fn verify(certificate: &CertificateDer<'_>, host: &ServerName<'_>) -> Result<(), Error> {
     verify_server_name(&ParsedCertificate::try_from(certificate)?, host).or_else(|error| {
-        let names = Certificate::read(certificate).map(|it| it.dns_names);
-        match host {
-            ServerName::DnsName(host)
-                if names
-                    .iter()
-                    .flatten()
-                    .any(|name| covers(name, host.as_ref())) =>
-            {
+        let read = Certificate::read(certificate);
+        match (host, read) {
+            (ServerName::DnsName(host), Some(read)) if read.has_wildcard_for(host.as_ref()) => {
                 Ok(())
             }
             _ => Err(error),
         }
     })
+}
+
+impl Certificate {
+    /// Whether one of its names is a wildcard, such as `*.example`, that covers the host.
+    pub fn has_wildcard_for(&self, host: &str) -> bool {
+        self.dns_names.iter().any(|name| covers(name, host))
+    }
 }
 
 fn covers(wildcard: &str, host: &str) -> bool {

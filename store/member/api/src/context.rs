@@ -250,6 +250,15 @@ impl Context {
         self.admin_barrier_with(Error::from).await
     }
 
+    /// Like [`Context::admin_barrier`], for a write that is not proposed yet.
+    pub async fn barrier_before_write(&self) -> Result<(), Status> {
+        let translate = |error| match error {
+            ReadError::Timeout | ReadError::Stopped => Error::TryAnotherMember,
+            ReadError::TooManyRequests => Error::TooManyRequests,
+        };
+        self.admin_barrier_with(translate).await
+    }
+
     /// Like [`Context::admin_barrier`], for a service that has its own errors.
     pub async fn admin_barrier_with(
         &self,

@@ -221,7 +221,13 @@ async fn route_infrequent<B: IncomingBody>(request: GrpcRequest<B>) -> Response<
         Method::Defragment => request.unary(maintenance::defragment).await,
         Method::Hash => request.unary(maintenance::hash).await,
         Method::HashKv => request.unary(maintenance::hash_kv).await,
-        Method::Snapshot => request.stream(snapshot::snapshot).await,
+        Method::Snapshot => {
+            let confirmation = snapshot::Confirmation::of(request.request.headers());
+            let handler = |context, messages, metadata| {
+                snapshot::snapshot(context, messages, metadata, confirmation)
+            };
+            request.stream(handler).await
+        }
         Method::MoveLeader => request.unary(maintenance::move_leader).await,
         Method::AuthEnable => request.unary_with_metadata(auth::enable).await,
         Method::AuthDisable => request.unary_with_metadata(auth::disable).await,

@@ -143,6 +143,9 @@ errors! {
         PasswordTooLong => InvalidArgument, "mainstay: password is longer than 512 bytes";
         // Not in etcd, which has no limit for alarms.
         TooManyAlarms => ResourceExhausted, "mainstay: too many alarms";
+        // Not in etcd, which sends old data. After the code Unavailable, etcdctl would try for ever.
+        BackupUnconfirmed => FailedPrecondition,
+            "mainstay: no quorum has confirmed that this member has the newest data; ask another member, or accept older data with `mainstay snapshot save --without-quorum`";
         // Not in etcd, which waits for the client for ever.
         BackupStalled => Aborted, "mainstay: the client has stopped reading the backup";
         RequestStalled => DeadlineExceeded, "mainstay: the request was not completed in time";
@@ -255,6 +258,10 @@ mod tests {
     #[test]
     fn only_our_own_errors_carry_a_code() {
         for (error, code) in [
+            (
+                Error::BackupUnconfirmed,
+                Some(error_code::BACKUP_UNCONFIRMED),
+            ),
             (Error::MemberSilent, Some(error_code::MEMBER_SILENT)),
             (Error::MemberTooOld, Some(error_code::MEMBER_TOO_OLD)),
             (Error::StandbyDiverged, Some(error_code::STANDBY_DIVERGED)),

@@ -47,10 +47,10 @@ pub enum Protocols {
 const CERTIFICATE_IGNORED: &str = "CommonName of client sending a request against gateway will be ignored \
      and not used as expected\n";
 
-const CROSS_SITE_WRITE: &str =
-    "Pages of this origin cannot write here: the origin is not in --cors.\n";
+const OTHER_SITE: &str =
+    "Pages of this origin cannot use this member: the origin is not in --cors.\n";
 
-/// Answers a request by its path. At client URLs the rules of `http_access.rs` apply.
+/// Answers a request by its path, if the rules of `http_access.rs` allow it.
 pub async fn respond<B: IncomingBody>(
     context: &Arc<Context>,
     connection: &Arc<ConnectionState>,
@@ -61,21 +61,23 @@ pub async fn respond<B: IncomingBody>(
     if let Some(refusal) = wrong_port::refuse(&request, listener) {
         return refusal;
     }
-    let Listener::Client { secure, .. } = listener else {
-        return page(context, &request, listener).await;
-    };
     // The check of the host protects against DNS rebinding. With TLS it is not needed: the client has
     // already compared the host name with the certificate of this member.
-    if !secure && let Some(refusal) = context.access.check_host(&request) {
+    if matches!(listener, Listener::Client { secure: false, .. })
+        && let Some(refusal) = context.access.check_host(&request)
+    {
         return refusal;
+    }
+    if context.access.is_from_other_site(&request, &context.tls) {
+        connection.count_refusal(names::CROSS_SITE_WRITE);
+        return text(StatusCode::FORBIDDEN, OTHER_SITE.to_owned());
+    }
+    if listener == Listener::Metrics {
+        return page(context, &request, listener).await;
     }
     let origin = context
         .access
         .allowed_origin(request.headers().get(header::ORIGIN));
-    if context.access.is_cross_site_write(&request) {
-        connection.count_refusal(names::CROSS_SITE_WRITE);
-        return text(StatusCode::FORBIDDEN, CROSS_SITE_WRITE.to_owned());
-    }
     let mut response =
         if request.method() == Method::OPTIONS && request.uri().path() != serving::PATH {
             Response::new(Body::empty())

@@ -4,28 +4,42 @@
 
 use std::collections::BTreeSet;
 
-use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
+use mainstay_transport::{Certificate, CertificateRole, HostUrl, Tls};
 
 use crate::shorten::shorten;
 use crate::wire::grpc::{Body, text};
 
-/// `--cors`, `--host-whitelist` and `--enable-grpc-gateway`. By default every request is allowed,
-/// as in etcd.
-#[derive(Clone, Debug, Default)]
+const HTTP_PORT: u16 = 80;
+const HTTPS_PORT: u16 = 443;
+
+/// `--cors`, `--host-whitelist` and `--enable-grpc-gateway`. By default, only the pages of other sites are refused.
+#[derive(Clone, Debug)]
 pub struct HttpAccess {
-    /// Origins whose pages can read responses, as `scheme://host:port`.
+    /// The origins whose pages can use this member, in the form of [`web_origin`].
     pub origins: AllowList,
-    /// The host names by which clients without TLS can call this member. This protects against DNS
-    /// rebinding, where the host name of a web page points to this member.
+    /// The host names by which clients without TLS can call this member.
     pub hosts: AllowList,
+    /// The host names that the settings give to this member, in lower case.
+    pub own_names: BTreeSet<String>,
     /// Whether the paths below `/v3/` are disabled.
     pub gateway_disabled: bool,
 }
 
+impl Default for HttpAccess {
+    fn default() -> HttpAccess {
+        HttpAccess {
+            origins: AllowList::Only(BTreeSet::new()),
+            hosts: AllowList::All,
+            own_names: BTreeSet::new(),
+            gateway_disabled: false,
+        }
+    }
+}
+
 /// The allowed names.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AllowList {
-    #[default]
     All,
     Only(BTreeSet<String>),
 }
@@ -59,50 +73,67 @@ impl HttpAccess {
         Some(text(status, content))
     }
 
-    /// Whether a request is a write that needs no CORS preflight request and comes from a web page
-    /// whose origin is not allowed. Without this check the write would succeed, although the page
-    /// cannot read the response. Programs such as `curl` send no origin, so they are not affected.
-    pub fn is_cross_site_write<B>(&self, request: &Request<B>) -> bool {
-        let headers = request.headers();
-        let Some(origin) = headers.get(header::ORIGIN) else {
-            return false;
-        };
-        let is_read = matches!(
-            *request.method(),
-            Method::GET | Method::HEAD | Method::OPTIONS
-        );
-        !is_read
-            && is_safelisted(headers.get(header::CONTENT_TYPE))
-            && self.allowed_origin(Some(origin)).is_none()
+    /// Whether a request comes from a page of another site that `--cors` does not list. A browser names the origin in
+    /// each request that can read or change keys. Most programs name none.
+    pub fn is_from_other_site<B>(&self, request: &Request<B>, tls: &[Tls]) -> bool {
+        let origins = request.headers().get_all(header::ORIGIN);
+        origins.iter().any(|origin| {
+            let is_own = |origin| self.is_own(origin, authority(request), &own_certificates(tls));
+            !origin.is_empty()
+                && self.allowed_origin(Some(origin)).is_none()
+                && !origin.to_str().is_ok_and(is_own)
+        })
     }
 
-    /// The value of `Access-Control-Allow-Origin` for this origin, or `None` if it is not allowed.
+    /// Whether an origin is an address of this member, as websocket libraries send it. It is not enough that a name equals
+    /// `Host`: the owner of any name can point it to this member (DNS rebinding).
+    fn is_own(&self, origin: &str, authority: &str, certificates: &[Certificate]) -> bool {
+        let origin = HostUrl::parse(origin);
+        let called = HostUrl::parse(&format!("http://{authority}"));
+        let (Ok(origin), Ok(called)) = (origin, called) else {
+            return false;
+        };
+        let port = |url: &HostUrl| url.port.unwrap_or(default_port(&origin));
+        let is_same_port = port(&origin) == port(&called);
+        let equals_host = is_same_port && origin.host == called.host;
+        if origin.ip().is_some() || origin.host == "localhost" {
+            return equals_host;
+        }
+        let mut certified = certificates.iter().flat_map(|it| &it.dns_names);
+        let is_named = self.own_names.contains(&origin.host)
+            || certified.any(|name| name.eq_ignore_ascii_case(&origin.host));
+        // A wildcard also covers the other sites of its domain.
+        let is_covered = (certificates.iter()).any(|it| it.has_wildcard_for(&origin.host));
+        (is_named && (is_same_port || origin.port.is_none())) || (is_covered && equals_host)
+    }
+
+    /// The value of `Access-Control-Allow-Origin` for this origin, or `None` if `--cors` does not list it.
     pub fn allowed_origin(&self, origin: Option<&HeaderValue>) -> Option<HeaderValue> {
         if self.origins == AllowList::All {
             return Some(HeaderValue::from_static("*"));
         }
         let origin = origin?;
-        let allowed = origin.to_str().is_ok_and(|name| self.origins.allows(name));
-        allowed.then(|| origin.clone())
+        let url = HostUrl::parse(origin.to_str().ok()?).ok()?;
+        (self.origins.allows(&web_origin(&url))).then(|| origin.clone())
     }
 }
 
-/// Whether a browser sends this content type to other sites without a preflight request
-/// (`CORS-safelisted request-header` in the Fetch standard).
-fn is_safelisted(content_type: Option<&HeaderValue>) -> bool {
-    const SAFELISTED: [&str; 3] = [
-        "text/plain",
-        "application/x-www-form-urlencoded",
-        "multipart/form-data",
-    ];
-    let Some(content_type) = content_type else {
-        return true;
-    };
-    let content_type = content_type.to_str().unwrap_or_default();
-    let essence = content_type.split(';').next().unwrap_or_default().trim();
-    SAFELISTED
-        .iter()
-        .any(|safelisted| essence.eq_ignore_ascii_case(safelisted))
+/// One spelling for each origin: browsers leave out the default port, and etcd's `--cors` needs it.
+pub fn web_origin(url: &HostUrl) -> String {
+    let scheme = if url.tls { "https" } else { "http" };
+    let port = url.port.unwrap_or(default_port(url));
+    format!("{scheme}://{}:{port}", url.host)
+}
+
+fn default_port(url: &HostUrl) -> u16 {
+    if url.tls { HTTPS_PORT } else { HTTP_PORT }
+}
+
+/// Read for each request, because certificates are reloaded.
+fn own_certificates(tls: &[Tls]) -> Vec<Certificate> {
+    let loaded = tls.iter().flat_map(Tls::loaded_certificates);
+    let own = loaded.filter(|it| it.role == CertificateRole::Listening);
+    own.map(|it| it.certificate).collect()
 }
 
 /// Allows pages of `origin` to read the response.
@@ -114,13 +145,21 @@ pub fn allow_origin(headers: &mut HeaderMap, origin: HeaderValue) {
     headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, HEADERS);
 }
 
-/// The host of a request without the port. HTTP/2 has it in the URI.
+/// The host and port that a request calls. HTTP/2 has them in the URI.
+fn authority<B>(request: &Request<B>) -> &str {
+    if let Some(authority) = request.uri().authority() {
+        return authority.as_str();
+    }
+    let host = request.headers().get(header::HOST);
+    host.and_then(|host| host.to_str().ok()).unwrap_or_default()
+}
+
+/// The host of a request without the port.
 fn host<B>(request: &Request<B>) -> &str {
     if let Some(host) = request.uri().host() {
         return without_brackets(host);
     }
-    let host = request.headers().get(header::HOST);
-    let host = host.and_then(|host| host.to_str().ok()).unwrap_or_default();
+    let host = authority(request);
     match host.rsplit_once(':') {
         // An IPv6 address without a port contains colons and ends with a bracket.
         Some((name, port)) if !port.ends_with(']') => without_brackets(name),
@@ -171,38 +210,66 @@ mod tests {
     }
 
     #[test]
-    fn pages_of_other_sites_cannot_write() {
+    fn a_page_needs_a_listed_origin_or_an_own_address() {
         let access = HttpAccess {
-            origins: only(&["http://a:1"]),
+            origins: only(&["https://app.example:443"]),
+            own_names: BTreeSet::from(["db.example".to_owned(), "localhost".to_owned()]),
             ..Default::default()
         };
-        let request = |method: &str, origin: &str, content: &str| {
-            let mut request = Request::builder().method(method);
-            for (name, value) in [(header::ORIGIN, origin), (header::CONTENT_TYPE, content)] {
-                if !value.is_empty() {
-                    request = request.header(name, value);
-                }
-            }
-            request.body(()).unwrap()
-        };
-        let form = "application/x-www-form-urlencoded";
-        for content in ["text/plain", "Text/Plain; charset=utf-8", form, ""] {
-            let refuses = |origin| access.is_cross_site_write(&request("POST", origin, content));
-            assert!(refuses("http://b:1") && refuses("null"), "{content}");
-            // `curl -d` sends a form and no origin.
-            assert!(!refuses("") && !refuses("http://a:1"), "{content}");
-            let allow_all = HttpAccess::default();
-            assert!(!allow_all.is_cross_site_write(&request("POST", "http://b:1", content)));
+        for (origin, host, is_refused) in [
+            ("", "any.example:2379", false),
+            ("https://app.example", "127.0.0.1:2379", false),
+            ("https://app.example:443", "127.0.0.1:2379", false),
+            ("http://app.example", "127.0.0.1:2379", true),
+            ("https://app.example:8443", "127.0.0.1:2379", true),
+            ("https://app.example.org", "127.0.0.1:2379", true),
+            ("null", "127.0.0.1:2379", true),
+            ("http://127.0.0.1:2379", "127.0.0.1:2379", false),
+            ("http://[::1]:2379", "[::1]:2379", false),
+            ("https://10.0.0.1", "10.0.0.1:443", false),
+            ("http://localhost:2379", "LOCALHOST:2379", false),
+            ("http://localhost:3000", "localhost:2379", true),
+            ("http://localhost", "localhost:2379", true),
+            ("http://10.0.0.2:2379", "10.0.0.1:2379", true),
+            ("http://db.example:2379", "db.example:2379", false),
+            ("https://db.example", "127.0.0.1:2379", false),
+            ("http://db.example:8080", "db.example:2379", true),
+            ("http://page.example:2379", "page.example:2379", true),
+        ] {
+            let mut request = request_to(host);
+            let value = HeaderValue::from_static(origin);
+            request.headers_mut().insert(header::ORIGIN, value);
+            let found = access.is_from_other_site(&request, &[]);
+            assert_eq!(found, is_refused, "{origin} at {host}");
         }
-        // A JSON request is not refused here, because a browser sends a preflight request before it.
-        assert!(!access.is_cross_site_write(&request("POST", "http://b:1", "application/json")));
-        assert!(!access.is_cross_site_write(&request("GET", "http://b:1", "")));
+        assert!(!access.is_from_other_site(&request_to("any.example"), &[]));
+    }
+
+    #[test]
+    fn a_wildcard_of_the_certificate_counts_only_for_the_called_name() {
+        let certificates = [Certificate {
+            common_name: None,
+            dns_names: vec!["DB.example".to_owned(), "*.pods.example".to_owned()],
+            addresses: Vec::new(),
+            not_after: std::time::UNIX_EPOCH,
+            lifetime: std::time::Duration::ZERO,
+            fingerprint: String::new(),
+        }];
+        let is_own = |origin, host| HttpAccess::default().is_own(origin, host, &certificates);
+        assert!(is_own("https://db.example:1", "10.0.0.1:1"));
+        assert!(is_own("https://a.pods.example:1", "a.pods.example:1"));
+        assert!(!is_own("https://b.pods.example:1", "a.pods.example:1"));
+        assert!(!is_own("https://other.example:1", "other.example:1"));
     }
 
     #[test]
     fn only_allowed_origins_get_a_header() {
         let page = HeaderValue::from_static("http://a:1");
-        let allow_all = HttpAccess::default();
+        assert_eq!(HttpAccess::default().allowed_origin(Some(&page)), None);
+        let allow_all = HttpAccess {
+            origins: AllowList::All,
+            ..Default::default()
+        };
         assert_eq!(allow_all.allowed_origin(None).unwrap(), "*");
         assert_eq!(allow_all.allowed_origin(Some(&page)).unwrap(), "*");
         let access = HttpAccess {

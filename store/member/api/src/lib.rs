@@ -44,7 +44,7 @@ pub use context::{
 };
 pub use error::Error;
 pub use http::{Listener, Protocols, member::InactiveMember};
-pub use http_access::{AllowList, HttpAccess};
+pub use http_access::{AllowList, HttpAccess, web_origin};
 pub use index_limit::enforce_index_limit;
 pub use limits::Limits;
 pub use logins::{Jwt, JwtError, LoginSettings, PasswordAlgorithm, SIGN_METHODS, TokenKind};

@@ -20,6 +20,15 @@ pub enum Error {
          `mainstay snapshot restore` or `mainstay import`"
     )]
     UnknownMembers(String),
+    #[error(
+        "etcd has keys of its v2 API, which Mainstay does not have: found {count}, such as {first:?}. Move them and their \
+         clients to the v3 API, or add --accept-v2-keys to import without them"
+    )]
+    V2Keys { count: usize, first: String },
+    #[error(
+        "cannot tell whether etcd has keys of its v2 API: {0}. To import without them, add --accept-v2-keys"
+    )]
+    V2KeysUnknown(Box<Error>),
     #[error(transparent)]
     File(mainstay_bbolt::Error),
     /// The client that requested the backup has disconnected.

@@ -1,5 +1,5 @@
-//! Finds the keys of etcd's v2 API in a data directory, so that an import can warn that it leaves
-//! them out. They are not in the database: etcd up to 3.5 keeps them in its `.snap` files and its log.
+//! Finds the keys of etcd's v2 API in a data directory, so that an import does not drop them
+//! unasked. They are not in the database: etcd up to 3.5 keeps them in its `.snap` files and its log.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -43,20 +43,13 @@ struct Wrapped {
     v2: Option<Request>,
 }
 
-/// The warning for an import from these directories; `None` if they have no keys of the v2 API.
-pub fn v2_warning(snap_dir: &Path, log_dir: &Path) -> Option<String> {
-    const ADVICE: &str = "Mainstay has no v2 API. Read these keys from etcd with \
-        `ETCDCTL_API=2 etcdctl ls --recursive`, and write those that you need with the v3 API";
-    match keys(snap_dir, log_dir) {
-        Ok(keys) => keys.first().map(|first| {
-            let count = keys.len();
-            format!(
-                "keys of the v2 API are not imported: found {count}, such as {first:?}. {ADVICE}"
-            )
-        }),
-        Err(error) => Some(format!(
-            "keys of the v2 API are not imported, and the search for them failed: {error}"
-        )),
+/// Fails unless these directories are known to have no keys of the v2 API.
+pub fn check_no_v2_keys(snap_dir: &Path, log_dir: &Path) -> Result<(), Error> {
+    let keys = keys(snap_dir, log_dir).map_err(|error| Error::V2KeysUnknown(Box::new(error)))?;
+    let count = keys.len();
+    match keys.into_iter().next() {
+        Some(first) => Err(Error::V2Keys { count, first }),
+        None => Ok(()),
     }
 }
 
@@ -125,18 +118,16 @@ mod tests {
                 "1":{{"Path":"/1","Children":{{{children}}}}}}}}},"CurrentIndex":7}}"#
             );
             fs::write(dir.path().join(name), Snap::file(json)).unwrap();
-            v2_warning(dir.path(), dir.path())
+            check_no_v2_keys(dir.path(), dir.path())
+                .err()
+                .map(|error| error.to_string())
         };
         assert_eq!(write("01-01.snap", ""), None);
         let flannel = r#""a":{"Path":"/1/a","Children":{"b":{"Path":"/1/a/b","Children":null}}}"#;
-        let warning = write("01-02.snap", flannel).unwrap();
-        assert!(warning.contains(r#"found 1, such as "/a/b""#), "{warning}");
+        let error = write("01-02.snap", flannel).unwrap();
+        assert!(error.contains(r#"found 1, such as "/a/b""#), "{error}");
         assert_eq!(write("02-03.snap", ""), None);
-        assert!(
-            write("02-04.snap", "x")
-                .unwrap()
-                .contains("search for them failed")
-        );
+        assert!(write("02-04.snap", "x").unwrap().contains("cannot tell"));
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! `mainstay snapshot save`: gets a backup from a running member, or from a stopped one (`offline/stopped.rs`).
 
+use std::fs::File;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
@@ -11,7 +12,7 @@ use mainstay_snapshot::{copy_without_version, trailer};
 use super::backup_file::{NewBackup, scratch};
 use super::offline::stopped::Stopped;
 use super::online::block_on;
-use super::online::download::download;
+use super::online::download::{MESSAGE_TIMEOUT, receive};
 
 #[derive(Debug, Args)]
 pub struct Arguments {
@@ -20,6 +21,9 @@ pub struct Arguments {
     /// Leaves out the version of the cluster, so that etcd 3.6 and older start on the restored data too. Needs temporary space for a second copy of the backup.
     #[arg(long)]
     for_older_etcd: bool,
+    /// Saves from a running member that has no quorum. The backup can lack acknowledged writes.
+    #[arg(long, conflicts_with = "data_dir")]
+    without_quorum: bool,
     #[command(flatten)]
     server: Server,
     #[command(flatten)]
@@ -39,7 +43,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         false => backup.file().try_clone()?,
     };
     let (version, position) = match &arguments.stopped.data_dir {
-        None => (block_on(download(&arguments.server, None, &file))?, None),
+        None => (block_on(download(arguments, &file))?, None),
         Some(dir) => (
             String::new(),
             Some(arguments.stopped.save(dir, file.try_clone()?, &scratch)?),
@@ -51,4 +55,14 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         copy.sync_all()?;
     }
     backup.finish_as(arguments.output, &version, position)
+}
+
+/// Returns the member's version.
+async fn download(arguments: &Arguments, file: &File) -> Result<String> {
+    let client = arguments.server.connect(MESSAGE_TIMEOUT).await?;
+    let snapshot = match arguments.without_quorum {
+        true => client.maintenance().snapshot_without_quorum().await?,
+        false => client.maintenance().snapshot().await?,
+    };
+    receive(snapshot, file).await
 }

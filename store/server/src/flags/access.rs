@@ -1,40 +1,55 @@
 //! `--cors`, `--host-whitelist` and `--enable-grpc-gateway`. The first two are lists of names, or `*` for all.
 
-use mainstay_api::{AllowList, HttpAccess};
+use std::collections::BTreeSet;
+
+use mainstay_api::{AllowList, HttpAccess, web_origin};
+use mainstay_transport::HostUrl;
 
 use super::error::FlagError;
-use super::urls;
-use super::values::Values;
+use super::values::{Values, items};
 
 const ALL: &str = "*";
 
 pub fn read(values: &Values) -> Result<HttpAccess, FlagError> {
     Ok(HttpAccess {
-        origins: origins(values.text("cors"))?,
+        origins: origins(values)?,
         hosts: hosts(values.text("host-whitelist")),
+        own_names: own_names(values),
         gateway_disabled: !values.boolean("enable-grpc-gateway"),
     })
 }
 
-/// Either `*`, or a list of origins in the form that browsers send: `scheme://host:port`.
-fn origins(given: &str) -> Result<AllowList, FlagError> {
+/// Either `*`, or a list of origins such as `https://app.example` or `http://localhost:3000`.
+fn origins(values: &Values) -> Result<AllowList, FlagError> {
+    let given = values.text("cors");
     if given == ALL {
         return Ok(AllowList::All);
     }
-    let mut origins = std::collections::BTreeSet::new();
-    for origin in given.split(',').map(str::trim) {
-        let origin = origin.trim_end_matches('/');
-        urls::host_and_port(origin).map_err(|reason| {
-            FlagError::new(format!("invalid value {given:?} for flag -cors: {reason}"))
+    let origin = |text| {
+        let url = HostUrl::parse(text).map_err(|reason| {
+            FlagError::new(format!(
+                "invalid value {given:?} for flag -cors: {reason}: {text}"
+            ))
         })?;
-        origins.insert(origin.to_owned());
-    }
-    Ok(AllowList::Only(origins))
+        Ok(web_origin(&url))
+    };
+    let origins: Result<_, FlagError> = items(given).map(origin).collect();
+    origins.map(AllowList::Only)
+}
+
+/// Listen URLs have no names, and neither have unix sockets.
+fn own_names(values: &Values) -> BTreeSet<String> {
+    let urls = ["advertise-client-urls", "initial-advertise-peer-urls"]
+        .into_iter()
+        .flat_map(|flag| items(values.text(flag)));
+    let advertised = urls.filter_map(|url| Some(HostUrl::parse(url).ok()?.host));
+    let listed = items(values.text("host-whitelist")).filter(|host| *host != ALL);
+    advertised.chain(listed.map(str::to_lowercase)).collect()
 }
 
 /// A list with `*` allows all hosts, as in etcd.
 fn hosts(given: &str) -> AllowList {
-    let hosts: std::collections::BTreeSet<String> = given
+    let hosts: BTreeSet<String> = given
         .split(',')
         .map(|host| host.trim().to_owned())
         .collect();
@@ -55,12 +70,9 @@ mod tests {
     }
 
     #[test]
-    fn all_origins_and_hosts_are_allowed_by_default() {
+    fn no_origin_and_all_hosts_are_allowed_by_default() {
         let access = settings(&[], &[]).unwrap().access;
-        assert_eq!(
-            (access.origins, access.hosts),
-            (AllowList::All, AllowList::All)
-        );
+        assert_eq!((access.origins, access.hosts), (only(&[]), AllowList::All));
         assert!(!access.gateway_disabled);
         let off = settings(&["--enable-grpc-gateway=false"], &[]).unwrap();
         assert!(off.access.gateway_disabled);
@@ -69,26 +81,22 @@ mod tests {
     #[test]
     fn lists_are_parsed() {
         let flags = [
-            "--cors=http://a:1,https://b:2/",
+            "--cors=http://a:1,https://B/",
             "--host-whitelist=a,b.example",
         ];
         let access = settings(&flags, &[]).unwrap().access;
-        assert_eq!(access.origins, only(&["http://a:1", "https://b:2"]));
+        assert_eq!(access.origins, only(&["http://a:1", "https://b:443"]));
         assert_eq!(access.hosts, only(&["a", "b.example"]));
         let all = settings(&["--host-whitelist=a,*"], &[]).unwrap().access;
         assert_eq!(all.hosts, AllowList::All);
+        assert_eq!(Vec::from_iter(all.own_names), ["a", "localhost"]);
+        let every_page = settings(&["--cors=*"], &[]).unwrap().access;
+        assert_eq!(every_page.origins, AllowList::All);
     }
 
     #[test]
-    fn an_origin_needs_scheme_host_and_port() {
-        for wrong in [
-            "a:1",
-            "http://a",
-            "ftp://a:1",
-            "http://a:1/x",
-            "*,http://a:1",
-            "",
-        ] {
+    fn an_origin_needs_a_scheme_and_a_host() {
+        for wrong in ["a:1", "ftp://a:1", "http://a:1/x", "*,http://a:1"] {
             let error = settings(&[&format!("--cors={wrong}")], &[]).unwrap_err();
             assert!(error.contains("-cors"), "{wrong}: {error}");
         }

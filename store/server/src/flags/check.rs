@@ -11,7 +11,7 @@ use super::gates::{self, Gates};
 use super::table::find;
 use super::values::Values;
 use super::{
-    access, auth, cluster, discovery, go, log, memory, memory_limit, telemetry, tls, urls,
+    access, auth, cluster, discovery, go, log, memory, memory_limit, telemetry, tls, unheeded, urls,
 };
 use crate::data_dir::foreign_data;
 use crate::settings::{AutoCompaction, CorruptionChecks, Keepalive, Settings};
@@ -29,6 +29,7 @@ const CLIENT_THREADS_MAX: usize = 1024;
 const HOUR: Duration = Duration::from_secs(3600);
 
 pub fn settings(mut values: Values) -> Result<Settings, FlagError> {
+    unheeded::check(&values)?;
     values.warn_about_ignored_flags();
     check_choices(&values)?;
     let gates = gates::read(&mut values)?;
@@ -50,7 +51,8 @@ pub fn settings(mut values: Values) -> Result<Settings, FlagError> {
     let client_tls = tls::client(
         &mut values,
         &protocol,
-        &[&listen_client, &listen_client_http, &listen_metrics],
+        &[&listen_client[..], &listen_client_http[..]].concat(),
+        &listen_metrics,
     )?;
     let peer_tls = tls::peer(&mut values, &protocol, &listen_peer)?;
     let advertised_peer_urls = cluster::advertised_urls(&values, &listen_peer)?;
@@ -71,6 +73,7 @@ pub fn settings(mut values: Values) -> Result<Settings, FlagError> {
         force_new_cluster: values.boolean("force-new-cluster"),
         import_etcd_data: values.boolean("import-etcd-data") || values.boolean("require-etcd-data"),
         require_etcd_data: values.boolean("require-etcd-data"),
+        accept_v2_keys: values.boolean("accept-v2-keys"),
         intent_file: Some(values.text("membership-intent-file"))
             .filter(|file| !file.is_empty())
             .map(PathBuf::from),
@@ -388,7 +391,9 @@ mod tests {
                 _ => continue,
             };
             let argument = format!("--{}={largest}", flag.name);
-            assert_eq!(read(&[&argument, "--peer-auto-tls"], &[]).err(), None);
+            let https = "--listen-peer-urls=https://127.0.0.1:2380";
+            let flags = [argument.as_str(), "--peer-auto-tls", https];
+            assert_eq!(read(&flags, &[]).err(), None);
         }
         let settings = read(
             &["--max-request-bytes=104857600", "--max-txn-ops=16384"],

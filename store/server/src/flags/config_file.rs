@@ -1,12 +1,11 @@
 //! `--config-file`: the settings in a YAML file, in the format of etcd.
 //!
-//! A file replaces all flags and environment variables, as in etcd, except those that ask for an import. Each ignored flag causes a warning; an ignored
-//! variable does not. Most keys are the names of the flags. Some flags are keys inside a section, and may have another
-//! name there (`keys.rs`). A list has the same meaning as a flag value with commas. A duration is a number of
-//! nanoseconds, as in etcd, or a text as on the command line, such as `5s`. The case of keys does not matter.
+//! A file replaces all flags and environment variables, as in etcd, except those that ask for an import. Most keys are
+//! the names of the flags. Some flags are keys inside a section, and may have another name there (`keys.rs`). A list has
+//! the same meaning as a flag value with commas. A duration is a number of nanoseconds, as in etcd, or a text as on the
+//! command line, such as `5s`. The case of keys does not matter.
 //!
-//! An unknown key causes a warning. In a security section it is an error, because the member would
-//! otherwise run with less protection than the file asks for.
+//! An unknown key in a security section is an error. All else that does not take effect is noted for `unheeded.rs`.
 
 mod keys;
 #[cfg(test)]
@@ -20,14 +19,14 @@ use super::table::{Flag, Kind, find};
 use super::values::Values;
 use super::{env, go, removed, suggest};
 use crate::settings::DEFAULT_INITIAL_CLUSTER;
+pub use keys::path_of;
 use yaml::{Map, Node};
 
 /// Largest size of the file in bytes.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// In a file, etcd reads these values as if the key were missing.
-const SAME_AS_MISSING: [(&str, &str); 6] = [
-    ("cors", ""),
+const SAME_AS_MISSING: [(&str, &str); 5] = [
     ("host-whitelist", ""),
     ("initial-cluster", DEFAULT_INITIAL_CLUSTER),
     ("initial-cluster-state", ""),
@@ -44,9 +43,13 @@ const UNCHECKED: [&str; 4] = [
 ];
 
 /// These say how the program replaces etcd. An image or a unit sets them, while another product writes the file.
-const BESIDE_FILE: [&str; 2] = ["import-etcd-data", "require-etcd-data"];
+const BESIDE_FILE: [&str; 3] = ["import-etcd-data", "require-etcd-data", "accept-v2-keys"];
 
 const FLAG: &str = "config-file";
+/// It looks like a short form of [`FLAG`], but etcd ignores it.
+const OLD_FLAG: &str = "config";
+/// By convention, such a key only defines anchors.
+const ANCHORS_PREFIX: &str = "x-";
 const ADVERTISE: &str = "advertise-client-urls";
 const INVALID: &str = "is not a valid value";
 
@@ -94,7 +97,46 @@ pub fn load(
         let warning = format!("--{name} is ignored: --{FLAG} replaces it");
         values.warnings.push(warning);
     }
+    values.file = Some(path.to_owned());
+    for name in given.names() {
+        values.note_unheeded(format!("--{name}"), vec![name], given.text(name));
+    }
+    env::note_unheeded(&mut values, environment);
     Ok(values)
+}
+
+/// Notes the settings in the file that `--config` names. etcd accepts any value there, so it need not be such a file.
+pub fn note_file_of_old_flag(values: &mut Values) {
+    let path = values.text(OLD_FLAG).to_owned();
+    let bytes = read_file(Path::new(&path)).ok();
+    if let Some(document) = bytes.and_then(|bytes| yaml::parse(&bytes).ok()) {
+        let place = format!("in the file of --{OLD_FLAG} (did you mean --{FLAG}?)");
+        note_unheeded(values, &[], &document, &place);
+    }
+}
+
+/// Notes all settings at and below `path`.
+fn note_unheeded(values: &mut Values, path: &[String], node: &Node, place: &str) {
+    let flags = keys::meant(path);
+    let kind = flags
+        .first()
+        .and_then(|name| find(name))
+        .map_or(Kind::Text, |flag| flag.kind);
+    let text = match node {
+        Node::Null => None,
+        Node::Scalar(text) => Some(scalar(kind, text)),
+        Node::List(items) => list(items, false).ok(),
+        Node::Map(map) => {
+            for (key, value) in &map.entries {
+                let path = [path, &[key.to_lowercase()]].concat();
+                note_unheeded(values, &path, value, place);
+            }
+            None
+        }
+    };
+    if let Some(text) = text {
+        values.note_unheeded(format!("the key {} {place}", path.join(".")), flags, &text);
+    }
 }
 
 fn read_file(path: &Path) -> std::io::Result<Vec<u8>> {
@@ -108,7 +150,14 @@ fn read_file(path: &Path) -> std::io::Result<Vec<u8>> {
 
 fn read(bytes: &[u8]) -> Result<Values, String> {
     let mut values = Values::default();
-    match yaml::parse(bytes)? {
+    let document = yaml::parse(bytes)?;
+    for later in yaml::later_documents(bytes)
+        .iter()
+        .filter(|it| **it != document)
+    {
+        note_unheeded(&mut values, &[], later, "after the line ---");
+    }
+    match document {
         // An empty file means the defaults.
         Node::Null => {}
         Node::Map(map) => read_section(&mut values, &[], &map)?,
@@ -136,7 +185,14 @@ fn read_section(values: &mut Values, section: &[String], map: &Map) -> Result<()
         let path = [section, &[key.to_lowercase()]].concat();
         let name = path.join(".");
         let flag = keys::flag(&path);
-        if map.replaced.contains(key) || flag.is_some_and(|flag| values.is_set(flag.name)) {
+        let replaced = map.replaced.iter().filter(|(replaced, _)| replaced == key);
+        let mut earlier = Vec::from_iter(replaced.map(|(_, value)| value.clone()));
+        let in_other_case = flag.filter(|flag| values.is_set(flag.name));
+        earlier.extend(in_other_case.map(|flag| Node::Scalar(values.text(flag.name).to_owned())));
+        for value in &earlier {
+            note_unheeded(values, &path, value, "that the file sets again");
+        }
+        if !earlier.is_empty() {
             values.warnings.push(format!(
                 "--{FLAG}: {name} is set more than once, and only one value counts; remove the others"
             ));
@@ -208,6 +264,9 @@ fn skip_unknown(values: &mut Values, path: &[String], value: &Node) -> Result<()
     if let (Some(meaning), Node::Scalar(text)) = (removed::meaning(&name), value) {
         values.set_old(&name, meaning, scalar(meaning.kind(), text));
         return Ok(());
+    }
+    if !name.starts_with(ANCHORS_PREFIX) {
+        note_unheeded(values, path, value, "in the config file");
     }
     let section = keys::section_hint(path);
     let advice = suggest::advice(&name, keys::path_of);

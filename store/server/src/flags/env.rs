@@ -3,9 +3,11 @@
 
 use super::error::FlagError;
 use super::values::Values;
-use super::{removed, table};
+use super::{removed, suggest, table};
 
 const PREFIX: &str = "ETCD_";
+/// The commands read such variables, but a member does not.
+const OWN_PREFIX: &str = "MAINSTAY_";
 
 /// Adds the values of the environment variables. It is an error to set both a flag and its variable, even if the values
 /// are equal or the variable is empty, as in etcd.
@@ -27,7 +29,7 @@ pub fn read(
                 }
                 continue;
             }
-            let advice = super::suggest::advice(&name, variable_of);
+            let advice = suggest::advice(&name, variable_of);
             let warning = format!("unrecognized environment variable {variable}{advice}");
             values.warnings.push(warning);
             continue;
@@ -46,6 +48,19 @@ pub fn read(
         }
     }
     Ok(())
+}
+
+/// Notes the variables that look like settings, and that the member does not read.
+pub fn note_unheeded(values: &mut Values, environment: &[(String, String)]) {
+    for (variable, value) in environment {
+        let is_read =
+            values.file.is_none() && table::all().any(|flag| variable_of(flag.name) == *variable);
+        let name = (variable.strip_prefix(PREFIX)).or_else(|| variable.strip_prefix(OWN_PREFIX));
+        if let Some(name) = name.filter(|_| !is_read) {
+            let flags = suggest::meant(name, table::all().map(|flag| (flag.name, flag.name)));
+            values.note_unheeded(format!("the variable {variable}"), flags, value);
+        }
+    }
 }
 
 /// The environment variable of a flag.

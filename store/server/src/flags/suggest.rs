@@ -8,6 +8,45 @@ const PREFIX_CHARACTERS_MIN: usize = 4;
 /// Longer texts are not compared, because the comparison takes quadratic time.
 const NAME_BYTES_MAX: usize = 100;
 
+/// A shorter name may have one typing error and still mean a setting. Others may have two.
+const LONG_NAME_CHARACTERS: usize = 12;
+/// Other names that people use, and the names of today.
+const SYNONYMS: [(&str, &str); 3] = [
+    ("ca-file", "trusted-ca-file"),
+    ("peer-ca-file", "peer-trusted-ca-file"),
+    ("data-directory", "data-dir"),
+];
+
+/// The flags for which `given` almost certainly stands. `spellings` has the valid names, each with its flag. This is
+/// stricter than [`advice`], because it can stop a start.
+pub fn meant(
+    given: &str,
+    spellings: impl Iterator<Item = (&'static str, &'static str)>,
+) -> Vec<&'static str> {
+    if given.len() > NAME_BYTES_MAX {
+        return Vec::new();
+    }
+    let letters = |name: &str| name.to_ascii_lowercase().replace(['-', '_'], "");
+    let synonym = SYNONYMS
+        .iter()
+        .find(|(other, _)| letters(other) == letters(given));
+    let given = letters(synonym.map_or(given, |(_, name)| name));
+    let errors_max = if given.len() < LONG_NAME_CHARACTERS {
+        1
+    } else {
+        2
+    };
+    let rated = Vec::from_iter(
+        spellings.map(|(name, flag)| (strsim::osa_distance(&given, &letters(name)), flag)),
+    );
+    let fewest = rated
+        .iter()
+        .map(|(errors, _)| *errors)
+        .fold(errors_max, usize::min);
+    let closest = rated.into_iter().filter(|(errors, _)| *errors == fewest);
+    closest.map(|(_, flag)| flag).collect()
+}
+
 /// Text to append to the message about an unknown flag, variable or key; empty if there is no advice.
 /// `spell` writes the name of a flag in the form that the user has used.
 pub fn advice(name: &str, spell: impl Fn(&str) -> String) -> String {

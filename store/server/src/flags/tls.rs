@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use mainstay_transport::{MemberTlsFiles, TlsPolicy, TlsVersion, supports_cipher_suite};
 
 use super::error::FlagError;
-use super::values::Values;
+use super::urls::is_tls;
+use super::values::{Values, items};
 use crate::settings::{ListenUrl, TlsCertificate, TlsSettings};
 
 /// The names of the flags, which differ for clients and peers.
@@ -20,6 +21,7 @@ struct FlagNames {
     allowed_cn: &'static str,
     allowed_hostname: &'static str,
     auto: &'static str,
+    listen: &'static str,
 }
 
 const CLIENT: FlagNames = FlagNames {
@@ -33,6 +35,7 @@ const CLIENT: FlagNames = FlagNames {
     allowed_cn: "client-cert-allowed-cn",
     allowed_hostname: "client-cert-allowed-hostname",
     auto: "auto-tls",
+    listen: "listen-client-urls",
 };
 
 const PEER: FlagNames = FlagNames {
@@ -46,6 +49,7 @@ const PEER: FlagNames = FlagNames {
     allowed_cn: "peer-cert-allowed-cn",
     allowed_hostname: "peer-cert-allowed-hostname",
     auto: "peer-auto-tls",
+    listen: "listen-peer-urls",
 };
 
 /// The protocols that client listeners offer in the TLS handshake (ALPN).
@@ -105,23 +109,20 @@ pub fn protocol(values: &mut Values) -> Result<Protocol, FlagError> {
     })
 }
 
-/// TLS settings for clients. `urls` contains every list of listen URLs for clients.
+/// TLS settings for clients. `urls` are the listeners that serve keys.
 pub fn client(
     values: &mut Values,
     protocol: &Protocol,
-    urls: &[&[ListenUrl]],
+    urls: &[ListenUrl],
+    metrics_urls: &[ListenUrl],
 ) -> Result<Option<TlsSettings>, FlagError> {
-    if !urls.iter().flat_map(|urls| urls.iter()).any(|url| url.tls) {
-        // The certificate is not used, so its files may be missing or incomplete, as in etcd.
-        if [CLIENT.cert, CLIENT.key]
-            .into_iter()
-            .any(|flag| values.is_set(flag))
-        {
-            values.warnings.push(no_effect_warning(&CLIENT));
-        }
-        return Ok(None);
-    }
-    let Some(mut settings) = tls_settings(values, &CLIENT, protocol, urls)? else {
+    check_in_effect(
+        values,
+        &CLIENT,
+        urls,
+        metrics_urls.iter().any(|url| url.tls),
+    )?;
+    let Some(mut settings) = tls_settings(values, &CLIENT, protocol, &[urls, metrics_urls])? else {
         return Ok(None);
     };
     settings.policy.alpn = CLIENT_ALPN.map(<[u8]>::to_vec).to_vec();
@@ -134,11 +135,55 @@ pub fn peer(
     protocol: &Protocol,
     urls: &[ListenUrl],
 ) -> Result<Option<TlsSettings>, FlagError> {
+    check_in_effect(values, &PEER, urls, may_dial_with_tls(values))?;
     let Some(mut settings) = tls_settings(values, &PEER, protocol, &[urls])? else {
         return Ok(None);
     };
     settings.policy.verify_source = !values.boolean("peer-skip-client-san-verification");
     Ok(Some(settings))
+}
+
+/// Whether a member of the cluster may have an `https` peer URL.
+fn may_dial_with_tls(values: &Values) -> bool {
+    let listed =
+        items(values.text("initial-cluster")).filter_map(|member| Some(member.split_once('=')?.1));
+    let mut known = listed.chain(items(values.text("initial-advertise-peer-urls")));
+    let discovers = ["discovery-srv", "discovery-endpoints"]
+        .iter()
+        .any(|flag| !values.text(flag).is_empty());
+    discovers || known.any(is_tls)
+}
+
+/// Refuses TLS settings that protect none of `urls`. The files may still have another use: for metrics, or for connections
+/// to other members.
+fn check_in_effect(
+    values: &Values,
+    flags: &FlagNames,
+    urls: &[ListenUrl],
+    has_other_use: bool,
+) -> Result<(), FlagError> {
+    let demands = [flags.cert_auth, flags.allowed_cn, flags.allowed_hostname];
+    let files = [
+        flags.trusted_ca,
+        flags.crl,
+        flags.cert,
+        flags.key,
+        flags.auto,
+    ];
+    let mut unused = demands
+        .into_iter()
+        .chain(files.into_iter().filter(|_| !has_other_use));
+    let is_given = |flag: &&str| match [flags.cert_auth, flags.auto].contains(flag) {
+        true => values.boolean(flag),
+        false => !values.text(flag).is_empty(),
+    };
+    match unused.find(is_given) {
+        Some(flag) if !urls.iter().any(|url| url.tls) => Err(FlagError::new(format!(
+            "--{flag} protects nothing, because no URL of --{} begins with https://; change or add a URL, or remove the TLS settings",
+            flags.listen
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// Reads the TLS settings from the flags with these names.
@@ -163,22 +208,11 @@ fn tls_settings(
             None => Ok(None),
         };
     };
-    // Without an https listener, return the settings anyway: outgoing connections to other members use them.
-    if first_https_url.is_none() {
-        values.warnings.push(no_effect_warning(flags));
-    }
     let policy = policy(values, flags, protocol, &certificate)?;
     Ok(Some(TlsSettings {
         certificate,
         policy,
     }))
-}
-
-fn no_effect_warning(flags: &FlagNames) -> String {
-    format!(
-        "no listen URL uses https, so --{} and related flags have no effect on listeners",
-        flags.cert
-    )
 }
 
 fn certificate(
@@ -206,6 +240,12 @@ fn certificate(
                 trusted_ca: path(values, flags.trusted_ca),
                 crl: path(values, flags.crl),
             })))
+        }
+        (None, None) if automatic && path(values, flags.trusted_ca).is_some() => {
+            Err(FlagError::new(format!(
+                "--{} needs --{} and --{}: with --{}, no certificate is verified",
+                flags.trusted_ca, flags.cert, flags.key, flags.auto
+            )))
         }
         (None, None) if automatic => {
             let years = values.at_most("self-signed-cert-validity", YEARS_MAX);
@@ -240,6 +280,7 @@ fn policy(
     let has_ca = matches!(certificate, TlsCertificate::Files(files) if files.trusted_ca.is_some());
     for (flag, is_set) in [
         (flags.cert_auth, client_cert_auth),
+        (flags.crl, path(values, flags.crl).is_some()),
         (flags.allowed_hostname, !allowed_hostnames.is_empty()),
         (flags.allowed_cn, !allowed_cns.is_empty()),
     ] {
@@ -286,12 +327,8 @@ fn path(values: &Values, flag: &str) -> Option<PathBuf> {
         .map(PathBuf::from)
 }
 
-/// The entries of a comma-separated list, without empty ones.
 fn names(values: &Values, flag: &str) -> Vec<String> {
-    let all = values.text(flag).split(',').map(str::trim);
-    all.filter(|name| !name.is_empty())
-        .map(str::to_owned)
-        .collect()
+    items(values.text(flag)).map(str::to_owned).collect()
 }
 
 #[cfg(test)]
@@ -322,15 +359,6 @@ mod tests {
         assert_eq!(error, "--cert-file and --key-file must both be present");
         let auth = client_with(&["--cert-file=c", "--key-file=k", "--client-cert-auth"]);
         assert!(auth.unwrap_err().contains("--trusted-ca-file"));
-        let plain = read(&["--cert-file=c", "--key-file=k"], &[]).unwrap();
-        assert!(plain.listen_client.iter().all(|url| !url.tls));
-        assert!(
-            plain
-                .log
-                .warnings
-                .iter()
-                .any(|line| line.contains("--cert-file"))
-        );
     }
 
     #[test]

@@ -77,14 +77,17 @@ pub fn listeners(values: &Values, flag: &str) -> Result<Vec<ListenUrl>, FlagErro
             let address = address(url);
             let address =
                 address.map_err(|reason| FlagError::new(format!("--{flag}: {reason}")))?;
-            let tls = url.starts_with("https://") || url.starts_with("unixs://");
             Ok(ListenUrl {
                 address,
-                tls,
+                tls: is_tls(url),
                 reuse_port: values.boolean("socket-reuse-port"),
             })
         })
         .collect()
+}
+
+pub fn is_tls(url: &str) -> bool {
+    url.starts_with("https://") || url.starts_with("unixs://")
 }
 
 /// Checks the URL of a member: http or https with only a host and a port, or a unix socket.

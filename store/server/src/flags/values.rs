@@ -9,6 +9,7 @@ use super::error::FlagError;
 use super::go;
 use super::removed::{Meaning, OldValue};
 use super::table::{self, Flag, Kind, Status, find};
+use super::unheeded::Unheeded;
 
 const URL_LISTS: [&str; 7] = [
     "listen-client-urls",
@@ -31,6 +32,10 @@ pub struct Values {
     pub old: BTreeMap<String, OldValue>,
     /// Warnings to log when logging has started.
     pub warnings: Vec<String>,
+    /// The config file, if the values come from one.
+    pub file: Option<String>,
+    /// The settings that were given, but do not take effect.
+    pub unheeded: Vec<Unheeded>,
 }
 
 impl Values {
@@ -70,6 +75,15 @@ impl Values {
             self.set.insert(flag.name, value.to_owned());
         }
         Ok(())
+    }
+
+    pub fn note_unheeded(&mut self, source: String, flags: Vec<&'static str>, value: &str) {
+        let value = value.to_owned();
+        self.unheeded.push(Unheeded {
+            source,
+            flags,
+            value,
+        });
     }
 
     /// Keeps an old setting from a variable or a file. A flag of the same name comes first.
@@ -161,6 +175,12 @@ impl Values {
             }
         }
     }
+}
+
+/// The entries of a comma-separated list, without empty ones.
+pub fn items(list: &str) -> impl Iterator<Item = &str> {
+    let all = list.split(',').map(str::trim);
+    all.filter(|item| !item.is_empty())
 }
 
 /// Whether a value is equal to the default.

@@ -153,6 +153,8 @@ pub(crate) struct Archiver<'a, S> {
     shared: Mutex<Shared>,
     /// Makes the upkeep run now.
     damage_seen: Notify,
+    /// Closes the open segment now, because another archiver has stored one with its number.
+    successor_seen: Notify,
 }
 
 /// For a shell.
@@ -214,6 +216,7 @@ impl<'a, S: Source> Archiver<'a, S> {
             uptime: Mutex::new((0, Instant::now())),
             shared: Mutex::default(),
             damage_seen: Notify::new(),
+            successor_seen: Notify::new(),
         }
     }
 
@@ -265,6 +268,7 @@ impl<'a, S: Source> Archiver<'a, S> {
                         never = self.keep_bases() => never,
                         never = self.keep_up() => never,
                         never = self.watch_place() => never,
+                        never = self.watch_successor() => never,
                         never = self.watch_sizes() => never,
                     }
                 }

@@ -81,6 +81,10 @@ impl Check<'_> {
                 last_time = time.or(last_time.filter(|_| self.store.is_some()));
             }
         }
+        // A limit on the age is also one on what an unknown end can hide.
+        if let Some(newest) = newest.filter(|_| self.scratch.is_some() && self.max_age.is_none()) {
+            problems.extend(newest.doubt_about_end().await?);
+        }
         match (last_time, self.store) {
             (Some(time), _) => problems.extend(self.check_age(time)),
             (None, _) if !problems.is_empty() => {}

@@ -131,6 +131,12 @@ impl Archive {
         Ok(self.size(name).await?.is_err())
     }
 
+    /// See [`Place::refusal`].
+    pub(crate) async fn refusal(&self, name: &str) -> Result<Option<Damaged>> {
+        let refusal = self.place.refusal(&self.path(name)).await;
+        refusal.with_context(|| format!("cannot read {name}"))
+    }
+
     pub(crate) fn is_metered(&self) -> bool {
         self.place.is_metered()
     }

@@ -42,6 +42,11 @@ pub trait Place: Send + Sync {
     /// `None` if the file does not exist. Fails if it cannot be read.
     async fn size(&self, name: &str) -> Result<Option<u64>>;
 
+    /// Set if the place refuses to say whether it has the file. [`Place::size`] then trusts a listing that can lag.
+    async fn refusal(&self, _name: &str) -> Result<Option<Damaged>> {
+        Ok(None)
+    }
+
     /// The checksum at the end of a segment. `None` if the file does not exist, or is too short.
     async fn checksum(&self, name: &str) -> Result<Option<Checksum>> {
         match self.read(name).await? {

@@ -72,7 +72,7 @@ impl Target {
         self.store.as_deref().unwrap_or(DEFAULT_NAME)
     }
 
-    /// With `notes`, damage at the end of the timeline leads to an older state and a note, and not to an error.
+    /// With `notes`, an end of the timeline that is damaged or unknown leads to an older state and a note, and not to an error.
     pub(crate) async fn find(
         &self,
         timeline: &Timeline,
@@ -134,18 +134,26 @@ impl Target {
         notes: Option<&mut Vec<String>>,
     ) -> Result<Located> {
         let number = timeline.number;
-        let (newest, damage) = match timeline.newest_readable().await? {
-            (Some(newest), None) if self.revision.is_none() => return Ok(newest),
+        let (newest, cause) = match timeline.newest_readable().await? {
+            (Some(newest), None) if self.revision.is_none() => {
+                match timeline.doubt_about_end().await? {
+                    Some(doubt) => (newest, doubt),
+                    None => return Ok(newest),
+                }
+            }
             // The last cut can be some steps before the last revision.
             (Some(_), None) => return timeline.at_end_of(timeline.last_segment()).await,
-            (Some(newest), Some(damage)) => (newest, damage),
+            (Some(newest), Some(damage)) => (
+                newest,
+                format!("the end of timeline {number} is lost: {damage}"),
+            ),
             (None, damage) => bail!(
                 "timeline {number} has no state: {}",
                 damage.context(NO_TIMELINE)?
             ),
         };
         let problem = format!(
-            "the end of timeline {number} is lost: {damage}. The last state before that is of {}",
+            "{cause}. The last state before that is of {}",
             timestamp(newest.time)
         );
         match notes {

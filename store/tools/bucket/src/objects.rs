@@ -19,7 +19,8 @@ pub struct Version {
 }
 
 impl Bucket {
-    /// `None` if the object does not exist. Fails with [`Refused`] if it exists, but cannot be read.
+    /// `None` if the object does not exist. Fails with [`Refused`] if it exists, but cannot be read. Where a wrong `None` would
+    /// lose data, also ask for [`Bucket::refusal`].
     pub async fn look(&self, name: &str) -> Result<Option<Version>> {
         // Unlike HEAD, the GET of one byte fails whenever a download would fail, and its response has the reason.
         let request = |key: Key| async move {
@@ -46,6 +47,14 @@ impl Bucket {
         self.find(name, request).await
     }
 
+    /// The service's reason, if it refuses to read this name. Then only a listing says that the object is absent, and that can lag.
+    pub async fn refusal(&self, name: &str) -> Result<Option<Refused>> {
+        match self.store().get(&self.key(name)?).await {
+            Ok(_) | Err(Error::NotFound { .. }) => Ok(None),
+            Err(error) => Ok(Some(Refused::of(&error).ok_or(error)?)),
+        }
+    }
+
     pub(crate) async fn find<T, F: Future<Output = Result<T, Error>>>(
         &self,
         name: &str,
@@ -54,7 +63,7 @@ impl Bucket {
         let key = self.key(name)?;
         let mut outcome = request(key.clone()).await;
         if let Some(refused) = outcome.as_ref().err().and_then(Refused::of) {
-            let is_absent = self.hides_absence(&key).await.map_err(|error| {
+            let is_absent = self.hides_absence(name).await.map_err(|error| {
                 anyhow!(
                     "{refused}; cannot tell whether the object exists: {}",
                     describe(&error)
@@ -74,13 +83,9 @@ impl Bucket {
     }
 
     /// Some services refuse the read of a missing object. Only there, a listing decides what a refusal means.
-    async fn hides_absence(&self, refused: &Key) -> Result<bool> {
-        let unused = Key::parse(format!("{refused}.{:016x}", rand::random::<u64>()))?;
-        match self.store().get(&unused).await {
-            Ok(_) | Err(Error::NotFound { .. }) => Ok(false),
-            Err(error) if Refused::of(&error).is_some() => Ok(!self.is_listed(refused).await?),
-            Err(error) => Err(error.into()),
-        }
+    async fn hides_absence(&self, refused: &str) -> Result<bool> {
+        let unused = format!("{refused}.{:016x}", rand::random::<u64>());
+        Ok(self.refusal(&unused).await?.is_some() && !self.is_listed(&self.key(refused)?).await?)
     }
 
     /// Replaces an existing object.

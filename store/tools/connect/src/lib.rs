@@ -143,11 +143,19 @@ impl Server {
 
     /// A builder without endpoints.
     pub fn credentials(&self) -> Result<Builder> {
+        let variables = self.variables();
+        variables.check_one_cluster()?;
+        if self.user.is_none() {
+            variables.check_one_user()?;
+        }
+        if self.cert.is_none() {
+            variables.check_one_certificate()?;
+        }
         let mut builder = Client::builder();
         if self.files() != TlsFiles::default() {
             builder = builder.tls(self.files());
         }
-        if let Some((name, password)) = self.login(&self.variables())? {
+        if let Some((name, password)) = self.login(&variables)? {
             builder = builder.admin(name, password.expose());
         }
         let timeouts = self.timeouts()?;

@@ -1,10 +1,14 @@
 //! The variables that stand for missing flags: first those of etcdctl, then those of the client library.
 //!
-//! Variables are ignored if they may belong to another cluster than the one that the command connects to.
+//! Variables are ignored if they may belong to another cluster than the one that the command connects to. If the two
+//! families name different clusters or identities, the command refuses to choose.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
 use std::path::PathBuf;
 
+use anyhow::{Result, ensure};
+use mainstay_cli::Usage;
 use zeroize::Zeroizing;
 
 pub const PASSWORD: &str = "MAINSTAY_PASSWORD";
@@ -65,13 +69,38 @@ impl Variables {
         value.filter(|value| !value.is_empty())
     }
 
-    fn name_two_clusters(&self) -> bool {
-        let members = |family| {
-            let endpoints = self.of(family, "ENDPOINTS")?.split(',').map(str::trim);
-            Some(BTreeSet::from_iter(endpoints.filter(|it| !it.is_empty())))
-        };
-        let both = members(Family::Etcdctl).zip(members(Family::Mainstay));
-        !self.has_endpoints_flag && both.is_some_and(|(one, other)| one != other)
+    /// Fails if both families set `name`, and `agree` rejects their values. The error shows no value: it may be a password.
+    fn check_agree(&self, name: &str, agree: fn(&str, &str) -> bool) -> Result<()> {
+        let values = Vec::from_iter(self.families().filter_map(|family| self.of(family, name)));
+        ensure!(
+            !matches!(values[..], [one, other] if !agree(one, other)),
+            Usage(format!(
+                "ETCDCTL_{name} and MAINSTAY_{name} contradict each other: unset one of the two, or pass --{}",
+                name.to_lowercase()
+            ))
+        );
+        Ok(())
+    }
+
+    /// Lists with a common member name one cluster.
+    pub fn check_one_cluster(&self) -> Result<()> {
+        self.check_agree("ENDPOINTS", |one, other| {
+            !addresses(one).is_disjoint(&addresses(other))
+        })
+    }
+
+    pub fn check_one_user(&self) -> Result<()> {
+        self.check_agree("USER", |one, other| {
+            one.split(':').next() == other.split(':').next()
+        })
+    }
+
+    /// A certificate selects the user and the store.
+    pub fn check_one_certificate(&self) -> Result<()> {
+        self.check_agree("CERT", |one, other| {
+            let contents = fs::read(one).ok().zip(fs::read(other).ok());
+            one == other || contents.is_some_and(|(one, other)| one == other)
+        })
     }
 
     /// Then the variables of etcdctl are about the cluster at its default address.
@@ -83,10 +112,7 @@ impl Variables {
     }
 
     fn applies(&self, family: Family) -> bool {
-        let is_of_other_cluster = match family {
-            Family::Etcdctl => self.is_library_complete(),
-            Family::Mainstay => self.name_two_clusters(),
-        };
+        let is_of_other_cluster = family == Family::Etcdctl && self.is_library_complete();
         !self.has_endpoints_flag && !is_of_other_cluster
     }
 
@@ -112,35 +138,44 @@ impl Variables {
     /// `MAINSTAY_PASSWORD` is also the way to hide the password of `--user`, so it applies beside `--endpoints`.
     pub fn own_password(&self, user: &str) -> Option<&str> {
         let is_same = |owner: &str| owner == user || owner.split(':').next() == Some(user);
-        let applies =
-            !self.name_two_clusters() && self.of(Family::Mainstay, "USER").is_none_or(is_same);
+        let applies = self.of(Family::Mainstay, "USER").is_none_or(is_same);
         self.exact(PASSWORD).filter(|_| applies)
     }
 
     fn ignored(&self) -> Option<String> {
         let families = Family::ALL.into_iter().filter(|it| !self.applies(*it));
-        let mut names = Vec::from_iter(
+        let names = Vec::from_iter(
             families
                 .flat_map(|family| CREDENTIALS.map(|name| (family, name)))
                 .filter(|(family, name)| self.of(*family, name).is_some())
                 .filter_map(|(family, name)| family.variable(name)),
         );
-        if self.name_two_clusters() && self.exact(PASSWORD).is_some() {
-            names.push(PASSWORD.to_owned());
-        }
         let names = Some(names.join(", ")).filter(|names| !names.is_empty())?;
         Some(match self.has_endpoints_flag {
             true => format!(
                 "--endpoints turns off {names}: give them as flags, or use ETCDCTL_ENDPOINTS"
             ),
-            false if self.is_library_complete() => format!(
-                "MAINSTAY_ENDPOINTS has its own credentials, which turns off {names}: set ETCDCTL_ENDPOINTS to use these"
-            ),
             false => format!(
-                "ETCDCTL_ENDPOINTS differs from MAINSTAY_ENDPOINTS, which turns off {names}: unset one of the two"
+                "MAINSTAY_ENDPOINTS has its own credentials, which turns off {names}: set ETCDCTL_ENDPOINTS to use these"
             ),
         })
     }
+}
+
+/// The endpoints of a list, in one spelling.
+fn addresses(list: &str) -> BTreeSet<String> {
+    let address = |endpoint: &str| {
+        let address = endpoint
+            .split_once("://")
+            .map_or(endpoint, |(_, address)| address);
+        let address = address.trim_end_matches('/').to_lowercase();
+        match address.strip_prefix("localhost:") {
+            Some(port) => format!("127.0.0.1:{port}"),
+            None => address,
+        }
+    };
+    let endpoints = list.split(',').map(str::trim);
+    endpoints.filter(|it| !it.is_empty()).map(address).collect()
 }
 
 #[cfg(test)]
@@ -170,6 +205,38 @@ pub mod tests {
     }
 
     #[test]
+    fn two_clusters_or_identities_are_refused() {
+        let check = |line, has_endpoints_flag| {
+            let variables = variables(line, has_endpoints_flag);
+            variables.check_one_cluster()?;
+            variables.check_one_user()?;
+            variables.check_one_certificate()
+        };
+        for line in [
+            "ETCDCTL_ENDPOINTS=a:1 MAINSTAY_ENDPOINTS=a:2",
+            "ETCDCTL_ENDPOINTS=a:1,b:1 MAINSTAY_ENDPOINTS=c:1 MAINSTAY_USER=m",
+            "ETCDCTL_USER=root:secret MAINSTAY_USER=m",
+            "ETCDCTL_CERT=root.crt MAINSTAY_CERT=team-a.crt",
+        ] {
+            let error = check(line, false).unwrap_err().to_string();
+            assert!(
+                error.contains("contradict") && !error.contains("secret"),
+                "{error}"
+            );
+            assert!(check(line, true).is_ok(), "{line}");
+        }
+        for line in [
+            "ETCDCTL_ENDPOINTS=http://localhost:1/ MAINSTAY_ENDPOINTS=127.0.0.1:1",
+            "ETCDCTL_ENDPOINTS=b:1 MAINSTAY_ENDPOINTS=a:1,b:1",
+            "ETCDCTL_ENDPOINTS= MAINSTAY_ENDPOINTS=a:1",
+            "ETCDCTL_USER=m:secret MAINSTAY_USER=m ETCDCTL_CERT=c MAINSTAY_CERT=c",
+            "ETCDCTL_USER=e MAINSTAY_USER=m MAINSTAY_ENDPOINTS=a:1",
+        ] {
+            assert!(check(line, false).is_ok(), "{line}");
+        }
+    }
+
+    #[test]
     fn the_credentials_of_another_cluster_are_ignored_and_named() {
         let own = "MAINSTAY_ENDPOINTS=a,b MAINSTAY_USER=m MAINSTAY_PASSWORD=p";
         let same = variables(&format!("{own} ETCDCTL_ENDPOINTS=b,a"), false);
@@ -178,14 +245,6 @@ pub mod tests {
             (Some("m"), Some("p"))
         );
         assert_eq!(same.own_password("root"), None);
-        let other = variables(&format!("{own} ETCDCTL_ENDPOINTS=c"), false);
-        assert_eq!((other.get("USER"), other.own_password("m")), (None, None));
-        assert!(
-            other
-                .ignored()
-                .unwrap()
-                .contains("MAINSTAY_USER, MAINSTAY_PASSWORD")
-        );
         let beside = variables(&format!("{own} ETCDCTL_USER=e"), false);
         assert_eq!(beside.get("USER"), Some("m"));
         assert!(beside.ignored().unwrap().contains("off ETCDCTL_USER:"));

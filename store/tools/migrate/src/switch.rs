@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 use self::command::Processes;
 pub use self::finish::finish_earlier;
 use self::finish::retire;
-use self::guard::Watched;
+use self::guard::{Expected, Watched};
 use self::prepare::{Prepared, prepare};
 use self::stop::Stop;
 use crate::calls::Failure;
@@ -206,6 +206,7 @@ impl Switch<'_> {
             members
                 .roster
                 .ensure_has(&etcd.client.cluster().members().await?)?;
+            guard::ensure_fenced(etcd).await?;
         }
         if let Fence::Closed { store, .. } = self.fence {
             if self.is_whole {
@@ -229,10 +230,11 @@ impl Switch<'_> {
         signals: &mut Signals,
     ) -> Result<()> {
         say("step 4 of 5: stopping the source");
-        let clients = self
-            .members
-            .as_ref()
-            .map(|members| (watched, members.roster.clone()));
+        let clients = self.members.as_ref().map(|members| Expected {
+            watched,
+            roster: members.roster.clone(),
+            may_have_3_5: members.may_have_3_5,
+        });
         let mut processes = Processes::default();
         let stopped = signals.beside(self.options.stop.run(
             &mut processes,

@@ -1,6 +1,7 @@
 //! What an application sees of a call that fails or is abandoned.
 
 mod deadlines;
+mod grants;
 mod locks;
 mod writes;
 
@@ -17,6 +18,7 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
             "only a write that was not sent is repeated",
             writes::without_quorum,
         ),
+        case("a grant without an id is repeated", grants::without_id),
         case(
             "an abandoned call spares the key of its twin",
             locks::abandoned_twin,

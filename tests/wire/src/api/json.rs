@@ -52,6 +52,7 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
         case("streams", streams::run),
         case("websocket", websocket::run),
         case("cors and hosts", access::run),
+        case("pages of other sites", access::pages),
         case("random requests", random::run),
     ]
 }

@@ -35,6 +35,10 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         case("cipher suites", certificates::suites),
         case("config file: YAML as etcd accepts it", config_file::files),
         case(
+            "config file: ignored settings",
+            config_file::ignored_settings,
+        ),
+        case(
             "commands of etcd's binary that start proxies",
             config_file::proxies,
         ),

@@ -109,6 +109,7 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
             ),
             with_etcd(version, "writes to users", refills::users),
             with_etcd(version, "alarms during a switch", fence::alarms),
+            with_etcd(version, "leases just before the stop", fence::late_leases),
             with_etcd(version, "an etcd that ends slowly", fence::slow_end),
         ]);
     }

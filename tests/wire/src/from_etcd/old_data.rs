@@ -2,6 +2,7 @@
 
 mod etcd;
 mod steps;
+mod v2_keys;
 mod view;
 mod ways;
 
@@ -25,7 +26,11 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
             past.run(options, seed).await.with_context(replay)
         })
     };
-    flags.seeds().map(of_seed).collect()
+    let fixed = [case("keys of the v2 API", v2_keys::run)];
+    fixed
+        .into_iter()
+        .chain(flags.seeds().map(of_seed))
+        .collect()
 }
 
 #[derive(Debug)]

@@ -42,6 +42,7 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         }),
         case("a segment that is replaced", places::overwritten),
         case("a rehearsal on a copied volume", forks::copied_volume),
+        case("an idle copy of an idle cluster", forks::idle_copy),
         case("a time that only a disk clone has", forks::time_of_clone),
         case("a rehearsal beside production", forks::rehearsal),
         case("two etcd with the same last write", forks::same_last_write),

@@ -67,6 +67,14 @@ pub fn cases(_: &Flags) -> Vec<Case> {
         let steps = async move |options: &Options| clouds::backups(options, cloud).await;
         cases.push(case(format!("backups in {name}"), steps));
     }
+    for (status, hides_missing) in [(403, true), (404, false)] {
+        let steps =
+            async move |options: &Options| listings::hidden_end(options, hides_missing).await;
+        cases.push(case(
+            format!("a hidden end where a missing key gives {status}"),
+            steps,
+        ));
+    }
     for (name, ending) in [
         ("is truncated", Ending::Truncated),
         ("ends silently", Ending::Silent),

@@ -2,6 +2,7 @@
 //! processes. The same steps run with etcd and with the subject, and their recorded output must be
 //! equal.
 
+mod backups;
 mod discovery;
 mod disks;
 mod intent;
@@ -41,6 +42,8 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
         compared_case("joining without being added", 1, steps::not_added),
         compared_case("member moves to another address", 3, steps::address),
         compared_case("last member forms a new cluster", 3, steps::survivor),
+        case("backups: a quorum must confirm", backups::without_quorum),
+        case("backups: a learner catches up first", backups::of_learner),
         case(
             "renewals of one stream share their rounds",
             renewals::share_rounds,
@@ -48,6 +51,14 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
         case(
             "majority: a frozen learner is not promoted",
             majority::promotion,
+        ),
+        case(
+            "majority: a dead learner is not promoted",
+            majority::dead_learner,
+        ),
+        case(
+            "majority: a ready learner is promoted at once",
+            majority::ready_learners,
         ),
         case(
             "majority: without the strict check it is",

@@ -49,7 +49,7 @@ impl Context {
             return Ok(caller);
         }
         // Another member may have added the user a moment ago.
-        Box::pin(self.admin_barrier()).await?;
+        Box::pin(self.barrier_before_write()).await?;
         match self.identify(metadata).await? {
             caller if !is_refused(&caller) => Ok(caller),
             Caller::Unauthenticated => Err(Error::UserEmpty.into()),

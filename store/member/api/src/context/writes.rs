@@ -134,7 +134,8 @@ impl Context {
             if shape.costly_steps == 0 {
                 return Ok(permit);
             }
-            self.read_barrier().await?;
+            self.barrier_before_write().await?;
+            self.ensure_not_standby()?;
             let work = self.estimate(body.clone(), shape, checks_leases).await?;
             count = count.max(permits(
                 of_text + work / (self.allowance() / STORE_WRITE_PERMITS as u64),

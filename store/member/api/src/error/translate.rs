@@ -94,18 +94,16 @@ impl From<mainstay_auth::Error> for Error {
     }
 }
 
-/// These are the errors of etcd. `outcome.rs` changes the code of those with an unknown outcome.
+/// `outcome.rs` changes the code of the errors with an unknown outcome.
 impl From<WriteError> for Error {
     fn from(error: WriteError) -> Error {
         match error {
             WriteError::Unknown(Doubt::Timeout) => Error::Timeout,
             WriteError::Unknown(Doubt::LeaderLost) => Error::TimeoutLeaderFail,
             WriteError::NotApplied(refusal) => match refusal {
-                // After this error of Go's package `context`, etcd's client tries its next endpoint.
-                Refusal::NoLeader => Error::DeadlineExceeded,
+                Refusal::NoLeader | Refusal::TryAnotherMember => Error::TryAnotherMember,
                 Refusal::TooManyRequests => Error::TooManyRequests,
                 Refusal::TooLarge => Error::RequestTooLarge,
-                Refusal::TryAnotherMember => Error::TryAnotherMember,
                 Refusal::Apply(error) => error.into(),
                 Refusal::Membership(refusal) => refusal.into(),
             },

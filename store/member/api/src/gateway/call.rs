@@ -12,7 +12,8 @@ use futures::Stream;
 use http::{Extensions, HeaderMap, Request, Response};
 use parking_lot::Mutex;
 use prost_reflect::MessageDescriptor;
-use tonic::Status;
+use tokio::time::{Instant, sleep_until};
+use tonic::{Code, Status};
 
 use super::input::{InputError, JsonInput, TextStream};
 use super::json::{self, MessageTypes};
@@ -110,8 +111,9 @@ impl GatewayCall {
         match self.rpc.kind {
             RpcKind::Unary => {
                 let writes = self.writes.clone();
-                let response =
-                    with_timeout(timeout, self.unary(input, content_length(headers))).await;
+                let (deadline, stop) = (self.context.deadline(), self.context.stop_begun());
+                let response = self.unary(input, content_length(headers));
+                let response = with_timeout(timeout, delay_outage(response, deadline, stop)).await;
                 response.map_err(|error| writes.answer(error))
             }
             RpcKind::ServerStream => {
@@ -274,6 +276,27 @@ fn content_length(headers: &HeaderMap) -> Option<usize> {
         .ok()
 }
 
+/// Reports that this member cannot serve only after the request timeout, as etcd does. Patroni 3 changes its member only
+/// when its own, shorter timeout expires. It would repeat a quickly refused call at this member for ever.
+async fn delay_outage<T>(
+    response: impl Future<Output = Result<T, Status>>,
+    deadline: Instant,
+    stop: impl Future<Output = ()>,
+) -> Result<T, Status> {
+    let response = response.await;
+    let is_outage = |status: &Status| {
+        let texts = [Error::TryAnotherMember.text(), Error::Timeout.text()];
+        status.code() == Code::Unavailable && texts.contains(&status.message())
+    };
+    if response.as_ref().is_err_and(is_outage) {
+        tokio::select! {
+            () = sleep_until(deadline) => {}
+            () = stop => {}
+        }
+    }
+    response
+}
+
 async fn with_timeout<T>(
     timeout: Option<Duration>,
     response: impl Future<Output = Result<T, Status>>,
@@ -297,4 +320,35 @@ async fn to_message(
     context
         .scan(move |_| json::to_message(&object, message_type))
         .await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use super::*;
+
+    const TIMEOUT: Duration = Duration::from_secs(7);
+
+    async fn delay(response: Result<(), Status>, stop: impl Future<Output = ()>) -> Duration {
+        let began = Instant::now();
+        let _response = delay_outage(ready(response), began + TIMEOUT, stop).await;
+        began.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_an_outage_is_delayed_and_only_while_the_member_runs() {
+        for error in [Error::TryAnotherMember, Error::Timeout] {
+            assert_eq!(delay(Err(error.into()), pending()).await, TIMEOUT);
+            assert_eq!(delay(Err(error.into()), ready(())).await, Duration::ZERO);
+        }
+        for response in [
+            Ok(()),
+            Err(Error::NoLeader.into()),
+            Err(Error::PermissionDenied.into()),
+            Err(Status::unknown(Error::Timeout.text())),
+        ] {
+            assert_eq!(delay(response, pending()).await, Duration::ZERO);
+        }
+    }
 }

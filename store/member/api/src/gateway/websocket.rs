@@ -71,14 +71,6 @@ pub fn upgrade<B: Send + 'static>(
     request: Request<B>,
     upgrade_task: &UpgradeTask,
 ) -> Response<Body> {
-    // Without this check, a web page of another origin could read everything that needs no token.
-    let origin = request.headers().get(header::ORIGIN);
-    if origin.is_some() && context.access.allowed_origin(origin).is_none() {
-        return error_response(&Status::new(
-            Code::PermissionDenied,
-            "mainstay: the origin is not in --cors",
-        ));
-    }
     let accept = match accept_key(request.headers()) {
         Ok(accept) => accept,
         Err(status) => return error_response(&status),

@@ -62,7 +62,7 @@ async fn propose_change(
     }
 }
 
-/// etcd proposes reads of users and roles, so without a leader they fail like a write.
+/// etcd proposes reads of users and roles, so without a leader they fail like its writes.
 async fn read_barrier(context: &Context) -> Result<(), Status> {
     let translate = |error| match error {
         ReadError::Timeout if context.node.leader().is_none() => Error::DeadlineExceeded,

@@ -105,17 +105,8 @@ pub async fn member_promote(
     metadata: RequestMetadata,
     request: MemberPromoteRequest,
 ) -> Result<MemberPromoteResponse, Status> {
-    let promoted = propose_change(
-        &context,
-        &metadata,
-        MembershipChange::Promote { id: request.id },
-    )
-    .await;
-    let result = promoted.map_err(|error| match error {
-        // The error of etcd.
-        Error::DeadlineExceeded => Error::NoLeader,
-        error => error,
-    });
+    let change = MembershipChange::Promote { id: request.id };
+    let result = propose_change(&context, &metadata, change).await;
     context.metrics.promotions.count(result.err());
     result?;
     Ok(MemberPromoteResponse {

@@ -42,11 +42,13 @@ pub const FIRST_MESSAGE_TIME: Duration = Duration::from_millis(200);
 /// Grants a lease. For id 0, this member chooses an id.
 pub async fn grant(
     context: Arc<Context>,
-    metadata: RequestMetadata,
+    mut metadata: RequestMetadata,
     mut request: LeaseGrantRequest,
 ) -> Result<LeaseGrantResponse, Status> {
     if request.id == 0 {
         request.id = random_id();
+        // A repeated call gets another id. The client never learns this one, so its lease expires unused.
+        metadata = metadata.repeatable();
     }
     let metadata = metadata.in_span("lease_grant", || spans::lease_grant(&request));
     request.ttl = context.tenant.leases.ttl_with_minimum(request.ttl);

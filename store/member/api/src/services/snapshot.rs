@@ -9,7 +9,10 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use http::HeaderMap;
+use mainstay_proto::WITHOUT_QUORUM_HEADER;
 use mainstay_proto::etcdserverpb::SnapshotRequest;
+use mainstay_raft::ReadError;
 use mainstay_snapshot::{Cancel, Content, export_stream};
 use mainstay_threads::run_in_own_task;
 use tokio::task::spawn_blocking;
@@ -24,12 +27,36 @@ use crate::limits::BACKUP_NOTICE_INTERVAL;
 use crate::metadata::RequestMetadata;
 use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
 
+/// Who confirms that a backup contains every write that was acknowledged before the call.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Confirmation {
+    Quorum,
+    Nobody,
+}
+
+impl Confirmation {
+    pub fn of(headers: &HeaderMap) -> Confirmation {
+        match headers.get(WITHOUT_QUORUM_HEADER) {
+            Some(value) if value == "true" => Confirmation::Nobody,
+            _ => Confirmation::Quorum,
+        }
+    }
+}
+
 pub async fn snapshot<B: IncomingBody>(
     context: Arc<Context>,
     mut messages: MessageReader<B>,
     metadata: RequestMetadata,
+    confirmation: Confirmation,
 ) -> Result<MessageStream, Status> {
     let _: SnapshotRequest = messages.single().await?;
+    if confirmation == Confirmation::Quorum {
+        let translate = |error| match error {
+            ReadError::Timeout => Error::BackupUnconfirmed,
+            other => Error::from(other),
+        };
+        context.admin_barrier_with(translate).await?;
+    }
     let content = if context.is_visit {
         Content::OneStore
     } else {
@@ -38,7 +65,7 @@ pub async fn snapshot<B: IncomingBody>(
     stream(context, metadata, content).await
 }
 
-/// The backup of the context's store.
+/// The backup of the context's store. The caller waits for a quorum first.
 pub async fn stream(
     context: Arc<Context>,
     metadata: RequestMetadata,

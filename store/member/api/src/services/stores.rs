@@ -86,7 +86,7 @@ pub async fn delete(
         ..StoreSettings::default()
     }))?;
     let change = if request.only_standby {
-        catch_up(&context).await?;
+        context.barrier_before_write().await?;
         let tenant = context.find_store(&settings.name).await?;
         Change::DeleteStandby(
             tenant
@@ -174,19 +174,12 @@ pub fn check_format(
     })
 }
 
-/// Nothing is proposed yet, so after a failure the client can use another member.
-async fn catch_up(context: &Context) -> Result<(), Status> {
-    context
-        .admin_barrier_with(|_| Error::TryAnotherMember)
-        .await
-}
-
 async fn propose(
     context: &Context,
     metadata: &RequestMetadata,
     change: Change,
 ) -> Result<StoreRow, Status> {
-    catch_up(context).await?;
+    context.barrier_before_write().await?;
     // These refusals must not put a command of the newer format into the log: an older release could not start with it.
     let new_store = match &change {
         Change::Create(settings) | Change::BeginRestore(settings) => Some(settings),

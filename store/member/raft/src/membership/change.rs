@@ -45,6 +45,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// (`REQUEST_TIMEOUT`).
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
+/// How long a promotion waits for a learner that has started. In this time, a probe from before its start has failed, and
+/// the next one has begun.
+const LEARNER_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Settings for membership changes.
 #[derive(Clone, Copy, Debug)]
@@ -182,6 +185,9 @@ impl MembershipChanger {
 
     async fn change_as_leader(&self, change: &MembershipChange) -> ChangeOutcome {
         let deadline = Instant::now() + self.peers.pace().stretch(LEADER_TIMEOUT);
+        if let MembershipChange::Promote { id } = change {
+            self.wait_for_learner(*id).await;
+        }
         let Ok(_guard) = timeout_at(deadline, self.change_lock.lock()).await else {
             return ChangeOutcome::NotMade;
         };
@@ -232,6 +238,24 @@ impl MembershipChanger {
                 Ok(None) => sleep(RETRY_PAUSE).await,
                 Err(_) => return ChangeOutcome::Unknown,
             }
+        }
+    }
+
+    /// A learner is ready before this leader knows it: the last probe may be older than the learner's start, and its last
+    /// acknowledgement may still be on its way.
+    async fn wait_for_learner(&self, id: u64) {
+        let is_awaited = || {
+            let (matched, last) = self.progress(id);
+            let is_started_learner = list_members(&self.applied_state).iter().any(|member| {
+                member.id == id && member.learner && (matched > 0 || !member.name.is_empty())
+            });
+            let is_ready =
+                self.connectivity.is_reachable(id) && rules::check_caught_up(matched, last).is_ok();
+            is_started_learner && !is_ready
+        };
+        let deadline = Instant::now() + self.peers.pace().stretch(LEARNER_TIMEOUT);
+        while is_awaited() && Instant::now() < deadline {
+            sleep(RETRY_PAUSE).await;
         }
     }
 

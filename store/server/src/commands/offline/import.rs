@@ -11,7 +11,7 @@ use clap::Args;
 use mainstay_apply::{AppliedPosition, CommittedEntry, EntryPayload, encode};
 use mainstay_cli::stdio::named_path;
 use mainstay_mvcc::{Format, Options, Store};
-use mainstay_snapshot::{Digest, Error, EtcdFiles, LogEntry, v2_warning};
+use mainstay_snapshot::{Digest, Error, EtcdFiles, LogEntry, check_no_v2_keys};
 use rustix::fs::{FlockOperation, flock};
 
 use super::new_cluster::NewCluster;
@@ -37,6 +37,9 @@ pub struct Arguments {
     /// can be writes that a client was told are done.
     #[arg(long)]
     committed_only: bool,
+    /// Lets the import drop etcd's v2 keys.
+    #[arg(long)]
+    accept_v2_keys: bool,
     #[command(flatten)]
     cluster: NewCluster,
     #[command(flatten)]
@@ -61,11 +64,10 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     let step = progress::step("reading the log");
     let files =
         EtcdFiles::open(&file, &member_dir.join("snap"), &log).with_context(path_for_error)?;
-    let warning = v2_warning(&member_dir.join("snap"), &log);
-    drop(step);
-    if let Some(warning) = warning {
-        eprintln!("warning: {warning}");
+    if !arguments.accept_v2_keys {
+        check_no_v2_keys(&member_dir.join("snap"), &log)?;
     }
+    drop(step);
     let entries = kept_entries(&files, arguments.committed_only)?;
     let dir = arguments.cluster.begin()?;
     let options = offline_store(dir.store());

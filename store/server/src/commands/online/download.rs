@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use anyhow::Result;
 use mainstay_client::maintenance::Snapshot;
-use mainstay_connect::Server;
 
 use crate::progress;
 
@@ -13,15 +12,6 @@ use crate::progress;
 pub const MESSAGE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Downloads a backup into its file and verifies the checksum. Returns the member's version.
-pub async fn download(server: &Server, store: Option<&str>, backup: &File) -> Result<String> {
-    let mut client = server.connect(MESSAGE_TIMEOUT).await?;
-    if let Some(store) = store {
-        client = client.in_store(store);
-    }
-    receive(client.maintenance().snapshot().await?, backup).await
-}
-
-/// Like [`download`], for a backup that has begun.
 pub async fn receive(snapshot: Snapshot, backup: &File) -> Result<String> {
     let mut bar = progress::step("the member prepares the backup");
     let show = |saved, expected| {

@@ -17,7 +17,7 @@ use mainstay_connect::Server;
 
 pub use self::limits::Limits;
 use self::table::table;
-use super::download::download;
+use super::download::{MESSAGE_TIMEOUT, receive};
 use crate::commands::backup_file;
 
 #[derive(Debug, Args)]
@@ -181,7 +181,9 @@ pub async fn run(action: Action) -> Result<()> {
         Action::Backup { target, file } => {
             visit(&target.server.patient_client().await?, &target.name).await?;
             let backup = backup_file::NewBackup::create(&file)?;
-            let version = download(&target.server, Some(&target.name), backup.file()).await?;
+            let client = target.server.connect(MESSAGE_TIMEOUT).await?;
+            let store = client.in_store(&target.name).maintenance();
+            let version = receive(store.snapshot().await?, backup.file()).await?;
             backup.finish(&version)
         }
     }

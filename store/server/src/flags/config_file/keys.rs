@@ -1,5 +1,6 @@
 //! The keys of a config file, and their flags. A path is a key with its sections, in lower case.
 
+use crate::flags::suggest;
 use crate::flags::table::{self, Flag, Kind, find};
 
 const CLIENT_SKIP_SAN: Flag = table::flag(
@@ -153,6 +154,28 @@ pub fn flag(path: &[String]) -> Option<&'static Flag> {
     let (_, keys) = SECTIONS.iter().find(|(names, _)| *names == section)?;
     let (_, name) = keys.iter().find(|(section_key, _)| section_key == key)?;
     find(name).or_else(|| ONLY_IN_FILES.into_iter().find(|flag| flag.name == *name))
+}
+
+/// The flags that a key may stand for, although it is misspelt or in the wrong section.
+pub fn meant(path: &[String]) -> Vec<&'static str> {
+    let joined = path.join(".");
+    let (section, key) = joined.rsplit_once('.').unwrap_or(("", &joined));
+    let of_side = |side: &'static str| {
+        let sections = SECTIONS.iter().filter(move |(names, _)| {
+            names.iter().any(|name| name.starts_with(side)) && names.len() == 1
+        });
+        sections.flat_map(|(_, keys)| keys.iter().copied())
+    };
+    let flags = table::all().map(|flag| (flag.name, flag.name));
+    if section.contains("peer") {
+        let of_peers = flags.filter(|(name, _)| name.starts_with("peer-"));
+        suggest::meant(key, of_side("peer").chain(of_peers))
+    } else if section.is_empty() || section.contains("client") {
+        suggest::meant(key, of_side("client").chain(flags))
+    } else {
+        // Such a section may be an anchor, for either side.
+        suggest::meant(key, of_side("client").chain(of_side("peer")).chain(flags))
+    }
 }
 
 /// The section and key of a flag, if it must be in a section. The flags of revocation lists need not.

@@ -210,10 +210,12 @@ fn values_that_only_a_file_may_have_mean_the_default() {
         "discovery-fallback: 'proxy'\nv2-deprecation: not-yet\ncors: ''\nhost-whitelist: \"\"\n\
          log-outputs: []\ninitial-cluster-state: ''\nmax-concurrent-streams: 0\n\
          self-signed-cert-validity: 0\npeer-transport-security: {auto-tls: true, ca-file: ''}\n\
+         listen-peer-urls: https://127.0.0.1:2\n\
          listen-client-urls: http://127.0.0.1:1\nraft-read-timeout: long\n1: one\n",
     )
     .unwrap();
-    assert_eq!(settings.access.origins, mainstay_api::AllowList::All);
+    let no_origin = mainstay_api::AllowList::Only([].into());
+    assert_eq!(settings.access.origins, no_origin);
     assert_eq!(settings.access.hosts, mainstay_api::AllowList::All);
     assert_eq!(settings.log.outputs, [LogOutput::Stderr]);
     assert_eq!(settings.max_concurrent_streams, u32::MAX);

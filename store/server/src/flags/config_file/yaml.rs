@@ -22,8 +22,8 @@ pub enum Node {
 pub struct Map {
     /// etcd reads the keys in this order too. It decides between keys that differ only in case.
     pub entries: BTreeMap<String, Node>,
-    /// Keys whose written value was replaced by another value further down.
-    pub replaced: BTreeSet<String>,
+    /// The written values that another value further down has replaced, with their keys.
+    pub replaced: Vec<(String, Node)>,
 }
 
 impl Node {
@@ -64,6 +64,15 @@ pub fn parse(bytes: &[u8]) -> Result<Node, String> {
         (None, Err(error)) => Err(error.render_with_formatter(&UserMessageFormatter)),
         (first, _) => Ok(first.unwrap_or(Node::Null)),
     }
+}
+
+/// The documents that begin with a line `---` inside the file. An invalid one has no settings to report.
+pub fn later_documents(bytes: &[u8]) -> Vec<Node> {
+    let text = String::from_utf8_lossy(bytes);
+    let later = text.split("\n---").skip(1);
+    later
+        .filter_map(|text| parse(text.as_bytes()).ok())
+        .collect()
 }
 
 /// The entries that the value of a merge key adds. In a list, the first mapping has priority.
@@ -146,8 +155,9 @@ impl<'de> Visitor<'de> for NodeVisitor {
                 BTreeMap::from([(key, value)])
             };
             for (key, value) in entries {
-                if written.contains(&key) && map.entries.get(&key) != Some(&value) {
-                    map.replaced.insert(key.clone());
+                let earlier = map.entries.get(&key).filter(|_| written.contains(&key));
+                if let Some(earlier) = earlier.filter(|earlier| **earlier != value) {
+                    map.replaced.push((key.clone(), earlier.clone()));
                 }
                 if !is_merge {
                     written.insert(key.clone());

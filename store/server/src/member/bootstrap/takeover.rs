@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use mainstay_raft::{FirstData, RESTORE_ADVICE, identity};
-use mainstay_snapshot::{EtcdFiles, EtcdMigration};
+use mainstay_snapshot::{EtcdFiles, EtcdMigration, check_no_v2_keys};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 pub use self::import::Import;
@@ -219,12 +219,12 @@ impl Dirs {
         database: &File,
         settings: &Settings,
     ) -> Result<(EtcdFiles, EtcdMigration), mainstay_snapshot::Error> {
-        let files = EtcdFiles::open(
-            database,
-            &self.member.join(ETCD_SNAP),
-            &self.log.dir(&self.member),
-        )?;
+        let (snap, log) = (self.member.join(ETCD_SNAP), self.log.dir(&self.member));
+        let files = EtcdFiles::open(database, &snap, &log)?;
         let migration = EtcdMigration::read(&files, settings.membership_policy.learners_max)?;
+        if !settings.accept_v2_keys {
+            check_no_v2_keys(&snap, &log)?;
+        }
         Ok((files, migration))
     }
 

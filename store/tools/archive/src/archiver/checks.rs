@@ -71,6 +71,29 @@ impl<S: Source> Archiver<'_, S> {
         }
     }
 
+    /// Only this archiver can tell that the cluster of another one is a copy, and only while its own cluster runs. So it tries
+    /// the next segment's name in each interval, also if it has nothing to store.
+    pub(super) async fn watch_successor<T>(&self) -> T {
+        loop {
+            let last = self.stored_header().await;
+            sleep(self.settings.interval.max(CHECK_INTERVAL_MIN)).await;
+            let is_idle = || {
+                let stored = self.stored.borrow();
+                self.unsaved.lock().is_empty()
+                    && stored.as_ref().is_some_and(|tip| tip.header == last)
+            };
+            if !is_idle() {
+                continue;
+            }
+            let next = segment_name(last.origin.timeline, last.number + 1);
+            match self.archive.exists(&next).await {
+                Ok(true) if is_idle() => self.successor_seen.notify_one(),
+                Ok(_) => {}
+                Err(error) => tracing::debug!("cannot look for another archiver: {error:#}"),
+            }
+        }
+    }
+
     /// A copy from another place can replace any segment, also one of an earlier process.
     pub(super) async fn watch_sizes<T>(&self) -> T {
         let folder = format!("{}/{CUTS}", self.stored_header().await.origin.timeline);
@@ -120,16 +143,6 @@ impl<S: Source> Archiver<'_, S> {
         }
         for number in numbers {
             self.check_later(timeline, number).await?;
-        }
-        // An idle archiver would not notice for a minute that another one continues its timeline.
-        let last = self.stored_header().await.number;
-        if self
-            .archive
-            .exists(&segment_name(timeline, last + 1))
-            .await?
-            && self.stored_header().await.number == last
-        {
-            self.shared.lock().wants_state = true;
         }
         if with_bases {
             self.check_description(timeline).await?;

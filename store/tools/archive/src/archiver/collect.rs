@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use mainstay_proto::admin::{ChangesRequest, ChangesResponse};
+use mainstay_proto::admin::{ChangesRequest, ChangesResponse, StoreCursor};
 use prost::Message;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 
@@ -25,6 +25,10 @@ pub(super) const UNREAD: &str =
     "stopped before the last writes were read; the next start reads them";
 /// While nothing changes, a segment is written this often, to show that nothing has changed.
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
+/// So long before that segment, it gets a new stamp. Otherwise a copy of an idle cluster's volumes would prove the timeline for ever.
+const STAMP_LEAD: Duration = Duration::from_secs(2);
+/// A cluster commits a new stamp only if something has changed. It reports this store, which never exists, as deleted.
+const NO_STORE: u64 = u64::MAX;
 const SEGMENT_BYTES: usize = if cfg!(test) { 2 << 10 } else { 8 << 20 };
 /// Answers get smaller after each failure, so that they pass a slow link in time.
 const ANSWER_BYTES_MAX: u32 = if cfg!(test) { 256 } else { 4 << 20 };
@@ -48,6 +52,8 @@ struct Open {
     steps: Vec<Step>,
     bytes: usize,
     has_news: bool,
+    /// The first answer is stored at once, with a new stamp, so that the timeline's last writer can ask its own cluster for that.
+    joins: bool,
     closed_at: Instant,
     /// The segments and the bytes since the last list of stores. `None` if that is unknown.
     since_state: Option<(u64, usize)>,
@@ -64,6 +70,10 @@ struct Timed {
 }
 
 impl Open {
+    fn needs_stamp(&self) -> bool {
+        self.joins || (!self.has_news && self.closed_at.elapsed() + STAMP_LEAD >= IDLE_INTERVAL)
+    }
+
     fn last_time(&self) -> Millis {
         self.steps
             .last()
@@ -178,7 +188,12 @@ impl<S: Source> Archiver<'_, S> {
     /// Returns why the timeline has ended, or `None` after a request to stop.
     pub(super) async fn collect(
         &self,
-        Start { tip, format_1, .. }: Start,
+        Start {
+            tip,
+            format_1,
+            joins,
+            ..
+        }: Start,
         queue: Queue,
     ) -> Result<Option<End>> {
         let mut open = Open {
@@ -188,6 +203,7 @@ impl<S: Source> Archiver<'_, S> {
             steps: Vec::new(),
             bytes: 0,
             has_news: false,
+            joins,
             closed_at: Instant::now(),
             since_state: None,
             answered: None,
@@ -212,9 +228,13 @@ impl<S: Source> Archiver<'_, S> {
             let (state, is_last) = (&open.tip.state, self.stopping.is_cancelled());
             stamp.number += 1;
             let later_timeline = self.shared.lock().later_timeline;
+            let cursors = state.stores.values().map(|store| store.cursor);
+            let no_store = open
+                .needs_stamp()
+                .then(|| StoreCursor::of_new_store(NO_STORE));
             let request = ChangesRequest {
                 proof: state.proof.filter(|_| has_proof),
-                stores: state.stores.values().map(|store| store.cursor).collect(),
+                stores: cursors.chain(no_store).collect(),
                 stamp: Some(stamp),
                 bytes_max,
                 reader,
@@ -225,8 +245,9 @@ impl<S: Source> Archiver<'_, S> {
                     biased;
                     timed = &mut call => break timed,
                     _ = ticks.tick() => {
-                        is_due = open.has_news || open.closed_at.elapsed() >= IDLE_INTERVAL || self.shared.lock().wants_state;
+                        is_due |= open.has_news || open.closed_at.elapsed() >= IDLE_INTERVAL || self.shared.lock().wants_state;
                     }
+                    () = self.successor_seen.notified() => is_due = true,
                     // While the last segment is being stored, all new writes join the open one.
                     drained = queue.drain(), if is_due => {
                         drained?;
@@ -252,7 +273,8 @@ impl<S: Source> Archiver<'_, S> {
             self.report(Task::Read, answer.as_ref().err());
             let is_answered = answer.is_ok();
             match answer {
-                Ok(Answer::Changes(response, evidence)) => {
+                Ok(Answer::Changes(mut response, evidence)) => {
+                    response.deleted.retain(|id| *id != NO_STORE);
                     if time < open.last_time() {
                         self.close(open, queue).await?;
                     }
@@ -263,7 +285,8 @@ impl<S: Source> Archiver<'_, S> {
                     if open.steps.last().is_some_and(|step| !step.is_cut()) {
                         pause = Duration::ZERO;
                     }
-                    if open.bytes >= SEGMENT_BYTES || open.tip.header.number == 0 {
+                    let is_first = std::mem::take(&mut open.joins) || open.tip.header.number == 0;
+                    if open.bytes >= SEGMENT_BYTES || is_first {
                         self.close(open, queue).await?;
                     }
                     bytes_max = ANSWER_BYTES_MAX.min(bytes_max * 2);

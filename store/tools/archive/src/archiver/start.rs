@@ -16,6 +16,8 @@ pub(super) struct Start {
     /// The end of format 1, if this is the first timeline after it.
     pub format_1: Option<v1::End>,
     pub later_timeline: Option<u64>,
+    /// The archiver joins a timeline whose last writer may still run.
+    pub joins: bool,
 }
 
 pub(super) struct Ended {
@@ -29,6 +31,7 @@ impl From<Tip> for Start {
             tip,
             format_1: None,
             later_timeline: None,
+            joins: false,
         }
     }
 }
@@ -65,6 +68,7 @@ impl<S: Source> Archiver<'_, S> {
                 {
                     return Ok(Start {
                         later_timeline: later.last().map(|last| last.number),
+                        joins: true,
                         ..tip.into()
                     });
                 }

@@ -144,6 +144,16 @@ impl World {
         }
     }
 
+    /// Another cluster that runs on a copy of this one's volumes.
+    pub fn copied(&self) -> World {
+        World {
+            now: self.now.clone(),
+            states: vec![(self.elapsed(), self.now.clone())],
+            offsets: self.offsets.clone(),
+            ..*self
+        }
+    }
+
     fn empty(id: u64) -> Cluster {
         Cluster {
             id,

@@ -7,13 +7,15 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use rand::Rng;
+use tokio::task::LocalSet;
 use tokio::time::sleep;
 
 use super::bucket::Bucket;
 use super::cluster::World;
-use super::{RETENTION, Run, checks};
+use super::{RETENTION, Run, checks, new_run};
 use crate::Target;
 use crate::archiver::Progress;
+use crate::check::Check;
 use crate::delete::{Guard, delete};
 
 impl Run {
@@ -125,5 +127,62 @@ impl Run {
             files.keys()
         );
         Ok(())
+    }
+}
+
+/// What happens to an idle cluster's archive when a second archiver starts, `age` after a copy of the volumes was taken.
+/// Both clusters are lost soon after. Returns whether a plain restore succeeds, and whether `verify` does.
+async fn second_archiver(is_of_copy: bool, age: u64, keeps_first: bool) -> Result<(bool, bool)> {
+    const SEED_OF_MAINSTAY: u64 = 2;
+    let mut run = new_run(SEED_OF_MAINSTAY)?;
+    run.world.borrow_mut().change(&mut run.random);
+    run.start_archiver();
+    sleep(Duration::from_secs(8)).await;
+    let second = match is_of_copy {
+        true => Rc::new(RefCell::new(run.world.borrow().copied())),
+        false => run.world.clone(),
+    };
+    sleep(Duration::from_secs(age)).await;
+    if !keeps_first {
+        run.kill_archivers();
+    }
+    let archiver = run.archiver_of(second.clone(), run.bucket.clone(), RETENTION);
+    run.archivers.push(archiver);
+    sleep(Duration::from_secs(2)).await;
+    second.borrow_mut().change(&mut run.random);
+    sleep(Duration::from_secs(5)).await;
+    run.kill_archivers();
+
+    let archive = run.bucket.copy(&run.key);
+    let verify = Check {
+        scratch: Some(&checks::scratch()),
+        store: None,
+        max_age: None,
+        now: 0,
+    };
+    let is_verified = verify.run(&archive, &mut Default::default()).await.is_ok();
+    match checks::restore(&archive, &Target::default(), true).await {
+        Ok(_) => Ok((true, is_verified)),
+        Err(error) if error.to_string().contains("--timeline") => Ok((false, is_verified)),
+        Err(error) => Err(error),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_never_passes_for_an_idle_cluster() {
+    let story = async |is_of_copy, age, keeps_first| {
+        let story = second_archiver(is_of_copy, age, keeps_first);
+        LocalSet::new().run_until(story).await.unwrap()
+    };
+    for age in 0..11 {
+        assert_eq!(story(true, age, true).await, (false, false), "{age} s");
+    }
+    for (age, keeps_first) in [(61, true), (61, false), (3600, false)] {
+        let (is_restored, _) = story(true, age, keeps_first).await;
+        assert!(!is_restored, "{age} s, {keeps_first}");
+    }
+    for (age, keeps_first) in [(0, true), (0, false), (61, true), (61, false)] {
+        let lawful = story(false, age, keeps_first).await;
+        assert_eq!(lawful, (true, true), "{age} s, {keeps_first}");
     }
 }

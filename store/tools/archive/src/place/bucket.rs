@@ -123,6 +123,12 @@ impl Place for Bucket {
         Ok(self.look(name).await?.map(|version| version.bytes))
     }
 
+    async fn refusal(&self, name: &str) -> Result<Option<Damaged>> {
+        let answer = timeout(SHORT_LIMIT, self.bucket.refusal(name)).await;
+        let refusal = answer.context(SILENT)??;
+        Ok(refusal.map(|refused| Damaged::refused(name, refused)))
+    }
+
     async fn checksum(&self, name: &str) -> Result<Option<Checksum>> {
         let Some(seen) = self.look(name).await? else {
             return Ok(None);

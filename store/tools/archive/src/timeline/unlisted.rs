@@ -5,13 +5,32 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use futures::future::try_join_all;
 
-use super::{DESCRIPTION, DESCRIPTION_TEXT, number, segment_name};
+use super::{DESCRIPTION, DESCRIPTION_TEXT, Timeline, number, segment_name};
 use crate::Archive;
 
 /// So many segments are asked for at the same time.
 const BATCH_MAX: u64 = 32;
 /// More than one, so that a single lost segment does not look like the end.
 const BATCH_MIN: u64 = 4;
+
+impl Timeline {
+    /// Why the archive may go on after this timeline's last segment. Only the answer "not found" proves an end.
+    pub async fn doubt_about_end(&self) -> Result<Option<String>> {
+        let timelines = self.archive.timeline_numbers().await?;
+        let next_timeline = timelines.last().unwrap_or(&self.number) + 1;
+        for name in [
+            segment_name(self.number, self.last_segment() + 1),
+            format!("{next_timeline}/{DESCRIPTION}"),
+        ] {
+            if let Some(refusal) = self.archive.refusal(&name).await? {
+                return Ok(Some(format!(
+                    "the archive may have later writes, because the bucket does not say that the next file is missing: {refusal}"
+                )));
+            }
+        }
+        Ok(None)
+    }
+}
 
 impl Archive {
     pub(crate) async fn timeline_numbers(&self) -> Result<BTreeSet<u64>> {

@@ -5,12 +5,14 @@ use mainstay_client::grpc::{CallKind, MemberChannel, Response, Status};
 use mainstay_client::{Client, Error, EtcdError};
 use mainstay_proto::admin::Users;
 use mainstay_proto::authpb::Permission;
+use mainstay_proto::etcdserverpb::alarm_request::AlarmAction;
 use mainstay_proto::etcdserverpb::auth_client::AuthClient;
 use mainstay_proto::etcdserverpb::kv_client::KvClient;
 use mainstay_proto::etcdserverpb::lease_client::LeaseClient;
+use mainstay_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use mainstay_proto::etcdserverpb::{
-    AuthRoleGetRequest, AuthStatusRequest, LeaseLeasesRequest, LeaseRevokeRequest,
-    LeaseTimeToLiveRequest, RangeRequest, ResponseHeader,
+    AlarmRequest, AlarmResponse, AuthRoleGetRequest, AuthStatusRequest, LeaseLeasesRequest,
+    LeaseRevokeRequest, LeaseTimeToLiveRequest, RangeRequest, ResponseHeader,
 };
 
 /// Whether the alarm CORRUPT has its effect. etcd 3.5 can list the alarm, and accept writes.
@@ -30,6 +32,18 @@ pub async fn is_fenced(client: &Client) -> Result<bool, Error> {
         }
     };
     client.call("LeaseRevoke", CallKind::Read, send).await
+}
+
+/// The alarms, with the id of the cluster that lists them. The request passes through etcd's log, in order with all writes.
+pub async fn alarms(client: &Client) -> Result<AlarmResponse, Error> {
+    let send = |channel| async move {
+        let request = AlarmRequest {
+            action: AlarmAction::Get.into(),
+            ..AlarmRequest::default()
+        };
+        MaintenanceClient::new(channel).alarm(request).await
+    };
+    client.call("Alarm", CallKind::Read, send).await
 }
 
 /// The state of the cluster with the [version](Users::version) of its users. `None` if the credentials no longer

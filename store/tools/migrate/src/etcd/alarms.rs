@@ -6,6 +6,7 @@
 use anyhow::{Context as _, Result, ensure};
 use futures::future::try_join_all;
 use mainstay_client::maintenance::{Alarm, AlarmKind};
+use mainstay_proto::etcdserverpb::{AlarmResponse, AlarmType};
 
 use super::{Etcd, VERSION_MIN, series};
 use crate::report::say;
@@ -39,6 +40,17 @@ impl Etcd {
         );
         ensure!(!has_foreign(&self.alarms().await?, number), FOREIGN);
         Ok(())
+    }
+
+    /// Whether this etcd lacks an alarm that [`Etcd::raise_fence`] has raised. Another cluster can have taken its address.
+    pub fn has_lost_fence(&self, listed: &AlarmResponse, number: u64, may_have_3_5: bool) -> bool {
+        let lacks = |kind: AlarmType| {
+            let mut alarms = listed.alarms.iter();
+            !alarms.any(|alarm| alarm.member_id == number && alarm.alarm() == kind)
+        };
+        let cluster = listed.header.as_ref().map(|header| header.cluster_id);
+        cluster == Some(self.status.cluster_id)
+            && (lacks(AlarmType::Corrupt) || (may_have_3_5 && lacks(AlarmType::Nospace)))
     }
 
     /// The number 0 is that of no fence.

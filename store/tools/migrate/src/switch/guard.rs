@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
-use mainstay_client::Client;
+use mainstay_client::{Client, Error};
 use mainstay_proto::admin::StandbyState;
-use mainstay_proto::etcdserverpb::ResponseHeader;
+use mainstay_proto::etcdserverpb::{AlarmResponse, ResponseHeader};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::LOOK_TIMEOUT;
@@ -20,18 +20,25 @@ use crate::report::retry;
 use crate::store::Store;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
-/// Each member tests the fence. etcd logs a warning for each test.
+/// Each member tests the effect of the fence. etcd logs a warning for each test.
 pub const FENCE_INTERVAL: Duration = Duration::from_millis(100);
 const USERS_WRITTEN: &str =
     "somebody has written to the users or roles of etcd, so they may have changed";
 const LIFTED: &str = "somebody has lifted the fence";
 
-type State = Result<Option<(ResponseHeader, u64)>, mainstay_client::Error>;
+type State = Result<Option<(ResponseHeader, u64)>, Error>;
 
 /// A member of etcd. After old bugs, members can have the same users at different versions.
 pub struct Watched {
     client: Client,
     users_version: u64,
+}
+
+/// What must not change in etcd until it has stopped.
+pub struct Expected {
+    pub watched: Vec<Watched>,
+    pub roster: Roster,
+    pub may_have_3_5: bool,
 }
 
 /// Reads the version at which each member has the users of the standby.
@@ -62,19 +69,28 @@ pub fn expected(revision: i64) -> i64 {
     }
 }
 
+/// Call this after the last copy. A quick stop command could end etcd before [`beside`] gets its first answer.
+pub async fn ensure_fenced(etcd: &Etcd) -> Result<()> {
+    ensure!(
+        Fault::NoFence.is_planted() || retry(|| etcd.is_fenced()).await?,
+        LIFTED
+    );
+    Ok(())
+}
+
 /// Runs `work`. Fails if the source has changed after `revision`, or could have.
 pub async fn beside<T>(
     follower: &Follower,
     fence: &Fence<'_>,
-    members: Option<(Vec<Watched>, Roster)>,
+    members: Option<Expected>,
     revision: i64,
     work: impl Future<Output = T>,
 ) -> Result<T> {
     let outcome = match *fence {
         _ if Fault::NoFence.is_planted() => return Ok(work.await),
-        Fence::Alarm { etcd, .. } => tokio::select! {
+        Fence::Alarm { etcd, number, .. } => tokio::select! {
             biased;
-            Err(breach) = watch_etcd(etcd, members, revision) => return Err(breach),
+            Err(breach) = watch_etcd(etcd, number, members, revision) => return Err(breach),
             outcome = work => outcome,
         },
         Fence::Closed { store, closed, .. } => {
@@ -112,10 +128,15 @@ fn ensure_final(seen: i64, revision: i64) -> Result<()> {
 /// No test waits for an earlier one, because a member that is being stopped may never answer. That is no breach.
 async fn watch_etcd(
     etcd: &Etcd,
-    members: Option<(Vec<Watched>, Roster)>,
+    fence: u64,
+    members: Option<Expected>,
     revision: i64,
 ) -> Result<Infallible> {
-    let (watched, roster) = members.context("the members of etcd are unknown")?;
+    let Expected {
+        watched,
+        roster,
+        may_have_3_5,
+    } = members.context("the members of etcd are unknown")?;
     let members = Vec::from_iter(watched.iter().map(|member| member.client.clone()));
     let mut fence_ticks = interval(FENCE_INTERVAL);
     fence_ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -129,10 +150,23 @@ async fn watch_etcd(
         Err(error) if error.is_denied() => bail!("the users of the source have changed: {error}"),
         Ok(Some(_)) | Err(_) => Ok(()),
     };
-    let mut without_pause = FuturesUnordered::from_iter(
-        watched
+    let mut users = FuturesUnordered::from_iter(watched.iter().map(|member| {
+        ask_without_pause(
+            || calls::users_version(&member.client),
+            |state| check(state, member.users_version),
+        )
+    }));
+    // Every other change, such as a new lease, needs an earlier one of the alarms.
+    let check_alarms = |listed: Result<AlarmResponse, Error>| {
+        let is_lifted =
+            listed.is_ok_and(|listed| etcd.has_lost_fence(&listed, fence, may_have_3_5));
+        ensure!(!is_lifted, LIFTED);
+        Ok(())
+    };
+    let mut alarms = FuturesUnordered::from_iter(
+        members
             .iter()
-            .map(|member| ask_without_pause(member, &check)),
+            .map(|member| ask_without_pause(|| calls::alarms(member), check_alarms)),
     );
     let mut denials = FuturesUnordered::from_iter(members.iter().map(until_denied));
     let mut lists = FuturesUnordered::new();
@@ -146,20 +180,21 @@ async fn watch_etcd(
             Some(list) = lists.next() => list.map_or(Ok(()), |list| roster.ensure_has(&list))?,
             Some(is_fenced) = fences.next() => ensure!(!matches!(is_fenced, Ok(false)), LIFTED),
             Some(()) = denials.next() => bail!(USERS_WRITTEN),
-            Some(Err(breach)) = without_pause.next() => return Err(breach),
+            Some(Err(breach)) = users.next() => return Err(breach),
+            Some(Err(breach)) = alarms.next() => return Err(breach),
         }
     }
 }
 
-/// A change of users is lost if etcd stops before a later call is answered, so one call is always on its way.
-async fn ask_without_pause(
-    member: &Watched,
-    check: &impl Fn(State, u64) -> Result<()>,
+/// A change is lost if etcd stops before a later call is answered, so one call is always on its way.
+async fn ask_without_pause<T, F: Future<Output = Result<T, Error>>>(
+    ask: impl Fn() -> F,
+    check: impl Fn(Result<T, Error>) -> Result<()>,
 ) -> Result<Infallible> {
     loop {
-        let state = calls::users_version(&member.client).await;
-        let has_failed = state.is_err();
-        check(state, member.users_version)?;
+        let answer = ask().await;
+        let has_failed = answer.is_err();
+        check(answer)?;
         if has_failed {
             sleep(RETRY_PAUSE).await;
         }

@@ -1,5 +1,7 @@
 //! Writes at a follower whose peers are frozen.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use futures::future::try_join_all;
 use mainstay_client::Client;
@@ -18,7 +20,7 @@ const WRITES: &str = r#"kv/put {"key":"aw=="}
 kv/deleterange {"key":"aw=="}
 kv/txn {"success":[{"request_put":{"key":"aw=="}}]}
 kv/compaction {"revision":1}
-lease/grant {"TTL":9}
+lease/grant {"ID":8,"TTL":9}
 lease/revoke {"ID":7}
 maintenance/alarm {"action":"DEACTIVATE","memberID":5,"alarm":"NOSPACE"}
 cluster/member/update {"ID":5,"peerURLs":["http://127.0.0.1:1"]}
@@ -30,7 +32,7 @@ lock/unlock {"key":"aw=="}
 election/campaign {"name":"aw==","lease":7}"#;
 
 const UNKNOWN: &str = "2 etcdserver: request timed out";
-const NOT_APPLIED: &str = "4 context deadline exceeded";
+const NOT_APPLIED: &str = "14 there is no address available";
 /// Longer than the time limit of the member.
 const PATIENT: &str = "99S";
 
@@ -70,7 +72,7 @@ pub async fn without_quorum(options: &Options) -> Result<()> {
         .iter_mut()
         .try_for_each(Member::pause)?;
 
-    // etcd's client would repeat a grant after the code Unavailable, and any write after DeadlineExceeded.
+    // etcd's client would repeat a revoke after the code Unavailable, and any write after DeadlineExceeded.
     let writes = WRITES.lines().filter_map(|line| line.split_once(' '));
     let sent = writes.flat_map(|write| [(write, PATIENT), (write, "4S")]);
     let sent = sent.map(async |((path, body), timeout)| {
@@ -80,15 +82,15 @@ pub async fn without_quorum(options: &Options) -> Result<()> {
         ensure!(is_right, "{path} within {timeout}: {answer}");
         anyhow::Ok(())
     });
-    let grant_then_others = async {
+    let revoke_then_others = async {
         wait_for_pending(1.0).await?;
         try_join_all(sent).await
     };
-    let (grant, others) = tokio::join!(etcdctl(&["lease", "grant", "600"]), grant_then_others);
+    let (revoke, others) = tokio::join!(etcdctl(&["lease", "revoke", "7"]), revoke_then_others);
     others?;
     ensure!(
-        format!("{grant:?}").contains("request timed out"),
-        "{grant:?}"
+        format!("{revoke:?}").contains("request timed out"),
+        "{revoke:?}"
     );
 
     // The connection is closed now, so nothing is sent.
@@ -102,23 +104,26 @@ pub async fn without_quorum(options: &Options) -> Result<()> {
     let thaw_after_retry = async {
         let failed = async || metric(port, "etcd_server_proposals_failed_total").await;
         let before = failed().await?;
-        poll("the first try fails", async || {
-            Ok((failed().await? > before).then_some(()))
+        poll("the first tries fail", async || {
+            Ok((failed().await? >= before.map(|count| count + 2.0)).then_some(()))
         })
         .await?;
         cluster.members[..2].iter_mut().try_for_each(Member::resume)
     };
-    tokio::try_join!(etcdctl(&["put", "repeated", "v"]), thaw_after_retry)?;
-
     let client = Client::builder().endpoint(url.clone()).build()?;
+    let client = client.with_deadline(Duration::from_secs(99));
+    let own_put = async { Ok(client.put("repeated/own", "v").await?) };
+    let put = etcdctl(&["put", "repeated/etcdctl", "v"]);
+    tokio::try_join!(put, own_put, thaw_after_retry)?;
+
     let late = client.get("late/").prefix().await?.count;
     ensure!(
         late == 0,
         "{late} puts were sent after their answer or their cancellation"
     );
-    let repeated = client.get("repeated").await?;
+    let repeated = client.get("repeated/").prefix().await?;
     ensure!(
-        repeated.first().is_some_and(|kv| kv.version == 1),
+        repeated.kvs.iter().map(|kv| kv.version).eq([1, 1]),
         "{repeated:?}"
     );
     Ok(())

@@ -1,10 +1,11 @@
 //! Configuration files, and the commands of etcd's binary that do not start a member.
 
 use anyhow::{Result, ensure};
+use mainstay_client::Client;
 use tokio::process::Command;
 
 use super::restart::{compare_starts, try_start};
-use crate::support::cluster::{Cluster, stop};
+use crate::support::cluster::{Cluster, Plan, stop};
 use crate::support::command;
 use crate::support::options::Options;
 
@@ -19,9 +20,7 @@ const LINES: &[&str] = &[
     "max-snapshots: 1.5",
     "max-snapshots: ten",
     "Snapshot-Count: 20000",
-    "cert-file: /no/such/file",
-    "client-transport-security: {cert-file: /no/such/file, key-file: /no/such/file}",
-    "client-transport-security: {cert-file: /no/such/file}",
+    "client-cert-auth: false",
     "discovery-token: t",
     "nonsense: {a: [1, 2]}",
     "discovery-fallback: 'proxy'\nv2-deprecation: not-yet\ncors: ''\nlog-outputs: []\n\
@@ -41,10 +40,7 @@ pub async fn files(options: &Options) -> Result<()> {
         let mut outcomes = Vec::new();
         let mut cluster = Cluster::start(plan).await?;
         let file = cluster.dir().join("etcd.yaml");
-        // The flags of the member as YAML.
-        let flags = cluster.members[0].flags.iter();
-        let flags = flags.map(|flag| flag.replacen("--", "", 1).replacen('=', ": ", 1) + "\n");
-        let flags: String = flags.collect();
+        let flags = as_yaml(&cluster.members[0].flags);
         cluster.members[0].set_flags([format!("--config-file={}", file.display())]);
         let byte_order_mark = [("", "\u{feff}")];
         let files = LINES
@@ -61,6 +57,76 @@ pub async fn files(options: &Options) -> Result<()> {
         Ok(outcomes)
     })
     .await
+}
+
+fn as_yaml(flags: &[String]) -> String {
+    let line = |flag: &String| flag.replacen("--", "", 1).replacen('=', ": ", 1) + "\n";
+    flags.iter().map(line).collect()
+}
+
+/// etcd starts with each of these slips, open or empty. Mainstay refuses them, and serves its data beside harmless leftovers.
+pub async fn ignored_settings(options: &Options) -> Result<()> {
+    let mut cluster = Cluster::start(&Plan::new(options.subject(), "subject", 1)).await?;
+    let client = Client::builder().endpoint(cluster.endpoints()).build()?;
+    client.put("k", "v").await?;
+    let file = cluster.dir().join("etcd.yaml");
+    let member = &mut cluster.members[0];
+    stop(member).await?;
+    let (whole, data) = (as_yaml(&member.flags), member.data().display().to_string());
+    let elsewhere = whole.replace(&data, &format!("{data}.empty"));
+    let by_file = format!("--config-file={}", file.display());
+    let data_flag = format!("--data-dir={data}");
+    for (text, flag, correction) in [
+        (elsewhere.clone(), data_flag.as_str(), "set data-dir once"),
+        (
+            format!("{elsewhere}data_dir: {data}"),
+            "--name=a",
+            "the key data_dir",
+        ),
+        (
+            whole.clone(),
+            "--client-cert-auth",
+            "client-transport-security.client-cert-auth",
+        ),
+        (
+            format!("{whole}cert-file: c"),
+            "--name=a",
+            "client-transport-security.cert-file",
+        ),
+        (
+            format!("{whole}client-transport-security: {{cert-file: c, key-file: k}}"),
+            "--name=a",
+            "begins with https://",
+        ),
+    ] {
+        std::fs::write(&file, text)?;
+        member.flags = vec![by_file.clone(), flag.to_owned()];
+        let mut check = Command::new(options.subject());
+        let output = command::run(
+            check.args(&member.flags).arg("--check-flags"),
+            "",
+            command::LIMIT,
+        )
+        .await?;
+        ensure!(
+            output.code() == Some(2) && output.stderr.contains(correction),
+            "{output:?}"
+        );
+        member.start()?;
+        let status = member.wait_exit(command::LIMIT, tokio::time::sleep).await?;
+        ensure!(status.code() == Some(2), "{correction}: {status}");
+    }
+    std::fs::write(&file, whole)?;
+    member.flags = vec![by_file, data_flag, "--client-cert-auth=false".to_owned()];
+    member
+        .environment
+        .push(("ETCD_DATA_DIR".to_owned(), format!("{data}.empty")));
+    cluster.start_all().await?;
+    ensure!(
+        client.get("k").await?.first().is_some(),
+        "the member has lost its key"
+    );
+    Ok(())
 }
 
 /// Mainstay does not have etcd's commands `gateway` and `grpc-proxy`. The error must name the command of etcd

@@ -60,8 +60,8 @@ const VALUES: &[(&str, &str)] = &[
     ("auto-compaction-retention", "0|1|010|-1|10m|0.5h|1000|x|"),
     ("auto-compaction-mode", "periodic|revision|x|"),
     ("v2-deprecation", "write-only|gone|write-only,gone|not-yet|"),
-    ("auto-tls", BOOLEANS),
-    ("peer-auto-tls", BOOLEANS),
+    ("auto-tls", "true|false|x"),
+    ("peer-auto-tls", "true|false|x"),
     ("self-signed-cert-validity", NUMBERS),
     ("cert-file", "|/no/such/file"),
     ("client-crl-file", "|/no/such/file"),
@@ -118,9 +118,18 @@ const VALUES: &[(&str, &str)] = &[
     ("enable-v2", "true"),
 ];
 
+const UNPROTECTED: &str = "etcd ignores it without an https URL";
+
 /// Flags and values that only one of the servers accepts. The third column says what etcd does.
 const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("corrupt-check-time", "-1s", "etcd panics"),
+    ("cert-file", "/no/such/file", UNPROTECTED),
+    ("client-crl-file", "/no/such/file", UNPROTECTED),
+    ("peer-cert-allowed-cn", "a,b", UNPROTECTED),
+    ("client-cert-allowed-hostname", "a,b", UNPROTECTED),
+    ("auto-tls", "true", UNPROTECTED),
+    ("peer-auto-tls", "true", UNPROTECTED),
+    ("cors", "", "etcd needs an origin"),
     ("logger", "capnslog", "only etcd 3.4 starts"),
     ("discovery-fallback", "proxy", "only etcd 3.4 and 3.5 start"),
     ("v2-deprecation", "not-yet", "only etcd 3.5 starts"),

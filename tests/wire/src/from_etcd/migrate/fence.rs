@@ -1,6 +1,7 @@
 //! What can happen to etcd behind its fence.
 
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use mainstay_client::maintenance::{Alarm, AlarmKind};
@@ -115,6 +116,36 @@ pub async fn alarms(options: &Options, etcd: &Path) -> Result<()> {
     let target = plain_client(&scene.target)?;
     target.put("c", "3").await?;
     expect_content(&target, "a=1 b=2 c=3").await
+}
+
+/// Somebody lifts the fence and changes a lease, and etcd dies at once. No revision shows that.
+pub async fn late_leases(options: &Options, etcd: &Path) -> Result<()> {
+    const TTL: Duration = Duration::from_secs(600);
+    const SWITCH: &str =
+        "move switch --stop-command 'echo waiting; until test -e go; do sleep 0.05; done; rm go'";
+    let mut scene = Scene::of_cluster(options, etcd, 1).await?;
+    let source = plain_client(&scene.source)?;
+    scene.make_standby().await?;
+    let mut leases = Vec::new();
+    for revokes in [false, false, true] {
+        let mut switch = scene.start(SWITCH, "waiting").await?;
+        for alarm in source.maintenance().alarms().await? {
+            source.maintenance().disarm(alarm).await?;
+        }
+        match leases.pop_if(|_| revokes) {
+            Some(lease) => source.revoke_lease(lease).await?,
+            None => leases.push(source.grant_lease(TTL).await?),
+        }
+        scene.source.kill_all()?;
+        scene.run("touch go").await?;
+        switch.wait_for("has lifted the fence").await?;
+        scene.source.start_all().await?;
+        scene.run("rm -f go; move cancel").await?;
+    }
+    scene
+        .expect("move switch --stop-command \"$STOP\"", OPENED)
+        .await?;
+    scene.expect("new lease list", "found 1 leases").await
 }
 
 /// After SIGTERM, etcd renews leases on its open streams.

@@ -188,7 +188,7 @@ impl<'a> Etcd<'a> {
     }
 }
 
-fn folder(options: &Options, version: &str) -> Result<PathBuf> {
+pub fn folder(options: &Options, version: &str) -> Result<PathBuf> {
     match VERSIONS.last() == Some(&version) {
         true => Ok(options.peers.clone()),
         false => peers::ensure_etcd(version),

@@ -5,11 +5,14 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use mainstay_client::stores::StoreSettings;
+use mainstay_harness::process::wait_async;
 use rustix::process::{Pid, Signal, kill_process};
+use tokio::time::sleep;
 
-use super::fixture::Fixture;
+use super::fixture::{Fixture, WAIT};
 use crate::operations::snapshot::Product;
 use crate::operations::stores::hosting::{self, expect_content};
+use crate::support::cluster::{Cluster, Plan};
 use crate::support::options::Options;
 
 pub async fn gap(options: &Options) -> Result<()> {
@@ -245,6 +248,34 @@ pub async fn copied_volume(options: &Options) -> Result<()> {
             "side by side",
         )
         .await
+}
+
+/// Neither cluster gets a write. A second archiver of the same cluster shares the timeline, and that of a copy does not.
+pub async fn idle_copy(options: &Options) -> Result<()> {
+    let mut fixture = Fixture::start(options, Product::Mainstay, 1).await?;
+    fixture.client.put("k", "production").await?;
+    let _original = fixture.archiver().await?;
+    let segments = || anyhow::Ok(fs::read_dir(fixture.path("1/cuts"))?.count());
+    let (before, second) = (segments()?, fixture.archiver().await?);
+    let has_joined = async || Ok(segments()? > before);
+    wait_async("the second archiver joins", WAIT, sleep, has_joined).await?;
+    drop(second);
+    let revision = fixture.client.put("k", "still production").await?.revision;
+    fixture.wait_archived(revision).await?;
+    ensure!(fixture.output(&["get", "k"]).await? == "still production");
+
+    let mut copy = Cluster::new(&Plan::new(options.subject(), "subject", 1))?;
+    fixture.cluster.kill_all()?;
+    mainstay_harness::command::copy_directory(&fixture.cluster.data_dir(0), &copy.data_dir(0))?;
+    fixture.cluster.start_all().await?;
+    copy.start_all().await?;
+    std::mem::swap(&mut fixture.cluster, &mut copy);
+    let _of_copy = fixture.archiver().await?;
+    fixture.wait_timelines(2).await?;
+    fixture.expect_error(&["get", "k"], "side by side").await?;
+    let verified = fixture.run(&["verify"]).await?;
+    ensure!(!verified.success(), "{verified:?}");
+    Ok(())
 }
 
 /// A disk clone continues the timeline while production's archiver is stopped.

@@ -29,7 +29,7 @@ pub async fn archive(fixture: &Fixture, numbers: Range<usize>) -> Result<()> {
     Ok(())
 }
 
-async fn expect_keys(client: &Client, count: usize) -> Result<()> {
+pub async fn expect_keys(client: &Client, count: usize) -> Result<()> {
     let pairs = Vec::from_iter((0..count).map(|number| format!("key{number:02}={number}")));
     expect_content(client, &pairs.join(" ")).await
 }

@@ -13,6 +13,9 @@ use super::s3::S3;
 use crate::support::command::output;
 use crate::support::options::Options;
 
+/// The second timeline in a listing.
+const NEWEST: &str = "<CommonPrefixes><Prefix>db/2/</Prefix></CommonPrefixes>";
+
 /// How a listing ends too early.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Ending {
@@ -102,6 +105,57 @@ pub async fn refused_and_unlisted(options: &Options) -> Result<()> {
     s3.fixture.expect_error(&restore, "another key").await
 }
 
+/// The newest files are refused and not listed. With `hides_missing`, the service gives the same answer for a missing file.
+pub async fn hidden_end(options: &Options, hides_missing: bool) -> Result<()> {
+    let mut s3 = S3::start(options).await?;
+    let archiver = s3.fixture.archiver().await?;
+    keys::archive(&s3.fixture, 0..1).await?;
+    let early = s3.segments()?.len();
+    keys::archive(&s3.fixture, 1..3).await?;
+    drop(archiver);
+    let late = s3.segments()?.split_off(early);
+    let hide = move |s3: &S3, hidden: Vec<String>| {
+        s3.change_replies(move |request, mut reply| {
+            let is_hidden = |text: &str| hidden.iter().any(|name| text.contains(name));
+            if !request.reads_object() {
+                let whole = str::from_utf8(&reply.body)?.replace(NEWEST, "");
+                let parts = whole.split_inclusive("</Contents>");
+                let shown = parts.map(|part| match part.split_once("<Contents>") {
+                    Some((before, entry)) if is_hidden(entry) => before,
+                    _ => part,
+                });
+                reply.body = String::from_iter(shown).into();
+            } else if match reply.status {
+                StatusCode::NOT_FOUND => hides_missing,
+                _ => is_hidden(&request.path()),
+            } {
+                reply = Reply::error(StatusCode::FORBIDDEN, "AccessDenied", "");
+            }
+            Ok(reply)
+        })
+    };
+    let expect_refusals = async |s3: &S3| {
+        let file = s3.fixture.cluster.dir().join("refused.db");
+        for arguments in [&["restore", &file.to_string_lossy()][..], &["get", "key00"]] {
+            s3.fixture.expect_error(arguments, "give that time").await?;
+        }
+        let verified = s3.fixture.run(&["verify", "--max-age=none"]).await?;
+        ensure!(!verified.success(), "{verified:?}");
+        Ok(())
+    };
+    hide(&s3, late);
+    expect_refusals(&s3).await?;
+
+    s3.change_replies(|_, reply| Ok(reply));
+    s3.fixture.output(&["verify", "--max-age=none"]).await?;
+    s3.fixture.restore_in_place(&[]).await?;
+    let archiver = s3.fixture.archiver().await?;
+    s3.fixture.wait_timelines(2).await?;
+    drop(archiver);
+    hide(&s3, vec!["db/2/".to_owned()]);
+    expect_refusals(&s3).await
+}
+
 pub async fn repeated_token(options: &Options) -> Result<()> {
     const PAGE: &str = "<ListBucketResult><IsTruncated>true</IsTruncated><NextContinuationToken>a/b=</NextContinuationToken></ListBucketResult>";
     let s3 = S3::start(options).await?;
@@ -133,7 +187,6 @@ pub async fn bases(options: &Options) -> Result<()> {
 
 /// The restore may find the newest timeline by other means, or fail, or name that timeline in a note.
 pub async fn timelines(options: &Options) -> Result<()> {
-    const NEWEST: &str = "<CommonPrefixes><Prefix>db/2/</Prefix></CommonPrefixes>";
     let mut s3 = S3::start(options).await?;
     s3.fixture.client.put("k", "old").await?;
     drop(s3.fixture.archiver().await?);

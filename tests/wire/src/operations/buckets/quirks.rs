@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use hyper::StatusCode;
 use hyper::header::CONTENT_RANGE;
 use mainstay_harness::process::wait_async;
@@ -16,6 +16,7 @@ use super::keys;
 use super::mock::{Reply, Request};
 use super::s3::{BACKUP, S3};
 use crate::operations::archive::fixture::WAIT;
+use crate::operations::snapshot::Product;
 use crate::support::options::Options;
 
 /// The header `Range` is signed, so the mock cannot remove it. It reads the object from versitygw's folder instead.
@@ -81,7 +82,23 @@ pub async fn forbidden_if_missing(options: &Options) -> Result<()> {
             },
         )
     });
-    archive_and_restore(&s3).await
+    for numbers in [0..2, 2..4] {
+        let _archiver = s3.fixture.archiver().await?;
+        keys::archive(&s3.fixture, numbers).await?;
+    }
+    let report = s3.fixture.output(&["verify"]).await?;
+    ensure!(report.matches("timeline ").count() == 1, "{report}");
+
+    // Nothing proves where the archive ends. Both steps that the refusal names lead to all keys.
+    let refused = s3.fixture.run(&["get", "key00"]).await?;
+    let time = refused.stderr.split_once("; give that time");
+    let time = time.and_then(|(before, _)| before.rsplit(' ').next());
+    let time = time.with_context(|| format!("no time is named: {refused:?}"))?;
+    for flag in [&format!("--time={time}"), "--accept-older-stores"] {
+        let (_cluster, client) = s3.fixture.restore(Product::Mainstay, &[flag]).await?;
+        keys::expect_keys(&client, 4).await?;
+    }
+    Ok(())
 }
 
 /// As Backblaze B2 does.

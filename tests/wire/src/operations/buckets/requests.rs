@@ -23,6 +23,8 @@ use crate::support::plain_http;
 const KEYS: usize = 20;
 /// With the fixture's interval, the archiver checks its files this often.
 const CHECK_PERIOD: Duration = Duration::from_secs(30);
+/// While it has nothing to store, it looks for the segment of another archiver this often.
+const LOOK_PERIOD: Duration = Duration::from_secs(1);
 /// A round of checks has about nine requests.
 const REQUESTS_PER_ROUND_MAX: usize = 15;
 /// A segment needs two requests.
@@ -53,7 +55,8 @@ async fn expect_few_requests(s3: &S3, work: impl Future<Output = Result<()>>) ->
     let log = s3.mock.take_log();
     let segments = s3.segments()?.len() - before;
     let rounds = 1 + began.elapsed().div_duration_f64(CHECK_PERIOD) as usize;
-    let limit = segments * REQUESTS_PER_SEGMENT_MAX + rounds * REQUESTS_PER_ROUND_MAX;
+    let looks = began.elapsed().div_duration_f64(LOOK_PERIOD) as usize;
+    let limit = segments * REQUESTS_PER_SEGMENT_MAX + rounds * REQUESTS_PER_ROUND_MAX + looks;
     let lines = Vec::from_iter(
         log.iter()
             .map(|request| format!("{} {}", request.method, request.uri)),

@@ -98,7 +98,17 @@ pub const VARIABLES: Story = Story {
     steps: &[
         COLORS,
         Expect(
-            "MAINSTAY_ENDPOINTS=$SPARE_URL mainstay get color",
+            "MAINSTAY_ENDPOINTS=$SPARE_URL mainstay del color",
+            2,
+            "contradict each other",
+        ),
+        Expect(
+            "MAINSTAY_ENDPOINTS=$SPARE_URL mainstay get color --endpoints $URL",
+            0,
+            "blue",
+        ),
+        Expect(
+            "MAINSTAY_ENDPOINTS=$SPARE_URL,$URL mainstay get color",
             0,
             "blue",
         ),

@@ -1,10 +1,13 @@
 //! A change of members keeps a majority that can vote now.
 
 use anyhow::{Result, ensure};
+use mainstay_client::Client;
 
 use super::scenario::Scenario;
 use crate::support::cluster::Plan;
 use crate::support::options::Options;
+
+const READY: &str = "ready to serve client requests";
 
 async fn expect_refusal(scenario: &Scenario, at: usize, line: &str) -> Result<()> {
     let output = scenario.ctl(at, line).await?.text;
@@ -42,6 +45,34 @@ pub async fn promotion(options: &Options) -> Result<()> {
     expect_refusal(&scenario, 0, &promote).await?;
     scenario.peer(1).resume()?;
     scenario.retry(0, &promote).await
+}
+
+/// The first learners are needed for the new majority, and the last request goes through a follower.
+pub async fn ready_learners(options: &Options) -> Result<()> {
+    // With this timeout, the leader probes the members as rarely as it can.
+    let plan = Plan::new(options.subject(), "subject", 1).flag("--election-timeout=2000");
+    let mut scenario = Scenario::start(&plan, options).await?;
+    for through in [0, 0, 1] {
+        let cluster = Client::builder()
+            .endpoint(scenario.peer(through).client_url())
+            .build()?
+            .cluster();
+        let learner = scenario.add_learner(0).await?;
+        let id = u64::from_str_radix(&scenario.id_of(learner)?, 16)?;
+        scenario.wait_for_log(learner, &[READY]).await?;
+        cluster.promote(id).await?;
+    }
+    Ok(())
+}
+
+pub async fn dead_learner(options: &Options) -> Result<()> {
+    let plan = Plan::new(options.subject(), "subject", 1);
+    let mut scenario = Scenario::start(&plan, options).await?;
+    let learner = scenario.add_learner(0).await?;
+    scenario.wait_for_log(learner, &[READY]).await?;
+    scenario.peer(learner).kill()?;
+    let promote = format!("member promote {}", scenario.id_of(learner)?);
+    expect_refusal(&scenario, 0, &promote).await
 }
 
 pub async fn promotion_without_strict_check(options: &Options) -> Result<()> {

@@ -88,7 +88,19 @@ pub async fn one_store(options: &Options) -> Result<()> {
     let a = hosting.client("a")?;
     ensure!(content(&a).await? == format!("{saved} z=") && a.access().users().await? == ["alice"]);
     ensure!(hosting.root.stores().list().await?.len() == 3);
-    expect_content(&hosting.client("b")?, "k=b").await
+    for slip in ["", " --from-store=default", " --from-store=b"] {
+        let line = format!("restore b a.db --replace{slip}");
+        hosting.refused(&line, "add --from-store a").await?;
+    }
+    expect_content(&hosting.client("b")?, "k=b").await?;
+    hosting
+        .store("restore b a.db --replace --from-store=a")
+        .await?;
+    ensure!(
+        content(&hosting.client("b")?).await? == saved,
+        "b has not got the data of a"
+    );
+    Ok(())
 }
 
 /// The member must check the file itself, because not every client does.

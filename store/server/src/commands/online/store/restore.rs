@@ -66,7 +66,9 @@ pub async fn run(arguments: Restore) -> Result<Store> {
         "the store {name} exists; to replace its data, add --replace"
     );
     let source = arguments.from_store.as_ref().unwrap_or(name);
-    let own = mainstay_snapshot::own_settings(file.try_clone()?)?.filter(|own| own.name == *source);
+    let own = mainstay_snapshot::own_settings(file.try_clone()?)?;
+    let of_other_store = own.clone().filter(|own| own.name != *source);
+    let own = own.filter(|own| own.name == *source);
     let is_one_store = own.is_some();
     let in_file = mainstay_snapshot::stores(file.try_clone()?)?
         .into_iter()
@@ -88,6 +90,13 @@ pub async fn run(arguments: Restore) -> Result<Store> {
     );
     check_clients(&stores, &settings).await?;
     if let Some(store) = &existing {
+        if let Some(other) = of_other_store.map(StoreSettings::from) {
+            ensure!(
+                has_one_owner(&other, &settings),
+                "{path} is a backup of the store {0}, not of {name}; to give its data to the clients of {name}, add --from-store {0}",
+                other.name
+            );
+        }
         let standbys = mainstay_snapshot::standbys(file.try_clone()?)?;
         let name_in_file = if is_one_store || saved.is_none() {
             "default"

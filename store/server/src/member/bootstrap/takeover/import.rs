@@ -7,12 +7,11 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
 use mainstay_raft::{FirstData, Identity, ImportedLog, identity};
-use mainstay_snapshot::{EtcdMigration, ImportSummary, v2_warning};
+use mainstay_snapshot::{EtcdMigration, ImportSummary};
 use mainstay_wal::Wal;
 use rustix::fs::{FlockOperation, flock};
 
 use super::{Dirs, check_members, create_private, remove_dir, room};
-use crate::data_dir::foreign_data::ETCD_SNAP;
 use crate::data_dir::{MODE, STORE, etcd_guard, sync, sync_parent};
 use crate::flags::memory::offline_store;
 use crate::settings::Settings;
@@ -126,9 +125,6 @@ fn fill_directory(
     tracing::info!(database = path_for_error(), "importing the data of etcd");
     let (files, migration) = dirs.read(database, settings).with_context(path_for_error)?;
     check_members(settings, Some(&migration))?;
-    if let Some(warning) = v2_warning(&dirs.member.join(ETCD_SNAP), &dirs.log.dir(&dirs.member)) {
-        tracing::warn!("{warning}");
-    }
     dirs.remove_incomplete_import()?;
     create_private(new).with_context(|| dirs.cannot_replace_message())?;
     let summary = migration.import(&files, &offline_store(&store));

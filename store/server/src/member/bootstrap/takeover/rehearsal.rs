@@ -6,10 +6,10 @@ use std::time::SystemTime;
 
 use anyhow::{Context as _, Result};
 use mainstay_apply::DEFAULT_STORE_NAME;
-use mainstay_snapshot::{Error, EtcdMigration, RowsOf, import_rows, v2_warning};
+use mainstay_snapshot::{Error, EtcdMigration, RowsOf, import_rows};
 use rustix::fs::{Access, access};
 
-use super::{Dirs, ETCD_SNAP, files, is_etcd_segment, parent, room};
+use super::{Dirs, files, is_etcd_segment, parent, room};
 use crate::settings::Settings;
 
 const ATTEMPTS: usize = 3;
@@ -29,9 +29,6 @@ pub fn rehearse(settings: &Settings) -> Result<Option<EtcdMigration>> {
     else {
         return Ok(None);
     };
-    if let Some(warning) = v2_warning(&dirs.member.join(ETCD_SNAP), &dirs.log.dir(&dirs.member)) {
-        eprintln!("warning: {warning}");
-    }
     let store = RowsOf {
         source: DEFAULT_STORE_NAME.to_owned(),
         ..RowsOf::default()
