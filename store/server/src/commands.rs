@@ -17,7 +17,7 @@ use anyhow::Result;
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use mainstay_cli::{Exit, Output, stdio};
 
-use self::offline::{certs, documents, import, inspect, restore, status};
+use self::offline::{certs, documents, import, inspect, raise, restore, status};
 use self::online::{archive, doctor, keys, migrate, store, top, usage};
 use crate::flags::help;
 
@@ -97,8 +97,10 @@ enum Snapshot {
     Save(save::Arguments),
     /// Shows the hash, revision and size of a backup.
     Status(status::Arguments),
-    /// Creates a data directory from a backup.
+    /// Creates a data directory from a backup. The new cluster raises its revision, so that all watchers list again.
     Restore(restore::Arguments),
+    /// Prints the --bump-revision with which etcdutl restores a backup so that no revision is used twice.
+    BumpRevision(raise::BumpArguments),
 }
 
 /// The program with its commands, without the flags of a member.
@@ -134,6 +136,7 @@ fn run(command: Command) -> Result<Exit> {
             Snapshot::Save(arguments) => save::run(&arguments),
             Snapshot::Status(arguments) => status::run(&arguments),
             Snapshot::Restore(arguments) => restore::run(&arguments),
+            Snapshot::BumpRevision(arguments) => raise::print_bump(&arguments),
         },
         Command::Archive { action } => archive::run(action),
         Command::Store { action } => online::block_on(store::run(action)),

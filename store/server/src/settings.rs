@@ -43,6 +43,8 @@ pub struct Settings {
     pub membership_policy: MembershipPolicy,
     /// The member continues as the only member of its cluster.
     pub force_new_cluster: bool,
+    /// A majority of the initial cluster may form it.
+    pub accept_absent_founders: bool,
     /// If the data directory contains the data of a stopped etcd member, import that data.
     pub import_etcd_data: bool,
     /// Do not start if the data directory contains neither the data of etcd nor our own.

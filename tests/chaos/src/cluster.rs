@@ -379,10 +379,10 @@ impl Cluster {
         Ok(leases.map(|lease| lease.id).collect())
     }
 
-    /// The lines that report a panic or a crash, from the logs of all members.
+    /// The [fatal lines](Member::fatal_lines) in the logs of all members.
     #[must_use]
-    pub fn panics(&self) -> Vec<String> {
-        self.members.iter().flat_map(Member::panics).collect()
+    pub fn fatal_lines(&self) -> Vec<String> {
+        self.members.iter().flat_map(Member::fatal_lines).collect()
     }
 
     /// Returns the connection that the probes of this member use. Sends no request.

@@ -253,7 +253,7 @@ impl Session {
             history.members.push(collector.finish().await?);
         }
         history.members.extend(reread_logs);
-        let no_panic = tally.check("no member panicked", &self.cluster.panics());
+        let no_panic = tally.check("no member panicked or differs", &self.cluster.fatal_lines());
         let violations = checkers::report(&history, &self.excused_rules, tally);
         if !no_panic || !converged || !violations.is_empty() {
             self.save_failure(&history, &violations)?;

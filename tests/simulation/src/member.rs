@@ -134,6 +134,7 @@ fn settings(climate: &Climate, host: usize, files: &Files) -> Settings {
         advertised_urls: peer(host).peer_urls,
         initial: initial_cluster(climate),
         joined: host >= climate.initial_members,
+        accept_absent_founders: false,
         force_new_cluster: false,
         members: MembershipPolicy {
             strict: true,
@@ -166,6 +167,7 @@ async fn run(
     let node = started.get_or_init(|| node);
     let serve = async {
         publish(node, &state, name, timeout).await?;
+        node.spawn_patrol(mainstay_raft::OnDifference::Stop);
         std::future::pending().await
     };
     tokio::select! {

@@ -120,7 +120,7 @@ impl World {
             .collect()
     }
 
-    /// Forms the cluster as soon as a majority of the initial members is ready to form it. If the cluster exists already, a
+    /// Forms the cluster as soon as all initial members are ready to form it. If the cluster exists already, a
     /// member can join only if it has never started in that cluster.
     fn form(&mut self, ordinal: u32, intent: &Intent) -> Result<(), Reason> {
         let initial_members = Self::initial_members(intent);
@@ -155,7 +155,7 @@ impl World {
                 wants_to_form && *url == self.cluster.peer_url(other) && self.data(other).is_none()
             })
         });
-        if ready_members.count() <= initial_members.len() / 2 {
+        if ready_members.count() < initial_members.len() {
             return Err("it waits for the others to form a cluster"
                 .to_owned()
                 .into());
@@ -227,7 +227,7 @@ impl World {
             .values()
             .any(|other| *other != ordinal);
         let Some(raft) = self.raft.clone().filter(|_| others_are_active) else {
-            return Err(Cause::NoClusterFound.with_text(reason::NO_CLUSTER_FOUND));
+            return Err(Cause::NoClusterFound.with_text("no other member answers"));
         };
         if raft.list.len() != Self::initial_members(intent).len() {
             return Err(Cause::MembersDiffer.with_text("member count is unequal"));

@@ -34,7 +34,7 @@ pub struct Intent {
     /// The backup that a new cluster starts with. Set if and only if `mode` is `Restore`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<PathBuf>,
-    /// Added to the revision of the restored store. Only with `Restore`.
+    /// The restored store raises its revision by at least this number. Only with `Restore`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bump_revision: Option<u64>,
     /// The restored store is a standby. Only with `Restore`, and without `bump_revision`.

@@ -61,6 +61,13 @@ impl HostUrl {
     }
 }
 
+/// Whether only this machine can connect to the URL: it names a unix socket, `localhost` or a loopback address.
+pub fn is_local_url(url: &str) -> bool {
+    let is_loopback =
+        |url: HostUrl| url.host == "localhost" || url.ip().is_some_and(|ip| ip.is_loopback());
+    crate::unix_path(url).is_some() || HostUrl::parse(url).is_ok_and(is_loopback)
+}
+
 /// Splits `host:port` into the host, without brackets, and the port.
 fn split(authority: &str) -> Option<(&str, Option<u16>)> {
     let (host, port) = match authority.strip_prefix('[') {

@@ -46,7 +46,7 @@ pub use certificate::{Certificate, CertificateRole, LoadedCertificate, public_ke
 pub use client::{ClientFiles, ClientTls};
 pub use connection_limiter::{ConnectionLimit, ConnectionLimiter, Eviction, Slot, host_network};
 pub use error::{Error, HandshakeError, root_cause};
-pub use host_url::{HostUrl, HostUrlError};
+pub use host_url::{HostUrl, HostUrlError, is_local_url};
 pub use listen_socket::ListenSocket;
 pub use policy::{TlsPolicy, TlsVersion, supports_cipher_suite};
 pub use raw_stream::RawStream;

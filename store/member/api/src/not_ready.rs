@@ -87,8 +87,8 @@ where
 }
 
 async fn respond(request: &Request<()>, state: &NotReady) -> Response<Body> {
-    let (reason, code) = match state.older_members.running() {
-        Some(older) => (older.to_string(), Some(Cause::OlderMember.name())),
+    let (reason, code) = match state.older_members.running().map(|older| older.reason()) {
+        Some(older) => (older.text, older.cause.map(Cause::name)),
         None => (state.reason.clone(), state.code),
     };
     if dispatch::is_grpc(request) {

@@ -37,6 +37,7 @@ struct Tables {
     membership: Arc<Membership>,
     removed_ids: Arc<HashMap<u64, RemovedBy>>,
     attributes: HashMap<u64, Attributes>,
+    member_changes: u64,
     cluster_version: Option<String>,
     downgrade_target: Option<String>,
 }
@@ -50,6 +51,7 @@ impl AppliedState {
             membership: Arc::default(),
             removed_ids: Arc::default(),
             attributes,
+            member_changes: 0,
             cluster_version: None,
             downgrade_target: None,
         };
@@ -103,6 +105,11 @@ impl AppliedState {
     /// The attributes that `member` has published; `None` before the first start of that member.
     pub fn attributes(&self, member: u64) -> Option<Attributes> {
         self.0.tables.read().attributes.get(&member).cloned()
+    }
+
+    /// A number that grows whenever a member has started, or the members have changed.
+    pub fn member_changes(&self) -> u64 {
+        self.0.tables.read().member_changes
     }
 
     /// The [marks](crate::founding_mark) of this cluster's founding that this member has applied.
@@ -218,7 +225,9 @@ impl AppliedState {
     }
 
     pub(crate) fn set_attributes(&self, attributes: HashMap<u64, Attributes>) {
-        self.0.tables.write().attributes = attributes;
+        let mut tables = self.0.tables.write();
+        tables.attributes = attributes;
+        tables.member_changes += 1;
     }
 
     pub(crate) fn set_versions(&self, cluster: Option<String>, downgrade_target: Option<String>) {

@@ -200,6 +200,13 @@ impl Db {
         }
     }
 
+    /// Like [`Db::record`], for background work that must not evict blocks that others read often.
+    pub fn record_uncached(&self, revision: Revision) -> Result<Option<Record>, Error> {
+        let key = record_key(revision);
+        let row = self.look_up(&self.prefix.add(&key), &self.settings.uncached)?;
+        row.map(|row| Record::decode(revision, row)).transpose()
+    }
+
     /// The last record with a main revision of at most `main`.
     pub fn last_record(&self, main: i64) -> Result<Option<Record>, Error> {
         let last = record_key(Revision::last_of(main));

@@ -45,6 +45,15 @@ impl Error {
         Error::Corrupt { what: what.into() }
     }
 
+    /// Whether stored bytes are wrong. A read that the disk has refused may succeed later, and does not count.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Error::Corrupt { .. } => true,
+            Error::Rocks(error) => error.kind() == mainstay_rocksdb::ErrorKind::Corruption,
+            _ => false,
+        }
+    }
+
     /// Whether the error concerns only the request; any other error must stop the member.
     pub fn is_client_error(&self) -> bool {
         matches!(

@@ -40,6 +40,7 @@ pub use read::history::Change;
 pub use read::kept::KeptRecords;
 pub use read::keys::{KeyMeta, RangeSize};
 pub use read::listing::{ListFormat, Listing};
+pub use read::part_hash::PartHash;
 pub use read::pinned_read::PinnedRead;
 pub use read::previous::{KeyFilter, PrevReader};
 pub use read::range::RangeResult;

@@ -6,6 +6,7 @@ pub(crate) mod history;
 pub(crate) mod kept;
 pub(crate) mod keys;
 pub(crate) mod listing;
+pub(crate) mod part_hash;
 pub(crate) mod pinned_read;
 pub(crate) mod previous;
 pub(crate) mod range;

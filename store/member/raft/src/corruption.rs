@@ -8,6 +8,7 @@
 mod comparison;
 mod counts;
 mod hasher;
+pub mod parts;
 mod progress;
 
 use std::collections::HashMap;
@@ -22,6 +23,7 @@ use parking_lot::Mutex;
 use crate::member_lists::Members;
 use crate::peer::frame::MessageKind;
 use crate::peer::peers::Peers;
+use comparison::Answer;
 pub use comparison::{HashComparison, HashError, MemberHash};
 use counts::{CheckCounts, CheckKind};
 pub use hasher::KeyHasher;
@@ -70,7 +72,7 @@ impl CorruptionChecker {
     /// Compares the keys at the latest revision.
     pub async fn compare_latest(&self, tenant: &Tenant) -> HashComparison {
         let request = self.request_latest(tenant);
-        let first = self.compare(request).await;
+        let first = self.compare(&request).await;
         if !first.lacks_revision() {
             return first;
         }
@@ -79,7 +81,7 @@ impl CorruptionChecker {
             return first;
         }
         // The compaction may have reached some members before they began.
-        first.or_better(self.compare(again).await)
+        first.or_better(self.compare(&again).await)
     }
 
     /// Compares the members once after each compaction, and again if a member was left out. Returns
@@ -118,7 +120,7 @@ impl CorruptionChecker {
             return None;
         }
         let found = match self.request_kept(tenant, revision) {
-            Some(request) => match self.compare(request).await {
+            Some(request) => match self.compare(&request).await {
                 kept if kept.lacks_revision() => kept.or_better(self.compare_latest(tenant).await),
                 kept => kept,
             },
@@ -160,6 +162,7 @@ impl CorruptionChecker {
             revision: stats.revision,
             applied_index: self.applied_state.applied_index(),
             compact_revision: Some(stats.compact_revision),
+            part: None,
         }
     }
 
@@ -171,33 +174,30 @@ impl CorruptionChecker {
             revision,
             applied_index: self.applied_state.applied_index(),
             compact_revision: Some(kept.compact_revision),
+            part: None,
         })
     }
 
-    async fn compare(&self, request: HashRequest) -> HashComparison {
-        let own = wait_for_hash(request, || self.hasher.handle(request).map(Ok));
+    async fn compare(&self, request: &HashRequest) -> HashComparison {
+        HashComparison::of(request, &self.ask_all(request).await)
+    }
+
+    /// The response of each member. That of this member comes first.
+    async fn ask_all(&self, request: &HashRequest) -> Vec<Answer> {
+        let own = wait_for_hash(request, || self.hasher.handle(request.clone()).map(Ok));
         let others = self.members.others();
         let others = others.iter().map(|(member, node)| {
             let client = self.peers.client(*member, node);
             let ask = move || {
                 let client = client.clone();
                 async move {
-                    let call = client.call::<HashResponse>(MessageKind::Hash, &request, STALL_MAX);
+                    let call = client.call::<HashResponse>(MessageKind::Hash, request, STALL_MAX);
                     call.await.map_err(HashError::from)
                 }
             };
-            let member = *member;
-            wait_for_hash(request, ask).map(move |hash| MemberHash { member, hash })
+            wait_for_hash(request, ask).map(|response| (*member, response))
         });
-        let (hash, others) = tokio::join!(own, join_all(others));
-        let member = self.members.own_id();
-        HashComparison {
-            store: request.store,
-            revision: request.revision,
-            hashes: [MemberHash { member, hash }]
-                .into_iter()
-                .chain(others)
-                .collect(),
-        }
+        let (own, others) = tokio::join!(own, join_all(others));
+        Vec::from_iter([(self.members.own_id(), own)].into_iter().chain(others))
     }
 }

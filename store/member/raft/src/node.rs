@@ -1,24 +1,26 @@
 //! The handle by which the rest of the server uses raft.
 
 mod ask_versions;
+mod first_entries;
+mod patrol;
 mod reached;
 pub mod status;
 
 use std::future::pending;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
-use mainstay_apply::{AppliedState, Outcome, founding_mark};
+use mainstay_apply::{AppliedState, Outcome};
 use mainstay_auth::Caller;
 use mainstay_lease::Leases;
 use mainstay_mvcc::DEFAULT_STORE;
-use mainstay_proto::entry::{self, command::Body};
+use mainstay_proto::entry::command::Body;
 use openraft::async_runtime::WatchReceiver;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
+pub use self::patrol::OnDifference;
 use self::status::{NodeMetrics, NodeStatus};
 use crate::corruption::CorruptionChecker;
 use crate::health::Health;
@@ -32,7 +34,6 @@ use crate::membership::rules::MembershipChange;
 use crate::peer::peers::Peers;
 use crate::peer::protocol::OlderMember;
 use crate::process::planted::PlantedFault;
-use crate::process::random;
 use crate::process::removal::Removal;
 use crate::process::tasks::Tasks;
 use crate::requests::lease::{LeaseCalls, LeaseError};
@@ -41,13 +42,6 @@ use crate::requests::read_index::{ReadError, ReadIndex};
 use crate::requests::write_error::WriteError;
 use crate::storage::apply_thread::ApplyThread;
 use crate::storage::state_machine::Raft;
-
-/// Pause before the next attempt to publish the name and client URLs of this member.
-const PUBLISH_PAUSE: Duration = Duration::from_millis(200);
-/// An attempt may have been lost, so another one begins after this many election timeouts.
-const PUBLISH_REPEAT_TIMEOUTS: u32 = 5;
-/// The earlier attempt goes on for this long: with slow disks, no attempt may end in the shorter time.
-const PUBLISH_ATTEMPT_TIMEOUTS: u32 = 40;
 
 /// A background task may have ended only because raft is stopping. So after a task has failed, wait this
 /// long for raft's error, and report that error instead if it comes.
@@ -76,6 +70,9 @@ pub(crate) struct Inner {
     pub applied_state: AppliedState,
     pub pauses: Arc<Pauses>,
     pub election_timeout: Duration,
+    pub store_dir: PathBuf,
+    /// The lowest revision at which a restored cluster may continue.
+    pub raise_to: Option<i64>,
     pub tasks: Tasks,
     pub stop: tokio_util::sync::CancellationToken,
 }
@@ -268,47 +265,6 @@ impl Node {
     /// Compares the data of this member with the other members.
     pub fn corruption(&self) -> &CorruptionChecker {
         &self.0.corruption
-    }
-
-    /// Publishes this member's name and client URLs to the cluster. Returns when this member has applied that entry, and a
-    /// mark of the cluster's founding. So no client is served before the mark exists.
-    pub async fn publish(&self, name: String, client_urls: Vec<String>) {
-        // Until it has a mark, a founder refuses the members that have seen it start. So its name must come later.
-        if self.0.peers.dialler().first_data.is_founding() {
-            self.ensure_founding_mark().await;
-        }
-        let member = self.0.own_id;
-        self.commit(entry::Publish {
-            member,
-            name,
-            client_urls,
-        })
-        .await;
-        // Any other member knows only now whether the cluster has a mark.
-        self.ensure_founding_mark().await;
-    }
-
-    async fn ensure_founding_mark(&self) {
-        if self.0.applied_state.founding_marks().is_empty() {
-            self.commit(founding_mark(random::number())).await;
-        }
-    }
-
-    /// Retries until the entry has been applied.
-    async fn commit(&self, publish: entry::Publish) {
-        let (mut attempts, election_timeout) = (FuturesUnordered::new(), self.0.election_timeout);
-        loop {
-            let deadline = Instant::now() + election_timeout * PUBLISH_ATTEMPT_TIMEOUTS;
-            attempts.push(self.propose(Body::Publish(publish.clone()), deadline));
-            match timeout(election_timeout * PUBLISH_REPEAT_TIMEOUTS, attempts.next()).await {
-                Ok(Some(Ok(_))) => return,
-                Ok(Some(Err(error))) => {
-                    tracing::debug!(%error, "cannot publish this member yet");
-                    sleep(PUBLISH_PAUSE).await;
-                }
-                Ok(None) | Err(_) => tracing::debug!("this member still waits for its own entry"),
-            }
-        }
     }
 
     /// Returns the reason once raft or a background task has stopped unexpectedly. The process must

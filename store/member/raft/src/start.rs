@@ -3,6 +3,7 @@
 pub mod bootstrap;
 mod consensus;
 pub mod join;
+pub mod raise;
 pub mod stored_data;
 
 use std::path::PathBuf;
@@ -15,7 +16,7 @@ use mainstay_apply::{AppliedState, Applier, Waiters};
 use mainstay_wal::Wal;
 use tokio_util::sync::CancellationToken;
 
-use self::bootstrap::{Bootstrap, BootstrapError, BootstrapState};
+use self::bootstrap::{Bootstrap, BootstrapError, BootstrapState, FIRST_SILENCE};
 use self::consensus::Consensus;
 use crate::handler::listen::{PeerListener, accept, accept_simulated};
 use crate::handler::serve::PeerServer;
@@ -41,6 +42,8 @@ pub struct Settings {
     /// The member was added to a running cluster, so it waits for the leader and never forms a new
     /// cluster.
     pub joined: bool,
+    /// `--accept-absent-founders`: a majority of the initial cluster may found it.
+    pub accept_absent_founders: bool,
     /// `--force-new-cluster`: the member continues alone, with its data.
     pub force_new_cluster: bool,
     pub members: MembershipPolicy,
@@ -112,6 +115,7 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
     first_data
         .open_store(&parts.applied_state)
         .map_err(StartError::FirstData)?;
+    let raise_to = raise::ordered(&settings.store.dir).map_err(StartError::FirstData)?;
     let last_index = state.last.map_or(0, |last| last.index).max(applied.index());
     let is_just_restored = first_data.is_just_restored(last_index) && !settings.force_new_cluster;
     if !has_cluster {
@@ -179,6 +183,7 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
     let bootstrap = Bootstrap {
         identity,
         initial: settings.initial.clone(),
+        accepts_absent: settings.accept_absent_founders,
         peers: consensus.peers.clone(),
         raft: consensus.raft.clone(),
         handler,
@@ -186,13 +191,13 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
     };
     let take_part = async {
         if !has_cluster {
-            bootstrap.run().await?;
+            bootstrap.run(&server).await?;
         } else if is_just_restored {
             bootstrap.confirm_restore(&server).await;
             first_data.take_part().map_err(StartError::FirstData)?;
             bootstrap.enable_raft();
         } else if is_claimed {
-            bootstrap.wait_for_silence(&server).await;
+            bootstrap.wait_for_silence(&server, FIRST_SILENCE).await;
             first_data.note_claim(None).map_err(StartError::FirstData)?;
             bootstrap.enable_raft();
         }
@@ -207,7 +212,7 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
         let elect = consensus.raft.trigger().elect(false).await;
         elect.map_err(|error| StartError::Raft(error.to_string()))?;
     }
-    let node = consensus.into_node(&settings, tasks, stop);
+    let node = consensus.into_node(&settings, raise_to, tasks, stop);
     if let Some(index) = raise_index {
         let finished = force_new::finish(&node, index, &settings.store.dir).await;
         finished.map_err(StartError::ForceNew)?;

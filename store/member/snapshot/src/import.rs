@@ -32,8 +32,8 @@ pub struct ImportSummary {
     pub is_standby: bool,
     /// Number of other stores. The fields above describe the default store.
     pub stores: usize,
-    /// A hash of the ids and revisions of the other stores. It must be the same on all members.
-    pub stores_hash: u32,
+    /// The highest revision of the other stores, or 0.
+    pub stores_revision: i64,
     /// The names of the other stores that are standbys.
     pub standbys: Vec<String>,
     /// Covers the other stores too.
@@ -51,8 +51,6 @@ pub struct ImportSummary {
 pub struct Restoration {
     /// See [`import`].
     pub raise_by: Option<u64>,
-    /// With `raise_by`, the other stores also rise to at least this revision.
-    pub stores_min: i64,
     /// The default store becomes a standby, without the alarms of its source. A standby in the file always stays one.
     pub as_standby: bool,
 }
@@ -123,7 +121,7 @@ pub fn auth(file: File) -> Result<Auth, Error> {
 /// the applied position of the store. Members and cluster version are skipped, because a restored
 /// store belongs to a new cluster (as in etcd).
 ///
-/// `raise_by` is added to the latest revision, and everything before the new revision is marked as
+/// `raise_by` is added to the latest revision of the default store, and everything before the new revision is marked as
 /// compacted. So no client sees a revision twice. The checksum at the end of the file is not checked;
 /// [`trailer::verify`] does that. `progress` gets the size of each imported record.
 ///
@@ -238,7 +236,6 @@ pub(crate) fn load(
     applied: &AppliedPosition,
     Restoration {
         raise_by,
-        stores_min,
         as_standby,
     }: Restoration,
     members: Option<Members>,
@@ -277,25 +274,13 @@ pub(crate) fn load(
             .loader
             .put_meta(rows::LAST_STORE, &last_id.to_be_bytes())?;
     }
-    let mut stores_hash = last_id.map_or(0, |id| crc32c::crc32c(&id.to_be_bytes()));
+    let mut stores_revision = 0;
     for (id, (name, buckets)) in ids.into_iter().zip(&buckets.others) {
         let settings = Some(stores::read_settings(&mut scan, buckets, name)?);
-        // A large increase brings the default store to the clock (`store/common/intent/src/revision.rs`). A store that was
-        // restored before is there already, and must not get ahead of it.
-        let raise = |own: i64| {
-            let distance = |to: i64| (to - own).max(0).unsigned_abs();
-            raise_by.map(|by| match (CLOCK_REVISION_MIN..stores_min).contains(&own) {
-                true => distance(stores_min),
-                false => distance(default.loader.revision().max(stores_min))
-                    .max(by.min(RAISE_OF_STORES_MAX)),
-            })
-        };
         let create = |compact| default.loader.other(id, compact);
         let imported =
-            Filled::new(&mut scan, buckets, false, create, raise, progress)?.finish(&[])?;
-        for number in [id.to_be_bytes(), imported.revision.to_be_bytes()] {
-            stores_hash = crc32c::crc32c_append(stores_hash, &number);
-        }
+            Filled::new(&mut scan, buckets, false, create, |_| None, progress)?.finish(&[])?;
+        stores_revision = imported.revision.max(stores_revision);
         default.warnings.extend(
             imported
                 .warnings
@@ -303,6 +288,7 @@ pub(crate) fn load(
                 .map(|warning| format!("store {name}: {warning}")),
         );
         default.digest.add(name.as_bytes());
+        default.digest.add(&id.to_be_bytes());
         default.digest.add(&imported.digest.0.to_be_bytes());
         if imported.is_standby {
             mark_standby(&mut default.loader, id)?;
@@ -321,7 +307,7 @@ pub(crate) fn load(
     let stores = buckets.others.len();
     Ok(ImportSummary {
         stores,
-        stores_hash,
+        stores_revision,
         standbys,
         ..default.finish(&applied.encode())?
     })
@@ -337,10 +323,6 @@ pub(crate) fn open(file: File) -> Result<Db, Error> {
     let database_bytes = trailer::database_bytes(file.metadata()?.len());
     Ok(Db::open(file, database_bytes)?)
 }
-
-const RAISE_OF_STORES_MAX: u64 = 1_000_000_000;
-/// Only a restore gives a store such a revision.
-const CLOCK_REVISION_MIN: i64 = 1_000_000_000_000;
 
 fn find_bucket<'a>(buckets: &'a [Bucket], name: &[u8]) -> Result<&'a Bucket, Error> {
     let found = buckets.iter().find(|bucket| bucket.name == name);

@@ -1,8 +1,10 @@
 //! Work that blocks its thread, and so must not run in an async task.
 
+use std::time::Duration;
+
 use tokio::task::JoinHandle;
 
-use crate::simulated;
+use crate::{cpu_time, simulated};
 
 /// What the work waits for. Only a simulated machine treats the kinds differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,5 +30,20 @@ impl Work {
                 work()
             }),
         }
+    }
+
+    /// Also returns the CPU time of the work. A simulation must be repeatable, so the time is zero there.
+    pub fn spawn_measured<T: Send + 'static>(
+        self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> JoinHandle<(T, Duration)> {
+        let clock = match simulated::machine() {
+            None => cpu_time,
+            Some(_) => Duration::default,
+        };
+        self.spawn(move || {
+            let began = clock();
+            (work(), clock().saturating_sub(began))
+        })
     }
 }

@@ -6,10 +6,12 @@ use std::fs::{self, DirBuilder, File};
 use std::io::ErrorKind;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, bail};
 use mainstay_apply::AppliedPosition;
-use mainstay_raft::{FirstData, Identity, InitialCluster, identity};
+use mainstay_intent::revision_after_restore;
+use mainstay_raft::{FirstData, Identity, InitialCluster, identity, order_raise};
 use mainstay_snapshot::{Digest, ImportSummary, Restoration};
 use rustix::fs::{FlockOperation, flock};
 
@@ -21,6 +23,28 @@ use crate::progress;
 pub const INCOMPLETE: &str = "member.restoring";
 /// Every new ext4 volume has it.
 const LOST_AND_FOUND: &str = "lost+found";
+
+/// Goes into the digest, so that members refuse each other if only some of them would raise the revision.
+const RAISED: &[u8] = b"raised";
+
+/// The revisions at which a new cluster continues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Revisions {
+    Kept,
+    /// Above all that the old cluster can have used, and at least `bump` above the backup. Everything earlier is compacted.
+    Raised {
+        bump: u64,
+    },
+}
+
+impl Revisions {
+    pub fn bump(self) -> u64 {
+        match self {
+            Revisions::Kept => 0,
+            Revisions::Raised { bump } => bump,
+        }
+    }
+}
 
 /// Dropping this value before [`NewDir::finish`] deletes what it has created.
 pub struct NewDir {
@@ -75,25 +99,32 @@ impl NewDir {
         self.identity.cluster ^= u64::from(hash);
     }
 
-    /// Imports a backup into the store.
-    pub fn import(&self, file: File, bump_revision: u64) -> Result<ImportSummary> {
-        self.import_with_stores(file, bump_revision, 0)
-    }
-
-    /// See [`mainstay_snapshot::import_with_stores`].
-    pub fn import_with_stores(
-        &self,
-        file: File,
-        bump_revision: u64,
-        stores_min: i64,
-    ) -> Result<ImportSummary> {
+    /// Imports a backup. The cluster continues as `revisions` says.
+    pub fn import(&self, file: File, revisions: Revisions) -> Result<ImportSummary> {
         let restoration = Restoration {
-            raise_by: Some(bump_revision).filter(|by| *by > 0),
-            stores_min,
+            raise_by: Some(revisions.bump()).filter(|by| *by > 0),
             as_standby: false,
         };
         let options = offline_store(self.store());
-        progress::import(file, &options, &self.applied, restoration)
+        let mut imported = progress::import(file, &options, &self.applied, restoration)?;
+        self.prepare_revisions(&mut imported, revisions)?;
+        Ok(imported)
+    }
+
+    /// The bump must be in the store already. The members make the larger raise through the log, because it depends on a clock.
+    pub fn prepare_revisions(
+        &self,
+        imported: &mut ImportSummary,
+        revisions: Revisions,
+    ) -> Result<()> {
+        let Revisions::Raised { bump } = revisions else {
+            return Ok(());
+        };
+        let saved = imported.revision.saturating_sub_unsigned(bump);
+        let unused = revision_after_restore(saved.max(imported.stores_revision), SystemTime::now());
+        order_raise(&self.member(), unused.max(imported.revision))?;
+        imported.digest.add(RAISED);
+        Ok(())
     }
 
     /// Imports a backup with its revision, for a cluster that will follow the source of the backup.

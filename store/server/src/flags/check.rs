@@ -70,6 +70,7 @@ pub fn settings(mut values: Values) -> Result<Settings, FlagError> {
         initial_cluster_token: values.text("initial-cluster-token").to_owned(),
         join,
         discovery: discovery::read(&values, has_data)?,
+        accept_absent_founders: values.boolean("accept-absent-founders"),
         force_new_cluster: values.boolean("force-new-cluster"),
         import_etcd_data: values.boolean("import-etcd-data") || values.boolean("require-etcd-data"),
         require_etcd_data: values.boolean("require-etcd-data"),

@@ -43,7 +43,12 @@ const UNCHECKED: [&str; 4] = [
 ];
 
 /// These say how the program replaces etcd. An image or a unit sets them, while another product writes the file.
-const BESIDE_FILE: [&str; 3] = ["import-etcd-data", "require-etcd-data", "accept-v2-keys"];
+const BESIDE_FILE: [&str; 4] = [
+    "import-etcd-data",
+    "require-etcd-data",
+    "accept-v2-keys",
+    "accept-absent-founders",
+];
 
 const FLAG: &str = "config-file";
 /// It looks like a short form of [`FLAG`], but etcd ignores it.

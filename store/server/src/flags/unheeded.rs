@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use mainstay_transport::{HostUrl, unix_path};
+use mainstay_transport::is_local_url;
 
 use super::check::data_dir;
 use super::error::FlagError;
@@ -117,7 +117,7 @@ fn is_less_protected(values: &Values, flag: &str, asked: &str) -> bool {
                 items(asked).all(quality) && !items(effective).all(quality)
             };
             // Only this machine reaches a local URL.
-            loses(is_local) || (loses(is_tls) && !items(effective).all(is_local))
+            loses(is_local_url) || (loses(is_tls) && !items(effective).all(is_local_url))
         }
         _ => false,
     }
@@ -131,12 +131,6 @@ fn allows_more(effective: &str, asked: &str) -> bool {
 fn has_same_content(one: &str, other: &str) -> bool {
     let contents = fs::read(one).ok().zip(fs::read(other).ok());
     one == other || contents.is_some_and(|(one, other)| one == other)
-}
-
-fn is_local(url: &str) -> bool {
-    let is_loopback =
-        |url: HostUrl| url.host == "localhost" || url.ip().is_some_and(|ip| ip.is_loopback());
-    unix_path(url).is_some() || HostUrl::parse(url).is_ok_and(is_loopback)
 }
 
 /// A member that has its data may go on beside a leftover setting that leads to none.

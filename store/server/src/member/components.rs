@@ -155,6 +155,7 @@ fn raft_settings(
             .collect(),
         initial: initial_cluster,
         joined: false,
+        accept_absent_founders: settings.accept_absent_founders,
         force_new_cluster: settings.force_new_cluster,
         members: settings.membership_policy,
         heartbeat: settings.heartbeat,

@@ -14,6 +14,7 @@ use rustix::fs::{Access, access};
 use super::bootstrap::takeover::{self, Data, rehearsal};
 use super::listeners;
 use crate::data_dir::parent;
+use crate::data_dir::{MEMBER, STORE};
 use crate::settings::{DEFAULT_PEER_URL, LogOutput, Settings};
 
 /// Prints the warnings of a start, and each reason why it would fail. Returns the exit code.
@@ -123,7 +124,10 @@ fn check_data(settings: &Settings) -> Result<Option<EtcdMigration>> {
         return Ok(None);
     }
     match takeover::find_data(settings, settings.join)? {
-        Data::Own => println!("{dir}: the member would continue with its data"),
+        Data::Own => {
+            mainstay_raft::check_no_difference(&settings.data_dir.join(MEMBER).join(STORE))?;
+            println!("{dir}: the member would continue with its data");
+        }
         Data::None => println!("{dir}: there is NO data here, so the member would be new"),
         Data::OfEtcd => {
             let etcd = rehearsal::rehearse(settings).context("--import-etcd-data")?;

@@ -428,8 +428,7 @@ impl RunningMember<'_> {
             node.clone(),
             applied_state.clone(),
         );
-        let checking =
-            corruption::compare_regularly(node.clone(), applied_state.clone(), settings.corruption);
+        let checking = corruption::compare_regularly(node.clone(), settings.corruption);
         let tasks = node.tasks();
         tasks.spawn_until_done("compact", compacting);
         tasks.spawn(
@@ -445,6 +444,7 @@ impl RunningMember<'_> {
             cluster_version::run(node.clone(), applied_state),
         );
         tasks.spawn_until_done("compare data", checking);
+        node.spawn_patrol(corruption::on_difference(settings.corruption));
         tracing::info!(
             member = format!("{:x}", self.identity.member),
             cluster = format!("{:x}", self.identity.cluster),

@@ -226,6 +226,9 @@ async fn follow_intent(
 fn refusal_of_data(error: anyhow::Error) -> Result<StopReason> {
     match error.downcast_ref() {
         Some(DataError::Lost(..)) => Ok(StopReason::Refused(intent::data_lost(error))),
+        Some(DataError::Differs { .. }) => {
+            Ok(StopReason::Refused(Cause::DataLost.with_text(error)))
+        }
         Some(DataError::Newer(_)) => Ok(StopReason::Refused(error.to_string().into())),
         _ => Err(error),
     }

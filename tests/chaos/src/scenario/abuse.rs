@@ -66,13 +66,16 @@ pub fn cases(authenticated: bool) -> Vec<super::Case> {
             })
         });
     }
-    cases.add_dependent("no member panicked", |_, test_cluster: &mut TestCluster| {
-        test_cluster.run_check(|test_cluster| {
-            let panics = test_cluster.cluster.panics();
-            ensure!(panics.is_empty(), "{}", panics.join("\n"));
-            Ok(())
-        })
-    });
+    cases.add_dependent(
+        "no member panicked or differs",
+        |_, test_cluster: &mut TestCluster| {
+            test_cluster.run_check(|test_cluster| {
+                let panics = test_cluster.cluster.fatal_lines();
+                ensure!(panics.is_empty(), "{}", panics.join("\n"));
+                Ok(())
+            })
+        },
+    );
     cases.into_cases()
 }
 

@@ -242,7 +242,7 @@ async fn check_recovery(
         let result = writers::check_no_loss(&connection, written).await;
         tally.outcome("the member has all acknowledged writes", result);
     }
-    tally.check("no member panicked", &cluster.panics());
+    tally.check("no member panicked or differs", &cluster.fatal_lines());
     Ok(())
 }
 

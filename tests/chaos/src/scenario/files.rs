@@ -116,7 +116,7 @@ async fn run_variant(
             .try_for_each(|member| member.kill())?;
         restore(directory, VICTIM)?;
     }
-    tally.check("no member panicked", &cluster.panics());
+    tally.check("no member panicked or differs", &cluster.fatal_lines());
     restore(directory, LAGGARD)?;
     let serves = start_and_judge(&mut cluster, &[LAGGARD]).await?;
     ensure!(serves, "the member refuses its undamaged files");

@@ -58,7 +58,7 @@ pub async fn run(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
     cluster.heal()?;
     let healthy = check_healthy(&mut cluster).await;
     tally.outcome("members can restart afterwards", healthy);
-    tally.check("no member panicked", &cluster.panics());
+    tally.check("no member panicked or differs", &cluster.fatal_lines());
     if tally.failed > 0 {
         println!("logs are in {}", directory.display());
     }

@@ -76,7 +76,7 @@ pub async fn run(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
     tally.outcome(name, resumed_leader::run(&mut cluster, &pool).await);
     let flooded = flood(&mut cluster, flags, &pool).await;
     tally.outcome("puts without a quorum are rejected, not queued", flooded);
-    tally.check("no member panicked", &cluster.panics());
+    tally.check("no member panicked or differs", &cluster.fatal_lines());
     Ok(())
 }
 

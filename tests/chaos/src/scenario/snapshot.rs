@@ -73,7 +73,7 @@ pub async fn run(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
         random,
     };
     let outcome = run.run_steps(megabytes, tally).await;
-    tally.check("no member panicked", &run.cluster.panics());
+    tally.check("no member panicked or differs", &run.cluster.fatal_lines());
     outcome.with_context(|| format!("logs are in {}", directory.display()))
 }
 

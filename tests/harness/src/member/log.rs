@@ -34,10 +34,11 @@ impl Member {
         lines.map(str::to_owned).collect()
     }
 
-    /// The log lines that report a panic or a crash.
-    pub fn panics(&self) -> Vec<String> {
+    /// The log lines that no fault may cause: those of a panic, of a crash, and of a corruption check that has found a difference.
+    pub fn fatal_lines(&self) -> Vec<String> {
+        let signs = ["panicked at", "SIGSEGV", "members have different data"];
         self.log_lines(|line| {
-            line.contains("panicked at") || line.starts_with("panic:") || line.contains("SIGSEGV")
+            line.starts_with("panic:") || signs.iter().any(|sign| line.contains(sign))
         })
     }
 }

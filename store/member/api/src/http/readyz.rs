@@ -59,7 +59,10 @@ pub async fn respond(
         tracing::warn!(reason = lines, "a health check failed");
         let node = &context.node;
         let end = match node.older_member().filter(|_| node.leader().is_none()) {
-            Some(older) => membership_failure(&older.to_string(), Some(Cause::OlderMember.name())),
+            Some(older) => {
+                let reason = older.reason();
+                membership_failure(&reason.text, reason.cause.map(Cause::name))
+            }
             None => "\n".to_owned(),
         };
         return text(StatusCode::SERVICE_UNAVAILABLE, lines + &end);

@@ -433,7 +433,7 @@ impl<'a> Reader<'a> {
 
 /// Checks the result of reading a record that must exist. A missing record gives the error
 /// `Compacted` if a compaction has passed the revision of the read, and `Corrupt` otherwise.
-fn must_exist(
+pub(super) fn must_exist(
     inner: &Inner,
     found: Option<Record>,
     key: &[u8],

@@ -2,7 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use mainstay_proto::peer::{HashRequest, HashResponse};
+
 use crate::peer::PeerError;
+
+/// A member and its response.
+pub(super) type Answer = (u64, Result<HashResponse, HashError>);
 
 /// The hash of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,6 +63,18 @@ pub struct HashComparison {
 
 impl HashComparison {
     pub(super) const RESULTS: [&str; 4] = ["equal", "different", "incomplete", "not_run"];
+
+    pub(super) fn of(request: &HashRequest, answers: &[Answer]) -> HashComparison {
+        let member_hash = |(member, response): &Answer| MemberHash {
+            member: *member,
+            hash: response.clone().map(|response| response.hash),
+        };
+        HashComparison {
+            store: request.store,
+            revision: request.revision,
+            hashes: answers.iter().map(member_hash).collect(),
+        }
+    }
 
     /// Members whose hash differs from that of a majority. If there are different hashes but no
     /// majority, returns member 0, which means "unknown", as in etcd. Empty if all hashes are

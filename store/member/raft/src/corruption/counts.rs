@@ -9,6 +9,7 @@ use super::{HashComparison, HashError};
 /// What caused a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckKind {
+    Continuous,
     Initial,
     Periodic,
     Compaction,
@@ -17,6 +18,7 @@ pub enum CheckKind {
 impl CheckKind {
     pub fn label(self) -> &'static str {
         match self {
+            CheckKind::Continuous => "continuous",
             CheckKind::Initial => "initial",
             CheckKind::Periodic => "periodic",
             CheckKind::Compaction => "compaction",
@@ -38,6 +40,7 @@ impl Default for CheckCounts {
     fn default() -> CheckCounts {
         let zeros = |labels: [&'static str; 4]| {
             let kinds = [
+                CheckKind::Continuous,
                 CheckKind::Initial,
                 CheckKind::Periodic,
                 CheckKind::Compaction,

@@ -8,12 +8,14 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use mainstay_apply::AppliedState;
 use mainstay_mvcc::Store;
-use mainstay_proto::peer::{HashRequest, HashResponse};
+use mainstay_proto::peer::{HashRequest, HashResponse, HashedPart};
 use mainstay_threads::Work;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SetOnce};
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
+
+use super::parts::Position;
 
 /// A member that is behind gives up if it applies nothing for this long.
 const CATCH_UP_STALL: Duration = Duration::from_secs(5);
@@ -30,6 +32,10 @@ pub struct KeyHasher {
     applied_state: AppliedState,
     permit: Arc<Semaphore>,
     jobs: Mutex<VecDeque<(HashRequest, Job)>>,
+    /// The part that was requested last. A new leader continues there.
+    pub position: Mutex<Position>,
+    /// Set once this member has found that its data differs from that of a majority. Says where.
+    pub difference: Arc<SetOnce<String>>,
 }
 
 impl KeyHasher {
@@ -38,12 +44,20 @@ impl KeyHasher {
             applied_state,
             permit: Arc::new(Semaphore::new(1)),
             jobs: Mutex::default(),
+            position: Mutex::default(),
+            difference: Arc::default(),
         }
     }
 
     /// Responds with the hash or with a progress report. The caller then repeats its request.
     pub async fn handle(&self, request: HashRequest) -> HashResponse {
-        let Ok(response) = timeout(REPORT_AFTER, self.job(request)).await else {
+        if let Some(part) = &request.part {
+            *self.position.lock() = Position {
+                store: request.store,
+                from: part.from.clone(),
+            };
+        }
+        let Ok(response) = timeout(REPORT_AFTER, self.job(&request)).await else {
             let caught_up = request
                 .applied_index
                 .min(self.applied_state.applied_index());
@@ -58,23 +72,24 @@ impl KeyHasher {
         response
     }
 
-    fn job(&self, request: HashRequest) -> Job {
+    fn job(&self, request: &HashRequest) -> Job {
         let mut jobs = self.jobs.lock();
-        if let Some((_, job)) = jobs.iter().find(|(other, _)| *other == request) {
+        if let Some((_, job)) = jobs.iter().find(|(other, _)| other == request) {
             return job.clone();
         }
-        let task = AbortOnDropHandle::new(tokio::spawn(self.hash(request)));
+        let task = AbortOnDropHandle::new(tokio::spawn(self.hash(request.clone())));
         let job = task.map(|result| result.unwrap_or_else(|error| unavailable(&error)));
         let job = job.boxed().shared();
         if jobs.len() >= JOBS_MAX {
             jobs.pop_front();
         }
-        jobs.push_back((request, job.clone()));
+        jobs.push_back((request.clone(), job.clone()));
         job
     }
 
     fn hash(&self, request: HashRequest) -> impl Future<Output = HashResponse> + use<> {
         let (applied_state, permit) = (self.applied_state.clone(), self.permit.clone());
+        let difference = self.difference.clone();
         async move {
             if !catch_up(&applied_state, &request).await {
                 return unavailable(&"the member is behind and does not catch up");
@@ -83,25 +98,66 @@ impl KeyHasher {
             let Some(store) = store_of(&applied_state, &request) else {
                 return unavailable(&"the store was deleted");
             };
-            let hashing = Work::Read.spawn(move || {
+            let hashing = Work::Read.spawn_measured(move || {
                 let _permit = permit;
-                match store.hash_kv_at(request.revision, request.compact_revision()) {
-                    Ok(hash) => HashResponse {
-                        hashed: true,
-                        hash: hash.hash,
-                        compact_revision: hash.compact_revision,
-                        revision: store.revision(),
-                        ..HashResponse::default()
-                    },
-                    Err(error) => HashResponse {
-                        failed: !error.is_client_error(),
-                        ..unavailable(&error)
-                    },
+                match &request.part {
+                    None => hash_all(&store, &request),
+                    Some(part) => hash_part(&store, &request, part, &difference),
                 }
             });
-            hashing.await.unwrap_or_else(|error| unavailable(&error))
+            match hashing.await {
+                Ok((response, cpu)) => HashResponse {
+                    cpu_micros: u64::try_from(cpu.as_micros()).unwrap_or(u64::MAX),
+                    ..response
+                },
+                Err(error) => unavailable(&error),
+            }
         }
     }
+}
+
+fn hash_all(store: &Store, request: &HashRequest) -> HashResponse {
+    match store.hash_kv_at(request.revision, request.compact_revision()) {
+        Ok(hash) => HashResponse {
+            hashed: true,
+            hash: hash.hash,
+            compact_revision: hash.compact_revision,
+            revision: store.revision(),
+            ..HashResponse::default()
+        },
+        Err(error) => HashResponse {
+            failed: !error.is_client_error(),
+            ..unavailable(&error)
+        },
+    }
+}
+
+/// Sets `difference` if the request has the hash of a majority, and this store has other or damaged data.
+fn hash_part(
+    store: &Store,
+    request: &HashRequest,
+    part: &HashedPart,
+    difference: &SetOnce<String>,
+) -> HashResponse {
+    let response = match store.hash_part(request.revision, &part.from) {
+        Ok(hashed) => HashResponse {
+            hashed: true,
+            hash: hashed.hash,
+            compact_revision: request.compact_revision(),
+            next_key: hashed.next_key.unwrap_or_default(),
+            ..HashResponse::default()
+        },
+        Err(error) => HashResponse {
+            failed: error.is_damage(),
+            ..unavailable(&error)
+        },
+    };
+    let differs = |majority| response.failed || (response.hashed && response.hash != majority);
+    if part.majority_hash.is_some_and(differs) {
+        let place = format!("store {} at revision {}", request.store, request.revision);
+        let _already_known = difference.set(place);
+    }
+    response
 }
 
 fn store_of(applied_state: &AppliedState, request: &HashRequest) -> Option<Store> {

@@ -14,9 +14,9 @@ const ASK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// `ask` sends the request to the member.
 pub(super) async fn wait_for_hash<F>(
-    request: HashRequest,
+    request: &HashRequest,
     ask: impl Fn() -> F,
-) -> Result<u32, HashError>
+) -> Result<HashResponse, HashError>
 where
     F: Future<Output = Result<HashResponse, HashError>>,
 {
@@ -34,9 +34,9 @@ where
     }
 }
 
-fn hash_of(request: HashRequest, response: HashResponse) -> Result<u32, HashError> {
+fn hash_of(request: &HashRequest, response: HashResponse) -> Result<HashResponse, HashError> {
     if response.hashed && Some(response.compact_revision) == request.compact_revision {
-        Ok(response.hash)
+        Ok(response)
     } else if response.failed {
         Err(HashError::Failed(response.reason))
     } else {
@@ -54,6 +54,7 @@ mod tests {
         revision: 9,
         applied_index: 12,
         compact_revision: Some(5),
+        part: None,
     };
 
     fn hashed(compact_revision: i64) -> HashResponse {
@@ -79,7 +80,7 @@ mod tests {
                 hashed(5)
             })
         };
-        wait_for_hash(REQUEST, ask).await
+        Ok(wait_for_hash(&REQUEST, ask).await?.hash)
     }
 
     #[tokio::test(start_paused = true)]

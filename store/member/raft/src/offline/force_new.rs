@@ -15,7 +15,6 @@ use std::time::SystemTime;
 use mainstay_apply::{AppliedPosition, AppliedState};
 use mainstay_auth::Caller;
 use mainstay_intent::revision_after_restore;
-use mainstay_proto::entry::{RaiseRevisions, StoreChange, command::Body, store_change::Change};
 use mainstay_proto::peer;
 use mainstay_threads::Work;
 use mainstay_wal::{Entry, EntryId, Wal};
@@ -25,7 +24,7 @@ use tokio::sync::oneshot;
 use crate::codec::{KIND_COMMAND, KIND_MEMBERSHIP};
 use crate::node::Node;
 use crate::start::stored_data::{loss, raise_vote};
-use crate::start::{Parts, Settings};
+use crate::start::{Parts, Settings, raise};
 use crate::storage::state_machine::{Raft, read_state};
 
 /// Bytes of log entries to read at a time.
@@ -116,13 +115,7 @@ async fn raise_revisions(
     let highest = tenants.all().map(|tenant| tenant.store().revision()).max();
     // A fixed increase would not do: another copy of this data may have been forced before.
     let revision = revision_after_restore(highest.unwrap_or(0), SystemTime::now());
-    let change = Change::RaiseRevisions(RaiseRevisions {
-        by: revision,
-        ..RaiseRevisions::default()
-    });
-    let body = Body::StoreChange(StoreChange {
-        change: Some(change),
-    });
+    let body = raise::command(revision);
     let last = last_entry(wal, applied)?;
     let index = last.index + 1;
     let entry = Entry {
@@ -131,9 +124,6 @@ async fn raise_revisions(
         payload: mainstay_apply::encode(0, 0, Caller::Member, -1, body)
             .map_err(io::Error::other)?,
     };
-    tracing::warn!(
-        "raising the revision to {revision} and compacting there, because writes may be lost"
-    );
     wait_until_durable(|done| wal.append(vec![entry], done)).await?;
     Ok(index)
 }

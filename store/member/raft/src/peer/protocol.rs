@@ -1,7 +1,7 @@
 //! The version of the peer protocol, and the members that are too old for it.
 //!
-//! The member that connects offers its newest version in its preamble. The other member responds with the version closest
-//! to the offer that it knows. If both know that version, they use it. Otherwise they close the connection.
+//! The member that connects offers its newest version in its preamble. This release always responds with [`PROTOCOL`], and
+//! closes the connection if the offer is older.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,7 +1,7 @@
 //! Forms a new cluster, exactly once.
 //!
 //! A member without data sends a probe to all other members of its initial cluster. It initialises raft
-//! only if a majority, including itself, is in no cluster yet. These members must also have the same
+//! only if all of them answer, and are in no cluster yet: an absent member may have the data of this cluster. They must also have the same
 //! initial cluster and token. (The cluster id is a hash of both, and members compare ids when they connect.)
 //!
 //! If another member already belongs to a running cluster, there are two cases. If this member has never
@@ -18,8 +18,11 @@ use std::time::Duration;
 use futures::future::join_all;
 use mainstay_apply::AppliedState;
 use mainstay_proto::peer;
+use mainstay_transport::is_local_url;
 use tokio::time::sleep;
 
+pub use self::restored::FIRST_SILENCE;
+use crate::handler::serve::PeerServer;
 use crate::handler::{Handler, ProbeResponder};
 use crate::membership::identity::{Identity, InitialCluster};
 use crate::membership::versions::Versions;
@@ -33,8 +36,13 @@ use crate::types::Peer;
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
 /// Timeout of one request to one member.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Number of rounds between two log messages while this member waits for a majority.
+/// Number of rounds between two log messages while this member waits for others.
 const ROUNDS_PER_LOG: u32 = 25;
+/// How long a sole founder listens for the members of a cluster that has grown from it. They call at least every two seconds.
+const FOUNDER_SILENCE: Duration = Duration::from_secs(3);
+
+const ABSENT_FOUNDERS: &str = "this member has no data, and waits for all members of the initial cluster, because an absent one may \
+    have the data. If the cluster is new and they cannot start yet, --accept-absent-founders lets a majority form it";
 
 /// The member keeps waiting, because the other cluster may be about to stop.
 const OTHER_CLUSTER: &str = "this member has no data, and other members of --initial-cluster belong \
@@ -101,6 +109,8 @@ impl ProbeResponder for BootstrapState {
 pub struct Bootstrap {
     pub identity: Identity,
     pub initial: InitialCluster,
+    /// A majority may found the cluster.
+    pub accepts_absent: bool,
     pub peers: Arc<Peers>,
     pub raft: Raft,
     pub handler: Arc<Handler>,
@@ -109,8 +119,18 @@ pub struct Bootstrap {
 
 impl Bootstrap {
     /// Returns once this member may take part in its cluster.
-    pub async fn run(&self) -> Result<(), BootstrapError> {
+    pub async fn run(&self, server: &PeerServer) -> Result<(), BootstrapError> {
         let members = self.initial.by_id();
+        if let [(_, only)] = members.as_slice()
+            && !only.peer_urls.iter().all(|url| is_local_url(url))
+        {
+            tracing::info!("listening for members of an earlier cluster before forming a new one");
+            self.wait_for_silence(server, FOUNDER_SILENCE).await;
+        }
+        let needed = match self.accepts_absent {
+            true => members.len() / 2 + 1,
+            false => members.len(),
+        };
         let mut rounds = 0_u32;
         loop {
             let responses = self.probe(&members).await;
@@ -129,21 +149,29 @@ impl Bootstrap {
             if let Some(member) = self.peers.dialler().first_data.stranger() {
                 return Err(BootstrapError::OtherData { member });
             }
-            if members_without_cluster > members.len() / 2 && !self.has_older_member() {
+            if members_without_cluster >= needed && !self.has_older_member() {
                 return self.initialise(members).await;
             }
             if rounds.is_multiple_of(ROUNDS_PER_LOG) {
-                tracing::info!(
-                    answered = members_without_cluster,
-                    members = members.len(),
-                    "waiting for a majority of the initial cluster"
-                );
+                self.log_absent(&members, &responses);
                 if self.peers.reaches_other_cluster() {
                     tracing::warn!("{OTHER_CLUSTER}");
                 }
             }
             rounds = rounds.wrapping_add(1);
             sleep(ROUND_PAUSE).await;
+        }
+    }
+
+    fn log_absent(&self, members: &[(u64, Peer)], responses: &[peer::ProbeResponse]) {
+        let has_answered =
+            |id: u64| id == self.identity.member || responses.iter().any(|it| it.member == id);
+        let absent = members.iter().filter(|(id, _)| !has_answered(*id));
+        let listed = absent.map(|(_, peer)| format!("{}={}", peer.name, peer.peer_urls.join(",")));
+        let absent = Vec::from_iter(listed).join(",");
+        match self.accepts_absent {
+            true => tracing::info!(absent, "waiting for a majority of the initial cluster"),
+            false => tracing::info!(absent, "{ABSENT_FOUNDERS}"),
         }
     }
 

@@ -295,7 +295,13 @@ impl Consensus {
     }
 
     /// Creates the handle for the rest of the server. [`Node::stop`] ends the `tasks`.
-    pub fn into_node(self, settings: &Settings, tasks: Tasks, stop: CancellationToken) -> Node {
+    pub fn into_node(
+        self,
+        settings: &Settings,
+        raise_to: Option<i64>,
+        tasks: Tasks,
+        stop: CancellationToken,
+    ) -> Node {
         Node(Arc::new(Inner {
             own_id: settings.identity.member,
             cluster: settings.identity.cluster,
@@ -328,6 +334,8 @@ impl Consensus {
             applied_state: self.applied_state,
             pauses: self.pauses,
             election_timeout: settings.election_timeout,
+            store_dir: settings.store.dir.clone(),
+            raise_to,
             tasks,
             stop,
         }))

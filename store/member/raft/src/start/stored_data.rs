@@ -5,10 +5,11 @@
 //! The log and the store each check their own files. This module checks that they fit together.
 //! A refusal changes nothing, so that a start with the right files is still possible.
 
+pub(crate) mod difference;
 pub(crate) mod loss;
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use mainstay_apply::AppliedPosition;
 use mainstay_proto::peer;
@@ -32,6 +33,13 @@ pub enum DataError {
     )]
     Lost(String, &'static str),
     #[error(
+        "the data of this member differs from that of a majority of the voters ({place}), so this member does not serve. \
+         Remove it from the cluster, delete its data, and add it again. If no other member and no backup is left, delete {} \
+         to continue with this data",
+        file.display()
+    )]
+    Differs { place: String, file: PathBuf },
+    #[error(
         "{0}. Nothing was changed. Start this member with the newer release, or restore a backup"
     )]
     Newer(String),
@@ -49,6 +57,7 @@ const RESTORE: &str = "restore a backup; `mainstay inspect` shows what is left";
 /// Reads the log and the store. With [`mainstay_wal::MarkOptions::accept_loss`], the member may
 /// continue with a store whose log is missing or older, and a damaged log is replaced.
 pub fn check_data(log: mainstay_wal::Options, store: &Path) -> Result<CheckedLog, DataError> {
+    difference::check(store)?;
     let accept_loss = log.mark.as_ref().is_some_and(|mark| mark.accept_loss);
     let mark = log
         .mark

@@ -376,6 +376,7 @@ fn settings(
         identity,
         initial,
         joined: false,
+        accept_absent_founders: false,
         force_new_cluster: false,
         members: MembershipPolicy {
             strict: true,

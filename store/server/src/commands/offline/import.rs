@@ -19,6 +19,7 @@ use super::raise::Raise;
 use super::replay::{self, NO_QUOTA, note_uncommitted};
 use super::restore::report;
 use crate::commands::backup_file::open;
+use crate::data_dir::new_dir::Revisions;
 use crate::flags::memory::offline_store;
 use crate::progress;
 
@@ -47,7 +48,7 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments) -> Result<()> {
-    arguments.raise.check()?;
+    let asked = arguments.raise.revisions()?;
     let member_dir = arguments.from_data_dir.join("member");
     let path = member_dir.join("snap/db");
     if member_dir.join("snap").is_file() {
@@ -68,7 +69,16 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         check_no_v2_keys(&member_dir.join("snap"), &log)?;
     }
     drop(step);
-    let entries = kept_entries(&files, arguments.committed_only)?;
+    let is_only_voter = match files.is_only_voter() {
+        Err(Error::UnknownMembers(_)) => false,
+        known => known?,
+    };
+    let entries = kept_entries(&files, is_only_voter, arguments.committed_only);
+    // Any other member may lack writes that the rest of its cluster has acknowledged.
+    let revisions = match is_only_voter && asked.bump() == 0 {
+        true => Revisions::Kept,
+        false => asked,
+    };
     let dir = arguments.cluster.begin()?;
     let options = offline_store(dir.store());
     let start_position = AppliedPosition {
@@ -88,40 +98,39 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         imported.keys = u64::try_from(store.stats().keys).unwrap_or(0);
     }
     drop(store);
-    imported.revision = mark_initial(&options, &dir.applied, arguments.raise.bump_revision)?;
+    imported.revision = mark_initial(&options, &dir.applied, revisions.bump())?;
     if arguments.raise.mark_compacted {
         imported.digest.add(&imported.revision.to_be_bytes());
     }
+    dir.prepare_revisions(&mut imported, revisions)?;
     let (term, index) = entries
         .last()
         .map_or((files.applied.term, files.applied.index), |last| {
             (last.term, last.index)
         });
-    report(&dir, &imported);
+    report(&dir, &imported, revisions);
     println!(
         "the source has log index {index} of term {term}; of several members, import the one with the highest term, and then the highest index"
     );
-    arguments.raise.note_if_missing(imported.revision);
     dir.finish(imported.digest)
 }
 
 /// A member learns that an entry is committed only after a client may have learnt it. So all entries are kept by default.
-fn kept_entries(files: &EtcdFiles, committed_only: bool) -> Result<&[LogEntry]> {
+fn kept_entries(files: &EtcdFiles, is_only_voter: bool, committed_only: bool) -> &[LogEntry] {
     let tail = &files.tail;
     // In a cluster with one voter, all entries are committed.
-    let count = match files.is_only_voter() {
-        Ok(true) => tail.entries.len(),
-        Ok(false) | Err(Error::UnknownMembers(_)) => tail
+    let count = match is_only_voter {
+        true => tail.entries.len(),
+        false => tail
             .entries
             .partition_point(|entry| entry.index <= tail.commit),
-        Err(error) => return Err(error.into()),
     };
     let (committed, later) = tail.entries.split_at(count);
     if committed_only {
-        return Ok(committed);
+        return committed;
     }
     note_uncommitted("import", later.len() as u64);
-    Ok(&tail.entries)
+    &tail.entries
 }
 
 /// Applies the entries to the imported store, then flushes and returns the store.

@@ -34,15 +34,6 @@ pub struct NewCluster {
 }
 
 impl NewCluster {
-    pub fn has_one_member(&self) -> Result<bool> {
-        Ok(
-            cluster::parse_with_member(&self.name, &self.initial_cluster)
-                .map_err(Usage::from)?
-                .len()
-                == 1,
-        )
-    }
-
     /// Checks the flags and creates the temporary directory. Fails if the target exists and is not empty.
     pub fn begin(&self) -> Result<NewDir> {
         let flag = "initial-advertise-peer-urls";

@@ -1,24 +1,31 @@
-//! The flags with which `snapshot restore` and `import` raise the revision, as in etcdutl.
+//! How `snapshot restore` and `import` choose the revision, and `snapshot bump-revision`, which does that for etcdutl.
 
+use std::path::PathBuf;
 use std::time::SystemTime;
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use mainstay_cli::Usage;
 use mainstay_intent::revision_after_restore;
 
+use crate::commands::backup_file::open;
+use crate::data_dir::new_dir::Revisions;
+
 #[derive(Debug, Args)]
 pub struct Raise {
-    /// Increases the latest revision by this number.
+    /// Keeps the revision and the history. Use this only if no client knew the old cluster.
+    #[arg(long, conflicts_with_all = ["bump_revision", "mark_compacted"])]
+    pub keep_revision: bool,
+    /// Raises the revision by at least this number. Not needed; for scripts that were written for etcdutl.
     #[arg(long, default_value_t = 0)]
     pub bump_revision: u64,
-    /// Marks everything before the increased revision as compacted; requires --bump-revision.
+    /// Goes with --bump-revision, as in etcdutl.
     #[arg(long)]
     pub mark_compacted: bool,
 }
 
 impl Raise {
-    pub fn check(&self) -> Result<()> {
+    pub fn revisions(&self) -> Result<Revisions> {
         if (self.bump_revision > 0) != self.mark_compacted {
             // This is the error text of etcdutl. The text says `--revision-bump`, although etcdutl also
             // calls the flag `--bump-revision`.
@@ -26,18 +33,27 @@ impl Raise {
                 "--mark-compacted required if --revision-bump > 0"
             ));
         }
-        Ok(())
+        Ok(match self.keep_revision {
+            true => Revisions::Kept,
+            false => Revisions::Raised {
+                bump: self.bump_revision,
+            },
+        })
     }
+}
 
-    /// Says what the flags would prevent, if they are missing. The new cluster has this `revision`.
-    pub fn note_if_missing(&self, revision: i64) {
-        if !self.mark_compacted {
-            let by = revision_after_restore(revision, SystemTime::now()).abs_diff(revision);
-            eprintln!(
-                "note: the new cluster continues at revision {revision}. A client that has seen a later revision, such as a running \
-                 kube-apiserver, will miss writes without an error. Restart all such clients. Or delete the new directory, and repeat \
-                 this for all members with --bump-revision={by} --mark-compacted"
-            );
-        }
-    }
+#[derive(Debug, Args)]
+pub struct BumpArguments {
+    /// The backup, its URL in a bucket, or `-` for the standard input.
+    file: PathBuf,
+}
+
+pub fn print_bump(arguments: &BumpArguments) -> Result<()> {
+    let status = mainstay_snapshot::status(open(&arguments.file)?);
+    let saved = status
+        .with_context(|| arguments.file.display().to_string())?
+        .revision;
+    let unused = revision_after_restore(saved, SystemTime::now());
+    println!("{}", unused.abs_diff(saved));
+    Ok(())
 }

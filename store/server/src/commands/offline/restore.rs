@@ -3,17 +3,15 @@
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::path::PathBuf;
-use std::time::SystemTime;
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use mainstay_intent::revision_after_restore;
 use mainstay_snapshot::ImportSummary;
 
 use super::new_cluster::NewCluster;
 use super::raise::Raise;
 use crate::commands::backup_file::open;
-use crate::data_dir::new_dir::NewDir;
+use crate::data_dir::new_dir::{NewDir, Revisions};
 use crate::progress;
 
 #[derive(Debug, Args)]
@@ -27,60 +25,31 @@ pub struct Arguments {
     pub skip_hash_check: bool,
     #[command(flatten)]
     pub raise: Raise,
-    /// With --bump-revision, raises each other store to at least this revision. All members need the same number.
-    #[arg(
-        long,
-        value_name = "REVISION",
-        requires = "mark_compacted",
-        conflicts_with = "standby"
-    )]
-    raise_stores_to: Option<i64>,
     /// The cluster refuses its clients, and `mainstay migrate` makes it follow the source of the backup.
     #[arg(long, conflicts_with_all = ["bump_revision", "mark_compacted", "skip_hash_check"])]
     standby: bool,
 }
 
 pub fn run(arguments: &Arguments) -> Result<()> {
-    arguments.raise.check()?;
+    let revisions = match arguments.standby {
+        true => Revisions::Kept,
+        false => arguments.raise.revisions()?,
+    };
     let file = open(&arguments.file)?;
     if !arguments.skip_hash_check {
         progress::verify(&file).with_context(|| arguments.file.display().to_string())?;
     }
-    let (mut dir, is_alone) = (
-        arguments.cluster.begin()?,
-        arguments.cluster.has_one_member()?,
-    );
-    // `store restore` raises a store to the clock, perhaps after this backup. Only a single member may read its own clock.
-    let clock = revision_after_restore(0, SystemTime::now());
-    let stores_min = arguments.raise_stores_to.or(is_alone.then_some(clock));
+    let mut dir = arguments.cluster.begin()?;
     let imported = match arguments.standby {
         true => dir.import_standby(file.try_clone()?),
-        false => dir.import_with_stores(
-            file.try_clone()?,
-            arguments.raise.bump_revision,
-            stores_min.unwrap_or(0),
-        ),
+        false => dir.import(file.try_clone()?, revisions),
     };
     let imported = imported.with_context(|| arguments.file.display().to_string())?;
-    if !is_alone {
-        // Another release or another `--raise-stores-to` gives the stores other ids or revisions.
-        dir.add_to_cluster_id(imported.stores_hash);
-    }
     if imported.is_standby {
         // A member that was restored without the flag, or from another backup of the running source, must stay out.
         dir.add_to_cluster_id(end_of_checksum(&file)? | 1);
     }
-    report(&dir, &imported);
-    if !imported.is_standby {
-        arguments.raise.note_if_missing(imported.revision);
-    }
-    if imported.stores > 0 && arguments.raise.mark_compacted && stores_min.is_none() {
-        eprintln!(
-            "warning: a store that `store restore` has filled since this backup now has a lower revision than its clients \
-             know; if there is one, delete the new directory, and restore all members with one number: \
-             --raise-stores-to={clock}"
-        );
-    }
+    report(&dir, &imported, revisions);
     dir.finish(imported.digest)
 }
 
@@ -92,7 +61,7 @@ fn end_of_checksum(mut file: &File) -> Result<u32> {
 }
 
 /// Prints what was imported.
-pub fn report(dir: &NewDir, imported: &ImportSummary) {
+pub fn report(dir: &NewDir, imported: &ImportSummary, revisions: Revisions) {
     for warning in &imported.warnings {
         eprintln!("warning: {warning}");
     }
@@ -112,6 +81,10 @@ pub fn report(dir: &NewDir, imported: &ImportSummary) {
     if imported.is_standby {
         println!(
             "the cluster is a standby: it refuses its clients until `mainstay migrate` opens it"
+        );
+    } else if revisions != Revisions::Kept {
+        println!(
+            "the cluster raises its revision when it starts, so all watchers list their keys again"
         );
     }
     for name in &imported.standbys {

@@ -179,6 +179,7 @@ fn check_complete(member: &Path, log_dir: &Path) -> Result<()> {
         !mainstay_raft::is_being_forced(&member.join(STORE)),
         "a start with --force-new-cluster has discarded log entries, and has not finished; repeat it, or save from another member"
     );
+    mainstay_raft::check_no_difference(&member.join(STORE))?;
     let mut files = fs::read_dir(log_dir).into_iter().flatten().flatten();
     ensure!(
         files.any(|file| is_own_segment(&file.file_name().to_string_lossy())),

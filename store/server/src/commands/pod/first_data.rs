@@ -2,12 +2,10 @@
 //! cluster never serves a client without authentication.
 
 use std::fs::File;
-use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, ensure};
 use mainstay_apply::{TenantOptions, rows};
 use mainstay_auth::{Auth, ROOT};
-use mainstay_intent::revision_after_restore;
 use mainstay_mvcc::Store;
 use mainstay_proto::entry::{UserAdd, UserChangePassword};
 use mainstay_proto::etcdserverpb::AuthUserGrantRoleRequest;
@@ -16,7 +14,7 @@ use mainstay_snapshot::{Digest, trailer};
 
 use super::config::{Config, Member};
 use super::volume::Volume;
-use crate::data_dir::new_dir::NewDir;
+use crate::data_dir::new_dir::{NewDir, Revisions};
 use crate::flags::memory::offline_store;
 
 /// The default of `--bcrypt-cost`.
@@ -45,14 +43,10 @@ pub fn create(config: &Config, member: &Member, backup: Option<File>) -> Result<
     Ok(format!("started cluster {cluster:x} {content}"))
 }
 
-/// Raises the revision, so that clients of the earlier cluster read their keys again.
 fn import(dir: &NewDir, file: File) -> Result<(String, Digest)> {
     trailer::verify(&file)?;
-    let saved = mainstay_snapshot::status(file.try_clone()?)?.revision;
-    let now = SystemTime::now();
-    let raise_by = revision_after_restore(saved, now).abs_diff(saved);
-    let imported = dir.import_with_stores(file, raise_by, revision_after_restore(0, now))?;
-    let keys = imported.keys;
+    let imported = dir.import(file, Revisions::Raised { bump: 0 })?;
+    let (keys, saved) = (imported.keys, imported.revision);
     Ok((
         format!("with {keys} keys from revision {saved}"),
         imported.digest,

@@ -17,6 +17,9 @@ pub const CLUSTER: &[Flag] = &[
          Used only at the first start."),
     flag("initial-cluster-token", "etcd-cluster", Text, "TEXT",
         "Makes the ids of a new cluster unique. Use the same text on all its members."),
+    flag("accept-absent-founders", "false", Bool, "",
+        "Lets a majority of `--initial-cluster` form a new cluster, although an absent member may \
+         have data. Not in etcd."),
     flag("heartbeat-interval", "100", Uint, "MILLISECONDS",
         "How often the leader sends heartbeats. Use about one round trip between members."),
     flag("election-timeout", "1000", Uint, "MILLISECONDS",

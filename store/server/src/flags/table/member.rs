@@ -101,7 +101,8 @@ pub const STORAGE: &[Flag] = &[
         "The log keeps this many applied entries for followers. A follower that is further behind \
          can need a snapshot. The log may use 256 MiB for each 5,000 entries, at most 8 GiB."),
     flag("corrupt-check-time", "0s", Duration, "DURATION",
-        "How often the leader compares all keys with the other members. 0 means never."),
+        "How often the leader compares all keys and their history with the other members, beside the \
+         continuous check. 0 means never."),
     flag("compact-hash-check-time", "1m0s", Duration, "DURATION",
         "How often the leader compares the hashes of compactions. Needs the feature gate \
          `CompactHashCheck`."),

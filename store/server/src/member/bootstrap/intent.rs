@@ -128,26 +128,6 @@ mod tests {
     }
 
     #[test]
-    fn the_errors_of_raft_contain_the_texts_that_the_operator_searches_for() {
-        let unreachable = JoinError::Unreachable(String::new());
-        let mismatch = JoinError::Mismatch {
-            members: String::new(),
-            reason: String::new(),
-        };
-        let join_error = JoinError::AlreadyBootstrapped { member: 1 };
-        let bootstrap_error = BootstrapError::AlreadyBootstrapped { member: 1 };
-        for (error, text) in [
-            (unreachable.to_string(), reason::NO_CLUSTER_FOUND),
-            (mismatch.to_string(), reason::MEMBERS_DIFFER),
-            (data_lost("no log").text, reason::DATA_LOST),
-            (join_error.to_string(), reason::DATA_LOST),
-            (bootstrap_error.to_string(), reason::DATA_LOST),
-        ] {
-            assert!(error.contains(text), "{error}");
-        }
-    }
-
-    #[test]
     fn an_identity_is_lost_only_if_the_member_has_run() {
         let dir = tempfile::tempdir().unwrap();
         save_incarnation(dir.path(), 1).unwrap();

@@ -19,7 +19,7 @@ use tokio::time::sleep;
 
 use super::intent;
 use super::local_member;
-use crate::data_dir::new_dir::NewDir;
+use crate::data_dir::new_dir::{NewDir, Revisions};
 use crate::data_dir::parent;
 use crate::settings::Settings;
 
@@ -56,7 +56,10 @@ fn restore(mut settings: Settings, intent: &Intent, snapshot: &Path) -> Result<(
     }
     let imported = match intent.standby {
         true => dir.import_standby(file)?,
-        false => dir.import(file, intent.bump_revision.unwrap_or(0))?,
+        false => {
+            let bump = intent.bump_revision.unwrap_or(0);
+            dir.import(file, Revisions::Raised { bump })?
+        }
     };
     intent::save_incarnation(&dir.member(), intent.incarnation)?;
     dir.finish(imported.digest)?;

@@ -1,21 +1,17 @@
-//! Decides when the data of the members is compared. If a member finds at its start that its data differs
+//! The corruption checks that etcd's flags turn on. If a member finds at its start that its data differs
 //! from that of the others, the member does not serve clients. If the leader finds a difference later, it raises
 //! the CORRUPT alarm, which blocks writes until an administrator disarms it.
 
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use mainstay_apply::AppliedState;
-use mainstay_proto::entry::command::Body;
-use mainstay_proto::etcdserverpb::{AlarmRequest, AlarmType, alarm_request::AlarmAction};
-use mainstay_raft::{HashComparison, HashError, Node};
+use mainstay_raft::{HashError, Node, OnDifference};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use crate::settings::CorruptionChecks;
 
 /// The member id in the alarm if it is unknown which member has the wrong data.
 const UNKNOWN_MEMBER: u64 = 0;
-const PROPOSE_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// Compares this member with the others that can be reached. Fails if this member has wrong data, or if
 /// the data differs and it is unknown which member is wrong.
@@ -51,15 +47,26 @@ pub async fn check_at_start(node: &Node) -> Result<()> {
     Ok(())
 }
 
+/// Who has asked for etcd's regular checks gets etcd's alarm from the continuous check too.
+pub fn on_difference(checks: CorruptionChecks) -> OnDifference {
+    match checks
+        .all_keys_interval
+        .or(checks.compaction_hashes_interval)
+    {
+        Some(_) => OnDifference::Alarm,
+        None => OnDifference::Stop,
+    }
+}
+
 /// Compares the members regularly while this member is the leader. Never returns.
-pub async fn compare_regularly(node: Node, state: AppliedState, checks: CorruptionChecks) {
+pub async fn compare_regularly(node: Node, checks: CorruptionChecks) {
     tokio::join!(
-        compare_latest(&node, &state, checks.all_keys_interval),
-        compare_compactions(&node, &state, checks.compaction_hashes_interval)
+        compare_latest(&node, checks.all_keys_interval),
+        compare_compactions(&node, checks.compaction_hashes_interval)
     );
 }
 
-async fn compare_latest(node: &Node, state: &AppliedState, period: Option<Duration>) {
+async fn compare_latest(node: &Node, period: Option<Duration>) {
     let Some(period) = period else { return };
     let mut ticks = ticks(period);
     loop {
@@ -68,11 +75,11 @@ async fn compare_latest(node: &Node, state: &AppliedState, period: Option<Durati
             continue;
         }
         let found = node.corruption().check_periodically().await;
-        raise_alarms(node, state, &found).await;
+        node.raise_corrupt(&found.corrupt_members(), &found).await;
     }
 }
 
-async fn compare_compactions(node: &Node, state: &AppliedState, period: Option<Duration>) {
+async fn compare_compactions(node: &Node, period: Option<Duration>) {
     let Some(period) = period else { return };
     let mut ticks = ticks(period);
     loop {
@@ -81,7 +88,7 @@ async fn compare_compactions(node: &Node, state: &AppliedState, period: Option<D
             continue;
         }
         if let Some(found) = node.corruption().check_compaction().await {
-            raise_alarms(node, state, &found).await;
+            node.raise_corrupt(&found.corrupt_members(), &found).await;
         }
     }
 }
@@ -90,32 +97,4 @@ fn ticks(period: Duration) -> tokio::time::Interval {
     let mut ticks = interval_at(Instant::now() + period, period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks
-}
-
-/// Raises the CORRUPT alarm for each member with wrong data.
-async fn raise_alarms(node: &Node, state: &AppliedState, found: &HashComparison) {
-    let settings = state
-        .tenants()
-        .get(found.store)
-        .filter(|tenant| !tenant.is_default())
-        .map(|tenant| tenant.settings());
-    for member in found.corrupt_members() {
-        tracing::error!(
-            member = format!("{member:x}"),
-            store = found.store,
-            store_name = settings.as_ref().map(|settings| &settings.name),
-            revision = found.revision,
-            hashes = format!("{:x?}", found.hashes),
-            "members have different data"
-        );
-        let request = AlarmRequest {
-            action: AlarmAction::Activate.into(),
-            member_id: member,
-            alarm: AlarmType::Corrupt.into(),
-        };
-        let deadline = Instant::now() + PROPOSE_TIMEOUT;
-        if let Err(error) = node.propose(Body::Alarm(request), deadline).await {
-            tracing::error!(%error, "cannot raise the CORRUPT alarm");
-        }
-    }
 }

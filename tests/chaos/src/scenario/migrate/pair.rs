@@ -224,8 +224,8 @@ impl Pair {
             findings.violations.extend(denials);
         } else {
             tally.check(
-                "no member of the old cluster panicked",
-                &self.target.cluster.panics(),
+                "no member of the old cluster panicked or differs",
+                &self.target.cluster.fatal_lines(),
             );
         }
         Ok(findings)

@@ -11,7 +11,7 @@ use crate::peer::first_data::ADVICE;
 use crate::types::Peer;
 
 /// Members try to connect several times in this time.
-const FIRST_SILENCE: Duration = Duration::from_secs(1);
+pub const FIRST_SILENCE: Duration = Duration::from_secs(1);
 
 impl Bootstrap {
     /// Returns once a member that was just restored may take part: a majority responds, and none of them has known it
@@ -28,7 +28,7 @@ impl Bootstrap {
             (member.id, peer)
         }));
         if members.len() == 1 {
-            return self.wait_for_silence(server).await;
+            return self.wait_for_silence(server, FIRST_SILENCE).await;
         }
         for round in (0..ROUNDS_PER_LOG).cycle() {
             let responses = self.probe(&members).await;
@@ -47,9 +47,9 @@ impl Bootstrap {
     }
 
     /// The only member of a cluster has nobody to ask, but its old cluster keeps connecting to it.
-    pub async fn wait_for_silence(&self, server: &PeerServer) {
+    pub async fn wait_for_silence(&self, server: &PeerServer, silence: Duration) {
         let take_stranger = || server.last_stranger.lock().take();
-        sleep(self.peers.pace().stretch(FIRST_SILENCE)).await;
+        sleep(self.peers.pace().stretch(silence)).await;
         while let Some(stranger) = take_stranger() {
             let stranger = match stranger {
                 Stranger::Mainstay { member } => format!("member {member:x}"),
