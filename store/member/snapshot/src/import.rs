@@ -270,6 +270,7 @@ pub(crate) fn load(
     let mut standbys = Vec::new();
     let (ids, last_id) = ids::choose(&mut scan, &buckets)?;
     if let Some(last_id) = last_id {
+        default.digest.add(&last_id.to_be_bytes());
         default
             .loader
             .put_meta(rows::LAST_STORE, &last_id.to_be_bytes())?;

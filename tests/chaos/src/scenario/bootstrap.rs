@@ -17,7 +17,7 @@ use crate::{
     tally::Tally,
 };
 
-/// How long a minority runs alone before the test checks that it does not serve requests.
+/// How long too few members run alone before the test checks that they do not serve requests.
 const START_GAP: Duration = Duration::from_secs(3);
 
 /// The test waits this long before it checks that a member does not serve requests.
@@ -37,14 +37,15 @@ const PUT_DURATION_MAX: Duration = Duration::from_millis(1500);
 pub fn cases(_flags: &Flags) -> Vec<Case> {
     vec![
         case("one member starts", async |options| {
-            start_one_by_one(options, 1).await
+            start_one_by_one(options, 1, 1).await
         }),
         case("three members start one by one", async |options| {
-            start_one_by_one(options, 3).await
+            start_one_by_one(options, 3, 3).await
         }),
-        case("five members start one by one", async |options| {
-            start_one_by_one(options, 5).await
-        }),
+        case(
+            "a majority of five members starts with consent",
+            async |options| start_one_by_one(options, 5, 3).await,
+        ),
         case(
             "members with different tokens form no cluster",
             start_with_different_tokens,
@@ -83,18 +84,21 @@ async fn start(options: &Options, members: u32) -> anyhow::Result<Cluster> {
     Cluster::start(options, &setup, &options.directory).await
 }
 
-async fn start_one_by_one(options: &Options, members: u32) -> anyhow::Result<()> {
+/// The cluster must serve when `needed` members run, and not before.
+async fn start_one_by_one(options: &Options, members: u32, needed: usize) -> anyhow::Result<()> {
     let mut cluster = prepare(options, members)?;
     let members = members as usize;
     for index in 0..members {
-        if index > 0 && index <= members / 2 {
+        if index > 0 && index < needed {
             sleep(START_GAP).await;
             if cluster.is_serving(0).await {
                 bail!("member 0 serves requests although only {index} of {members} members run");
             }
         }
+        let consent = (needed < members).then(|| "--accept-absent-founders".to_owned());
+        cluster.members[index].set_flags(consent);
         cluster.members[index].start()?;
-        if index == members / 2 {
+        if index + 1 == needed {
             let majority: Vec<usize> = (0..=index).collect();
             cluster.wait_serving(&majority, HEAL_TIMEOUT).await?;
         }

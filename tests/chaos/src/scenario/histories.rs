@@ -64,7 +64,7 @@ pub fn cases(_: &Flags) -> Vec<Case> {
             vec![Act::Copy { from: 0, to: 0 }, Act::Copy { from: 0, to: 1 }],
         ),
         (
-            "a majority founds its cluster again",
+            "a majority is wiped while the third member is off",
             Beginning::Listed,
             vec![wipe(&[0, 1], Others::Off)],
         ),

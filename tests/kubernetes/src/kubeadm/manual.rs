@@ -22,6 +22,9 @@ const OUR_VERSION: &str = env!("CARGO_PKG_VERSION");
 const SCRIPT_LIMIT: &str = "240s";
 const POD_LIMIT: Duration = Duration::from_secs(180);
 
+/// The page lets the reader copy the number to each node.
+const READ_BUMP: &str = "BUMP=$(mainstay snapshot bump-revision mainstay.db)\n";
+
 /// The commands of the page, in their order.
 struct Page {
     variables: String,
@@ -66,7 +69,7 @@ impl Page {
             backup,
             switch,
             configuration: configuration.context("the page has no configuration")?,
-            way_back: [is_current, stop, save, restore].concat(),
+            way_back: [is_current, stop, save, READ_BUMP.to_owned(), restore].concat(),
             undo,
         })
     }
@@ -201,8 +204,7 @@ impl Story {
 
     fn go_back(&self) -> Result<()> {
         let url = format!("https://{}:2380", self.options.ip_families.node());
-        let variables =
-            format!("NAME={NAME} PEER_URL={url} MEMBERS={NAME}={url} BUMP=31760000000000\n");
+        let variables = format!("NAME={NAME} PEER_URL={url} MEMBERS={NAME}={url}\n");
         self.shell(&(variables + &self.page.way_back))?;
         self.check_serves(&self.etcd_image, "--name")
     }

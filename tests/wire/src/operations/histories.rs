@@ -3,6 +3,7 @@
 mod calls;
 mod imports;
 mod kubernetes;
+mod revisions;
 mod starts;
 
 use std::time::Duration;
@@ -16,6 +17,7 @@ const WAIT: Duration = Duration::from_secs(60);
 pub fn cases(_: &Flags) -> Vec<Case> {
     let mut cases = starts::cases();
     cases.extend(imports::cases());
+    cases.extend(revisions::cases());
     cases.push(case(
         "kube-apiserver runs through a forced start",
         kubernetes::forced_start,

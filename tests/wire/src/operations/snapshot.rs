@@ -26,9 +26,6 @@ use tools::Tools;
 
 /// Number of keys for the round trip; with `--long` ten times as many.
 const MANY_KEYS: usize = 20_000;
-/// Some restores increase the revision by this number. They use the flags in `BUMP_FLAGS`.
-const REVISION_BUMP: i64 = 1_000_000;
-const BUMP_FLAGS: [&str; 2] = ["--bump-revision=1000000", "--mark-compacted"];
 
 /// All cases, each with its own clusters.
 pub fn cases(flags: &Flags) -> Vec<Case> {
@@ -46,7 +43,6 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         restore_case("to-etcd", Product::Mainstay, Product::Etcd, 1),
         restore_case("from-etcd", Product::Etcd, Product::Mainstay, 1),
         restore_case("three-members", Product::Etcd, Product::Mainstay, 3),
-        with_tools("bumped-revision", bumped_revision),
         with_tools("restore-by-intent", restore_intent::run),
         with_tools("restore-on-small-volume", restore_intent::on_small_volume)
             .needs("root", PrivateNameServer::is_available()),
@@ -58,6 +54,16 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         with_tools("usage", size::usage),
         with_tools("refusals", refusals::run),
         with_tools("inspect", inspect::run),
+        with_tools("corruption-stops-a-follower", async |tools| {
+            corruption::stops_one_member(tools, false).await
+        }),
+        with_tools("corruption-stops-a-leader", async |tools| {
+            corruption::stops_one_member(tools, true).await
+        }),
+        with_tools(
+            "corruption-without-a-majority",
+            corruption::without_a_majority,
+        ),
         with_tools(
             "corruption-found-periodically",
             corruption::found_periodically,
@@ -130,7 +136,7 @@ async fn restore_and_compare(
     let (source, file) = start_with_backup(tools, from).await?;
     let expected = Contents::read(&source).await?;
     tools.compare_status(&file, &expected).await?;
-    let mut restored = start_restored(tools, to, members, &file, &[]).await?;
+    let mut restored = start_restored(tools, to, members, &file).await?;
     expected.compare_with(&restored, "restored").await?;
     // The restored cluster must accept the same writes.
     fill::write_more(&source).await?;
@@ -147,29 +153,9 @@ async fn start_restored(
     product: Product,
     members: usize,
     file: &Path,
-    flags: &[&str],
 ) -> Result<Cluster> {
-    let restore = async |member: &NewMember| tools.restore(product, file, member, flags).await;
+    let restore = async |member: &NewMember| tools.restore(product, file, member).await;
     Cluster::start_prepared(&product.plan(tools, members), restore).await
-}
-
-/// After a restore with an increased revision, both servers must have the same revision and
-/// contents.
-async fn bumped_revision(tools: &Tools) -> Result<()> {
-    let (_source, file) = start_with_backup(tools, Product::Etcd).await?;
-    let etcd = start_restored(tools, Product::Etcd, 1, &file, &BUMP_FLAGS).await?;
-    let mainstay = start_restored(tools, Product::Mainstay, 1, &file, &BUMP_FLAGS).await?;
-    let expected = Contents::read(&etcd).await?;
-    let revision = expected.revision;
-    ensure!(
-        revision > REVISION_BUMP,
-        "etcd's restore did not increase the revision: it is {revision}"
-    );
-    expected.compare_with(&mainstay, "restored").await?;
-    fill::write_more(&etcd).await?;
-    fill::write_more(&mainstay).await?;
-    let expected = Contents::read(&etcd).await?;
-    expected.compare_with(&mainstay, "after writes").await
 }
 
 /// Imports the data of a killed etcd member whose database is older than its log. Nothing may be

@@ -33,7 +33,7 @@ pub const MARK_FILE: &str = "first-data";
 pub const CLAIM_FILE: &str = "claimed";
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
-pub const ADVICE: &str = "A restore makes a new cluster, so all members need the same backup and the same flags for the revision. To \
+pub const ADVICE: &str = "A restore makes a new cluster, so all members need the same backup, restored in the same way. To \
     repair one member of a running cluster, replace it: stop it, run `etcdctl member remove` and `etcdctl member add` at \
     another member, move its data directory away, and start it with --initial-cluster-state=existing";
 

@@ -55,7 +55,7 @@ pub struct Left {
     /// The machines that have the history with which the administrator wants to continue.
     pub good: Vec<usize>,
     pub has_quorum: bool,
-    /// No member that was reachable has known the old cluster, so an empty one may serve.
+    /// No member has the data of the old cluster, so an empty one may serve.
     pub may_found: bool,
 }
 
@@ -161,17 +161,17 @@ async fn wipe(world: &mut World<'_>, machines: &[usize], others: Others) -> Resu
         .iter()
         .try_for_each(|machine| world.empty(*machine))?;
     world.start(machines)?;
-    let can_found = match world.beginning {
-        Beginning::Grown => machines.contains(&0),
-        Beginning::Listed => machines.len() > 1,
-    };
-    if can_found && (others == Others::Off || good.is_empty()) {
+    let is_sole_founder = world.beginning == Beginning::Grown && machines.contains(&0);
+    // Nobody can tell such a founder of its old cluster. It must yield when a member of that cluster returns.
+    if good.is_empty() || (is_sole_founder && others == Others::Off) {
         judge::put(&world.members[machines[0]], "into the new cluster").await?;
+    } else if let (Beginning::Listed, Others::Off, &[intact]) = (world.beginning, others, &good[..])
+    {
+        world.wait_for_absent(machines[1], intact).await?;
+        world.judge(false).await?;
     }
-    // A majority serves on without a member that returns. A single member must yield to it.
-    let is_majority = world.beginning == Beginning::Listed && can_found && others == Others::Off;
     Ok(Left {
-        may_found: good.is_empty() || is_majority,
+        may_found: good.is_empty(),
         ..Left::of(good)
     })
 }

@@ -158,7 +158,7 @@ async fn moved_store(options: &Options) -> Result<()> {
     for machine in ALL {
         world.empty(machine)?;
         world.start(&[machine])?;
-        wait_for_line(&world.members[machine], "waiting for a majority").await?;
+        wait_for_line(&world.members[machine], "waits for all members").await?;
         world.kill(&[machine])?;
         let data = world.members[machine].data();
         let waiting = data.with_extension("waiting");

@@ -157,6 +157,20 @@ impl<'a> World<'a> {
             .try_for_each(|machine| self.members[*machine].start())
     }
 
+    /// Waits until the member says that it waits for this machine, which is off.
+    pub async fn wait_for_absent(&self, machine: usize, absent: usize) -> Result<()> {
+        let only_absent = format!(r#""absent":"{}="#, self.members[absent].name);
+        let names_it =
+            |line: &str| line.contains(&only_absent) && line.matches("=http").count() == 1;
+        let member = &self.members[machine];
+        eventually(async || {
+            let log = member.log_since_start()?;
+            let has_decided = log.lines().any(names_it) || log.contains("ready to serve");
+            has_decided.then_some(()).context(log)
+        })
+        .await
+    }
+
     /// Follows the warning about a flag that has taken effect before.
     pub fn start_forced(&mut self, machine: usize) -> Result<()> {
         let member = &mut self.members[machine];
@@ -236,10 +250,7 @@ impl<'a> World<'a> {
 
     pub fn restore_command(&self) -> Command {
         let mut restore = Command::new(&self.options.bin);
-        restore
-            .args(["snapshot", "restore", "--mark-compacted"])
-            .arg(self.backup());
-        restore.arg(format!("--bump-revision={}", self.watcher.revision));
+        restore.args(["snapshot", "restore"]).arg(self.backup());
         restore
     }
 

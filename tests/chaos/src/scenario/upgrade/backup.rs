@@ -14,12 +14,17 @@ use crate::{cluster::Cluster, options::Options, stores::ROOT, tally::Tally};
 const CLUSTER_FILE: &str = "cluster.db";
 /// The backup of the store [`WITH_USERS`].
 const STORE_FILE: &str = "store.db";
+const KEEP_REVISION: &str = "--keep-revision";
 
 /// Restores the only member of `cluster` from `file`, and starts it.
 pub async fn restore(cluster: &mut Cluster, file: &Path) -> anyhow::Result<()> {
     let member = &mut cluster.members[0];
     let mut restore = Command::new(&member.program);
     restore.args(["snapshot", "restore"]).arg(file);
+    // The releases that freeze their data keep the revision unasked, and lack the flag.
+    let help =
+        command::output(Command::new(&member.program).args(["snapshot", "restore", "--help"]))?;
+    restore.args(help.contains(KEEP_REVISION).then_some(KEEP_REVISION));
     restore.args(["--name", &member.name]);
     restore.arg("--data-dir").arg(member.data());
     restore.args(["--initial-advertise-peer-urls", &member.peer_url()]);

@@ -83,10 +83,12 @@ pub async fn empty_majority(options: &Options, tally: &mut Tally) -> anyhow::Res
         member.kill()?;
         fs::remove_dir_all(member.data())?;
         member.program.clone_from(&options.bin);
+        member.set_flags(["--accept-absent-founders".to_owned()]);
     }
     cluster.heal()?;
     let founder = &cluster.members[1];
-    let waits = async || Ok(founder.log_since_start()?.contains(r#""answered":2"#));
+    let only_older = format!(r#""absent":"{}="#, cluster.members[2].name);
+    let waits = async || Ok(founder.log_since_start()?.contains(&only_older));
     let waited = wait_async("a majority of founders waits", LIMIT, sleep, waits).await;
     tally.outcome("they found no second cluster", waited.map(drop));
     cluster.members[2].kill()?;

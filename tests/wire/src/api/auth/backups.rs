@@ -46,10 +46,9 @@ async fn save_and_restore(options: &Options, from: Product, to: Product) -> Resu
     save(options, &first, &file).await?;
     let tools = Tools::new(options)?;
     let plan = fixture::plan(options, to, &[]);
-    let second = Cluster::start_prepared(&plan, async |member| {
-        tools.restore(to, &file, member, &[]).await
-    })
-    .await?;
+    let second =
+        Cluster::start_prepared(&plan, async |member| tools.restore(to, &file, member).await)
+            .await?;
     compare_users(&first, second).await
 }
 

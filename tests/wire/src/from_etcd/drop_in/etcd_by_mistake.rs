@@ -90,7 +90,7 @@ async fn check_restored(
     tools.save(source, &file).await?;
     let plan = Plan::new(etcd, "etcd", 1);
     let started = Cluster::start_prepared(&plan, async |member| {
-        tools.restore(Product::Mainstay, &file, member, &[]).await
+        tools.restore(Product::Mainstay, &file, member).await
     });
     let Err(error) = started.await else {
         bail!("etcd serves from a restored directory");
@@ -99,7 +99,7 @@ async fn check_restored(
     ensure!(error.contains("not a directory"), "{error}");
     let plan = Plan::new(&options.subject, "mainstay", 1);
     let restored = Cluster::start_prepared(&plan, async |member| {
-        tools.restore(Product::Mainstay, &file, member, &[]).await
+        tools.restore(Product::Mainstay, &file, member).await
     });
     expected.compare(&Contents::read(&restored.await?).await?)
 }

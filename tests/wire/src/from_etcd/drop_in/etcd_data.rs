@@ -308,7 +308,7 @@ pub async fn restored(options: &Options) -> Result<()> {
     for size in [1, 3] {
         let plan = Plan::new(&options.subject, "mainstay", size).flag(IMPORT_FLAG);
         let cluster = Cluster::start_prepared(&plan, async |member| {
-            tools.restore(Product::Etcd, &file, member, &[]).await
+            tools.restore(Product::Etcd, &file, member).await
         });
         let cluster = cluster.await?;
         expected.compare(&Contents::read(&cluster).await?)?;

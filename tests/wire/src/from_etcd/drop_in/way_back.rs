@@ -110,7 +110,7 @@ async fn check_for_older_etcd(options: &Options, file: &Path, expected: &Content
         (Product::Etcd, options.etcd()),
         (Product::Mainstay, options.subject.clone()),
     ] {
-        let restore = async |member: &NewMember| tools.restore(product, file, member, &[]).await;
+        let restore = async |member: &NewMember| tools.restore(product, file, member).await;
         let restored =
             Cluster::start_prepared(&Plan::new(&program, "restored", 1), restore).await?;
         expected.compare_with(&restored, "restored").await?;

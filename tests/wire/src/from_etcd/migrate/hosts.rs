@@ -144,7 +144,9 @@ async fn restore_both(scene: &mut Scene, name: &str) -> Result<()> {
         scene
             .restore(
                 cluster,
-                &format!("mainstay snapshot restore {side}-{name}.db {MEMBER_FLAGS}"),
+                &format!(
+                    "mainstay snapshot restore {side}-{name}.db --keep-revision {MEMBER_FLAGS}"
+                ),
             )
             .await?;
     }

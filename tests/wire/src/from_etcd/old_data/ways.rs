@@ -47,8 +47,8 @@ pub async fn try_all(mut etcd: Etcd<'_>, is_killed: bool, seed: u64) -> Result<(
         .await?;
     }
     for (way, source) in [
-        ("snapshot restore", backup),
-        ("import --from-data-dir", first.data()),
+        ("snapshot restore --keep-revision", backup),
+        ("import --keep-revision --from-data-dir", first.data()),
     ] {
         let mut new = Cluster::new(&Plan::new(subject, "subject", 1))?;
         fill_and_start(&mut new, subject, way, &source)

@@ -18,6 +18,7 @@ use crate::support::options::Options;
 
 const IMPORT: &str = "--import-etcd-data";
 const RAISE: [&str; 2] = ["--bump-revision=1000", "--mark-compacted"];
+const KEEP: [&str; 1] = ["--keep-revision"];
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Beginning {
@@ -337,7 +338,7 @@ pub async fn one_differs(options: &Options) -> Result<()> {
         scene.cluster.members[at].start()?;
     }
     scene.expect_refusal(2).await?;
-    for (file, flags) in [(&new, &RAISE[..]), (&old, &[])] {
+    for (file, flags) in [(&new, &RAISE[..]), (&old, &[]), (&old, &KEEP)] {
         scene.restore(2, options.subject(), file, flags).await?;
         scene.expect_refusal(2).await?;
     }
@@ -403,15 +404,23 @@ pub async fn mixed_tools(options: &Options) -> Result<()> {
         scene.save_at(1, "b").await?,
         scene.save_at(2, "c").await?,
     ];
-    for flags in [&RAISE[..], &[]] {
-        for (at, tool) in [options.subject(), &etcdutl, &earlier]
-            .into_iter()
-            .enumerate()
-        {
-            scene.restore(at, tool, &files[at], flags).await?;
-        }
-        scene.cluster.start_all().await?;
-        scene.expect_value("old").await?;
+    for (at, tool) in [options.subject(), &etcdutl, &earlier]
+        .into_iter()
+        .enumerate()
+    {
+        let flags = if at == 0 { &KEEP[..] } else { &[] };
+        scene.restore(at, tool, &files[at], flags).await?;
     }
-    Ok(())
+    scene.cluster.start_all().await?;
+    scene.expect_value("old").await?;
+    // The other two would serve without raising the revision.
+    scene.cluster.kill_all()?;
+    for (at, tool) in [&etcdutl, &earlier, options.subject()]
+        .into_iter()
+        .enumerate()
+    {
+        scene.restore(at, tool, &files[at], &[]).await?;
+        scene.cluster.members[at].start()?;
+    }
+    scene.expect_refusal(2).await
 }

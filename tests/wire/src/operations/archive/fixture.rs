@@ -296,9 +296,7 @@ impl Fixture {
             initial_cluster: format!("{}={}", old.name, old.peer_url()),
         };
         fs::remove_dir_all(&new.data_dir)?;
-        self.tools
-            .restore(Product::Mainstay, &file, &new, &[])
-            .await?;
+        self.tools.restore(Product::Mainstay, &file, &new).await?;
         fs::remove_file(file)?;
         self.cluster.start_all().await
     }
@@ -322,8 +320,7 @@ impl Fixture {
         let file = self.cluster.dir().join("restored.db");
         self.output(&[&["restore", &file.to_string_lossy()], flags].concat())
             .await?;
-        let prepare =
-            async |member: &NewMember| self.tools.restore(product, &file, member, &[]).await;
+        let prepare = async |member: &NewMember| self.tools.restore(product, &file, member).await;
         let cluster = Cluster::start_prepared(plan, prepare).await?;
         fs::remove_file(file)?;
         Ok(cluster)

@@ -122,8 +122,10 @@ async fn whole_log(options: &Options) -> Result<()> {
     let source = cluster.data_dir(1);
     let mut imported = Cluster::new(&Plan::new(options.subject(), "subject", 1))?;
     for (flags, raised_by) in [
-        (&[][..], 0),
-        (&["--bump-revision=1000", "--mark-compacted"], 1000),
+        (&["--keep-revision"][..], 0),
+        // The other member may have had later writes.
+        (&[], 1_000_000_000),
+        (&["--bump-revision=1000", "--mark-compacted"], 1_000_000_000),
     ] {
         let mut import = Command::new(options.subject());
         imported

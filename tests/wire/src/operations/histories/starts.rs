@@ -13,6 +13,7 @@ use super::{FORCE, WAIT};
 use crate::support::case::{Case, case};
 use crate::support::cluster::{Cluster, Plan};
 use crate::support::command;
+use crate::support::network::Network;
 use crate::support::options::Options;
 
 pub fn cases() -> Vec<Case> {
@@ -29,6 +30,8 @@ pub fn cases() -> Vec<Case> {
             restored_alone,
         ),
         case("a failed first start leaves no files", failed_first_start),
+        case("a sole founder listens for its former peers", sole_founder)
+            .needs("root", Network::is_possible()),
         case("a founder that waits can get other flags", corrected_flags),
         case(
             "members find each other without their initial flags",
@@ -76,11 +79,7 @@ async fn restored_alone(options: &Options) -> Result<()> {
             .arg(&file)
             .arg("--data-dir")
             .arg(member.data());
-        let output = command::run(&mut restore, "", WAIT).await?;
-        ensure!(
-            tool != options.subject() || output.stderr.contains("--mark-compacted"),
-            "{output:?}"
-        );
+        command::output(&mut restore).await?;
         member.set_flags(["--import-etcd-data".to_owned()]);
         let mut check = Command::new(options.subject());
         let checked =
@@ -140,6 +139,31 @@ async fn failed_first_start(options: &Options) -> Result<()> {
     cluster.start_all().await
 }
 
+/// As with kubeadm, the flags of the first member name only itself. It loses its data while the others run.
+async fn sole_founder(options: &Options) -> Result<()> {
+    let mut cluster = Cluster::start(&Plan::new(options.subject(), "subject", 3).network()).await?;
+    let first = &mut cluster.members[0];
+    first.set_flags([format!(
+        "--initial-cluster={}={}",
+        first.name,
+        first.peer_url()
+    )]);
+    first.kill()?;
+    fs::remove_dir_all(first.data())?;
+    first.start()?;
+    eventually(async || {
+        first
+            .log_since_start()?
+            .find("stays out")
+            .context("no refusal")
+    })
+    .await?;
+    let log = first.log_since_start()?;
+    ensure!(!log.contains("ready to serve"), "{log}");
+    cluster.members.truncate(1);
+    calls::put(&cluster.members[0], "alone").await.map(drop)
+}
+
 async fn corrected_flags(options: &Options) -> Result<()> {
     let mut cluster = Cluster::new(&Plan::new(options.subject(), "subject", 3))?;
     let wait = async |member: &mut Member| {
@@ -147,7 +171,7 @@ async fn corrected_flags(options: &Options) -> Result<()> {
         eventually(async || {
             member
                 .log_since_start()?
-                .find("waiting for a majority")
+                .find("waits for all members")
                 .context("does not wait")
         })
         .await?;
@@ -248,6 +272,7 @@ async fn upgraded(options: &Options) -> Result<()> {
     };
     for founder in &mut *founders {
         fs::remove_dir_all(founder.data())?;
+        founder.set_flags(["--accept-absent-founders".to_owned()]);
         founder.start()?;
     }
     calls::put(&founders[0], "new").await?;

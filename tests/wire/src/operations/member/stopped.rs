@@ -35,7 +35,7 @@ pub async fn of_three_members(options: &Options) -> Result<()> {
     ensure!(output.success(), "{output:?}");
     ensure!(before == files(&dir)?, "the data directory has changed");
     tools.compare_status(&file, &expected).await?;
-    let restore = async |member: &NewMember| tools.restore(Product::Etcd, &file, member, &[]).await;
+    let restore = async |member: &NewMember| tools.restore(Product::Etcd, &file, member).await;
     let restored = Cluster::start_prepared(&Plan::new(&tools.etcd, "etcd", 1), restore).await?;
     expected.compare_with(&restored, "restored in etcd").await
 }

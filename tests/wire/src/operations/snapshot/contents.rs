@@ -1,6 +1,7 @@
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use mainstay_proto::etcdserverpb as pb;
+use mainstay_proto::mvccpb::KeyValue;
 
 use crate::compare::outcome::excerpt;
 use crate::support::cluster::Cluster;
@@ -17,6 +18,7 @@ pub struct Contents {
     /// The hash of the latest revision, and the compact revision in the same response.
     pub hash: u32,
     pub compact_revision: i64,
+    keys: Vec<KeyValue>,
     /// The complete contents as text, which is equal for equal stores.
     lines: Vec<String>,
 }
@@ -38,6 +40,7 @@ impl Contents {
                 format!("revision {revision}, compacted to {compact_revision}"),
                 format!("{:?}", all_keys.kvs),
             ],
+            keys: all_keys.kvs,
         };
         for past in (revision - PAST_REVISIONS).max(1)..=revision {
             contents.add_past_revision(&mut connection, past).await?;
@@ -93,6 +96,18 @@ impl Contents {
             bail!("different contents:\n  {a}\n  {b}");
         }
         ensure!(self.lines.len() == other.lines.len(), "leases differ");
+        Ok(())
+    }
+
+    /// Fails unless the cluster has the same keys, and is compacted at a revision that is higher by at least `by`.
+    pub async fn expect_raised(&self, cluster: &Cluster, by: i64) -> Result<()> {
+        let raised = Contents::read(cluster).await?;
+        let (revision, compacted) = (raised.revision, raised.compact_revision);
+        ensure!(
+            revision >= self.revision + by && compacted == revision,
+            "revision {revision}, compacted to {compacted}"
+        );
+        ensure!(raised.keys == self.keys, "the keys differ");
         Ok(())
     }
 

@@ -5,27 +5,94 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use etcd_client::Error;
+use mainstay_harness::cluster::initial_cluster;
 use mainstay_harness::member::Member;
 use mainstay_harness::process::wait_async;
 use mainstay_proto::etcdserverpb as pb;
+use tokio::process::Command;
 use tonic::Code;
 
 use super::tools::Tools;
 use super::{Product, connect, fill};
 use crate::support::cluster::{Cluster, NewMember};
+use crate::support::command;
 use crate::support::plain_http::metric;
 
 const ALARM_WAIT: Duration = Duration::from_secs(30);
 /// The member with the other backup: its position and its name.
 const DIFFERENT_MEMBER: usize = 2;
 const DIFFERENT_NAME: &str = "m2";
+/// Stands for the member of an alarm that names none.
+const NOBODY: &str = "nobody";
+const DIFFERS: &str = "differs from that of a majority";
+
+/// With default flags, the member that differs stops, and the others go on without an alarm.
+pub async fn stops_one_member(tools: &Tools, leads: bool) -> Result<()> {
+    let mut cluster = prepare(tools, Product::Mainstay, 3, &[]).await?;
+    let first = if leads { DIFFERENT_MEMBER } else { 0 };
+    cluster.members[first]
+        .set_flags(["--heartbeat-interval=50", "--election-timeout=500"].map(str::to_owned));
+    for at in (0..3).filter(|at| *at != first) {
+        cluster.members[at].set_flags(["--election-timeout=3000".to_owned()]);
+    }
+    cluster.members.iter_mut().try_for_each(Member::start)?;
+    let different = &mut cluster.members[DIFFERENT_MEMBER];
+    // The second start does not serve at all.
+    for has_served in [true, false] {
+        let status = different.wait_exit(ALARM_WAIT, tokio::time::sleep).await?;
+        let log = different.log_since_start()?;
+        ensure!(
+            status.code() == Some(1) && log.contains(DIFFERS),
+            "{status}: {log}"
+        );
+        ensure!(log.contains("ready to serve") == has_served, "{log}");
+        if has_served {
+            different.start()?;
+        }
+    }
+    let mut save = Command::new(&tools.mainstay);
+    save.args(["snapshot", "save"])
+        .arg(different.log.with_extension("db"));
+    let saved = command::run(
+        save.arg("--data-dir").arg(different.data()),
+        "",
+        command::LIMIT,
+    )
+    .await?;
+    ensure!(saved.stderr.contains(DIFFERS), "{saved:?}");
+
+    cluster.members.truncate(DIFFERENT_MEMBER);
+    cluster.wait_ready().await?;
+    let mut client = connect(&cluster, None).await?;
+    client.put("other", "", None).await?;
+    let found = client.get("k", None).await?;
+    ensure!(found.kvs()[0].value() == b"a", "{found:?}");
+    let alarms = cluster
+        .connect(0)
+        .await?
+        .maintenance
+        .alarm(pb::AlarmRequest::default())
+        .await?;
+    ensure!(alarms.get_ref().alarms.is_empty(), "{alarms:?}");
+    Ok(())
+}
+
+/// Nobody can tell which of two members is right.
+pub async fn without_a_majority(tools: &Tools) -> Result<()> {
+    let mut cluster = prepare(tools, Product::Mainstay, 2, &[]).await?;
+    cluster.start_all().await?;
+    let name = wait_for_alarm(&cluster).await?;
+    ensure!(name == NOBODY, "the alarm is for {name}");
+    cluster.wait_ready().await
+}
 
 /// Every second, the leader compares the hashes of all members. For Mainstay, this case also checks
 /// `InitialCorruptCheck`: with this feature gate, the member with different data must refuse to start.
 pub async fn found_periodically(tools: &Tools) -> Result<()> {
     for product in [Product::Etcd, Product::Mainstay] {
         let flags = ["--corrupt-check-time=1s"];
-        let mut cluster = start_with_difference(tools, product, &flags).await?;
+        let mut cluster = prepare_with(tools, product, 3, &flags, Difference::InHistory).await?;
+        cluster.start_all().await?;
         let name = wait_for_alarm(&cluster).await?;
         if product == Product::Mainstay {
             ensure!(
@@ -45,9 +112,9 @@ pub async fn found_after_compaction(tools: &Tools) -> Result<()> {
         "--compact-hash-check-time=1s",
     ];
     for product in [Product::Etcd, Product::Mainstay] {
-        let cluster = start_with_difference(tools, product, &flags).await?;
+        let mut cluster = prepare_with(tools, product, 3, &flags, Difference::InHistory).await?;
+        cluster.start_all().await?;
         let mut client = connect(&cluster, None).await?;
-        client.put("k", "", None).await?;
         fill::compact(&mut client, 0).await?;
         let name = wait_for_alarm(&cluster).await?;
         ensure!(
@@ -61,19 +128,18 @@ pub async fn found_after_compaction(tools: &Tools) -> Result<()> {
 /// A store has no hash of its last compaction after a restart, or if it has very many keys. The
 /// check must compare the members anyway, and must report a member that it cannot compare.
 pub async fn found_without_kept_hashes(tools: &Tools) -> Result<()> {
-    let mut cluster = start_with_difference(tools, Product::Mainstay, &[]).await?;
-    let mut client = connect(&cluster, None).await?;
-    client.put("other", "", None).await?;
-    fill::compact(&mut client, 0).await?;
-    cluster.wait_ready().await?;
-    for member in &mut cluster.members {
-        member.stop()?;
-        let flags = [
-            "--feature-gates=CompactHashCheck=true",
-            "--compact-hash-check-time=1s",
-        ];
-        member.set_flags(flags.map(str::to_owned));
-    }
+    let flags = [
+        "--feature-gates=CompactHashCheck=true",
+        "--compact-hash-check-time=1s",
+    ];
+    let mut cluster = prepare_with(
+        tools,
+        Product::Mainstay,
+        3,
+        &flags,
+        Difference::InCompactedKey,
+    )
+    .await?;
     for member in &mut cluster.members[..DIFFERENT_MEMBER] {
         member.start()?;
     }
@@ -101,35 +167,83 @@ pub async fn found_without_kept_hashes(tools: &Tools) -> Result<()> {
     cluster.wait_ready().await?;
     let name = wait_for_alarm(&cluster).await?;
     ensure!(name == DIFFERENT_NAME, "the alarm is for {name}");
-    Ok(())
+    // The continuous check raises the same alarm.
+    let sample = r#"mainstay_corruption_checks_total{check="compaction",result="different"}"#;
+    let has_found = async || {
+        for at in 0..cluster.members.len() {
+            if metric(cluster.http_endpoint(at), sample).await? > Some(0.0) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    };
+    wait_async(
+        "the check finds the difference",
+        ALARM_WAIT,
+        tokio::time::sleep,
+        has_found,
+    )
+    .await
+    .map(drop)
 }
 
-/// Starts three members. On the last one, the key `k` has a different value.
-async fn start_with_difference(tools: &Tools, product: Product, flags: &[&str]) -> Result<Cluster> {
+/// Where the last member has another value of the key `k`.
+#[derive(Clone, Copy, PartialEq)]
+enum Difference {
+    InKey,
+    InCompactedKey,
+    /// Only etcd's checks look there.
+    InHistory,
+}
+
+async fn prepare(tools: &Tools, product: Product, size: usize, flags: &[&str]) -> Result<Cluster> {
+    prepare_with(tools, product, size, flags, Difference::InKey).await
+}
+
+/// Restores the members, without starting them.
+async fn prepare_with(
+    tools: &Tools,
+    product: Product,
+    size: usize,
+    flags: &[&str],
+    difference: Difference,
+) -> Result<Cluster> {
     let dir = tempfile::tempdir()?;
     let (usual, different) = (dir.path().join("usual.db"), dir.path().join("different.db"));
     for (value, file) in [("a", &usual), ("b", &different)] {
         let source = Cluster::start(&product.plan(tools, 1)).await?;
-        connect(&source, None).await?.put("k", value, None).await?;
+        let mut client = connect(&source, None).await?;
+        // The difference is not in the first part of the keys.
+        for key in ["a", "b"] {
+            client.put(key, vec![0; 1 << 20], None).await?;
+        }
+        client.put("k", value, None).await?;
+        match difference {
+            Difference::InKey => {}
+            Difference::InCompactedKey => fill::compact(&mut client, 0).await?,
+            Difference::InHistory => drop(client.put("k", "same", None).await?),
+        }
         tools.save(&source, file).await?;
     }
-    let mut plan = product.plan(tools, 3);
-    for flag in flags {
-        plan = plan.flag(*flag);
-    }
-    let restore = async |member: &NewMember| {
-        let file = match member.name.as_str() {
-            DIFFERENT_NAME => &different,
-            _ => &usual,
+    let plan = flags
+        .iter()
+        .fold(product.plan(tools, size), |plan, flag| plan.flag(*flag));
+    let cluster = Cluster::new(&plan)?;
+    for (at, member) in cluster.members.iter().enumerate() {
+        let new = NewMember {
+            name: member.name.clone(),
+            data_dir: member.data(),
+            peer_url: member.peer_url(),
+            initial_cluster: initial_cluster(&cluster.members),
         };
-        tools.restore(product, file, member, &[]).await?;
+        let file = if at + 1 == size { &different } else { &usual };
+        tools.restore(product, file, &new).await?;
         if product == Product::Mainstay {
             // As after a restore by 0.2. With their marks, the members would refuse each other.
-            std::fs::remove_file(member.data_dir.join("member/first-data"))?;
+            std::fs::remove_file(new.data_dir.join("member/first-data"))?;
         }
-        Ok(())
-    };
-    Cluster::start_prepared(&plan, restore).await
+    }
+    Ok(cluster)
 }
 
 /// Waits for the alarm CORRUPT. Then the cluster must refuse writes, but still serve reads. Returns the
@@ -154,6 +268,9 @@ async fn wait_for_alarm(cluster: &Cluster) -> Result<String> {
     }
     let read = client.get("k", None).await;
     read.context("a read after the alarm")?;
+    if alarm.member_id == 0 {
+        return Ok(NOBODY.to_owned());
+    }
     let list = client.member_list().await?;
     let mut members = list.members().iter();
     let member = members.find(|member| member.id() == alarm.member_id);

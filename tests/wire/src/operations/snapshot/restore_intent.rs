@@ -12,12 +12,14 @@ use serde_json::json;
 
 use super::contents::Contents;
 use super::tools::Tools;
-use super::{BUMP_FLAGS, Product, REVISION_BUMP, fill, restart, start_restored, start_with_backup};
+use super::{Product, fill, restart, start_with_backup};
 use crate::support::cluster::{Cluster, NewMember, Plan};
 use crate::support::disk::Disk;
 use crate::support::probes::wait_until_not_ready;
 
 const WAIT: Duration = Duration::from_secs(30);
+/// More than a restore adds by itself.
+const REVISION_BUMP: i64 = 1 << 50;
 /// The small volume is this much larger than the snapshot. That is too little for the restored store.
 const TOO_LITTLE_BYTES: u64 = 16 << 10;
 const ENOUGH_BYTES: u64 = 512 << 20;
@@ -61,7 +63,7 @@ impl Files {
 
 pub async fn run(tools: &Tools) -> Result<()> {
     let (source, backup) = start_with_backup(tools, Product::Mainstay).await?;
-    let expected = restored_contents(tools, &backup).await?;
+    let expected = Contents::read(&source).await?;
     let files = Files {
         backup,
         snapshot: source.dir().join("snapshot.db"),
@@ -78,7 +80,7 @@ pub async fn run(tools: &Tools) -> Result<()> {
         files.write_snapshot()
     };
     let (mut target, ()) = tokio::try_join!(start, replace_snapshot)?;
-    expected.compare_with(&target, "first start").await?;
+    expected.expect_raised(&target, REVISION_BUMP).await?;
     wait_until_deleted(&files.snapshot).await?;
     // Now the member must keep its own data, even if the intent is unchanged and a snapshot exists
     // again.
@@ -94,7 +96,7 @@ pub async fn run(tools: &Tools) -> Result<()> {
 /// the volume has grown.
 pub async fn on_small_volume(tools: &Tools) -> Result<()> {
     let (source, backup) = start_with_backup(tools, Product::Mainstay).await?;
-    let expected = restored_contents(tools, &backup).await?;
+    let expected = Contents::read(&source).await?;
     let bytes = fs::metadata(&backup)?.len() + TOO_LITTLE_BYTES;
     let volume = Disk::mount(&source.dir().join("volume"), bytes)?;
     let files = Files {
@@ -112,13 +114,7 @@ pub async fn on_small_volume(tools: &Tools) -> Result<()> {
         volume.resize(ENOUGH_BYTES)
     };
     let (target, ()) = tokio::try_join!(start, enlarge)?;
-    expected.compare_with(&target, "restored").await
-}
-
-/// The contents that `mainstay snapshot restore` creates from the backup, with `BUMP_FLAGS`.
-async fn restored_contents(tools: &Tools, backup: &Path) -> Result<Contents> {
-    let cluster = start_restored(tools, Product::Mainstay, 1, backup, &BUMP_FLAGS).await?;
-    Contents::read(&cluster).await
+    expected.expect_raised(&target, REVISION_BUMP).await
 }
 
 /// The plan for one member that reads the intent file and serves probes at `port`.

@@ -31,14 +31,14 @@ pub async fn run(tools: &Tools, keys: usize) -> Result<()> {
     tools.save(&first, &etcd_backup).await?;
     tools.compare_status(&etcd_backup, &before).await?;
 
-    let second = start_restored(tools, Product::Mainstay, 1, &etcd_backup, &[]).await?;
+    let second = start_restored(tools, Product::Mainstay, 1, &etcd_backup).await?;
     before.compare_with(&second, "in Mainstay").await?;
     check_logins(&second).await.context("Mainstay")?;
     let our_backup = second.dir().join("back.db");
     tools.save(&second, &our_backup).await?;
     tools.compare_status(&our_backup, &before).await?;
 
-    let third = start_restored(tools, Product::Etcd, 1, &our_backup, &[]).await?;
+    let third = start_restored(tools, Product::Etcd, 1, &our_backup).await?;
     before.compare_with(&third, "back in etcd").await?;
     check_logins(&third).await.context("etcd again")
 }

@@ -77,19 +77,15 @@ impl Tools {
         Ok(())
     }
 
-    pub async fn restore(
-        &self,
-        product: Product,
-        file: &Path,
-        member: &NewMember,
-        flags: &[&str],
-    ) -> Result<()> {
+    /// The restored member has the revisions and the history of the file.
+    pub async fn restore(&self, product: Product, file: &Path, member: &NewMember) -> Result<()> {
         let mut restore = Command::new(match product {
             Product::Etcd => &self.etcdutl,
             Product::Mainstay => &self.mainstay,
         });
         restore.args(["snapshot", "restore"]).arg(file);
-        restore.args(member.restore_flags()).args(flags);
+        restore.args(member.restore_flags());
+        restore.args((product == Product::Mainstay).then_some("--keep-revision"));
         command::output(&mut restore).await.map(drop)
     }
 

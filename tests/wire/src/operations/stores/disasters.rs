@@ -57,14 +57,13 @@ pub async fn restored_cluster(options: &Options) -> Result<()> {
         .id;
 
     let restore = async |member: &NewMember| {
-        let mut restore =
-            hosting.program("snapshot restore all.db --bump-revision=1000 --mark-compacted");
+        let mut restore = hosting.program("snapshot restore all.db");
         command::output(restore.args(member.restore_flags()))
             .await
             .map(drop)
     };
     let mut after =
-        Hosting::of(Cluster::start_prepared(&hosting::plan(options, 1), restore).await?)?;
+        Hosting::of(Cluster::start_prepared(&hosting::plan(options, 3), restore).await?)?;
     expect_content(&after.client("a")?, "k=a").await?;
     after.store("create c").await?;
     let stores = after.root.stores().list().await?;
@@ -84,30 +83,15 @@ pub async fn different_restores(options: &Options) -> Result<()> {
     hosting.store("create a").await?;
     hosting.store("delete a").await?;
     command::output(&mut hosting.command("snapshot save later.db")?).await?;
-    let mut ids = Vec::new();
-    let restores = [
-        ("all", 5000),
-        ("all", 5000),
-        ("all", 5001),
-        ("none", 1),
-        ("later", 1),
-    ];
-    for (number, (file, revision)) in restores.into_iter().enumerate() {
-        let line = format!(
-            "snapshot restore {file}.db --data-dir=d{number} --bump-revision=9 --mark-compacted --raise-stores-to={revision} \
-             --initial-cluster=default=http://localhost:2380,other=http://localhost:2381"
-        );
-        let report = command::output(&mut hosting.program(&line)).await?;
-        ids.extend(
-            report
-                .split_once(" of cluster ")
-                .map(|(_, id)| id.to_owned()),
-        );
+    let mut marks = Vec::new();
+    for (number, file) in ["all", "all", "none", "later"].into_iter().enumerate() {
+        let dir = hosting.cluster.dir().join(format!("restored-{number}"));
+        let mut restore = hosting.program(&format!("snapshot restore {file}.db --data-dir"));
+        command::output(restore.arg(&dir)).await?;
+        marks.push(std::fs::read_to_string(dir.join("member/first-data"))?);
     }
-    ensure!(
-        ids[0] == ids[1] && ids[1] != ids[2] && ids[3] != ids[4],
-        "{ids:?}"
-    );
+    // Members with different marks refuse each other. The last two would give a new store different ids.
+    ensure!(marks[0] == marks[1] && marks[2] != marks[3], "{marks:?}");
 
     // The backup of a cluster whose stores are deleted is not that of a store.
     hosting
