@@ -117,7 +117,7 @@ fn with_variables_or_file(
     }
     env::read(&mut given, environment.iter().cloned())?;
     env::note_unheeded(&mut given, environment);
-    config_file::note_file_of_old_flag(&mut given);
+    config_file::note_ignored_files(&mut given);
     Ok(given)
 }
 

@@ -21,7 +21,7 @@ pub enum Error {
     )]
     UnknownMembers(String),
     #[error(
-        "etcd has keys of its v2 API, which Mainstay does not have: found {count}, such as {first:?}. Move them and their \
+        "etcd has keys of its v2 API, which Mainstay does not have: found {count}, such as {first:?}, of which some may have expired. Move them and their \
          clients to the v3 API, or add --accept-v2-keys to import without them"
     )]
     V2Keys { count: usize, first: String },

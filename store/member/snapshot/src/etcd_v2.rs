@@ -25,6 +25,12 @@ pub(crate) struct Request {
     pub value: String,
     #[prost(bool, tag = "5")]
     is_directory: bool,
+    #[prost(string, tag = "6")]
+    expected_value: String,
+    #[prost(uint64, tag = "7")]
+    expected_index: u64,
+    #[prost(bool, tag = "12")]
+    is_recursive: bool,
 }
 
 impl Request {
@@ -53,7 +59,7 @@ pub fn check_no_v2_keys(snap_dir: &Path, log_dir: &Path) -> Result<(), Error> {
     }
 }
 
-/// Conditions and TTLs are ignored, so the result can differ a little from what etcd would list.
+/// The log does not say whether a key has expired, or a conditional delete has succeeded. In doubt, the key counts.
 fn keys(snap_dir: &Path, log_dir: &Path) -> Result<BTreeSet<String>, Error> {
     let mut keys = BTreeSet::new();
     let paths = fs::read_dir(snap_dir)?.flatten().map(|entry| entry.path());
@@ -92,8 +98,11 @@ fn apply(keys: &mut BTreeSet<String>, entry: Bytes) {
         "PUT" | "POST" if !request.is_directory => {
             keys.insert(key.to_owned());
         }
-        "DELETE" => {
+        "DELETE" if request.expected_value.is_empty() && request.expected_index == 0 => {
             keys.remove(key);
+            if !request.is_recursive {
+                return;
+            }
             // `0` is the character after `/`.
             let below = keys.range(format!("{key}/")..format!("{key}0"));
             for below in below.cloned().collect::<Vec<_>>() {
@@ -140,9 +149,14 @@ mod tests {
             ("POST", "/1/queue", false),
             ("QGET", "/1/read", false),
             ("DELETE", "/1/a", false),
+            ("PUT", "/1/full/key", false),
+            ("DELETE", "/1/full", false),
+            ("DELETE", "/1/ab", false),
         ] {
             let (method, path) = (method.to_owned(), path.to_owned());
             let request = Request {
+                is_recursive: path == "/1/a",
+                expected_index: u64::from(path == "/1/ab"),
                 method,
                 path,
                 ..Request::default()
@@ -156,6 +170,6 @@ mod tests {
         }
         // A put of the v3 API.
         apply(&mut keys, Bytes::from_static(b"\x08\x09\x22\x03\x0a\x01k"));
-        assert_eq!(Vec::from_iter(keys), ["/ab", "/queue"]);
+        assert_eq!(Vec::from_iter(keys), ["/ab", "/full/key", "/queue"]);
     }
 }

@@ -2,17 +2,27 @@
 
 use std::fs::File;
 use std::path::PathBuf;
+use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::Args;
 use mainstay_cli::Output;
+use mainstay_client::Error;
+use mainstay_client::maintenance::Snapshot;
 use mainstay_connect::Server;
 use mainstay_snapshot::{copy_without_version, trailer};
+use tokio::time::timeout;
 
 use super::backup_file::{NewBackup, scratch};
 use super::offline::stopped::Stopped;
 use super::online::block_on;
 use super::online::download::{MESSAGE_TIMEOUT, receive};
+
+/// For the login and the first answer. It is longer than a member waits for its quorum.
+const START_TIMEOUT: Duration = Duration::from_secs(15);
+/// Without a quorum, a member accepts no login, and serves nobody after a restart.
+const STOPPED_MEMBER: &str =
+    "if the member has lost its quorum, stop it, and save its directory with --data-dir";
 
 #[derive(Debug, Args)]
 pub struct Arguments {
@@ -59,10 +69,28 @@ pub fn run(arguments: &Arguments) -> Result<()> {
 
 /// Returns the member's version.
 async fn download(arguments: &Arguments, file: &File) -> Result<String> {
-    let client = arguments.server.connect(MESSAGE_TIMEOUT).await?;
-    let snapshot = match arguments.without_quorum {
-        true => client.maintenance().snapshot_without_quorum().await?,
-        false => client.maintenance().snapshot().await?,
-    };
+    let limit = arguments.server.command_timeout().unwrap_or(START_TIMEOUT);
+    let started = timeout(limit, start(arguments)).await;
+    let snapshot =
+        started.with_context(|| format!("no answer within {limit:?}; {STOPPED_MEMBER}"))??;
     receive(snapshot, file).await
+}
+
+async fn start(arguments: &Arguments) -> Result<Snapshot> {
+    let connected = arguments.server.connect(MESSAGE_TIMEOUT).await;
+    let client = connected.map_err(|error| match error.downcast_ref::<Error>() {
+        Some(cause) if cause.is_unavailable() => anyhow!("{error:#}; {STOPPED_MEMBER}"),
+        _ => error,
+    })?;
+    let maintenance = client.maintenance();
+    if arguments.without_quorum {
+        return Ok(maintenance.snapshot_without_quorum().await?);
+    }
+    let snapshot = maintenance.snapshot().await?;
+    // etcd and 0.3 send a backup without asking a quorum.
+    ensure!(
+        maintenance.status().await?.leader != 0,
+        "the member has no leader, so its data may be old; ask another member, or accept older data with --without-quorum"
+    );
+    Ok(snapshot)
 }

@@ -54,7 +54,7 @@ pub fn settings(mut values: Values) -> Result<Settings, FlagError> {
         &[&listen_client[..], &listen_client_http[..]].concat(),
         &listen_metrics,
     )?;
-    let peer_tls = tls::peer(&mut values, &protocol, &listen_peer)?;
+    let peer_tls = tls::peer(&mut values, &protocol, &listen_peer, has_data)?;
     let advertised_peer_urls = cluster::advertised_urls(&values, &listen_peer)?;
     let memory = memory::read(&values, memory_limit::of_this_process())?;
     Ok(Settings {

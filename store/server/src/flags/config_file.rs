@@ -16,6 +16,7 @@ use std::path::Path;
 
 use super::error::FlagError;
 use super::table::{Flag, Kind, find};
+use super::unheeded::{Source, Unheeded};
 use super::values::Values;
 use super::{env, go, removed, suggest};
 use crate::settings::DEFAULT_INITIAL_CLUSTER;
@@ -104,19 +105,30 @@ pub fn load(
     }
     values.file = Some(path.to_owned());
     for name in given.names() {
-        values.note_unheeded(format!("--{name}"), vec![name], given.text(name));
+        values.note_unheeded(Source::Flag(name), vec![name], given.text(name));
     }
     env::note_unheeded(&mut values, environment);
+    note_ignored_files(&mut values);
     Ok(values)
 }
 
-/// Notes the settings in the file that `--config` names. etcd accepts any value there, so it need not be such a file.
-pub fn note_file_of_old_flag(values: &mut Values) {
-    let path = values.text(OLD_FLAG).to_owned();
-    let bytes = read_file(Path::new(&path)).ok();
-    if let Some(document) = bytes.and_then(|bytes| yaml::parse(&bytes).ok()) {
-        let place = format!("in the file of --{OLD_FLAG} (did you mean --{FLAG}?)");
-        note_unheeded(values, &[], &document, &place);
+/// Notes the settings of each config file that is named but not read. A value that names no such file is no setting.
+pub fn note_ignored_files(values: &mut Values) {
+    let names_file = |it: &&Unheeded| it.flags.contains(&FLAG) || it.flags.contains(&OLD_FLAG);
+    let named = values
+        .unheeded
+        .iter()
+        .filter(names_file)
+        .map(|it| it.value.clone());
+    let paths = Vec::from_iter(named.chain([values.text(OLD_FLAG).to_owned()]));
+    let bytes_of = |path: &str| read_file(Path::new(path)).ok();
+    let used = values.file.as_deref().and_then(bytes_of);
+    for path in paths {
+        let bytes = bytes_of(&path).filter(|bytes| Some(bytes) != used.as_ref());
+        if let Some(document) = bytes.and_then(|bytes| yaml::parse(&bytes).ok()) {
+            let place = format!("in {path}, which is not the file of --{FLAG},");
+            note_unheeded(values, &[], &document, &place);
+        }
     }
 }
 
@@ -140,7 +152,8 @@ fn note_unheeded(values: &mut Values, path: &[String], node: &Node, place: &str)
         }
     };
     if let Some(text) = text {
-        values.note_unheeded(format!("the key {} {place}", path.join(".")), flags, &text);
+        let (path, place) = (path.join("."), place.to_owned());
+        values.note_unheeded(Source::Key { path, place }, flags, &text);
     }
 }
 

@@ -2,6 +2,7 @@
 //! `_` instead of `-`.
 
 use super::error::FlagError;
+use super::unheeded::Source;
 use super::values::Values;
 use super::{removed, suggest, table};
 
@@ -58,7 +59,7 @@ pub fn note_unheeded(values: &mut Values, environment: &[(String, String)]) {
         let name = (variable.strip_prefix(PREFIX)).or_else(|| variable.strip_prefix(OWN_PREFIX));
         if let Some(name) = name.filter(|_| !is_read) {
             let flags = suggest::meant(name, table::all().map(|flag| (flag.name, flag.name)));
-            values.note_unheeded(format!("the variable {variable}"), flags, value);
+            values.note_unheeded(Source::Variable(variable.clone()), flags, value);
         }
     }
 }

@@ -11,10 +11,14 @@ const NAME_BYTES_MAX: usize = 100;
 /// A shorter name may have one typing error and still mean a setting. Others may have two.
 const LONG_NAME_CHARACTERS: usize = 12;
 /// Other names that people use, and the names of today.
-const SYNONYMS: [(&str, &str); 3] = [
+const SYNONYMS: [(&str, &str); 7] = [
     ("ca-file", "trusted-ca-file"),
     ("peer-ca-file", "peer-trusted-ca-file"),
+    ("trusted-ca", "trusted-ca-file"),
+    ("peer-trusted-ca", "peer-trusted-ca-file"),
     ("data-directory", "data-dir"),
+    ("conf-file", "config-file"),
+    ("config-path", "config-file"),
 ];
 
 /// The flags for which `given` almost certainly stands. `spellings` has the valid names, each with its flag. This is
@@ -27,10 +31,10 @@ pub fn meant(
         return Vec::new();
     }
     let letters = |name: &str| name.to_ascii_lowercase().replace(['-', '_'], "");
-    let synonym = SYNONYMS
-        .iter()
-        .find(|(other, _)| letters(other) == letters(given));
-    let given = letters(synonym.map_or(given, |(_, name)| name));
+    // People also write the names of variables into a file.
+    let given = letters(given).trim_start_matches("etcd").to_owned();
+    let synonym = SYNONYMS.iter().find(|(other, _)| letters(other) == given);
+    let given = synonym.map_or(given, |(_, name)| letters(name));
     let errors_max = if given.len() < LONG_NAME_CHARACTERS {
         1
     } else {

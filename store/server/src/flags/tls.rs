@@ -22,6 +22,7 @@ struct FlagNames {
     allowed_hostname: &'static str,
     auto: &'static str,
     listen: &'static str,
+    advertise: &'static str,
 }
 
 const CLIENT: FlagNames = FlagNames {
@@ -36,6 +37,7 @@ const CLIENT: FlagNames = FlagNames {
     allowed_hostname: "client-cert-allowed-hostname",
     auto: "auto-tls",
     listen: "listen-client-urls",
+    advertise: "advertise-client-urls",
 };
 
 const PEER: FlagNames = FlagNames {
@@ -50,6 +52,7 @@ const PEER: FlagNames = FlagNames {
     allowed_hostname: "peer-cert-allowed-hostname",
     auto: "peer-auto-tls",
     listen: "listen-peer-urls",
+    advertise: "initial-advertise-peer-urls",
 };
 
 /// The protocols that client listeners offer in the TLS handshake (ALPN).
@@ -134,8 +137,12 @@ pub fn peer(
     values: &mut Values,
     protocol: &Protocol,
     urls: &[ListenUrl],
+    has_data: bool,
 ) -> Result<Option<TlsSettings>, FlagError> {
-    check_in_effect(values, &PEER, urls, may_dial_with_tls(values))?;
+    // The members of a running cluster get their certificates before the first one changes its URL. A member with the default
+    // URL has no peers.
+    let may_dial = has_data || !values.is_set(PEER.listen) || lists_tls_peer(values);
+    check_in_effect(values, &PEER, urls, may_dial)?;
     let Some(mut settings) = tls_settings(values, &PEER, protocol, &[urls])? else {
         return Ok(None);
     };
@@ -143,11 +150,10 @@ pub fn peer(
     Ok(Some(settings))
 }
 
-/// Whether a member of the cluster may have an `https` peer URL.
-fn may_dial_with_tls(values: &Values) -> bool {
-    let listed =
+/// Whether another member of a new cluster may have an `https` peer URL.
+fn lists_tls_peer(values: &Values) -> bool {
+    let mut known =
         items(values.text("initial-cluster")).filter_map(|member| Some(member.split_once('=')?.1));
-    let mut known = listed.chain(items(values.text("initial-advertise-peer-urls")));
     let discovers = ["discovery-srv", "discovery-endpoints"]
         .iter()
         .any(|flag| !values.text(flag).is_empty());
@@ -155,13 +161,16 @@ fn may_dial_with_tls(values: &Values) -> bool {
 }
 
 /// Refuses TLS settings that protect none of `urls`. The files may still have another use: for metrics, or for connections
-/// to other members.
+/// to other members. That is no excuse if the member advertises `https`.
 fn check_in_effect(
     values: &Values,
     flags: &FlagNames,
     urls: &[ListenUrl],
     has_other_use: bool,
 ) -> Result<(), FlagError> {
+    let has_tls = |flag: &str| items(values.text(flag)).any(is_tls);
+    let breaks_promise = has_tls(flags.advertise) && !has_tls(flags.listen);
+    let is_plain = breaks_promise || !urls.iter().any(|url| url.tls);
     let demands = [flags.cert_auth, flags.allowed_cn, flags.allowed_hostname];
     let files = [
         flags.trusted_ca,
@@ -170,15 +179,17 @@ fn check_in_effect(
         flags.key,
         flags.auto,
     ];
-    let mut unused = demands
-        .into_iter()
-        .chain(files.into_iter().filter(|_| !has_other_use));
+    let mut unused = demands.into_iter().chain(
+        files
+            .into_iter()
+            .filter(|_| breaks_promise || !has_other_use),
+    );
     let is_given = |flag: &&str| match [flags.cert_auth, flags.auto].contains(flag) {
         true => values.boolean(flag),
         false => !values.text(flag).is_empty(),
     };
     match unused.find(is_given) {
-        Some(flag) if !urls.iter().any(|url| url.tls) => Err(FlagError::new(format!(
+        Some(flag) if is_plain => Err(FlagError::new(format!(
             "--{flag} protects nothing, because no URL of --{} begins with https://; change or add a URL, or remove the TLS settings",
             flags.listen
         ))),

@@ -24,11 +24,21 @@ use crate::data_dir::{MEMBER, WAL};
 /// A setting that does not take effect.
 #[derive(Clone, Debug)]
 pub struct Unheeded {
-    /// How and where the user wrote it, such as `the variable ETCD_DATADIR`.
-    pub source: String,
+    pub source: Source,
     /// The flags that the user may have meant.
     pub flags: Vec<&'static str>,
     pub value: String,
+}
+
+/// How and where the user wrote a setting.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum Source {
+    #[error("--{0}")]
+    Flag(&'static str),
+    #[error("the variable {0}")]
+    Variable(String),
+    #[error("the key {path} {place}")]
+    Key { path: String, place: String },
 }
 
 /// What the member would do without a setting.
@@ -45,8 +55,7 @@ enum Harm {
 /// `values` are the settings in effect.
 pub fn check(values: &Values) -> Result<(), FlagError> {
     for setting in &values.unheeded {
-        let harms =
-            (setting.flags.iter()).map(|flag| Some((*flag, harm(values, flag, &setting.value)?)));
+        let harms = (setting.flags.iter()).map(|flag| Some((*flag, harm(values, flag, setting)?)));
         // A name that can mean several flags does no harm if one of them is in effect.
         let harms: Option<Vec<_>> = harms.collect();
         let Some(&(flag, harm)) = harms.iter().flatten().next() else {
@@ -59,20 +68,28 @@ pub fn check(values: &Values) -> Result<(), FlagError> {
             ),
             None => format!("use --{flag} or {}", env::variable_of(flag)),
         };
+        let effective = match flag {
+            "data-dir" => data_dir(values).display().to_string(),
+            _ => values.text(flag).to_owned(),
+        };
         return Err(FlagError::new(format!(
-            "{} is ignored, so {harm}. For the value {:?}, {correction}; otherwise remove the setting",
+            "{} is ignored, so {harm}. If the value in effect, {effective:?}, is right, remove the setting. For the value {:?}, \
+             {correction}",
             setting.source, setting.value
         )));
     }
     Ok(())
 }
 
-/// `None` if `asked` is in effect, or if the data is as safe without it.
-fn harm(values: &Values, flag: &str, asked: &str) -> Option<Harm> {
-    if asked.is_empty() {
+/// `None` if the setting is in effect, or if the data is as safe without it.
+fn harm(values: &Values, flag: &str, setting: &Unheeded) -> Option<Harm> {
+    let (asked, is_new) = (setting.value.as_str(), || !has_member(&data_dir(values)));
+    // A unit may set the variable for every installation, and have left a member there, as Debian's does.
+    let is_overruled =
+        flag == "data-dir" && values.is_set(flag) && matches!(setting.source, Source::Variable(_));
+    if asked.is_empty() || (is_overruled && !is_new()) {
         return None;
     }
-    let is_new = || !has_member(&data_dir(values));
     if is_less_protected(values, flag, asked) {
         Some(Harm::Open)
     } else if is_other_place(values, flag, asked, is_new) {

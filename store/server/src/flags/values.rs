@@ -9,7 +9,7 @@ use super::error::FlagError;
 use super::go;
 use super::removed::{Meaning, OldValue};
 use super::table::{self, Flag, Kind, Status, find};
-use super::unheeded::Unheeded;
+use super::unheeded::{Source, Unheeded};
 
 const URL_LISTS: [&str; 7] = [
     "listen-client-urls",
@@ -77,7 +77,7 @@ impl Values {
         Ok(())
     }
 
-    pub fn note_unheeded(&mut self, source: String, flags: Vec<&'static str>, value: &str) {
+    pub fn note_unheeded(&mut self, source: Source, flags: Vec<&'static str>, value: &str) {
         let value = value.to_owned();
         self.unheeded.push(Unheeded {
             source,

@@ -81,8 +81,8 @@ impl Check<'_> {
                 last_time = time.or(last_time.filter(|_| self.store.is_some()));
             }
         }
-        // A limit on the age is also one on what an unknown end can hide.
-        if let Some(newest) = newest.filter(|_| self.scratch.is_some() && self.max_age.is_none()) {
+        // A plain restore would refuse, and nobody should learn that in a disaster.
+        if let Some(newest) = newest.filter(|_| self.scratch.is_some()) {
             problems.extend(newest.doubt_about_end().await?);
         }
         match (last_time, self.store) {

@@ -110,6 +110,10 @@ impl Server {
         futures::future::try_join_all(clients).await
     }
 
+    pub fn command_timeout(&self) -> Option<Duration> {
+        self.command_timeout
+    }
+
     pub fn has_certificate(&self) -> bool {
         self.files().pair.is_some()
     }
@@ -150,6 +154,11 @@ impl Server {
         }
         if self.cert.is_none() {
             variables.check_one_certificate()?;
+        } else if self.endpoints().iter().all(|it| it.starts_with("http://")) {
+            // The certificate selects the user and the store.
+            bail!(Usage::new(
+                "--cert is not sent to an endpoint with http://; use https://, or remove --cert and --key"
+            ));
         }
         let mut builder = Client::builder();
         if self.files() != TlsFiles::default() {
@@ -229,5 +238,18 @@ mod tests {
         let two = url(&["--endpoints=h:1,i:1"]).unwrap_err();
         assert!(two.to_string().contains("one selected"));
         assert!(url(&["--cert=c"]).is_err());
+    }
+
+    #[test]
+    fn a_certificate_needs_an_endpoint_that_can_use_it() {
+        for (endpoints, is_lawful) in [
+            ("http://h:1", false),
+            ("h:1", true),
+            ("http://h:1,https://i:1", true),
+        ] {
+            let line = ["x", "--cert=c", "--key=k", "--endpoints", endpoints];
+            let server = CommandLine::parse_from(line).server;
+            assert_eq!(server.credentials().is_ok(), is_lawful, "{endpoints}");
+        }
     }
 }

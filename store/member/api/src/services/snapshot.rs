@@ -57,7 +57,8 @@ pub async fn snapshot<B: IncomingBody>(
         };
         context.admin_barrier_with(translate).await?;
     }
-    let content = if context.is_visit {
+    // The backup of one store names it, so that a restore can tell whose data it has.
+    let content = if context.is_visit || !context.tenant.is_default() {
         Content::OneStore
     } else {
         Content::AllStores

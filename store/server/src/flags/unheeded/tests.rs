@@ -23,7 +23,7 @@ fn start(file: Option<&str>, words: &str) -> Result<(), String> {
     let placed = |text: &str| text.replace("$DIR", dir.path().to_str().unwrap());
     if let Some(text) = file {
         fs::write(dir.path().join("c.yaml"), placed(text)).unwrap();
-        if !words.contains("--config=") {
+        if !words.contains("c.yaml") {
             words += " --config-file=$DIR/c.yaml";
         }
     }
@@ -87,6 +87,7 @@ fn an_ignored_protection_stops_the_start() {
     assert_refused(Some(MUTUAL), "--trusted-ca-file=other", CA);
     assert_refused(Some(MUTUAL), "--client-cert-allowed-cn=a", "allowed-cn");
     assert_refused(None, "ETCD_CA_FILE=ca", "use --trusted-ca-file");
+    assert_refused(None, "ETCD_TRUSTED_CA=ca", "use --trusted-ca-file");
     assert_refused(
         None,
         "MAINSTAY_CLIENT_CERT_AUTH=true",
@@ -104,6 +105,23 @@ fn an_ignored_place_of_data_stops_the_start() {
         ("data_dir: $DIR/full", "", DATA),
         ("dataDir: $DIR/new", "", DATA),
         ("dat-dir: $DIR/new", "", DATA),
+        ("ETCD_DATA_DIR: $DIR/new", "", DATA),
+        ("data-dir: $DIR/new", "ETCD_DATA_DIR=$DIR/full", DATA),
+        (
+            "data-dir: $DIR/full",
+            "ETCD_CONFIGFILE=$DIR/c.yaml",
+            "use --data-dir",
+        ),
+        (
+            "data-dir: $DIR/full",
+            "MAINSTAY_CONFIG_FILE=$DIR/c.yaml",
+            "use --data-dir",
+        ),
+        (
+            "data-dir: $DIR/full",
+            "ETCD_CONFIG_FILE=$DIR/c.yaml --config-file=/dev/null",
+            DATA,
+        ),
         ("member: {data-dir: $DIR/full}", "", DATA),
         ("data-dir: $DIR/full\ndata-dir: $DIR/new", "", DATA),
         ("Data-Dir: $DIR/full\ndata-dir: $DIR/new", "", DATA),
@@ -150,6 +168,11 @@ fn leftovers_that_change_nothing_are_lawful() {
             "--initial-cluster=a=http://a:1 --initial-cluster-state=new --tls-min-version=TLS1.3",
         ),
         ("data-dir: $DIR/new", "--data-dir=$DIR/./new/"),
+        ("data-dir: $DIR/full", "ETCD_DATA_DIR=$DIR/full2"),
+        (
+            MUTUAL,
+            "ETCD_CONF_FILE=$DIR/c.yaml --config-file=$DIR/./c.yaml",
+        ),
         (
             "data-dir: $DIR/full",
             "--data-dir=$DIR/link --initial-cluster-state=existing",
@@ -183,7 +206,8 @@ fn leftovers_that_change_nothing_are_lawful() {
 #[test]
 fn tls_settings_need_a_url_that_uses_them() {
     const CLIENT: &str = "--cert-file=c --key-file=k --advertise-client-urls=http://a:1";
-    const PEER: &str = "--peer-cert-file=c --peer-key-file=k --peer-trusted-ca-file=ca";
+    const FILES: &str = "--peer-cert-file=c --peer-key-file=k --peer-trusted-ca-file=ca";
+    let peer = format!("{FILES} --listen-peer-urls=http://0.0.0.0:2380");
     const AUTH: &str = "--trusted-ca-file=ca --client-cert-auth";
     const HTTPS: &str = "--listen-client-urls=https://127.0.0.1:1";
     const METRICS: &str = "--listen-metrics-urls=https://127.0.0.1:3";
@@ -193,9 +217,19 @@ fn tls_settings_need_a_url_that_uses_them() {
         (AUTH.to_owned(), "--listen-client-urls"),
         ("--auto-tls".to_owned(), "--listen-client-urls"),
         (format!("{CLIENT} {AUTH} {METRICS}"), "--listen-client-urls"),
-        (PEER.to_owned(), "--listen-peer-urls"),
+        (peer.clone(), "--listen-peer-urls"),
         (
-            format!("{PEER} {OTHERS} --peer-client-cert-auth"),
+            format!("{peer} --data-dir=$DIR/full --initial-advertise-peer-urls=https://a:1"),
+            "--listen-peer-urls",
+        ),
+        (
+            format!(
+                "{CLIENT} {AUTH} --listen-client-http-urls=https://127.0.0.1:2 --advertise-client-urls=https://a:1"
+            ),
+            "--listen-client-urls",
+        ),
+        (
+            format!("{peer} {OTHERS} --peer-client-cert-auth"),
             "--listen-peer-urls",
         ),
         (
@@ -212,7 +246,9 @@ fn tls_settings_need_a_url_that_uses_them() {
     for words in [
         format!("{CLIENT} {AUTH} {HTTPS},http://127.0.0.1:2"),
         format!("{CLIENT} {METRICS}"),
-        format!("{PEER} {OTHERS}"),
+        format!("{peer} {OTHERS}"),
+        format!("{peer} --data-dir=$DIR/full"),
+        FILES.to_owned(),
         "--auto-tls=false --client-cert-auth=false --cert-file= --peer-trusted-ca-file=".to_owned(),
     ] {
         assert_eq!(start(None, &words), Ok(()), "{words}");

@@ -24,7 +24,8 @@ impl Timeline {
         ] {
             if let Some(refusal) = self.archive.refusal(&name).await? {
                 return Ok(Some(format!(
-                    "the archive may have later writes, because the bucket does not say that the next file is missing: {refusal}"
+                    "the archive may have later writes, because the bucket does not say that the next file is missing, as S3 does \
+                     only with the permission to list the whole bucket: {refusal}"
                 )));
             }
         }

@@ -86,8 +86,11 @@ pub async fn forbidden_if_missing(options: &Options) -> Result<()> {
         let _archiver = s3.fixture.archiver().await?;
         keys::archive(&s3.fixture, numbers).await?;
     }
-    let report = s3.fixture.output(&["verify"]).await?;
+    let report = s3.fixture.output(&["status"]).await?;
     ensure!(report.matches("timeline ").count() == 1, "{report}");
+    s3.fixture
+        .expect_error(&["verify"], "may have later writes")
+        .await?;
 
     // Nothing proves where the archive ends. Both steps that the refusal names lead to all keys.
     let refused = s3.fixture.run(&["get", "key00"]).await?;

@@ -6,7 +6,9 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use mainstay_client::Client;
 use mainstay_harness::member::Member;
+use mainstay_harness::process::wait_async;
 use tokio::process::Command;
+use tokio::time::sleep;
 
 use super::scenario::Scenario;
 use crate::api::failed_calls::start_with_leader_first;
@@ -36,7 +38,7 @@ pub async fn without_quorum(options: &Options) -> Result<()> {
     for at_leader in [true, false] {
         at_survivor(options, at_leader).await?;
     }
-    Ok(())
+    at_etcd(options).await
 }
 
 async fn at_survivor(options: &Options, at_leader: bool) -> Result<()> {
@@ -89,7 +91,43 @@ async fn at_survivor(options: &Options, at_leader: bool) -> Result<()> {
     ensure!(fs::read(&file)? == saved, "the backup was replaced");
 
     command::output(save(mainstay, &url, &file).arg(FLAG)).await?;
-    expect_value(options, &file, "last").await
+    expect_value(options, &file, "last").await?;
+    if at_leader {
+        cluster.members[0].kill()?;
+        cluster.members[0].start()?;
+        let mut after_restart = save(mainstay, &url, &file);
+        after_restart.args([FLAG, "--command-timeout=1s"]);
+        let names_way_out = async || {
+            Ok(command::run(&mut after_restart, "", WAIT)
+                .await?
+                .stderr
+                .contains("--data-dir"))
+        };
+        wait_async("the command names the way out", WAIT, sleep, names_way_out).await?;
+    }
+    Ok(())
+}
+
+/// etcd itself sends its old data.
+async fn at_etcd(options: &Options) -> Result<()> {
+    let mut cluster = Cluster::start(&Plan::new(&options.etcd(), "etcd", 2)).await?;
+    let (url, file) = (
+        cluster.members[0].client_url(),
+        cluster.dir().join("backup.db"),
+    );
+    command::output(&mut save(options.subject(), &url, &file)).await?;
+    cluster.members[1].kill()?;
+    let client = Client::builder().endpoint(url.clone()).build()?;
+    let has_no_leader = async || Ok(client.maintenance().status().await?.leader == 0);
+    wait_async("etcd has no leader", WAIT, sleep, has_no_leader).await?;
+    let output = command::run(&mut save(options.subject(), &url, &file), "", WAIT).await?;
+    ensure!(
+        !output.success() && output.stderr.contains(FLAG),
+        "{output:?}"
+    );
+    command::output(save(options.subject(), &url, &file).arg(FLAG))
+        .await
+        .map(drop)
 }
 
 pub async fn of_learner(options: &Options) -> Result<()> {
