@@ -71,6 +71,7 @@ impl Values {
             self.warnings.push(format!(
                 "--{name}={value} is ignored, as in etcd: the earlier value {kept} stays"
             ));
+            self.note_unheeded(Source::Flag(flag.name), vec![flag.name], value);
         } else {
             self.set.insert(flag.name, value.to_owned());
         }

@@ -87,6 +87,8 @@ fn an_ignored_protection_stops_the_start() {
     assert_refused(Some(MUTUAL), "--trusted-ca-file=other", CA);
     assert_refused(Some(MUTUAL), "--client-cert-allowed-cn=a", "allowed-cn");
     assert_refused(None, "ETCD_CA_FILE=ca", "use --trusted-ca-file");
+    let repeated = "--listen-peer-urls=http://0.0.0.0:2,http://127.0.0.1:3 --listen-peer-urls=http://127.0.0.1:3";
+    assert_refused(None, repeated, "less protected");
     assert_refused(None, "ETCD_TRUSTED_CA=ca", "use --trusted-ca-file");
     assert_refused(
         None,

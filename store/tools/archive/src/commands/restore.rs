@@ -58,5 +58,7 @@ fn describe(restored: &Restored, file: &Path) -> String {
     if *stores > 0 {
         text += &format!("that is the default store; the file also has {stores} other stores\n");
     }
-    text + &format!("a cluster that is restored from it starts at revision {new_revision}\n")
+    text + &format!(
+        "a cluster that is restored from it starts at revision {new_revision} or above\n"
+    )
 }

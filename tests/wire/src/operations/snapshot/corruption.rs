@@ -91,7 +91,7 @@ pub async fn without_a_majority(tools: &Tools) -> Result<()> {
 pub async fn found_periodically(tools: &Tools) -> Result<()> {
     for product in [Product::Etcd, Product::Mainstay] {
         let flags = ["--corrupt-check-time=1s"];
-        let mut cluster = prepare_with(tools, product, 3, &flags, Difference::InHistory).await?;
+        let mut cluster = prepare_with(tools, product, 3, &flags, Difference::History).await?;
         cluster.start_all().await?;
         let name = wait_for_alarm(&cluster).await?;
         if product == Product::Mainstay {
@@ -112,7 +112,7 @@ pub async fn found_after_compaction(tools: &Tools) -> Result<()> {
         "--compact-hash-check-time=1s",
     ];
     for product in [Product::Etcd, Product::Mainstay] {
-        let mut cluster = prepare_with(tools, product, 3, &flags, Difference::InHistory).await?;
+        let mut cluster = prepare_with(tools, product, 3, &flags, Difference::History).await?;
         cluster.start_all().await?;
         let mut client = connect(&cluster, None).await?;
         fill::compact(&mut client, 0).await?;
@@ -137,7 +137,7 @@ pub async fn found_without_kept_hashes(tools: &Tools) -> Result<()> {
         Product::Mainstay,
         3,
         &flags,
-        Difference::InCompactedKey,
+        Difference::CompactedKey,
     )
     .await?;
     for member in &mut cluster.members[..DIFFERENT_MEMBER] {
@@ -190,14 +190,14 @@ pub async fn found_without_kept_hashes(tools: &Tools) -> Result<()> {
 /// Where the last member has another value of the key `k`.
 #[derive(Clone, Copy, PartialEq)]
 enum Difference {
-    InKey,
-    InCompactedKey,
+    Key,
+    CompactedKey,
     /// Only etcd's checks look there.
-    InHistory,
+    History,
 }
 
 async fn prepare(tools: &Tools, product: Product, size: usize, flags: &[&str]) -> Result<Cluster> {
-    prepare_with(tools, product, size, flags, Difference::InKey).await
+    prepare_with(tools, product, size, flags, Difference::Key).await
 }
 
 /// Restores the members, without starting them.
@@ -219,9 +219,9 @@ async fn prepare_with(
         }
         client.put("k", value, None).await?;
         match difference {
-            Difference::InKey => {}
-            Difference::InCompactedKey => fill::compact(&mut client, 0).await?,
-            Difference::InHistory => drop(client.put("k", "same", None).await?),
+            Difference::Key => {}
+            Difference::CompactedKey => fill::compact(&mut client, 0).await?,
+            Difference::History => drop(client.put("k", "same", None).await?),
         }
         tools.save(&source, file).await?;
     }

@@ -43,9 +43,7 @@ impl PeerServer {
     /// serves, which shows when its leader sends entries. Any other member yields to each stranger but a rehearsal's.
     async fn must_yield(&self, stranger: &Preamble, connection: &mut Connection) -> bool {
         // A member of another cluster may only have an outdated address. Without raft, the start waits for silence.
-        if stranger.cluster != self.cluster
-            || !(self.founds_alone || self.handler.is_raft_enabled())
-        {
+        if stranger.cluster != self.cluster || !self.handler.is_raft_enabled() {
             return false;
         }
         if matches!(
