@@ -6,6 +6,7 @@
 pub mod etcd_guard;
 pub mod foreign_data;
 pub mod new_dir;
+pub mod revisions;
 
 use std::fs::{self, File};
 use std::io;

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 pub use decision::{Decision, SavedData};
-pub use revision::revision_after_restore;
+pub use revision::{revision_after_restore, revision_of_clock};
 
 /// What a member must do.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

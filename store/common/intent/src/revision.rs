@@ -12,10 +12,15 @@ const FIRST_DAY: Duration = Duration::from_secs(1_767_225_600);
 /// Applies if the clock is wrong.
 const RAISE_MIN: i64 = 1_000_000_000;
 
+/// The revision that stands for this time. 0 before 2026.
+pub fn revision_of_clock(now: SystemTime) -> i64 {
+    let since = now.duration_since(SystemTime::UNIX_EPOCH + FIRST_DAY);
+    i64::try_from(since.unwrap_or_default().as_micros()).unwrap_or(i64::MAX)
+}
+
 /// `highest` is the highest revision that is known to have been issued.
 pub fn revision_after_restore(highest: i64, now: SystemTime) -> i64 {
-    let since = now.duration_since(SystemTime::UNIX_EPOCH + FIRST_DAY);
-    let clock = i64::try_from(since.unwrap_or_default().as_micros()).unwrap_or(i64::MAX);
+    let clock = revision_of_clock(now);
     if highest < clock {
         clock
     } else {

@@ -179,25 +179,35 @@ impl CorruptionChecker {
     }
 
     async fn compare(&self, request: &HashRequest) -> HashComparison {
-        HashComparison::of(request, &self.ask_all(request).await)
+        HashComparison::of(request, &self.ask(request, |_| true).await)
     }
 
-    /// The response of each member. That of this member comes first.
-    async fn ask_all(&self, request: &HashRequest) -> Vec<Answer> {
-        let own = wait_for_hash(request, || self.hasher.handle(request.clone()).map(Ok));
+    /// The response of each chosen member. That of this member comes first.
+    async fn ask(&self, request: &HashRequest, is_chosen: impl Fn(u64) -> bool) -> Vec<Answer> {
+        let own = Some(self.members.own_id())
+            .filter(|own| is_chosen(*own))
+            .map(|own| {
+                wait_for_hash(request, || self.hasher.handle(request.clone()).map(Ok))
+                    .map(move |response| (own, response))
+            });
         let others = self.members.others();
-        let others = others.iter().map(|(member, node)| {
-            let client = self.peers.client(*member, node);
-            let ask = move || {
-                let client = client.clone();
-                async move {
-                    let call = client.call::<HashResponse>(MessageKind::Hash, request, STALL_MAX);
-                    call.await.map_err(HashError::from)
-                }
-            };
-            wait_for_hash(request, ask).map(|response| (*member, response))
-        });
-        let (own, others) = tokio::join!(own, join_all(others));
-        Vec::from_iter([(self.members.own_id(), own)].into_iter().chain(others))
+        let others =
+            others
+                .iter()
+                .filter(|(member, _)| is_chosen(*member))
+                .map(|(member, node)| {
+                    let client = self.peers.client(*member, node);
+                    let ask = move || {
+                        let client = client.clone();
+                        async move {
+                            let call =
+                                client.call::<HashResponse>(MessageKind::Hash, request, STALL_MAX);
+                            call.await.map_err(HashError::from)
+                        }
+                    };
+                    wait_for_hash(request, ask).map(|response| (*member, response))
+                });
+        let (own, others) = tokio::join!(join_all(own), join_all(others));
+        Vec::from_iter(own.into_iter().chain(others))
     }
 }

@@ -77,7 +77,6 @@ pub use requests::read_index::ReadError;
 pub use requests::write_error::{Doubt, Refusal, WriteError};
 pub use start::bootstrap::BootstrapError;
 pub use start::join::{JoinError, join};
-pub use start::raise::order_raise;
 pub use start::stored_data::difference::check as check_no_difference;
 pub use start::stored_data::loss::is_unfinished as is_being_forced;
 pub use start::stored_data::{DataError, check_data, is_unused, remove_first_files};

@@ -71,8 +71,6 @@ pub(crate) struct Inner {
     pub pauses: Arc<Pauses>,
     pub election_timeout: Duration,
     pub store_dir: PathBuf,
-    /// The lowest revision at which a restored cluster may continue.
-    pub raise_to: Option<i64>,
     pub tasks: Tasks,
     pub stop: tokio_util::sync::CancellationToken,
 }

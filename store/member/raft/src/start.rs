@@ -115,7 +115,6 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
     first_data
         .open_store(&parts.applied_state)
         .map_err(StartError::FirstData)?;
-    let raise_to = raise::ordered(&settings.store.dir).map_err(StartError::FirstData)?;
     let last_index = state.last.map_or(0, |last| last.index).max(applied.index());
     let is_just_restored = first_data.is_just_restored(last_index) && !settings.force_new_cluster;
     if !has_cluster {
@@ -212,7 +211,7 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
         let elect = consensus.raft.trigger().elect(false).await;
         elect.map_err(|error| StartError::Raft(error.to_string()))?;
     }
-    let node = consensus.into_node(&settings, raise_to, tasks, stop);
+    let node = consensus.into_node(&settings, tasks, stop);
     if let Some(index) = raise_index {
         let finished = force_new::finish(&node, index, &settings.store.dir).await;
         finished.map_err(StartError::ForceNew)?;

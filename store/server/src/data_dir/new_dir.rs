@@ -6,15 +6,14 @@ use std::fs::{self, DirBuilder, File};
 use std::io::ErrorKind;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, bail};
 use mainstay_apply::AppliedPosition;
-use mainstay_intent::revision_after_restore;
-use mainstay_raft::{FirstData, Identity, InitialCluster, identity, order_raise};
+use mainstay_raft::{FirstData, Identity, InitialCluster, identity};
 use mainstay_snapshot::{Digest, ImportSummary, Restoration};
 use rustix::fs::{FlockOperation, flock};
 
+use super::revisions::{Revisions, unused_revision};
 use super::{MEMBER, MODE, STORE, etcd_guard, sync, sync_parent};
 use crate::flags::memory::offline_store;
 use crate::progress;
@@ -27,25 +26,6 @@ const LOST_AND_FOUND: &str = "lost+found";
 /// Goes into the digest, so that members refuse each other if only some of them would raise the revision.
 const RAISED: &[u8] = b"raised";
 
-/// The revisions at which a new cluster continues.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Revisions {
-    Kept,
-    /// Above all that the old cluster can have used, and at least `bump` above the backup. Everything earlier is compacted.
-    Raised {
-        bump: u64,
-    },
-}
-
-impl Revisions {
-    pub fn bump(self) -> u64 {
-        match self {
-            Revisions::Kept => 0,
-            Revisions::Raised { bump } => bump,
-        }
-    }
-}
-
 /// Dropping this value before [`NewDir::finish`] deletes what it has created.
 pub struct NewDir {
     target: PathBuf,
@@ -53,6 +33,7 @@ pub struct NewDir {
     identity: Identity,
     /// The applied position in the store, which is the same for all members of the new cluster.
     pub applied: AppliedPosition,
+    raise_to: Option<i64>,
     finished: bool,
     _lock: File,
 }
@@ -70,6 +51,7 @@ impl NewDir {
             has_created_target,
             identity,
             applied: initial.initial_position(),
+            raise_to: None,
             finished: false,
         };
         create_private(&dir.member())?;
@@ -100,7 +82,7 @@ impl NewDir {
     }
 
     /// Imports a backup. The cluster continues as `revisions` says.
-    pub fn import(&self, file: File, revisions: Revisions) -> Result<ImportSummary> {
+    pub fn import(&mut self, file: File, revisions: Revisions) -> Result<ImportSummary> {
         let restoration = Restoration {
             raise_by: Some(revisions.bump()).filter(|by| *by > 0),
             as_standby: false,
@@ -113,7 +95,7 @@ impl NewDir {
 
     /// The bump must be in the store already. The members make the larger raise through the log, because it depends on a clock.
     pub fn prepare_revisions(
-        &self,
+        &mut self,
         imported: &mut ImportSummary,
         revisions: Revisions,
     ) -> Result<()> {
@@ -121,8 +103,8 @@ impl NewDir {
             return Ok(());
         };
         let saved = imported.revision.saturating_sub_unsigned(bump);
-        let unused = revision_after_restore(saved.max(imported.stores_revision), SystemTime::now());
-        order_raise(&self.member(), unused.max(imported.revision))?;
+        let of_default = unused_revision(saved, bump)?;
+        self.raise_to = Some(of_default.max(unused_revision(imported.stores_revision, 0)?));
         imported.digest.add(RAISED);
         Ok(())
     }
@@ -144,7 +126,10 @@ impl NewDir {
     /// Syncs the directory and gives it its final name.
     pub fn finish(mut self, digest: Digest) -> Result<()> {
         FirstData::save_restored(&self.member(), digest.0, self.applied.index())?;
-        identity::save(&self.member(), self.identity, false)?;
+        match self.raise_to {
+            Some(revision) => identity::save_raising(&self.member(), self.identity, revision)?,
+            None => identity::save(&self.member(), self.identity, false)?,
+        }
         etcd_guard::place(&self.member());
         fs::set_permissions(self.store(), fs::Permissions::from_mode(MODE))?;
         for dir in [self.store(), self.member()] {

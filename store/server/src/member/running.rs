@@ -376,6 +376,15 @@ impl RunningMember<'_> {
         }
     }
 
+    async fn raise_after_restore(&self, node: &Node) -> Result<()> {
+        let dir = &self.dir.member;
+        if let Some(lowest) = identity::load(dir)?.and_then(|saved| saved.raise_to) {
+            node.raise_after_restore(lowest).await;
+            identity::save(dir, self.identity, false)?;
+        }
+        Ok(())
+    }
+
     async fn serve(
         &self,
         node: &Node,
@@ -389,11 +398,13 @@ impl RunningMember<'_> {
             // An added voter does not count for the quorum before it has the log. If it published its name and client
             // URLs before that, clients would think that it already votes.
             node.wait_until_participating().await;
+            self.raise_after_restore(node).await?;
             // `publish` proposes an entry and waits until this member has applied it. Then the member has also applied
             // everything that was committed before the member started. If the member served clients earlier, they could
             // read older data than before the restart.
             let urls = settings.advertise_client_urls.clone();
             node.publish(settings.name.clone(), urls).await;
+            anyhow::Ok(())
         };
         let probes = |reason: &'static str| {
             let start = Start::WithRaft(context.clone());
@@ -405,7 +416,7 @@ impl RunningMember<'_> {
             )
         };
         tokio::select! {
-            () = caught_up => {}
+            caught_up = caught_up => caught_up?,
             () = probes("the member is catching up with its cluster") => {}
         }
         if self.watched_intent.is_some() {

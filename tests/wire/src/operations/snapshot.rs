@@ -22,6 +22,7 @@ use crate::support::case::{Case, case};
 use crate::support::cluster::{Cluster, NewMember, Plan};
 use crate::support::options::{Flags, Options};
 use contents::Contents;
+use corruption::Difference;
 use tools::Tools;
 
 /// Number of keys for the round trip; with `--long` ten times as many.
@@ -36,6 +37,11 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
     let restore_case = |name, from, to, members| {
         with_tools(name, async move |tools| {
             restore_and_compare(tools, from, to, members).await
+        })
+    };
+    let stop_case = |name, leads, difference| {
+        with_tools(name, async move |tools| {
+            corruption::stops_one_member(tools, leads, difference).await
         })
     };
     vec![
@@ -54,12 +60,18 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         with_tools("usage", size::usage),
         with_tools("refusals", refusals::run),
         with_tools("inspect", inspect::run),
-        with_tools("corruption-stops-a-follower", async |tools| {
-            corruption::stops_one_member(tools, false).await
-        }),
-        with_tools("corruption-stops-a-leader", async |tools| {
-            corruption::stops_one_member(tools, true).await
-        }),
+        stop_case("corruption-stops-a-follower", false, Difference::Key),
+        stop_case("corruption-stops-a-leader", true, Difference::Key),
+        stop_case(
+            "corruption-stops-a-leader-that-lacks-a-write",
+            true,
+            Difference::Missing,
+        ),
+        stop_case(
+            "corruption-stops-a-follower-with-more-writes",
+            false,
+            Difference::Extra,
+        ),
         with_tools(
             "corruption-without-a-majority",
             corruption::without_a_majority,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use mainstay_apply::AppliedState;
-use mainstay_mvcc::Store;
+use mainstay_mvcc::{PartHash, Store};
 use mainstay_proto::peer::{HashRequest, HashResponse, HashedPart};
 use mainstay_threads::Work;
 use parking_lot::Mutex;
@@ -15,7 +15,7 @@ use tokio::sync::{Semaphore, SetOnce};
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::parts::Position;
+use super::parts::{LATEST, Position};
 
 /// A member that is behind gives up if it applies nothing for this long.
 const CATCH_UP_STALL: Duration = Duration::from_secs(5);
@@ -51,7 +51,7 @@ impl KeyHasher {
 
     /// Responds with the hash or with a progress report. The caller then repeats its request.
     pub async fn handle(&self, request: HashRequest) -> HashResponse {
-        if let Some(part) = &request.part {
+        if let Some(part) = request.part.as_ref().filter(|_| request.revision != LATEST) {
             *self.position.lock() = Position {
                 store: request.store,
                 from: part.from.clone(),
@@ -139,7 +139,14 @@ fn hash_part(
     part: &HashedPart,
     difference: &SetOnce<String>,
 ) -> HashResponse {
-    let response = match store.hash_part(request.revision, &part.from) {
+    let hashed = match request.revision {
+        LATEST => Ok(PartHash {
+            hash: crc32c::crc32c(&store.revision().to_be_bytes()),
+            next_key: None,
+        }),
+        revision => store.hash_part(revision, &part.from),
+    };
+    let response = match hashed {
         Ok(hashed) => HashResponse {
             hashed: true,
             hash: hashed.hash,
@@ -154,7 +161,7 @@ fn hash_part(
     };
     let differs = |majority| response.failed || (response.hashed && response.hash != majority);
     if part.majority_hash.is_some_and(differs) {
-        let place = format!("store {} at revision {}", request.store, request.revision);
+        let place = format!("store {} at revision {}", request.store, store.revision());
         let _already_known = difference.set(place);
     }
     response

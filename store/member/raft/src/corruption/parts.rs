@@ -11,12 +11,23 @@ use super::{CorruptionChecker, HashComparison, HashError, MemberHash};
 
 /// See `HashRequest.part`.
 const NO_COMPACT_REVISION: i64 = -2;
+/// See `HashedPart`.
+pub(super) const LATEST: i64 = 0;
 
 /// Where a part begins. The default is the beginning of the default store.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     pub store: u64,
     pub from: Bytes,
+}
+
+/// What the members compare.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Subject {
+    Keys,
+    /// Finds a member that lacks the last writes of an idle store, or has more. The answers are comparable only if no entry
+    /// after [`ComparedPart::applied_index`] is committed.
+    LatestRevision,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,11 +52,31 @@ pub struct ComparedPart {
     request: HashRequest,
 }
 
+impl ComparedPart {
+    /// All members have answered, and agree.
+    pub fn is_clean(&self) -> bool {
+        self.verdict == Verdict::Agree && self.found.skipped().next().is_none()
+    }
+
+    /// Each member has answered at this index, or at a later one.
+    pub fn applied_index(&self) -> u64 {
+        self.request.applied_index
+    }
+}
+
 impl CorruptionChecker {
     /// Compares the part at the latest revision. `None` if the store does not exist.
-    pub(crate) async fn compare_part(&self, position: &Position) -> Option<ComparedPart> {
+    pub(crate) async fn compare_part(
+        &self,
+        position: &Position,
+        subject: Subject,
+    ) -> Option<ComparedPart> {
         let latest = self.request_latest(self.applied_state.tenants().get(position.store)?);
         let request = HashRequest {
+            revision: match subject {
+                Subject::Keys => latest.revision,
+                Subject::LatestRevision => LATEST,
+            },
             compact_revision: Some(NO_COMPACT_REVISION),
             part: Some(HashedPart {
                 from: position.from.clone(),
@@ -53,9 +84,8 @@ impl CorruptionChecker {
             }),
             ..latest
         };
-        let answers = self.ask_all(&request).await;
+        let answers = self.ask(&request, |_| true).await;
         let found = HashComparison::of(&request, &answers);
-        self.counts.add(CheckKind::Continuous, &found);
         let responses = answers
             .iter()
             .filter_map(|(_, answer)| answer.as_ref().ok());
@@ -70,13 +100,22 @@ impl CorruptionChecker {
         })
     }
 
-    /// Each member hashes the part again, and stops if it does not get `hash`.
-    pub(crate) async fn announce_majority(&self, compared: &ComparedPart, hash: u32) {
+    pub(crate) fn count(&self, compared: &ComparedPart) {
+        self.counts.add(CheckKind::Continuous, &compared.found);
+    }
+
+    /// Each of these members hashes the part again, and stops if it does not get `hash`.
+    pub(crate) async fn announce_majority(
+        &self,
+        compared: &ComparedPart,
+        hash: u32,
+        members: &[u64],
+    ) {
         let mut request = compared.request.clone();
         if let Some(part) = &mut request.part {
             part.majority_hash = Some(hash);
         }
-        self.ask_all(&request).await;
+        self.ask(&request, |member| members.contains(&member)).await;
     }
 }
 

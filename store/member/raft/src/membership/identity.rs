@@ -19,6 +19,9 @@ use crate::types::Peer;
 const IDENTITY_FILE: &str = "identity";
 const FORMAT: &str = "mainstay-identity ";
 const VERSION: u32 = 1;
+/// The version of a restored member until its cluster has raised the revision. 0.3 would serve without that, so it must refuse.
+const RAISING_VERSION: u32 = 2;
+const RAISE_LABEL: &str = "raise-to ";
 /// If this file exists, the member was removed and its data is no longer used.
 const REMOVED_FILE: &str = "removed";
 /// If this file exists too, the data may have acknowledged writes that the member which reported the removal lacks.
@@ -41,7 +44,7 @@ pub enum IdentityError {
     Format { path: PathBuf },
     #[error(
         "a newer release wrote this data directory: {path} has format {found}, this program reads \
-         format {VERSION}. Start this member with the newer release"
+         format {RAISING_VERSION}. Start this member with the newer release"
     )]
     Newer { path: PathBuf, found: u32 },
     #[error("member {0} is not in the initial cluster")]
@@ -137,6 +140,8 @@ pub struct SavedIdentity {
     pub joined: bool,
     /// The member was permanently removed from its cluster.
     pub removed: bool,
+    /// The lowest revision at which the restored cluster of this member may serve.
+    pub raise_to: Option<i64>,
 }
 
 /// Reads the stored identity from `dir`; `None` if there is none.
@@ -150,18 +155,26 @@ pub fn load(dir: &Path) -> Result<Option<SavedIdentity>, IdentityError> {
     let mut lines = text.lines();
     let version = lines.next().and_then(|line| line.strip_prefix(FORMAT));
     let version: Option<u32> = version.and_then(|version| version.parse().ok());
-    if let Some(found) = version.filter(|found| *found > VERSION) {
+    if let Some(found) = version.filter(|found| *found > RAISING_VERSION) {
         return Err(IdentityError::Newer { path, found });
     }
     let mut id = |label: &str| {
         let value = lines.next()?.strip_prefix(label)?;
         u64::from_str_radix(value, 16).ok()
     };
-    match (version == Some(VERSION), id("member "), id("cluster ")) {
+    let (member, cluster) = (id("member "), id("cluster "));
+    let is_raising = version == Some(RAISING_VERSION);
+    let raise_to = is_raising.then(|| id(RAISE_LABEL)).flatten();
+    match (
+        version == Some(VERSION) || raise_to.is_some(),
+        member,
+        cluster,
+    ) {
         (true, Some(member), Some(cluster)) => Ok(Some(SavedIdentity {
             identity: Identity { member, cluster },
             joined: lines.next() == Some("joined"),
             removed: dir.join(REMOVED_FILE).exists(),
+            raise_to: raise_to.map(u64::cast_signed),
         })),
         _ => Err(IdentityError::Format { path }),
     }
@@ -172,6 +185,15 @@ pub fn save(dir: &Path, identity: Identity, joined: bool) -> Result<(), Identity
     let Identity { member, cluster } = identity;
     let joined = if joined { "joined\n" } else { "" };
     let text = format!("{FORMAT}{VERSION}\nmember {member:x}\ncluster {cluster:x}\n{joined}");
+    write(dir, IDENTITY_FILE, &text)
+}
+
+/// Like [`save`], for a restored member whose cluster must raise its revisions to at least `raise_to` before it serves.
+pub fn save_raising(dir: &Path, identity: Identity, raise_to: i64) -> Result<(), IdentityError> {
+    let Identity { member, cluster } = identity;
+    let text = format!(
+        "{FORMAT}{RAISING_VERSION}\nmember {member:x}\ncluster {cluster:x}\n{RAISE_LABEL}{raise_to:x}\n"
+    );
     write(dir, IDENTITY_FILE, &text)
 }
 
@@ -247,15 +269,18 @@ mod tests {
                 identity,
                 joined,
                 removed: false,
+                raise_to: None,
             };
             assert_eq!(load(dir.path()).unwrap(), Some(saved));
         }
+        save_raising(dir.path(), identity, i64::MAX).unwrap();
+        assert_eq!(load(dir.path()).unwrap().unwrap().raise_to, Some(i64::MAX));
         save_removed(dir.path()).unwrap();
         assert!(load(dir.path()).unwrap().unwrap().removed);
-        fs::write(dir.path().join(IDENTITY_FILE), "mainstay-identity 2\n").unwrap();
+        fs::write(dir.path().join(IDENTITY_FILE), "mainstay-identity 3\n").unwrap();
         assert!(matches!(
             load(dir.path()),
-            Err(IdentityError::Newer { found: 2, .. })
+            Err(IdentityError::Newer { found: 3, .. })
         ));
         fs::write(dir.path().join(IDENTITY_FILE), "").unwrap();
         assert!(matches!(

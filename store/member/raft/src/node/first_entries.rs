@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use mainstay_apply::founding_mark;
-use mainstay_intent::revision_after_restore;
+use mainstay_intent::revision_of_clock;
 use mainstay_proto::entry::{Publish, command::Body};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -26,9 +26,6 @@ impl Node {
     /// Publishes this member's name and client URLs to the cluster. Returns when this member has applied that entry, and a
     /// mark of the cluster's founding. So no client is served before the mark exists.
     pub async fn publish(&self, name: String, client_urls: Vec<String>) {
-        if let Some(lowest) = self.0.raise_to {
-            self.raise_after_restore(lowest).await;
-        }
         // Until it has a mark, a founder refuses the members that have seen it start. So its name must come later.
         if self.0.peers.dialler().first_data.is_founding() {
             self.ensure_founding_mark().await;
@@ -44,9 +41,11 @@ impl Node {
         self.ensure_founding_mark().await;
     }
 
+    /// Returns when the restored cluster has raised its revisions, to at least `lowest`. Call it before [`Node::publish`].
+    ///
     /// A backup has no founding mark, and the mark follows the raise. So it tells a late member that the revision is raised.
     /// Only the leader raises it: the entry of another member could arrive when clients are served, and compact again.
-    async fn raise_after_restore(&self, lowest: i64) {
+    pub async fn raise_after_restore(&self, lowest: i64) {
         while !self.has_founding_mark() {
             let deadline = Instant::now() + self.0.election_timeout * PUBLISH_ATTEMPT_TIMEOUTS;
             if self.is_leader()
@@ -54,7 +53,7 @@ impl Node {
                 && !self.has_founding_mark()
             {
                 // The lost cluster may have been forced or restored since this directory was made.
-                let revision = lowest.max(revision_after_restore(0, SystemTime::now()));
+                let revision = lowest.max(revision_of_clock(SystemTime::now()));
                 self.commit(raise::command(revision)).await;
                 self.ensure_founding_mark().await;
                 return;

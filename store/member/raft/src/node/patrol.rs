@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Node;
 use crate::corruption::HashComparison;
-use crate::corruption::parts::{ComparedPart, Position, Verdict};
+use crate::corruption::parts::{ComparedPart, Position, Subject, Verdict};
 use crate::start::stored_data::difference;
 
 /// How often a member looks whether a pass is due, and repeats a part that differs.
@@ -156,11 +156,20 @@ impl Node {
         let (mut is_clean, mut cpu) = (true, Duration::ZERO);
         while self.is_leader() && !(has_wrapped && position >= first) {
             let mut next_key = None;
-            if let Some(part) = self.settle(&position, on_difference).await {
-                is_clean &= part.verdict == Verdict::Agree && part.found.skipped().next().is_none();
+            let compared = self.settle(&position, Subject::Keys, on_difference).await;
+            is_clean &= compared.is_some();
+            if let Some(part) = compared {
+                is_clean &= part.is_clean();
                 cpu += part.cpu;
-                next_key = part.next_key;
                 sleep((part.cpu * PART_PAUSE_FACTOR).max(PART_PAUSE_MIN)).await;
+                if part.next_key.is_none() {
+                    is_clean &= self.is_idle_since(&part)
+                        && (self
+                            .settle(&position, Subject::LatestRevision, on_difference)
+                            .await)
+                            .is_some_and(|part| part.is_clean());
+                }
+                next_key = part.next_key;
             }
             match self.position_after(position.store, next_key) {
                 Some(next) => position = next,
@@ -183,44 +192,55 @@ impl Node {
         })
     }
 
-    /// Compares a part, and acts on a difference. `None` if the store does not exist.
+    fn is_idle_since(&self, part: &ComparedPart) -> bool {
+        self.0.applied_state.applied_index() == part.applied_index()
+    }
+
+    /// Compares a part, and acts on a difference. `None` if the store does not exist, or a difference cannot be confirmed.
     async fn settle(
         &self,
         position: &Position,
+        subject: Subject,
         on_difference: OnDifference,
     ) -> Option<ComparedPart> {
         let (checker, began) = (&self.0.corruption, Instant::now());
-        let mut part = checker.compare_part(position).await?;
-        // A difference counts only when it is seen again after a read barrier. A refill replaces a store under its id, so two
-        // members can hash different stores for one request.
-        while part.verdict != Verdict::Agree
-            && self.is_leader()
-            && self
-                .read_barrier(Instant::now() + REQUEST_TIMEOUT)
-                .await
-                .is_ok()
-        {
-            part = checker.compare_part(position).await?;
+        let mut is_repetition = false;
+        loop {
+            let part = checker.compare_part(position, subject).await?;
+            if part.verdict != Verdict::Agree {
+                self.read_barrier(Instant::now() + REQUEST_TIMEOUT)
+                    .await
+                    .ok()?;
+                let is_comparable = subject == Subject::Keys || self.is_idle_since(&part);
+                if !is_comparable || !self.is_leader() {
+                    return None;
+                }
+                // A refill replaces a store under its id, so two members can hash different stores for one request. After the
+                // barrier they cannot.
+                if !std::mem::replace(&mut is_repetition, true) {
+                    continue;
+                }
+            }
+            checker.count(&part);
             match (&part.verdict, on_difference) {
-                (Verdict::Agree, _) => break,
+                (Verdict::Agree, _) => return Some(part),
                 (Verdict::Outvoted { hash, members }, OnDifference::Stop) => {
                     for member in members {
                         self.log_difference(*member, &part.found);
                     }
-                    checker.announce_majority(&part, *hash).await;
+                    checker.announce_majority(&part, *hash, members).await;
                 }
                 (Verdict::Outvoted { members, .. }, OnDifference::Alarm) => {
                     self.raise_corrupt(members, &part.found).await;
-                    break;
+                    return Some(part);
                 }
                 (Verdict::Undecided, _) if began.elapsed() < UNDECIDED_MAX => {}
                 (Verdict::Undecided | Verdict::Split, _) => {
                     self.raise_corrupt(&[UNKNOWN_MEMBER], &part.found).await;
-                    break;
+                    return Some(part);
                 }
             }
             sleep(TICK).await;
         }
-        Some(part)
     }
 }

@@ -38,7 +38,7 @@ const ROUND_PAUSE: Duration = Duration::from_millis(200);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Number of rounds between two log messages while this member waits for others.
 const ROUNDS_PER_LOG: u32 = 25;
-/// How long a sole founder listens for the members of a cluster that has grown from it. They call at least every two seconds.
+/// How long a founder listens for members that were added later, and so are not in its list. They call at least every two seconds.
 const FOUNDER_SILENCE: Duration = Duration::from_secs(3);
 
 const ABSENT_FOUNDERS: &str = "this member has no data, and waits for all members of the initial cluster, because an absent one may \
@@ -121,9 +121,7 @@ impl Bootstrap {
     /// Returns once this member may take part in its cluster.
     pub async fn run(&self, server: &PeerServer) -> Result<(), BootstrapError> {
         let members = self.initial.by_id();
-        if let [(_, only)] = members.as_slice()
-            && !only.peer_urls.iter().all(|url| is_local_url(url))
-        {
+        if !server.advertised_urls.iter().all(|url| is_local_url(url)) {
             tracing::info!("listening for members of an earlier cluster before forming a new one");
             self.wait_for_silence(server, FOUNDER_SILENCE).await;
         }

@@ -295,13 +295,7 @@ impl Consensus {
     }
 
     /// Creates the handle for the rest of the server. [`Node::stop`] ends the `tasks`.
-    pub fn into_node(
-        self,
-        settings: &Settings,
-        raise_to: Option<i64>,
-        tasks: Tasks,
-        stop: CancellationToken,
-    ) -> Node {
+    pub fn into_node(self, settings: &Settings, tasks: Tasks, stop: CancellationToken) -> Node {
         Node(Arc::new(Inner {
             own_id: settings.identity.member,
             cluster: settings.identity.cluster,
@@ -335,7 +329,6 @@ impl Consensus {
             pauses: self.pauses,
             election_timeout: settings.election_timeout,
             store_dir: settings.store.dir.clone(),
-            raise_to,
             tasks,
             stop,
         }))

@@ -34,7 +34,7 @@ pub enum DataError {
     Lost(String, &'static str),
     #[error(
         "the data of this member differs from that of a majority of the voters ({place}), so this member does not serve. \
-         Remove it from the cluster, delete its data, and add it again. If no other member and no backup is left, delete {} \
+         Remove it from the cluster, move its data aside, and add it again. If no other member and no backup is left, delete {} \
          to continue with this data",
         file.display()
     )]

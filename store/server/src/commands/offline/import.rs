@@ -19,7 +19,7 @@ use super::raise::Raise;
 use super::replay::{self, NO_QUOTA, note_uncommitted};
 use super::restore::report;
 use crate::commands::backup_file::open;
-use crate::data_dir::new_dir::Revisions;
+use crate::data_dir::revisions::Revisions;
 use crate::flags::memory::offline_store;
 use crate::progress;
 
@@ -79,7 +79,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         true => Revisions::Kept,
         false => asked,
     };
-    let dir = arguments.cluster.begin()?;
+    let mut dir = arguments.cluster.begin()?;
     let options = offline_store(dir.store());
     let start_position = AppliedPosition {
         log: Some(files.applied),

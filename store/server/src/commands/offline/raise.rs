@@ -1,15 +1,13 @@
 //! How `snapshot restore` and `import` choose the revision, and `snapshot bump-revision`, which does that for etcdutl.
 
 use std::path::PathBuf;
-use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use mainstay_cli::Usage;
-use mainstay_intent::revision_after_restore;
 
 use crate::commands::backup_file::open;
-use crate::data_dir::new_dir::Revisions;
+use crate::data_dir::revisions::{Revisions, unused_revision};
 
 #[derive(Debug, Args)]
 pub struct Raise {
@@ -53,7 +51,7 @@ pub fn print_bump(arguments: &BumpArguments) -> Result<()> {
     let saved = status
         .with_context(|| arguments.file.display().to_string())?
         .revision;
-    let unused = revision_after_restore(saved, SystemTime::now());
+    let unused = unused_revision(saved, 0)?;
     println!("{}", unused.abs_diff(saved));
     Ok(())
 }

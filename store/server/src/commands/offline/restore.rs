@@ -11,7 +11,8 @@ use mainstay_snapshot::ImportSummary;
 use super::new_cluster::NewCluster;
 use super::raise::Raise;
 use crate::commands::backup_file::open;
-use crate::data_dir::new_dir::{NewDir, Revisions};
+use crate::data_dir::new_dir::NewDir;
+use crate::data_dir::revisions::Revisions;
 use crate::progress;
 
 #[derive(Debug, Args)]

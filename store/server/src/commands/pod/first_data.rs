@@ -14,7 +14,8 @@ use mainstay_snapshot::{Digest, trailer};
 
 use super::config::{Config, Member};
 use super::volume::Volume;
-use crate::data_dir::new_dir::{NewDir, Revisions};
+use crate::data_dir::new_dir::NewDir;
+use crate::data_dir::revisions::Revisions;
 use crate::flags::memory::offline_store;
 
 /// The default of `--bcrypt-cost`.
@@ -32,9 +33,9 @@ pub fn create(config: &Config, member: &Member, backup: Option<File>) -> Result<
         // A cluster that replaces another one has the same names, but must get other ids.
         token: jiff::Timestamp::now().to_string(),
     };
-    let dir = NewDir::of(Volume(&config.volume).data_dir(), &initial, &member.name)?;
+    let mut dir = NewDir::of(Volume(&config.volume).data_dir(), &initial, &member.name)?;
     let (content, digest) = match backup {
-        Some(file) => import(&dir, file).context("cannot restore the backup")?,
+        Some(file) => import(&mut dir, file).context("cannot restore the backup")?,
         None => ("without keys".to_owned(), Digest::default()),
     };
     prepare_store(&dir, password.as_deref().map(String::as_str))?;
@@ -43,7 +44,7 @@ pub fn create(config: &Config, member: &Member, backup: Option<File>) -> Result<
     Ok(format!("started cluster {cluster:x} {content}"))
 }
 
-fn import(dir: &NewDir, file: File) -> Result<(String, Digest)> {
+fn import(dir: &mut NewDir, file: File) -> Result<(String, Digest)> {
     trailer::verify(&file)?;
     let imported = dir.import(file, Revisions::Raised { bump: 0 })?;
     let (keys, saved) = (imported.keys, imported.revision);

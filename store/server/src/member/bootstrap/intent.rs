@@ -140,7 +140,7 @@ mod tests {
         assert!(lost_identity(dir.path()).is_some());
         for (text, is_lost) in [
             ("", true),
-            ("mainstay-identity 2\n", false),
+            ("mainstay-identity 3\n", false),
             ("mainstay-identity 1\nmember 1\ncluster 2\n", false),
         ] {
             fs::write(dir.path().join("identity"), text).unwrap();

@@ -19,8 +19,9 @@ use tokio::time::sleep;
 
 use super::intent;
 use super::local_member;
-use crate::data_dir::new_dir::{NewDir, Revisions};
+use crate::data_dir::new_dir::NewDir;
 use crate::data_dir::parent;
+use crate::data_dir::revisions::Revisions;
 use crate::settings::Settings;
 
 /// Restores the snapshot. The error is the reason why the member is not ready.
@@ -50,7 +51,7 @@ fn restore(mut settings: Settings, intent: &Intent, snapshot: &Path) -> Result<(
     let file = fs::File::open(snapshot).with_context(|| snapshot.display().to_string())?;
     trailer::verify(&file)?;
     let initial = local_member::initial_cluster(&settings, None);
-    let dir = NewDir::of(settings.data_dir, &initial, &settings.name)?;
+    let mut dir = NewDir::of(settings.data_dir, &initial, &settings.name)?;
     if let Some(reason) = intent.cluster_mismatch(dir.identity().cluster) {
         bail!(reason);
     }

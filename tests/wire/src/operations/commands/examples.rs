@@ -71,6 +71,7 @@ pub const STORIES: &[Story] = &[
             Formats("snapshot save", "mainstay snapshot save $N.db $FORMAT"),
             Examples("snapshot status"),
             Examples("snapshot restore"),
+            Examples("snapshot bump-revision"),
             Formats(
                 "snapshot status",
                 "mainstay snapshot status backup.db $FORMAT",

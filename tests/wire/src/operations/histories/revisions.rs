@@ -6,9 +6,11 @@ use anyhow::{Context, Result, ensure};
 use etcd_client::WatchOptions;
 use mainstay_harness::member::Member;
 use tokio::process::Command;
+use xtask::release;
 
 use super::FORCE;
 use super::calls::{self, call, eventually};
+use super::starts::refused;
 use crate::support::case::{Case, case};
 use crate::support::cluster::{Cluster, Plan};
 use crate::support::command;
@@ -23,6 +25,13 @@ pub fn cases() -> Vec<Case> {
         case(
             "a restored member that starts late raises nothing",
             late_member,
+        ),
+        release::with_server(
+            release::PREVIOUS,
+            case(
+                "the last release starts a restored member only after the raise",
+                last_release,
+            ),
         ),
         case(
             "etcdutl uses no revision again with the printed number",
@@ -118,13 +127,19 @@ fn bump(by: impl std::fmt::Display) -> Vec<String> {
 
 async fn watchers(options: &Options) -> Result<()> {
     let mut lost = Lost::new(options).await?;
-    for flags in [Vec::new(), bump(1_000_000_000), Vec::new(), bump(HUGE_BUMP)] {
+    for flags in [
+        Vec::new(),
+        bump(1_000_000_000),
+        Vec::new(),
+        bump(HUGE_BUMP),
+        bump(HUGE_BUMP),
+    ] {
         lost.restore_all(options.subject(), &flags).await?;
         lost.expect_raised()
             .await
             .with_context(|| format!("{flags:?}"))?;
     }
-    ensure!(lost.last == lost.saved + HUGE_BUMP + 1, "{}", lost.last);
+    ensure!(lost.last > lost.saved + HUGE_BUMP, "{}", lost.last);
 
     lost.restore_all(options.subject(), &["--keep-revision".to_owned()])
         .await?;
@@ -158,6 +173,26 @@ async fn late_member(options: &Options) -> Result<()> {
         );
     }
     Ok(())
+}
+
+async fn last_release(options: &Options) -> Result<()> {
+    let (mut lost, previous) = (
+        Lost::new(options).await?,
+        release::server(release::PREVIOUS)?,
+    );
+    lost.restore(options.subject(), 0, &[]).await?;
+    let member = &mut lost.cluster.members[0];
+    member.program.clone_from(&previous);
+    let log = refused(member).await?;
+    ensure!(log.contains("a newer release wrote"), "{log}");
+    member.program.clone_from(&options.subject);
+    lost.restore_all(options.subject(), &[]).await?;
+    lost.cluster.kill_all()?;
+    for member in &mut lost.cluster.members {
+        member.program.clone_from(&previous);
+    }
+    lost.cluster.start_all().await?;
+    lost.expect_raised().await
 }
 
 async fn with_etcdutl(options: &Options) -> Result<()> {

@@ -27,8 +27,8 @@ const NOBODY: &str = "nobody";
 const DIFFERS: &str = "differs from that of a majority";
 
 /// With default flags, the member that differs stops, and the others go on without an alarm.
-pub async fn stops_one_member(tools: &Tools, leads: bool) -> Result<()> {
-    let mut cluster = prepare(tools, Product::Mainstay, 3, &[]).await?;
+pub async fn stops_one_member(tools: &Tools, leads: bool, difference: Difference) -> Result<()> {
+    let mut cluster = prepare(tools, Product::Mainstay, 3, &[], difference).await?;
     let first = if leads { DIFFERENT_MEMBER } else { 0 };
     cluster.members[first]
         .set_flags(["--heartbeat-interval=50", "--election-timeout=500"].map(str::to_owned));
@@ -79,7 +79,7 @@ pub async fn stops_one_member(tools: &Tools, leads: bool) -> Result<()> {
 
 /// Nobody can tell which of two members is right.
 pub async fn without_a_majority(tools: &Tools) -> Result<()> {
-    let mut cluster = prepare(tools, Product::Mainstay, 2, &[]).await?;
+    let mut cluster = prepare(tools, Product::Mainstay, 2, &[], Difference::Key).await?;
     cluster.start_all().await?;
     let name = wait_for_alarm(&cluster).await?;
     ensure!(name == NOBODY, "the alarm is for {name}");
@@ -91,7 +91,7 @@ pub async fn without_a_majority(tools: &Tools) -> Result<()> {
 pub async fn found_periodically(tools: &Tools) -> Result<()> {
     for product in [Product::Etcd, Product::Mainstay] {
         let flags = ["--corrupt-check-time=1s"];
-        let mut cluster = prepare_with(tools, product, 3, &flags, Difference::History).await?;
+        let mut cluster = prepare(tools, product, 3, &flags, Difference::History).await?;
         cluster.start_all().await?;
         let name = wait_for_alarm(&cluster).await?;
         if product == Product::Mainstay {
@@ -112,7 +112,7 @@ pub async fn found_after_compaction(tools: &Tools) -> Result<()> {
         "--compact-hash-check-time=1s",
     ];
     for product in [Product::Etcd, Product::Mainstay] {
-        let mut cluster = prepare_with(tools, product, 3, &flags, Difference::History).await?;
+        let mut cluster = prepare(tools, product, 3, &flags, Difference::History).await?;
         cluster.start_all().await?;
         let mut client = connect(&cluster, None).await?;
         fill::compact(&mut client, 0).await?;
@@ -132,7 +132,7 @@ pub async fn found_without_kept_hashes(tools: &Tools) -> Result<()> {
         "--feature-gates=CompactHashCheck=true",
         "--compact-hash-check-time=1s",
     ];
-    let mut cluster = prepare_with(
+    let mut cluster = prepare(
         tools,
         Product::Mainstay,
         3,
@@ -189,19 +189,19 @@ pub async fn found_without_kept_hashes(tools: &Tools) -> Result<()> {
 
 /// Where the last member has another value of the key `k`.
 #[derive(Clone, Copy, PartialEq)]
-enum Difference {
+pub enum Difference {
     Key,
+    /// It lacks the last write.
+    Missing,
+    /// It has one more write.
+    Extra,
     CompactedKey,
     /// Only etcd's checks look there.
     History,
 }
 
-async fn prepare(tools: &Tools, product: Product, size: usize, flags: &[&str]) -> Result<Cluster> {
-    prepare_with(tools, product, size, flags, Difference::Key).await
-}
-
 /// Restores the members, without starting them.
-async fn prepare_with(
+async fn prepare(
     tools: &Tools,
     product: Product,
     size: usize,
@@ -217,9 +217,17 @@ async fn prepare_with(
         for key in ["a", "b"] {
             client.put(key, vec![0; 1 << 20], None).await?;
         }
-        client.put("k", value, None).await?;
+        let is_different = *file == different;
+        let values: &[&str] = match difference {
+            Difference::Missing if is_different => &[],
+            Difference::Extra if is_different => &["a", "b"],
+            _ => &[value],
+        };
+        for value in values {
+            client.put("k", *value, None).await?;
+        }
         match difference {
-            Difference::Key => {}
+            Difference::Key | Difference::Missing | Difference::Extra => {}
             Difference::CompactedKey => fill::compact(&mut client, 0).await?,
             Difference::History => drop(client.put("k", "same", None).await?),
         }

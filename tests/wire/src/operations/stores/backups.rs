@@ -94,12 +94,9 @@ pub async fn one_store(options: &Options) -> Result<()> {
     }
     let mut own_save = hosting.program("snapshot save own.db");
     command::output(own_save.args(hosting.act_as("a")?.command_flags())).await?;
-    for line in [
-        "restore b own.db --replace",
-        "restore new a.db --client=new",
-    ] {
-        hosting.refused(line, "add --from-store a").await?;
-    }
+    hosting
+        .refused("restore b own.db --replace", "add --from-store a")
+        .await?;
     expect_content(&hosting.client("b")?, "k=b").await?;
     hosting
         .store("restore b a.db --replace --from-store=a")

@@ -89,15 +89,14 @@ pub async fn run(arguments: Restore) -> Result<Store> {
         "there is no store {name:?} to replace; to create it, name its --client"
     );
     check_clients(&stores, &settings).await?;
-    if let Some(other) = of_other_store.map(StoreSettings::from) {
-        let has_no_reader = existing.is_none() && settings.clients.is_empty();
-        ensure!(
-            has_no_reader || has_one_owner(&other, &settings),
-            "{path} is a backup of the store {0}, not of {name}; to give its data to the clients of {name}, add --from-store {0}",
-            other.name
-        );
-    }
     if let Some(store) = &existing {
+        if let Some(other) = of_other_store.map(StoreSettings::from) {
+            ensure!(
+                has_one_owner(&other, &settings),
+                "{path} is a backup of the store {0}, not of {name}; to give its data to the clients of {name}, add --from-store {0}",
+                other.name
+            );
+        }
         let standbys = mainstay_snapshot::standbys(file.try_clone()?)?;
         let name_in_file = if is_one_store || saved.is_none() {
             "default"
