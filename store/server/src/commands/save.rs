@@ -32,7 +32,7 @@ pub struct Arguments {
     #[arg(long)]
     for_older_etcd: bool,
     /// Saves from a running member that has no quorum. The backup can lack acknowledged writes.
-    #[arg(long, conflicts_with = "data_dir")]
+    #[arg(long, conflicts_with_all = ["data_dir", "wal_dir", "committed_only"])]
     without_quorum: bool,
     #[command(flatten)]
     server: Server,

@@ -41,12 +41,11 @@ fn three_members_form_a_cluster_once() {
 }
 
 #[test]
-fn a_member_that_starts_late_still_joins() {
+fn a_new_cluster_waits_for_a_member_that_starts_late() {
     let mut world = World::new(MainstayClusterSpec::default());
     world.unschedulable.insert(2);
     world.settle();
-    assert_eq!(world.condition("Available"), "True QuorumServes");
-    assert_eq!(world.condition("Degraded"), "True MemberUnavailable");
+    assert_eq!(world.condition("Available"), "False Bootstrapping");
     world.unschedulable.clear();
     assert_steps(&mut world, &["record 0 1 2", "record 0 1 2"]);
     assert_ready(&world);
