@@ -121,7 +121,8 @@ pub fn note_ignored_files(values: &mut Values) {
         .filter(names_file)
         .map(|it| it.value.clone());
     let paths = Vec::from_iter(named.chain([values.text(OLD_FLAG).to_owned()]));
-    let bytes_of = |path: &str| read_file(Path::new(path)).ok();
+    // A named pipe can be read only once.
+    let bytes_of = |path: &str| read_file(Some(Path::new(path)).filter(|it| it.is_file())?).ok();
     let used = values.file.as_deref().and_then(bytes_of);
     for path in paths {
         let bytes = bytes_of(&path).filter(|bytes| Some(bytes) != used.as_ref());

@@ -2,7 +2,9 @@
 
 use std::path::PathBuf;
 
-use mainstay_transport::{MemberTlsFiles, TlsPolicy, TlsVersion, supports_cipher_suite};
+use mainstay_transport::{
+    HostUrl, MemberTlsFiles, TlsPolicy, TlsVersion, is_local_url, supports_cipher_suite,
+};
 
 use super::error::FlagError;
 use super::urls::is_tls;
@@ -146,6 +148,10 @@ pub fn peer(
     let Some(mut settings) = tls_settings(values, &PEER, protocol, &[urls])? else {
         return Ok(None);
     };
+    if !urls.iter().any(|url| url.tls) {
+        let warning = "the peer certificates are used only to connect to other members: --listen-peer-urls has no https URL";
+        values.warnings.push(warning.to_owned());
+    }
     settings.policy.verify_source = !values.boolean("peer-skip-client-san-verification");
     Ok(Some(settings))
 }
@@ -160,8 +166,16 @@ fn lists_tls_peer(values: &Values) -> bool {
     discovers || known.any(is_tls)
 }
 
+/// Whether the member listens only on this machine, and advertises another port.
+fn is_behind_proxy(values: &Values, flags: &FlagNames) -> bool {
+    let urls = |flag: &str| items(values.text(flag));
+    let ports = |flag: &str| urls(flag).filter_map(|url| HostUrl::parse(url).ok()?.port);
+    let is_advertised = |port: u16| ports(flags.advertise).any(|other| other == port);
+    urls(flags.listen).all(is_local_url) && !ports(flags.listen).any(is_advertised)
+}
+
 /// Refuses TLS settings that protect none of `urls`. The files may still have another use: for metrics, or for connections
-/// to other members. That is no excuse if the member advertises `https`.
+/// to other members. That is no excuse if the member advertises `https` without a proxy.
 fn check_in_effect(
     values: &Values,
     flags: &FlagNames,
@@ -169,7 +183,8 @@ fn check_in_effect(
     has_other_use: bool,
 ) -> Result<(), FlagError> {
     let has_tls = |flag: &str| items(values.text(flag)).any(is_tls);
-    let breaks_promise = has_tls(flags.advertise) && !has_tls(flags.listen);
+    let breaks_promise =
+        has_tls(flags.advertise) && !has_tls(flags.listen) && !is_behind_proxy(values, flags);
     let is_plain = breaks_promise || !urls.iter().any(|url| url.tls);
     let demands = [flags.cert_auth, flags.allowed_cn, flags.allowed_hostname];
     let files = [

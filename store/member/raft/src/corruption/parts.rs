@@ -25,9 +25,9 @@ pub struct Position {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Subject {
     Keys,
-    /// Finds a member that lacks the last writes of an idle store, or has more. The answers are comparable only if no entry
-    /// after [`ComparedPart::applied_index`] is committed.
-    LatestRevision,
+    /// Finds a member that lacks the last writes of an idle store, or has more. The answers are comparable only if the store
+    /// still has this revision after them.
+    LatestRevision(i64),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,11 +57,6 @@ impl ComparedPart {
     pub fn is_clean(&self) -> bool {
         self.verdict == Verdict::Agree && self.found.skipped().next().is_none()
     }
-
-    /// Each member has answered at this index, or at a later one.
-    pub fn applied_index(&self) -> u64 {
-        self.request.applied_index
-    }
 }
 
 impl CorruptionChecker {
@@ -75,7 +70,7 @@ impl CorruptionChecker {
         let request = HashRequest {
             revision: match subject {
                 Subject::Keys => latest.revision,
-                Subject::LatestRevision => LATEST,
+                Subject::LatestRevision(_) => LATEST,
             },
             compact_revision: Some(NO_COMPACT_REVISION),
             part: Some(HashedPart {

@@ -163,11 +163,9 @@ impl Node {
                 cpu += part.cpu;
                 sleep((part.cpu * PART_PAUSE_FACTOR).max(PART_PAUSE_MIN)).await;
                 if part.next_key.is_none() {
-                    is_clean &= self.is_idle_since(&part)
-                        && (self
-                            .settle(&position, Subject::LatestRevision, on_difference)
-                            .await)
-                            .is_some_and(|part| part.is_clean());
+                    let latest = Subject::LatestRevision(part.found.revision);
+                    let compared = self.settle(&position, latest, on_difference).await;
+                    is_clean &= compared.is_some_and(|part| part.is_clean());
                 }
                 next_key = part.next_key;
             }
@@ -192,8 +190,14 @@ impl Node {
         })
     }
 
-    fn is_idle_since(&self, part: &ComparedPart) -> bool {
-        self.0.applied_state.applied_index() == part.applied_index()
+    fn is_comparable(&self, store: u64, subject: Subject) -> bool {
+        let Subject::LatestRevision(revision) = subject else {
+            return true;
+        };
+        let tenants = self.0.applied_state.tenants();
+        tenants
+            .get(store)
+            .is_some_and(|it| it.store().revision() == revision)
     }
 
     /// Compares a part, and acts on a difference. `None` if the store does not exist, or a difference cannot be confirmed.
@@ -205,14 +209,13 @@ impl Node {
     ) -> Option<ComparedPart> {
         let (checker, began) = (&self.0.corruption, Instant::now());
         let mut is_repetition = false;
-        loop {
+        while self.is_comparable(position.store, subject) {
             let part = checker.compare_part(position, subject).await?;
             if part.verdict != Verdict::Agree {
                 self.read_barrier(Instant::now() + REQUEST_TIMEOUT)
                     .await
                     .ok()?;
-                let is_comparable = subject == Subject::Keys || self.is_idle_since(&part);
-                if !is_comparable || !self.is_leader() {
+                if !self.is_comparable(position.store, subject) || !self.is_leader() {
                     return None;
                 }
                 // A refill replaces a store under its id, so two members can hash different stores for one request. After the
@@ -242,5 +245,6 @@ impl Node {
             }
             sleep(TICK).await;
         }
+        None
     }
 }

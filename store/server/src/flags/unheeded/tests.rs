@@ -251,6 +251,9 @@ fn tls_settings_need_a_url_that_uses_them() {
         format!("{peer} {OTHERS}"),
         format!("{peer} --data-dir=$DIR/full"),
         FILES.to_owned(),
+        format!(
+            "{FILES} --listen-peer-urls=http://127.0.0.1:2 --initial-advertise-peer-urls=https://a:1"
+        ),
         "--auto-tls=false --client-cert-auth=false --cert-file= --peer-trusted-ca-file=".to_owned(),
     ] {
         assert_eq!(start(None, &words), Ok(()), "{words}");

@@ -10,6 +10,7 @@ use mainstay_harness::member::Member;
 use mainstay_harness::process::wait_async;
 use mainstay_proto::etcdserverpb as pb;
 use tokio::process::Command;
+use tokio::task::JoinSet;
 use tonic::Code;
 
 use super::tools::Tools;
@@ -19,6 +20,7 @@ use crate::support::command;
 use crate::support::plain_http::metric;
 
 const ALARM_WAIT: Duration = Duration::from_secs(30);
+const GRANT_INTERVAL: Duration = Duration::from_millis(50);
 /// The member with the other backup: its position and its name.
 const DIFFERENT_MEMBER: usize = 2;
 const DIFFERENT_NAME: &str = "m2";
@@ -36,6 +38,9 @@ pub async fn stops_one_member(tools: &Tools, leads: bool, difference: Difference
         cluster.members[at].set_flags(["--election-timeout=3000".to_owned()]);
     }
     cluster.members.iter_mut().try_for_each(Member::start)?;
+    let client = etcd_client::Client::connect([cluster.members[0].client_url()], None).await?;
+    let mut grants = JoinSet::new();
+    grants.spawn(grant_leases(client));
     let different = &mut cluster.members[DIFFERENT_MEMBER];
     // The second start does not serve at all.
     for has_served in [true, false] {
@@ -75,6 +80,14 @@ pub async fn stops_one_member(tools: &Tools, leads: bool, difference: Difference
         .await?;
     ensure!(alarms.get_ref().alarms.is_empty(), "{alarms:?}");
     Ok(())
+}
+
+/// Entries that change no key must not keep the check from its work. A grant may fail while there is no leader.
+async fn grant_leases(mut client: etcd_client::Client) {
+    loop {
+        drop(client.lease_grant(600, None).await);
+        tokio::time::sleep(GRANT_INTERVAL).await;
+    }
 }
 
 /// Nobody can tell which of two members is right.
