@@ -70,7 +70,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
 /// Returns the member's version.
 async fn download(arguments: &Arguments, file: &File) -> Result<String> {
     // This may ask for the password, which must not count for the time limit.
-    arguments.server.credentials()?;
+    drop(arguments.server.credentials()?);
     let limit = arguments.server.command_timeout().unwrap_or(START_TIMEOUT);
     let started = timeout(limit, start(arguments)).await;
     let snapshot =
