@@ -226,7 +226,7 @@ fn tls_settings_need_a_url_that_uses_them() {
         ),
         (
             format!(
-                "{CLIENT} {AUTH} --listen-client-http-urls=https://127.0.0.1:2 --advertise-client-urls=https://a:1"
+                "{CLIENT} {AUTH} --listen-client-urls=http://0.0.0.0:1 --listen-client-http-urls=https://127.0.0.1:2 --advertise-client-urls=https://a:1"
             ),
             "--listen-client-urls",
         ),
