@@ -52,7 +52,7 @@ impl Machines {
                 "PATH=\"$PWD/bin:$PATH\" MACHINE=\"$PWD/{name}\" OWNER=$(id -un) NEW_PROGRAM={subject:?}
                  PROGRAM=\"$MACHINE/mainstay\" CONFIG_DIR=\"$MACHINE/etc\" DATA_DIR=\"$MACHINE/data\"
                  NAME={name} CLIENT_URL={client_url} PEER_URL={peer_url} CLUSTER={cluster} ENDPOINTS={endpoints}
-                 HOST1=127.0.0.1 HOST2=127.0.0.1 HOST3=127.0.0.1 TOKEN=restored BACKUP=\"$PWD/backup.db\"
+                 HOST1=127.0.0.1 HOST2=127.0.0.1 HOST3=127.0.0.1 TOKEN=restored BUMP=31760000000000 BACKUP=\"$PWD/backup.db\"
                  export ETCDCTL_ENDPOINTS={client_url} ETCDCTL_DIAL_TIMEOUT=15s ETCDCTL_COMMAND_TIMEOUT=15s\n"
             ));
         }
