@@ -124,7 +124,7 @@ pub async fn over_tls(scenario: &mut Scenario) -> Result<()> {
     }
     let _name_server = start_name_server(scenario, records)?;
     for at in 1..=IMPOSTOR {
-        scenario.peer(at).start()?;
+        scenario.start_without_all_founders(at)?;
     }
     let with_tls = |flag: String| {
         let mut flags = vec![flag];

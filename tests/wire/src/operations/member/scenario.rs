@@ -41,6 +41,13 @@ pub struct Output {
 }
 
 impl Scenario {
+    /// Starts a founder that does not wait for all the others. etcd never does, and ignores the variable.
+    pub fn start_without_all_founders(&mut self, at: usize) -> Result<()> {
+        let consent = ("ETCD_ACCEPT_ABSENT_FOUNDERS".to_owned(), "true".to_owned());
+        self.peer(at).environment.push(consent);
+        self.peer(at).start()
+    }
+
     pub async fn start(plan: &Plan, options: &Options) -> Result<Scenario> {
         let mut scenario = Scenario {
             cluster: Cluster::start(plan).await?,

@@ -224,7 +224,7 @@ pub async fn not_yet_up(scenario: &mut Scenario) -> Result<()> {
         scenario.peer(at).set_flags([list.clone(), token]);
     }
     for at in 1..late_member {
-        scenario.peer(at).start()?;
+        scenario.start_without_all_founders(at)?;
     }
     scenario.retry(1, "put k v").await?;
     scenario.learn_ids(1).await?;
