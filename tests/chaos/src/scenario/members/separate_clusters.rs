@@ -181,6 +181,9 @@ async fn check_intent_file(options: &Options) -> anyhow::Result<()> {
     let file = directory.join("intent.json");
     let flag = format!("--membership-intent-file={}", file.display());
     cluster.members[2].set_flags([flag]);
+    for member in &mut cluster.members[..2] {
+        member.set_flags(["--accept-absent-founders".to_owned()]);
+    }
     cluster.heal()?;
     cluster.wait_serving(&[0, 1], HEAL_TIMEOUT).await?;
     wait_not_ready(&mut cluster, "intent").await?;
