@@ -1,7 +1,7 @@
 //! Tests the planner against a small simulated cluster: readable scenarios, and properties over thousands of random
 //! histories.
 //!
-//! The simulation includes the StatefulSet controller, pods, volumes, servers with their intents, and the member list.
+//! The simulation includes the StatefulSet controller, nodes, pods, volumes, servers with their intents, and the member list.
 //! It models what these components really do, not what the planner expects them to do.
 
 mod act;
@@ -13,9 +13,11 @@ mod former_cluster;
 mod history;
 mod interference;
 mod kubernetes;
+mod nodes;
 mod observe;
 mod people;
 mod people_properties;
+mod placement;
 mod properties;
 mod random_events;
 mod safety_checks;

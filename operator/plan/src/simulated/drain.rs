@@ -33,8 +33,20 @@ impl World {
             .pods
             .iter()
             .filter(|(other, pod)| **other != ordinal && pod.ready);
-        let is_pending = !pod.running && !pod.crashing;
+        let is_pending = !self.seems_to_run(pod) && !pod.crashing;
         others.count() >= needed as usize || is_pending || !pod.ready && self.drain.evicts_unready
+    }
+
+    /// In a world with nodes, the drain evicts the pods of the nodes that are being drained.
+    pub fn find_pods_to_drain(&mut self) {
+        if self.site.nodes.is_empty() {
+            return;
+        }
+        let is_draining = |node| self.site.nodes[node].is_draining;
+        let pods = self.pods.iter();
+        let pods =
+            pods.filter(|(_, pod)| pod.stopping.is_none() && pod.node.is_some_and(is_draining));
+        self.drain.waiting = pods.map(|(ordinal, _)| *ordinal).collect();
     }
 
     /// Records a violation if an eviction stops the cluster although it has a budget.
@@ -52,9 +64,12 @@ impl World {
         let (uid, is_ready) = (pod.uid.clone(), pod.ready);
         let list = self.raft.iter().flat_map(|raft| &raft.list);
         let voters = list.filter(|member| !member.learner).count();
+        // No budget can account for a failed node that Kubernetes has not noticed yet.
+        let mut pods = self.pods.values();
+        let is_misled = pods.any(|pod| pod.ready && self.site.is_unattended(pod.node));
         let id = self
             .active_member(ordinal)
-            .filter(|_| is_ready && self.drain.min_available.is_some());
+            .filter(|_| is_ready && !is_misled && self.drain.min_available.is_some());
         if id.is_some_and(|id| !self.others_are_quorum(id, voters)) {
             self.violations.push(format!(
                 "a drain evicts the pod at {ordinal}, and the others are not a quorum"

@@ -5,6 +5,8 @@ use crate::step::{Part, TlsStep};
 use crate::{Plan, Step, StepResults, plan};
 use mainstay_operator_api::MainstayClusterSpec;
 
+use crate::simulated::nodes::NodeName;
+use crate::simulated::placement::Storage;
 use crate::simulated::world::World;
 
 /// The maximum number of reconciles in one call of `settle`. Each of them is followed by at most one tick.
@@ -232,10 +234,23 @@ impl World {
 
 /// Creates a cluster with this number of members, and runs the operator until the cluster is ready.
 pub fn running_cluster(replicas: u32) -> World {
+    cluster_on(replicas, Storage::default(), &[])
+}
+
+/// A world with these nodes, in which the operator has not run yet.
+pub fn world_on(replicas: u32, storage: Storage, nodes: &[NodeName]) -> World {
     let mut world = World::new(MainstayClusterSpec {
         replicas,
         ..MainstayClusterSpec::default()
     });
+    world.site.storage = storage;
+    nodes.iter().for_each(|node| world.switch_on(node));
+    world
+}
+
+/// Like [`running_cluster`], on these nodes.
+pub fn cluster_on(replicas: u32, storage: Storage, nodes: &[NodeName]) -> World {
+    let mut world = world_on(replicas, storage, nodes);
     world.settle();
     assert_eq!(
         world.condition("Ready"),

@@ -18,7 +18,10 @@ pub const FETCHING: &str = "PodInitializing";
 impl World {
     pub fn tick(&mut self) {
         self.now = self.later(TICK);
+        self.run_node_controller();
         self.run_stateful_set_controller();
+        self.run_scheduler();
+        self.attach_volumes();
         self.grow_volumes();
         self.run_kubelet();
         self.check_trust();
@@ -26,6 +29,7 @@ impl World {
         self.run_servers();
         self.elect();
         self.update_readiness();
+        self.find_pods_to_drain();
         self.continue_drain();
         self.apply_access_rules();
     }
@@ -148,6 +152,9 @@ impl World {
                 continue;
             }
             // A silent node neither stops its pods nor reports that they have stopped.
+            if self.site.is_unattended(pod.node) {
+                continue;
+            }
             if pod.silent {
                 pod.running = false;
                 continue;
@@ -163,6 +170,18 @@ impl World {
                     pod.running = false;
                 }
                 continue;
+            }
+            if !self.site.nodes.is_empty() && !pod.running {
+                let Some(node) = pod.node else {
+                    pod.waiting = Some("Unschedulable".to_owned());
+                    continue;
+                };
+                let own = self.volumes.get(ordinal).and_then(|it| it.disk.as_ref());
+                let mut disks = own.into_iter().chain(self.site.backups_of(pod));
+                if !disks.all(|disk| self.site.can_mount(disk, node)) {
+                    pod.waiting = Some("ContainerCreating".to_owned());
+                    continue;
+                }
             }
             let version = pod.revision.split('/').next().unwrap_or_default();
             pod.crashing |= !pod.running && self.crashing_versions.contains(version);
@@ -225,7 +244,8 @@ impl World {
             .map(|stored| stored.record.intents(&self.cluster))
             .unwrap_or_default();
         let files = loaded_certificates(&self.tls);
-        if let Some(pod) = self.pods.get_mut(&ordinal).filter(|pod| pod.running) {
+        let pod = self.pods.get_mut(&ordinal);
+        if let Some(pod) = pod.filter(|pod| pod.running && !self.site.is_unattended(pod.node)) {
             pod.files_updated = self.now;
             pod.intent = intents.get(&ordinal).cloned();
             pod.loaded = files;
@@ -237,7 +257,9 @@ impl World {
         let used: Vec<u32> = self
             .pods
             .iter()
-            .filter(|(_, pod)| pod.running || pod.crashing || pod.node_gone || pod.silent)
+            .filter(|(_, pod)| {
+                pod.node.is_some() || pod.running || pod.crashing || pod.node_gone || pod.silent
+            })
             .map(|(ordinal, _)| *ordinal)
             .collect();
         self.volumes
@@ -259,7 +281,11 @@ impl World {
                 .any(|member| Some(member.id) == id && !member.learner);
             let serves = pod.running && is_voter && raft.leader != 0 && pod.stopping.is_none();
             // `/readyz` of every member fails while an alarm CORRUPT is active.
-            pod.ready = serves && !raft.is_corrupt();
+            if self.site.is_unattended(pod.node) {
+                pod.ready &= !pod.silent && !pod.node_gone;
+            } else {
+                (pod.ready, pod.was_running) = (serves && !raft.is_corrupt(), pod.running);
+            }
             pod.unready_since = match (pod.ready, pod.unready_since) {
                 (true, _) => None,
                 (false, since) => since.or(Some(now)),

@@ -11,6 +11,7 @@ use crate::observed::{
     PasswordView, Pod, PodPhase, Probe, Problem, RestoreView, TlsView, Volume,
 };
 use crate::simulated::kubernetes::FETCHING;
+use crate::simulated::nodes::zone_of;
 use crate::simulated::world::{RESTORES, SimPod, SimVolume, World};
 use crate::step::Part;
 
@@ -104,7 +105,7 @@ impl World {
         Pod {
             uid: pod.uid.clone(),
             revision: pod.revision.clone(),
-            phase: if pod.running {
+            phase: if self.seems_to_run(pod) {
                 PodPhase::Running
             } else {
                 PodPhase::Pending
@@ -117,9 +118,9 @@ impl World {
             out_of_memory: false,
             out_of_disk: pod.out_of_disk,
             node_gone: pod.node_gone,
-            silent_node: pod.silent.then(|| "far".to_owned()),
-            node: None,
-            zone: None,
+            silent_node: pod.silent.then(|| pod.node.unwrap_or("far").to_owned()),
+            node: pod.node.map(str::to_owned),
+            zone: pod.node.map(|node| zone_of(node).to_owned()),
             created: Some(pod.created),
             unready_since: pod.unready_since,
             restores: pod.revision.ends_with(RESTORES),

@@ -12,6 +12,7 @@ mod failures;
 mod full_stop;
 mod health;
 mod hibernation;
+mod kubernetes_nodes;
 mod life;
 mod maintenance;
 mod members;

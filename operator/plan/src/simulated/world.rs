@@ -15,6 +15,8 @@ use crate::observed::{
 use crate::record::Record;
 use crate::simulated::drain::Drain;
 use crate::simulated::interference::Interference;
+use crate::simulated::nodes::{NodeName, Site};
+use crate::simulated::placement::SimDisk;
 use crate::step::Part;
 
 /// The length of a tick in seconds.
@@ -29,7 +31,11 @@ pub struct SimPod {
     pub uid: String,
     pub revision: String,
     pub created: Timestamp,
+    /// `None` until it is scheduled, and in a world without nodes.
+    pub node: Option<NodeName>,
     pub running: bool,
+    /// Whether its kubelet last reported that it runs.
+    pub was_running: bool,
     /// Ticks until the pod has stopped. `None` if it is not being deleted.
     pub stopping: Option<u32>,
     pub node_gone: bool,
@@ -75,6 +81,8 @@ pub struct SimVolume {
     /// Used bytes. The server exits when the volume is full.
     pub used_bytes: u64,
     pub data: Option<Data>,
+    /// Its PersistentVolume. `None` until its pod is scheduled, and in a world without nodes.
+    pub disk: Option<SimDisk>,
 }
 
 /// The data directory of a member.
@@ -126,6 +134,7 @@ pub struct World {
     pub template: String,
     /// The rendered objects that exist.
     pub parts: BTreeSet<Part>,
+    pub site: Site,
     pub pods: BTreeMap<u32, SimPod>,
     pub volumes: BTreeMap<u32, SimVolume>,
     /// Ordinals with a claim that does not belong to the cluster.
@@ -216,6 +225,7 @@ impl World {
             workload: None,
             template: String::new(),
             parts: BTreeSet::new(),
+            site: Site::default(),
             pods: BTreeMap::new(),
             volumes: BTreeMap::new(),
             foreign_volumes: BTreeSet::new(),
@@ -295,6 +305,15 @@ impl World {
     }
 
     pub fn is_bound(&self, volume: &SimVolume) -> bool {
+        self.can_provision(volume) && (self.site.nodes.is_empty() || volume.disk.is_some())
+    }
+
+    /// Whether the pod has the phase `Running`. The phase is outdated while its node does not report.
+    pub fn seems_to_run(&self, pod: &SimPod) -> bool {
+        pod.running || pod.was_running && self.site.is_unattended(pod.node)
+    }
+
+    pub fn can_provision(&self, volume: &SimVolume) -> bool {
         let class = volume.class.as_ref();
         !class.is_some_and(|class| self.absent_classes.contains(class))
             && volume.capacity <= self.largest_volume
