@@ -57,7 +57,7 @@ spec:
                 nullable: true
                 properties:
                   encryptionKeySecret:
-                    description: Encrypts the archive, but not the schedule's other backups. Without this key, the archive cannot be restored.
+                    description: The same as `destination.encryptionKeySecret`.
                     nullable: true
                     properties:
                       name:
@@ -130,6 +130,21 @@ spec:
                     required:
                     - account
                     - container
+                    type: object
+                  encryptionKeySecret:
+                    description: Encrypts every backup and archive that is stored here. Without this key, they cannot be restored.
+                    nullable: true
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: 'must be the name of a Kubernetes object: lower case letters, digits, dashes and dots, beginning and ending with a letter or digit'
+                          rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
+                    required:
+                    - name
                     type: object
                   gcs:
                     description: A bucket of Google Cloud Storage.
@@ -418,6 +433,9 @@ spec:
             - destination
             - schedule
             type: object
+            x-kubernetes-validations:
+            - message: 'one key encrypts the backups and the archive: remove continuous.encryptionKeySecret'
+              rule: '!has(self.destination.encryptionKeySecret) || !has(self.continuous) || !has(self.continuous.encryptionKeySecret) || self.destination.encryptionKeySecret.name == self.continuous.encryptionKeySecret.name'
           status:
             default:
               observedGeneration: -1

@@ -253,6 +253,21 @@ spec:
                                 - account
                                 - container
                                 type: object
+                              encryptionKeySecret:
+                                description: Encrypts every backup and archive that is stored here. Without this key, they cannot be restored.
+                                nullable: true
+                                properties:
+                                  name:
+                                    description: Name of the Secret.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: 'must be the name of a Kubernetes object: lower case letters, digits, dashes and dots, beginning and ending with a letter or digit'
+                                      rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
+                                required:
+                                - name
+                                type: object
                               gcs:
                                 description: A bucket of Google Cloud Storage.
                                 nullable: true

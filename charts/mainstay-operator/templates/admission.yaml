@@ -145,13 +145,13 @@ spec:
   "certificates" (include "operator.certificateSettings" .)
   "resources" (list "mainstayclusters")
   "claims" (include "operator.replacesData" .)
-  "secrets" (print (include "operator.changedFields" (list "?tls.?secrets" "?image.?pullSecrets" "?auth.?rootSecret" "?bootstrap.?restoreFrom.?archive.?encryptionKeySecret")) " || " (include "operator.destinationSecrets" $restored))
+  "secrets" (print (include "operator.changedFields" (list "?tls.?secrets" "?image.?pullSecrets" "?auth.?rootSecret" "?bootstrap.?restoreFrom.?archive.?encryptionKeySecret" (print $restored ".?encryptionKeySecret"))) " || " (include "operator.destinationSecrets" $restored))
   "pods" (print (include "operator.changedFields" (concat (list "?image.?repository" "?server.?extraArgs" "?scheduling.?affinity" "?scheduling.?tolerations" "?scheduling.?priorityClassName") $podTemplate)) " || " (include "operator.destinationPods" $restored) " || " (include "operator.changedFields" (list $adopts)) " && object.spec." $adopts ".orValue(false)")
 ) }}
 {{- include "operator.references" (dict
   "root" .
   "resources" (list "mainstaybackups" "mainstaybackupschedules")
-  "secrets" (print (include "operator.destinationSecrets" "?destination") " || " (include "operator.changedFields" (list "?continuous.?encryptionKeySecret")))
+  "secrets" (print (include "operator.destinationSecrets" "?destination") " || " (include "operator.changedFields" (list "?continuous.?encryptionKeySecret" "?destination.?encryptionKeySecret")))
   "pods" (print (include "operator.destinationPods" "?destination") " || " (include "operator.changedFields" (list "?podTemplate.?labels" "?podTemplate.?annotations")))
 ) }}
 {{- include "operator.references" (dict

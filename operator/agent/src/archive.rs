@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use mainstay_archive::archiver::{self, Settings};
-use mainstay_archive::{Archive, Key, commands, split_store_folder};
+use mainstay_archive::{Archive, commands, split_store_folder};
 use mainstay_client::Client;
 use mainstay_transport::ClientFiles;
 use tokio::signal::unix::{SignalKind, signal};
@@ -17,9 +17,6 @@ use super::SnapshotLocation;
 pub struct Location {
     #[command(flatten)]
     pub place: SnapshotLocation,
-    /// A file with the key that encrypts the archive.
-    #[arg(long, env = "MAINSTAY_ENCRYPTION_KEY_FILE", value_name = "FILE")]
-    pub encryption_key_file: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -46,8 +43,7 @@ pub struct Arguments {
 
 impl Location {
     fn open(&self, name: &str, create: bool) -> Result<Archive> {
-        let key = self.encryption_key_file.as_deref().map(Key::read);
-        self.place.open()?.archive(name, create, key.transpose()?)
+        self.place.open()?.archive(name, create, self.place.key()?)
     }
 
     pub async fn open_to_read(&self) -> Result<Archive> {

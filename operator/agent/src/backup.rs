@@ -1,5 +1,5 @@
-//! `agent backup`: takes a snapshot of a cluster, verifies its checksum, and stores it. Then it reads the stored snapshot
-//! back into a file, which the next container restores.
+//! `agent backup`: takes a snapshot of a cluster, verifies its checksum, and stores it, encrypted if the destination has a key.
+//! Then it reads the stored snapshot back into a file, which the next container restores.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
+use mainstay_archive::Key;
 use mainstay_operator_member::{Address, Credentials, Member};
 use mainstay_transport::Resolver;
 use serde::{Deserialize, Serialize};
@@ -16,7 +17,8 @@ use tokio::io::AsyncReadExt;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
-use super::{Outcome, SnapshotLocation, find, read, unless_stopped, write_outcome};
+use super::destination::Destination;
+use super::{Outcome, SnapshotLocation, encryption, find, read, unless_stopped, write_outcome};
 
 /// The snapshot fails if the member neither sends data nor answers for this time.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
@@ -64,8 +66,9 @@ async fn back_up(arguments: &Arguments) -> Result<Outcome> {
     // Listen for SIGTERM from the start, so that the upload (`put`) also sees a signal that arrived before it began.
     let mut sigterm = signal(SignalKind::terminate()).context("cannot receive signals")?;
     let destination = arguments.location.open()?;
+    let (name, key) = (&arguments.location.name, arguments.location.key()?);
     if arguments.reuse {
-        let earlier = find::read_earlier(&destination, &arguments.location.name, &arguments.file);
+        let earlier = find::read_earlier(&destination, name, key.as_ref(), &arguments.file);
         match unless_stopped(sigterm.recv(), earlier).await {
             Ok(Some(earlier)) => return Ok(earlier),
             Ok(None) => {}
@@ -81,11 +84,14 @@ async fn back_up(arguments: &Arguments) -> Result<Outcome> {
         .ok()
         .map(|status| format!("{:x}", status.cluster_id));
     let received = unless_stopped(sigterm.recv(), receive(&member, &arguments.file)).await?;
-    destination
-        .put(&arguments.location.name, &arguments.file, sigterm.recv())
-        .await?;
-    tokio::fs::remove_file(&arguments.file).await?;
-    let stored = read::read_back(&destination, &arguments.location.name, &arguments.file).await?;
+    let stored = store(
+        &destination,
+        name,
+        key.as_ref(),
+        &arguments.file,
+        sigterm.recv(),
+    )
+    .await?;
     if stored != received {
         bail!("the snapshot that was read back differs from the one that was stored");
     }
@@ -98,6 +104,23 @@ async fn back_up(arguments: &Arguments) -> Result<Outcome> {
         cluster_id,
         ..Outcome::new(arguments.location.name.clone(), stored)
     })
+}
+
+/// Stores the snapshot in `file`, and replaces the file with what the destination returns.
+async fn store(
+    destination: &Destination,
+    name: &str,
+    key: Option<&Key>,
+    file: &Path,
+    stop: impl Future,
+) -> Result<StoredSnapshot> {
+    if let Some(key) = key {
+        let encrypted = encryption::encrypt(file, key).await;
+        encrypted.context("cannot encrypt the snapshot")?;
+    }
+    destination.put(name, file, stop).await?;
+    tokio::fs::remove_file(file).await?;
+    read::read_back(destination, name, key, file).await
 }
 
 async fn connect(arguments: &Arguments) -> Result<Member> {
@@ -218,6 +241,49 @@ mod tests {
         assert!(error.contains("checksum"), "{error}");
         std::fs::write(&path, "short").unwrap();
         assert!(verify_snapshot(&path).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_key_encrypts_the_stored_file_and_is_needed_only_for_such_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, raw) = (dir.path().join("file"), dir.path().join("raw"));
+        let snapshot = [&b"password"[..], &Sha256::digest(b"password")].concat();
+        let [key, other] = [b'a', b'b'].map(|letter| Key::new(&[letter; 32]).unwrap());
+        for destination in [
+            Destination::Folder(dir.path().join("volume")),
+            Destination::Bucket(crate::Bucket::in_memory("a").unwrap()),
+        ] {
+            for (name, used) in [("plain.db", None), ("encrypted.db", Some(&key))] {
+                std::fs::write(&file, &snapshot).unwrap();
+                let stop = std::future::pending::<()>();
+                store(&destination, name, used, &file, stop).await.unwrap();
+                assert_eq!(std::fs::read(&file).unwrap(), snapshot);
+                destination.get(name, &raw).await.unwrap();
+                let stored = std::fs::read(&raw).unwrap();
+                let is_readable = stored.windows(8).any(|bytes| bytes == b"password");
+                assert_eq!(is_readable, used.is_none(), "{name}");
+                let read = read::read_back(&destination, name, Some(&key), &file);
+                read.await.unwrap();
+                assert_eq!(std::fs::read(&file).unwrap(), snapshot);
+            }
+            for (given, advice) in [(None, "encryptionKeySecret"), (Some(&other), "wrong key")] {
+                let read = read::read_back(&destination, "encrypted.db", given, &file);
+                let error = format!("{:#}", read.await.unwrap_err());
+                assert!(
+                    error.contains(advice) && error.contains(&key.id()),
+                    "{error}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn a_destination_with_a_key_is_never_used_without_it() {
+        let mut location = SnapshotLocation::in_volume(Path::new("none"));
+        assert!(location.key().unwrap().is_none());
+        location.destination =
+            r#"{"volume": {"claimName": "x"}, "encryptionKeySecret": {"name": "k"}}"#.to_owned();
+        assert!(location.key().is_err());
     }
 
     #[tokio::test]

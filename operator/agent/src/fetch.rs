@@ -82,7 +82,8 @@ async fn fetch_if_needed(arguments: &Arguments) -> Result<()> {
         return Ok(());
     }
     let place = &arguments.location.place;
-    let copied = read::read_back(&place.open()?, &place.name, &part).await;
+    let key = place.key()?;
+    let copied = read::read_back(&place.open()?, &place.name, key.as_ref(), &part).await;
     if copied.is_err() {
         remove(&part)?;
     }
@@ -134,7 +135,6 @@ mod tests {
             run(&Arguments {
                 location: Location {
                     place: crate::SnapshotLocation::in_volume(self.0.path()),
-                    encryption_key_file: None,
                 },
                 archive: false,
                 restore: Restore::default(),

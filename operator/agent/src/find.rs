@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 use clap::Args;
+use mainstay_archive::Key;
 
 use super::destination::Destination;
 use super::{FileName, Outcome, SnapshotLocation, read, report_failure};
@@ -52,6 +53,7 @@ pub async fn check(arguments: &Arguments) -> Result<()> {
 pub async fn read_earlier(
     destination: &Destination,
     own_name: &str,
+    key: Option<&Key>,
     file: &Path,
 ) -> Result<Option<Outcome>> {
     let Some(own_name) = FileName::parse(own_name) else {
@@ -66,7 +68,7 @@ pub async fn read_earlier(
     };
     let name = name.to_string();
     tracing::info!(name, "found the file of an earlier backup with this name");
-    let stored = read::read_back(destination, &name, file).await?;
+    let stored = read::read_back(destination, &name, key, file).await?;
     Ok(Some(Outcome {
         found_from: Some(stored_at),
         ..Outcome::new(name, stored)
@@ -97,7 +99,7 @@ mod tests {
                 std::fs::write(&from, content).unwrap();
                 destination.put(name, &from, pending::<()>()).await.unwrap();
             };
-            let find = async || read_earlier(&destination, &own, &to).await;
+            let find = async || read_earlier(&destination, &own, None, &to).await;
             assert_eq!(find().await.unwrap(), None);
             for other in [
                 own.clone(),

@@ -5,6 +5,7 @@ mod archive;
 mod backup;
 mod bucket;
 mod destination;
+mod encryption;
 mod erase;
 mod fetch;
 mod file_name;
@@ -15,6 +16,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
+use mainstay_archive::Key;
+use mainstay_operator_api::archive::KeySecret;
+use mainstay_operator_api::backup::Destination as DestinationSpec;
 use serde::{Deserialize, Serialize};
 use tokio::fs::File;
 use tokio::io::AsyncWriteExt;
@@ -25,6 +29,9 @@ pub use file_name::FileName;
 pub use find::NotFound;
 use mainstay_bucket::Bucket;
 pub use mainstay_connect::namespace::VARIABLE as NAMESPACE_VARIABLE;
+
+/// Where the Secret with the key of a destination is mounted.
+const KEY_SECRET: &str = "/encryption-key";
 
 #[derive(Debug, Subcommand)]
 pub enum Task {
@@ -83,11 +90,23 @@ pub struct SnapshotLocation {
     /// Where the Secret with the credentials for the bucket is mounted, if there is one.
     #[arg(long, default_value = "/credentials")]
     credentials: PathBuf,
+    /// A file with the key of the backup or archive. Default: the mounted Secret, if the destination names one.
+    #[arg(long, env = "MAINSTAY_ENCRYPTION_KEY_FILE", value_name = "FILE")]
+    encryption_key_file: Option<PathBuf>,
 }
 
 impl SnapshotLocation {
     fn open(&self) -> Result<Destination> {
         Destination::open(&self.destination, &self.volume, &self.credentials)
+    }
+
+    fn key(&self) -> Result<Option<Key>> {
+        let destination: DestinationSpec =
+            serde_json::from_str(&self.destination).context("--destination is invalid")?;
+        let secret = destination.encryption_key_secret;
+        let mounted = secret.map(|_| Path::new(KEY_SECRET).join(KeySecret::KEY));
+        let file = self.encryption_key_file.clone().or(mounted);
+        file.as_deref().map(Key::read).transpose()
     }
 }
 
@@ -100,6 +119,7 @@ impl SnapshotLocation {
             name: "a.db".to_owned(),
             volume: path.to_owned(),
             credentials: path.join("none"),
+            encryption_key_file: None,
         }
     }
 

@@ -4,10 +4,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
+use mainstay_archive::Key;
 
 use super::backup::{StoredSnapshot, verify_snapshot};
 use super::destination::Destination;
-use super::{NotFound, Outcome, SnapshotLocation, find, write_outcome};
+use super::{NotFound, Outcome, SnapshotLocation, encryption, find, write_outcome};
 
 #[derive(Debug, Args)]
 pub struct Arguments {
@@ -30,22 +31,26 @@ pub async fn run(arguments: &Arguments) -> Result<()> {
 
 async fn read(arguments: &Arguments) -> Result<Outcome> {
     let (destination, name) = (arguments.location.open()?, &arguments.location.name);
+    let key = arguments.location.key()?;
     if arguments.reuse {
-        let earlier = find::read_earlier(&destination, name, &arguments.file).await?;
+        let earlier = find::read_earlier(&destination, name, key.as_ref(), &arguments.file).await?;
         let missing = NotFound("of an earlier backup with this name".to_owned());
         return Ok(earlier.ok_or(missing)?);
     }
-    let stored = read_back(&destination, name, &arguments.file).await?;
+    let stored = read_back(&destination, name, key.as_ref(), &arguments.file).await?;
     Ok(Outcome::new(name.clone(), stored))
 }
 
-/// Copies a stored snapshot into a file. Returns an error if the snapshot is damaged.
+/// Copies a stored snapshot into a file, and decrypts it. Returns an error if the snapshot is damaged.
 pub async fn read_back(
     destination: &Destination,
     name: &str,
+    key: Option<&Key>,
     file: &Path,
 ) -> Result<StoredSnapshot> {
     destination.get(name, file).await?;
+    let decrypted = encryption::decrypt(file, key).await;
+    decrypted.with_context(|| format!("cannot decrypt {name}"))?;
     let verified = verify_snapshot(file).await;
     verified.with_context(|| format!("{name} is not a valid snapshot"))
 }

@@ -23,7 +23,7 @@ pub struct ContinuousSpec {
     #[serde(default = "default_retention")]
     #[schemars(length(max = 5), regex(pattern = "^[1-9][0-9]{0,3}[hd]$"))]
     pub retention: String,
-    /// Encrypts the archive, but not the schedule's other backups. Without this key, the archive cannot be restored.
+    /// The same as `destination.encryptionKeySecret`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption_key_secret: Option<KeySecret>,
 }

@@ -11,6 +11,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::archive::KeySecret;
 use crate::name_schema::{NAME_MAX, NameSchema, name_length};
 
 pub use destination::{
@@ -75,6 +76,13 @@ impl MainstayBackup {
         self.status.as_ref()?.phase
     }
 
+    /// The destination with the key that encrypts the file.
+    pub fn destination_with_key(&self) -> Destination {
+        let status = self.status.as_ref();
+        let key = status.and_then(|status| status.encryption_key_secret.as_ref());
+        self.spec.destination.or_key(key)
+    }
+
     /// Whether the backup is complete or has failed.
     pub fn is_finished(&self) -> bool {
         matches!(
@@ -122,13 +130,16 @@ pub struct MainstayBackupStatus {
     /// Name of the file in the folder of the volume, or below the prefix of the bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
+    /// If the destination names no key: that of a schedule of the cluster with the same volume or bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption_key_secret: Option<KeySecret>,
     /// Revision of the cluster's default store that the snapshot contains.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<i64>,
-    /// Size of the file in bytes.
+    /// Size of the unencrypted file in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<i64>,
-    /// SHA-256 of the file, hexadecimal.
+    /// SHA-256 of the unencrypted file, hexadecimal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sha256: Option<String>,
     /// Number of keys that a restore of the file has found in the default store.

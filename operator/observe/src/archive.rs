@@ -16,7 +16,7 @@ pub(crate) async fn find(
     source: &ArchiveSource,
 ) -> Result<SnapshotRef, String> {
     let mut source = source.clone();
-    let (at, path) = match from {
+    let (mut at, path) = match from {
         Some(from) => (from.at.clone(), from.path.clone()),
         None => {
             let name = source.schedule.take().unwrap_or_default();
@@ -36,13 +36,13 @@ pub(crate) async fn find(
                     "the archiver of MainstayBackupSchedule {name} has not stored the last writes yet; its condition Archiving says why. To give them up, suspend the schedule"
                 ));
             }
-            let key = spec
-                .continuous
-                .and_then(|continuous| continuous.encryption_key_secret);
-            source.encryption_key_secret = source.encryption_key_secret.or(key);
-            (spec.destination, archive::path(namespace, &spec.cluster))
+            let path = archive::path(namespace, &spec.cluster);
+            (spec.destination_with_key(), path)
         }
     };
+    // The pod mounts one key.
+    let key = at.encryption_key_secret.take();
+    source.encryption_key_secret = source.encryption_key_secret.or(key);
     read_key(client, namespace, source.encryption_key_secret.as_ref()).await?;
     Ok(SnapshotRef {
         at,
@@ -64,7 +64,7 @@ pub async fn read_key(
         .get_opt(name)
         .await;
     let secret = secret.map_err(|error| format!("cannot read Secret {name}: {error}"))?;
-    let name = format!("{name} with the key of the archive");
+    let name = format!("{name} with the encryption key");
     match problems::missing_keys(secret.as_ref(), &name, &[KeySecret::KEY]) {
         Some(problem) => Err(problem),
         None => Ok(secret.and_then(|secret| Some(secret.data?.remove(KeySecret::KEY)?.0))),

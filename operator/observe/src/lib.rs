@@ -15,6 +15,7 @@ mod node_tests;
 mod nodes;
 pub mod objects;
 mod observation;
+pub mod placement;
 mod pods;
 mod problems;
 mod record;

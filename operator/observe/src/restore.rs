@@ -55,19 +55,17 @@ async fn snapshot_of_backup(
         Ok(None) => return Err(format!("MainstayBackup {name} does not exist: create it")),
         Err(error) => return Err(format!("cannot read MainstayBackup {name}: {error}")),
     };
+    let at = backup.destination_with_key();
     let status = backup.status.unwrap_or_default();
     match (status.phase, status.path) {
-        (Some(BackupPhase::Complete), Some(path)) => {
-            let at = backup.spec.destination;
-            Ok((
-                SnapshotRef {
-                    at,
-                    path,
-                    archive: None,
-                },
-                status.revision,
-            ))
-        }
+        (Some(BackupPhase::Complete), Some(path)) => Ok((
+            SnapshotRef {
+                at,
+                path,
+                archive: None,
+            },
+            status.revision,
+        )),
         (Some(BackupPhase::Failed), _) => Err(format!(
             "MainstayBackup {name} failed and has no snapshot: set another backup in spec.bootstrap.restoreFrom"
         )),
@@ -75,13 +73,15 @@ async fn snapshot_of_backup(
     }
 }
 
-/// Checks that the volume claim or Secret of a destination exists. The error says what is missing and what to do.
+/// Checks that the volume claim and the Secrets of a destination exist. The error says what is missing and what to do.
 /// A pod that mounts a missing object would never start, and it would give no reason.
 pub async fn check_destination(
     client: &Client,
     namespace: &str,
     destination: &Destination,
 ) -> Result<(), String> {
+    let key = destination.encryption_key_secret.as_ref();
+    archive::read_key(client, namespace, key).await?;
     if let Some(volume) = &destination.volume {
         let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
         let name = &volume.claim_name;

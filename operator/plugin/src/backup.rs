@@ -16,6 +16,7 @@ use kube::api::PostParams;
 use kube::runtime::wait::await_condition;
 use kube::{Api, Resource, ResourceExt};
 use mainstay_cli::{Usage, stdio};
+use mainstay_operator_api::archive::KeySecret;
 use mainstay_operator_api::backup::{
     AzureDestination, BackupPhase, BucketSecret, Destination, GcsDestination, MainstayBackupSpec,
     MainstayBackupStatus, S3Destination, VolumeDestination,
@@ -62,6 +63,9 @@ pub struct Backup {
     /// Service account for the pods that read and write the snapshot.
     #[arg(long, conflicts_with = "schedule")]
     service_account: Option<String>,
+    /// Secret whose entry `key` encrypts the snapshot. Default: that of the cluster's schedule in this claim or bucket.
+    #[arg(long, conflicts_with = "schedule")]
+    encryption_key_secret: Option<String>,
     /// URL of the object storage service. Default: the standard URL of the provider.
     #[arg(long, conflicts_with_all = OTHER_DESTINATIONS)]
     endpoint: Option<String>,
@@ -130,6 +134,8 @@ impl Backup {
             (None, None) => return None,
         };
         destination.service_account_name = self.service_account.clone();
+        let key = self.encryption_key_secret.clone();
+        destination.encryption_key_secret = key.map(|name| KeySecret { name });
         Some(destination)
     }
 
@@ -193,7 +199,10 @@ pub async fn run(target: &Target, arguments: &Backup) -> Result<()> {
         (Some(destination), _) => (destination, None),
         (None, Some(schedule)) => {
             let schedule: MainstayBackupSchedule = target.get(schedule).await?;
-            (schedule.spec.destination, schedule.spec.pod_template)
+            (
+                schedule.spec.destination_with_key(),
+                schedule.spec.pod_template,
+            )
         }
         (None, None) => bail!("no destination is given"),
     };

@@ -100,6 +100,21 @@ spec:
                     - account
                     - container
                     type: object
+                  encryptionKeySecret:
+                    description: Encrypts every backup and archive that is stored here. Without this key, they cannot be restored.
+                    nullable: true
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: 'must be the name of a Kubernetes object: lower case letters, digits, dashes and dots, beginning and ending with a letter or digit'
+                          rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
+                    required:
+                    - name
+                    type: object
                   gcs:
                     description: A bucket of Google Cloud Storage.
                     nullable: true
@@ -354,7 +369,7 @@ spec:
             type: object
             x-kubernetes-validations:
             - message: 'a backup is taken once: its spec cannot be changed'
-              rule: '((has(self.cluster) ? has(oldSelf.cluster) && self.cluster == oldSelf.cluster : !has(oldSelf.cluster)) && (has(self.destination) ? has(oldSelf.destination) && (has(self.destination.azure) ? has(oldSelf.destination.azure) && self.destination.azure == oldSelf.destination.azure : !has(oldSelf.destination.azure)) && (has(self.destination.gcs) ? has(oldSelf.destination.gcs) && self.destination.gcs == oldSelf.destination.gcs : !has(oldSelf.destination.gcs)) && (has(self.destination.proxy) ? has(oldSelf.destination.proxy) && self.destination.proxy == oldSelf.destination.proxy : !has(oldSelf.destination.proxy)) && (has(self.destination.s3) ? has(oldSelf.destination.s3) && (has(self.destination.s3.addressingStyle) ? has(oldSelf.destination.s3.addressingStyle) && self.destination.s3.addressingStyle == oldSelf.destination.s3.addressingStyle : !has(oldSelf.destination.s3.addressingStyle)) && (has(self.destination.s3.bucket) ? has(oldSelf.destination.s3.bucket) && self.destination.s3.bucket == oldSelf.destination.s3.bucket : !has(oldSelf.destination.s3.bucket)) && (has(self.destination.s3.checksum) ? has(oldSelf.destination.s3.checksum) && self.destination.s3.checksum == oldSelf.destination.s3.checksum : !has(oldSelf.destination.s3.checksum)) && (has(self.destination.s3.endpoint) ? has(oldSelf.destination.s3.endpoint) && self.destination.s3.endpoint == oldSelf.destination.s3.endpoint : !has(oldSelf.destination.s3.endpoint)) && (has(self.destination.s3.prefix) ? has(oldSelf.destination.s3.prefix) && self.destination.s3.prefix == oldSelf.destination.s3.prefix : !has(oldSelf.destination.s3.prefix)) && (has(self.destination.s3.region) ? has(oldSelf.destination.s3.region) && self.destination.s3.region == oldSelf.destination.s3.region : !has(oldSelf.destination.s3.region)) : !has(oldSelf.destination.s3)) && (has(self.destination.serviceAccountName) ? has(oldSelf.destination.serviceAccountName) && self.destination.serviceAccountName == oldSelf.destination.serviceAccountName : !has(oldSelf.destination.serviceAccountName)) && (has(self.destination.volume) ? has(oldSelf.destination.volume) && self.destination.volume == oldSelf.destination.volume : !has(oldSelf.destination.volume)) : !has(oldSelf.destination)) && (has(self.podTemplate) ? has(oldSelf.podTemplate) && self.podTemplate == oldSelf.podTemplate : !has(oldSelf.podTemplate)) && (has(self.whenDeleted) ? has(oldSelf.whenDeleted) && self.whenDeleted == oldSelf.whenDeleted : !has(oldSelf.whenDeleted)))'
+              rule: '((has(self.cluster) ? has(oldSelf.cluster) && self.cluster == oldSelf.cluster : !has(oldSelf.cluster)) && (has(self.destination) ? has(oldSelf.destination) && (has(self.destination.azure) ? has(oldSelf.destination.azure) && self.destination.azure == oldSelf.destination.azure : !has(oldSelf.destination.azure)) && (has(self.destination.encryptionKeySecret) ? has(oldSelf.destination.encryptionKeySecret) && self.destination.encryptionKeySecret == oldSelf.destination.encryptionKeySecret : !has(oldSelf.destination.encryptionKeySecret)) && (has(self.destination.gcs) ? has(oldSelf.destination.gcs) && self.destination.gcs == oldSelf.destination.gcs : !has(oldSelf.destination.gcs)) && (has(self.destination.proxy) ? has(oldSelf.destination.proxy) && self.destination.proxy == oldSelf.destination.proxy : !has(oldSelf.destination.proxy)) && (has(self.destination.s3) ? has(oldSelf.destination.s3) && (has(self.destination.s3.addressingStyle) ? has(oldSelf.destination.s3.addressingStyle) && self.destination.s3.addressingStyle == oldSelf.destination.s3.addressingStyle : !has(oldSelf.destination.s3.addressingStyle)) && (has(self.destination.s3.bucket) ? has(oldSelf.destination.s3.bucket) && self.destination.s3.bucket == oldSelf.destination.s3.bucket : !has(oldSelf.destination.s3.bucket)) && (has(self.destination.s3.checksum) ? has(oldSelf.destination.s3.checksum) && self.destination.s3.checksum == oldSelf.destination.s3.checksum : !has(oldSelf.destination.s3.checksum)) && (has(self.destination.s3.endpoint) ? has(oldSelf.destination.s3.endpoint) && self.destination.s3.endpoint == oldSelf.destination.s3.endpoint : !has(oldSelf.destination.s3.endpoint)) && (has(self.destination.s3.prefix) ? has(oldSelf.destination.s3.prefix) && self.destination.s3.prefix == oldSelf.destination.s3.prefix : !has(oldSelf.destination.s3.prefix)) && (has(self.destination.s3.region) ? has(oldSelf.destination.s3.region) && self.destination.s3.region == oldSelf.destination.s3.region : !has(oldSelf.destination.s3.region)) : !has(oldSelf.destination.s3)) && (has(self.destination.serviceAccountName) ? has(oldSelf.destination.serviceAccountName) && self.destination.serviceAccountName == oldSelf.destination.serviceAccountName : !has(oldSelf.destination.serviceAccountName)) && (has(self.destination.volume) ? has(oldSelf.destination.volume) && self.destination.volume == oldSelf.destination.volume : !has(oldSelf.destination.volume)) : !has(oldSelf.destination)) && (has(self.podTemplate) ? has(oldSelf.podTemplate) && self.podTemplate == oldSelf.podTemplate : !has(oldSelf.podTemplate)) && (has(self.whenDeleted) ? has(oldSelf.whenDeleted) && self.whenDeleted == oldSelf.whenDeleted : !has(oldSelf.whenDeleted)))'
           status:
             default:
               observedGeneration: -1
@@ -362,7 +377,7 @@ spec:
             nullable: true
             properties:
               bytes:
-                description: Size of the file in bytes.
+                description: Size of the unencrypted file in bytes.
                 format: int64
                 nullable: true
                 type: integer
@@ -399,6 +414,21 @@ spec:
                   - type
                   type: object
                 type: array
+              encryptionKeySecret:
+                description: 'If the destination names no key: that of a schedule of the cluster with the same volume or bucket.'
+                nullable: true
+                properties:
+                  name:
+                    description: Name of the Secret.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'must be the name of a Kubernetes object: lower case letters, digits, dashes and dots, beginning and ending with a letter or digit'
+                      rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
+                required:
+                - name
+                type: object
               finishedAt:
                 description: When the backup was verified, or failed.
                 format: date-time
@@ -443,7 +473,7 @@ spec:
                 nullable: true
                 type: string
               sha256:
-                description: SHA-256 of the file, hexadecimal.
+                description: SHA-256 of the unencrypted file, hexadecimal.
                 nullable: true
                 type: string
               source:

@@ -1,4 +1,4 @@
-//! What a pod needs to read or write backups: the volume, or the credentials of the bucket.
+//! What a pod needs to read or write backups: the volume or the credentials of the bucket, and the key.
 
 use std::collections::BTreeMap;
 
@@ -20,9 +20,29 @@ const NAME: &str = "destination";
 /// Azure assigns an identity only to pods with this label.
 const AZURE_IDENTITY: &str = "azure.workload.identity/use";
 
-/// The volume for the pod: the PersistentVolumeClaim with the backups, or the Secret with the credentials of the bucket.
+/// The volume with the key of the destination, and its mount path in the agent.
+const KEY_NAME: &str = "encryption-key";
+const KEY: &str = "/encryption-key";
+
+/// The volumes that a pod needs for the destination, including the one with its key.
+pub fn volumes(destination: &Destination, read_only: bool) -> Vec<Volume> {
+    let key = destination.encryption_key_secret.as_ref();
+    let key = key.map(|key| secret(KEY_NAME, &key.name));
+    let storage = volume(destination, read_only);
+    storage.into_iter().chain(key).collect()
+}
+
+/// How the agent mounts the [`volumes`].
+pub fn mounts(destination: &Destination, read_only: bool) -> Vec<VolumeMount> {
+    let key = destination.encryption_key_secret.as_ref();
+    let key = key.map(|_| key_mount());
+    let storage = mount(destination, read_only);
+    storage.into_iter().chain(key).collect()
+}
+
+/// The PersistentVolumeClaim with the backups, or the Secret with the credentials of the bucket.
 /// `None` if the pod accesses the bucket with its own identity.
-pub fn volume(destination: &Destination, read_only: bool) -> Option<Volume> {
+fn volume(destination: &Destination, read_only: bool) -> Option<Volume> {
     match destination.credentials() {
         Some(Credentials::Secret { name, .. }) => return Some(secret(NAME, name)),
         Some(Credentials::Pod) => return None,
@@ -40,7 +60,7 @@ pub fn volume(destination: &Destination, read_only: bool) -> Option<Volume> {
 }
 
 /// How the agent mounts the volume that [`volume`] returns. Secrets are always read-only.
-pub fn mount(destination: &Destination, read_only: bool) -> Option<VolumeMount> {
+fn mount(destination: &Destination, read_only: bool) -> Option<VolumeMount> {
     let (path, read_only) = match destination.credentials() {
         Some(Credentials::Secret { .. }) => (CREDENTIALS, true),
         Some(Credentials::Pod) => return None,
@@ -71,19 +91,21 @@ pub fn proxy_variables(cluster: &MainstayClusterSpec) -> Vec<EnvVar> {
 }
 
 /// The volume with the key of an archive, how the agent mounts it, and the variable that names its file.
-pub fn encryption_key(key: &KeySecret) -> (Volume, VolumeMount, EnvVar) {
-    const NAME: &str = "encryption-key";
-    let mount = VolumeMount {
-        name: NAME.to_owned(),
-        mount_path: format!("/{NAME}"),
-        read_only: Some(true),
-        ..VolumeMount::default()
-    };
+pub(super) fn encryption_key(key: &KeySecret) -> (Volume, VolumeMount, EnvVar) {
     let file = variable(
         "MAINSTAY_ENCRYPTION_KEY_FILE",
-        format!("/{NAME}/{}", KeySecret::KEY),
+        format!("{KEY}/{}", KeySecret::KEY),
     );
-    (secret(NAME, &key.name), mount, file)
+    (secret(KEY_NAME, &key.name), key_mount(), file)
+}
+
+fn key_mount() -> VolumeMount {
+    VolumeMount {
+        name: KEY_NAME.to_owned(),
+        mount_path: KEY.to_owned(),
+        read_only: Some(true),
+        ..VolumeMount::default()
+    }
 }
 
 pub fn variable(name: &str, value: String) -> EnvVar {

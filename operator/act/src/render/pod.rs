@@ -60,7 +60,11 @@ fn pod(info: &ClusterInfo<'_>, state: &WorkloadState) -> PodSpec {
     let spread = scheduling.topology_spread_constraints.clone();
     let pull_secrets = spec.image.pull_secrets.clone();
     let mut volumes = volumes(info);
-    volumes.extend(restore.and_then(|snapshot| destination::volume(&snapshot.at, true)));
+    volumes.extend(
+        restore
+            .iter()
+            .flat_map(|snapshot| destination::volumes(&snapshot.at, true)),
+    );
     PodSpec {
         init_containers: restore
             .and_then(|snapshot| Some(vec![fetch_container(info, state, snapshot)?])),
@@ -103,7 +107,7 @@ fn fetch_container(
     let destination_json = serde_json::to_string(&snapshot.at).ok()?;
     let mut mounts = mounts();
     mounts.retain(|mount| mount.name == workload::CLAIM || mount.name == INTENTS);
-    mounts.extend(destination::mount(&snapshot.at, true));
+    mounts.extend(destination::mounts(&snapshot.at, true));
     Some(Container {
         name: record::RESTORE_CONTAINER.to_owned(),
         image: Some(image),

@@ -4,6 +4,7 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::archive::KeySecret;
 use crate::name_schema::NameSchema;
 
 /// Where a snapshot is stored. Set exactly one of `volume`, `s3`, `gcs` and `azure`.
@@ -36,6 +37,9 @@ pub struct Destination {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 8, max = 512), regex(pattern = "^https?://[^@/ ]+/?$"))]
     pub proxy: Option<String>,
+    /// Encrypts every backup and archive that is stored here. Without this key, they cannot be restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption_key_secret: Option<KeySecret>,
 }
 
 /// A folder of a PersistentVolumeClaim.
@@ -187,6 +191,30 @@ pub enum Credentials<'a> {
 }
 
 impl Destination {
+    /// This destination, with `key` unless it has a key of its own.
+    pub fn or_key(&self, key: Option<&KeySecret>) -> Destination {
+        Destination {
+            encryption_key_secret: self.encryption_key_secret.as_ref().or(key).cloned(),
+            ..self.clone()
+        }
+    }
+
+    /// Whether both are in the same volume or bucket, in any folder.
+    pub fn shares_storage_with(&self, other: &Destination) -> bool {
+        self.storage() == other.storage()
+    }
+
+    fn storage(&self) -> [Option<&str>; 6] {
+        [
+            self.volume.as_ref().map(|volume| &*volume.claim_name),
+            self.s3.as_ref().map(|s3| &*s3.bucket),
+            self.gcs.as_ref().map(|gcs| &*gcs.bucket),
+            self.azure.as_ref().map(|azure| &*azure.account),
+            self.azure.as_ref().map(|azure| &*azure.container),
+            self.endpoint().map(|url| url.trim_end_matches('/')),
+        ]
+    }
+
     /// The prefix of the names in the bucket.
     pub fn prefix(&self) -> Option<&str> {
         let s3 = self.s3.as_ref().and_then(|s3| s3.prefix.as_deref());

@@ -39,6 +39,8 @@ use crate::name_schema::{LABEL_MAX, NameSchema, name_length};
     // The name of the schedule is the value of a label on each of its backups.
     validation = name_length(LABEL_MAX)
 )]
+#[x_kube(validation = Rule::new("!has(self.destination.encryptionKeySecret) || !has(self.continuous) || !has(self.continuous.encryptionKeySecret) || self.destination.encryptionKeySecret.name == self.continuous.encryptionKeySecret.name")
+    .message("one key encrypts the backups and the archive: remove continuous.encryptionKeySecret"))]
 #[serde(rename_all = "camelCase")]
 #[serde(remote = "Self")] // See `legacy.rs`.
 pub struct MainstayBackupScheduleSpec {
@@ -74,6 +76,15 @@ pub struct MainstayBackupScheduleSpec {
     /// Also copy every write to the destination within seconds. Any second or revision can then be restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub continuous: Option<ContinuousSpec>,
+}
+
+impl MainstayBackupScheduleSpec {
+    /// The destination with its key, which the spec can name in two fields.
+    pub fn destination_with_key(&self) -> Destination {
+        let continuous = self.continuous.as_ref();
+        let key = continuous.and_then(|continuous| continuous.encryption_key_secret.as_ref());
+        self.destination.or_key(key)
+    }
 }
 
 /// Regular restores of the newest backup into a scratch directory.

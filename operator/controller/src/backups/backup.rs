@@ -2,6 +2,7 @@
 //! and `erase.rs` deletes its file.
 
 mod erase;
+mod key;
 mod recall;
 mod take;
 
@@ -13,15 +14,13 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::api::DeleteParams;
 use kube::{Api, ResourceExt};
 use mainstay_operator_act::finalizer;
-use mainstay_operator_api::backup::{BackupPhase, MainstayBackupStatus};
+use mainstay_operator_api::backup::{BackupPhase, Destination, MainstayBackupStatus};
 use mainstay_operator_api::storage::Retention;
 use mainstay_operator_api::{MainstayBackup, MainstayCluster};
-use mainstay_operator_observe::restore;
 
 use super::error::Error;
-use super::pod::AgentPod;
+use super::pod::{Access, AgentPod};
 use super::{file, job, progress};
-use crate::backups::limit_ranges::LimitRanges;
 use crate::reconciler::context::Context;
 use crate::reconciler::metrics::ObjectName;
 use crate::reconciler::{condition, status};
@@ -86,6 +85,7 @@ impl BackupReconciler<'_> {
             .filter(|_| self.status().started_at.is_none())
         {
             Some(status) => self.write_status(status).await.map(|()| None),
+            None if self.adopt_key().await? => Ok(Some(RETRY_INTERVAL)),
             None => self.take().await,
         }
     }
@@ -141,25 +141,44 @@ impl BackupReconciler<'_> {
         found.map_err(Error::api("the cluster cannot be read"))
     }
 
-    /// The pod for the jobs of this backup. Returns an error if it could not start.
+    /// The pod for a job that stores or reads the snapshot. Returns an error if it could not start.
     async fn pod<'a>(
         &'a self,
         cluster: Option<&'a MainstayCluster>,
+        access: Access,
     ) -> Result<AgentPod<'a>, Error> {
-        let (context, spec) = (self.context, &self.backup.spec);
-        let checked =
-            restore::check_destination(&context.client, self.namespace, &spec.destination);
-        checked.await.map_err(Error::Missing)?;
-        let image = context.settings.operator_image.as_deref();
-        Ok(AgentPod {
-            namespace: self.backup.namespace(),
-            destination: &spec.destination,
-            overrides: spec.pod_template.as_ref(),
-            cluster: cluster.map(|cluster| &cluster.spec),
-            settings: &context.settings,
-            operator_image: image.ok_or_else(Error::no_image)?,
-            limit_ranges: LimitRanges::read(context, Some(self.namespace)).await,
-        })
+        let destination = self.backup.destination_with_key();
+        self.pod_for(cluster, (destination, access)).await
+    }
+
+    /// The pod for a job that checks or deletes the file. It also starts if the key is lost.
+    async fn pod_without_key<'a>(
+        &'a self,
+        cluster: Option<&'a MainstayCluster>,
+    ) -> Result<AgentPod<'a>, Error> {
+        let destination = Destination {
+            encryption_key_secret: None,
+            ..self.backup.spec.destination.clone()
+        };
+        self.pod_for(cluster, (destination, Access::ReadOrDelete))
+            .await
+    }
+
+    async fn pod_for<'a>(
+        &'a self,
+        cluster: Option<&'a MainstayCluster>,
+        destination: (Destination, Access),
+    ) -> Result<AgentPod<'a>, Error> {
+        let overrides = self.backup.spec.pod_template.as_ref();
+        let cluster = cluster.map(|cluster| &cluster.spec);
+        AgentPod::new(
+            self.context,
+            self.namespace,
+            destination,
+            overrides,
+            cluster,
+        )
+        .await
     }
 
     /// Writes into the status what the backup is waiting for.

@@ -4,18 +4,24 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{
-    Affinity, Container, EnvVar, LocalObjectReference, PodAffinity, PodAffinityTerm, PodSpec,
-    PodTemplateSpec, ResourceRequirements, VolumeMount, WeightedPodAffinityTerm,
+    Affinity, Container, EnvVar, LocalObjectReference, PersistentVolumeClaim, PodAffinity,
+    PodAffinityTerm, PodSpec, PodTemplateSpec, ResourceRequirements, VolumeMount,
+    WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use kube::ResourceExt;
+use mainstay_operator_act::labels::{self, INSTANCE};
 use mainstay_operator_act::render::{ClusterInfo, Settings, destination, security};
 use mainstay_operator_agent::NAMESPACE_VARIABLE;
 use mainstay_operator_api::MainstayClusterSpec;
 use mainstay_operator_api::backup::{BackupPodTemplate, Destination};
 use mainstay_operator_api::quantity;
+use mainstay_operator_observe::{placement, restore};
 
+use super::error::Error;
 use super::limit_ranges::LimitRanges;
+use crate::reconciler::context::Context;
 
 /// The name of the agent's container. Its termination message contains the result.
 pub const AGENT: &str = "agent";
@@ -28,7 +34,9 @@ const EPHEMERAL_STORAGE: &str = "ephemeral-storage";
 pub struct AgentPod<'a> {
     /// A copy of the pod in another namespace refuses to run.
     pub namespace: Option<String>,
-    pub destination: &'a Destination,
+    pub destination: Destination,
+    /// Whether the destination is a volume that only one node at a time can use.
+    pub is_for_one_node: bool,
     /// `podTemplate` of the backup or schedule.
     pub overrides: Option<&'a BackupPodTemplate>,
     /// `None` if the cluster was deleted: then the pod has the pull secrets and tolerations of the operator.
@@ -38,10 +46,53 @@ pub struct AgentPod<'a> {
     pub limit_ranges: LimitRanges,
 }
 
-impl AgentPod<'_> {
+/// Whether an agent stores new data in its destination.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    Store,
+    ReadOrDelete,
+}
+
+impl<'a> AgentPod<'a> {
+    /// Returns an error if the pod could not start, or must not store anything in the destination.
+    pub async fn new(
+        context: &'a Context,
+        namespace: &str,
+        (destination, access): (Destination, Access),
+        overrides: Option<&'a BackupPodTemplate>,
+        cluster: Option<&'a MainstayClusterSpec>,
+    ) -> Result<AgentPod<'a>, Error> {
+        let checked = restore::check_destination(&context.client, namespace, &destination);
+        checked.await.map_err(Error::Missing)?;
+        let mut is_for_one_node = false;
+        if let Some(volume) = &destination.volume {
+            let claims = context.api::<PersistentVolumeClaim>(Some(namespace));
+            let claim = claims.get(&volume.claim_name).await;
+            let claim = claim.map_err(Error::api("the claim of the destination cannot be read"))?;
+            if access == Access::Store && is_of_member(&claim) {
+                return Err(Error::Missing(format!(
+                    "PersistentVolumeClaim {} belongs to a member, and would be deleted with its backups: name a claim of its own in the destination",
+                    volume.claim_name
+                )));
+            }
+            is_for_one_node = placement::is_for_one_node(&claim);
+        }
+        let image = context.settings.operator_image.as_deref();
+        Ok(AgentPod {
+            namespace: Some(namespace.to_owned()),
+            destination,
+            is_for_one_node,
+            overrides,
+            cluster,
+            settings: &context.settings,
+            operator_image: image.ok_or_else(Error::no_image)?,
+            limit_ranges: LimitRanges::read(context, Some(namespace)).await,
+        })
+    }
+
     /// The container that runs `agent <task> --destination=... <args>`.
     pub fn agent(&self, task: &str, args: Vec<String>) -> Result<Container, serde_json::Error> {
-        let json = serde_json::to_string(self.destination)?;
+        let json = serde_json::to_string(&self.destination)?;
         let first_args = vec![
             "agent".to_owned(),
             task.to_owned(),
@@ -61,11 +112,7 @@ impl AgentPod<'_> {
             image: Some(self.operator_image.to_owned()),
             args: Some([first_args, args].concat()),
             env: Some(env),
-            volume_mounts: Some(
-                destination::mount(self.destination, false)
-                    .into_iter()
-                    .collect(),
-            ),
+            volume_mounts: Some(destination::mounts(&self.destination, false)),
             ..Container::default()
         })
     }
@@ -96,7 +143,7 @@ impl AgentPod<'_> {
             settings: self.settings,
         };
         let volumes = pod.volumes.get_or_insert_default();
-        volumes.extend(destination::volume(self.destination, false));
+        volumes.extend(destination::volumes(&self.destination, false));
         volumes.extend(client_secret.map(|secret| destination::secret("tls", secret)));
         let on_node = volumes
             .iter()
@@ -116,13 +163,17 @@ impl AgentPod<'_> {
             }
         }
         let mut labels = self.labels(own_labels);
-        labels.extend(destination::labels(self.destination));
+        labels.extend(self.claim_label());
+        labels.extend(destination::labels(&self.destination));
         let mut annotations = cluster.pod_template.annotations.clone();
         annotations.extend(
             self.overrides
                 .into_iter()
                 .flat_map(|pod| pod.annotations.clone()),
         );
+        // The scheduler can take minutes to notice that a required neighbour is gone, which is too long for an archiver.
+        let is_job = pod.restart_policy.as_deref() == Some("Never");
+        let is_required = is_job && self.is_for_one_node;
         let scheduling = cluster.scheduling.clone();
         PodTemplateSpec {
             metadata: Some(ObjectMeta {
@@ -146,7 +197,9 @@ impl AgentPod<'_> {
                     node_affinity: scheduling
                         .affinity
                         .and_then(|affinity| affinity.node_affinity),
-                    pod_affinity: self.claim_label().map(near_archiver),
+                    pod_affinity: self
+                        .claim_label()
+                        .map(|label| near_other_agents(label, is_required)),
                     ..Affinity::default()
                 })
                 .filter(|affinity| *affinity != Affinity::default()),
@@ -158,8 +211,8 @@ impl AgentPod<'_> {
         }
     }
 
-    /// The label of an archiver that mounts the claim of the destination.
-    pub fn claim_label(&self) -> Option<(String, String)> {
+    /// The label of all agents that mount the claim of the destination.
+    fn claim_label(&self) -> Option<(String, String)> {
         let name = &self.destination.volume.as_ref()?.claim_name;
         let start = name.get(..LABEL_MAX).unwrap_or(name);
         Some((
@@ -181,8 +234,19 @@ impl AgentPod<'_> {
     }
 }
 
-/// An archiver mounts its claim all the time, and most volumes can be mounted on only one node.
-fn near_archiver(label: (String, String)) -> PodAffinity {
+/// The operator deletes the claim of a member that it replaces or removes, and no other claim.
+fn is_of_member(claim: &PersistentVolumeClaim) -> bool {
+    let instance = claim.labels().get(INSTANCE);
+    instance.is_some_and(|cluster| {
+        let mut wanted = labels::of(cluster).into_iter();
+        claim.name_any().starts_with(&format!("data-{cluster}-"))
+            && wanted.all(|(key, value)| claim.labels().get(&key) == Some(&value))
+    })
+}
+
+/// An archiver mounts its claim all the time, and most volumes can be mounted on only one node. The pod has the label
+/// itself, so the scheduler lets it run on any node while no other pod has the label.
+fn near_other_agents(label: (String, String), is_required: bool) -> PodAffinity {
     let pod_affinity_term = PodAffinityTerm {
         label_selector: Some(LabelSelector {
             match_labels: Some([label].into()),
@@ -191,6 +255,12 @@ fn near_archiver(label: (String, String)) -> PodAffinity {
         topology_key: "kubernetes.io/hostname".to_owned(),
         ..PodAffinityTerm::default()
     };
+    if is_required {
+        return PodAffinity {
+            required_during_scheduling_ignored_during_execution: Some(vec![pod_affinity_term]),
+            ..PodAffinity::default()
+        };
+    }
     let term = WeightedPodAffinityTerm {
         weight: 100,
         pod_affinity_term,

@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, ListParams, LogParams, PostParams, Preconditions};
 use kube::{Api, ResourceExt};
 use mainstay_operator_api::owner::owns;
-use mainstay_operator_observe::pod_creation_error;
+use mainstay_operator_observe::{placement, pod_creation_error};
 
 use super::error::Error;
 use super::job;
@@ -100,6 +100,16 @@ pub async fn has_run(context: &Context, namespace: &str, job: &Job) -> Result<bo
             .any(outcome::has_started))
 }
 
+pub async fn is_on_lost_node(context: &Context, namespace: &str, job: &Job) -> Result<bool, Error> {
+    let pods = pods(context, namespace, job).await?;
+    Ok(lost_node(context, &pods).await.is_some())
+}
+
+/// Kubernetes starts no other pod of a job until the last one has ended.
+async fn lost_node(context: &Context, pods: &[Pod]) -> Option<String> {
+    placement::lost_node(&context.client, pods.last()?).await
+}
+
 /// The condition of type `kind`, if its status is `True`.
 fn condition<'a>(job: &'a Job, kind: &str) -> Option<&'a JobCondition> {
     let mut conditions = job.status.as_ref()?.conditions.iter().flatten();
@@ -132,7 +142,12 @@ async fn follow_pods(
     if successful_pod.is_some() || condition(job, "Complete").is_some() {
         return Ok(Progress::Complete(successful_pod.cloned()));
     }
-    let failed = condition(job, "Failed");
+    if let Some(reason) = lost_node(context, &pods).await {
+        let lacks_file = false;
+        return Ok(Progress::Failed(Failure { reason, lacks_file }));
+    }
+    // A job gets the condition `Failed` only after its pods have ended.
+    let failed = condition(job, "Failed").or(condition(job, "FailureTarget"));
     if failed.is_some() || pods.last().is_some_and(outcome::has_failed_beside_sidecar) {
         let failed_pod = pods
             .iter()
@@ -154,7 +169,9 @@ async fn follow_pods(
             )
             .await
         }
-        Some(pod) => outcome::waiting_reason(pod),
+        Some(pod) => placement::volume_obstacle(&context.client, pod)
+            .await
+            .or_else(|| outcome::waiting_reason(pod)),
     }))
 }
 
@@ -233,6 +250,11 @@ mod tests {
     async fn progress(condition: &str, pods: Vec<Value>) -> Progress<RestoredSnapshot> {
         let (client, _) = fake_api::client(move |_, uri| match uri.path().ends_with("/pods") {
             true => fake_api::list(pods.clone()),
+            false if uri.path().ends_with("/nodes/dead") => {
+                let silent = json!({"type": "Ready", "status": "Unknown", "lastTransitionTime": "2020-01-01T00:00:00Z"});
+                (200, json!({"status": {"conditions": [silent]}}))
+            }
+            false if uri.path().ends_with("/nodes/live") => (200, json!({})),
             false => (200, json!("")),
         });
         let job: Job = serde_json::from_value(json!({
@@ -255,6 +277,29 @@ mod tests {
             panic!("expected Progress::Complete");
         };
         assert_eq!(found.outcome.stored.sha256, "new");
+    }
+
+    #[tokio::test]
+    async fn a_job_fails_although_its_pod_cannot_end() {
+        for (condition, node, expected) in [
+            (
+                "None",
+                "dead",
+                Some("is on node dead, which does not answer"),
+            ),
+            ("FailureTarget", "dead", Some("is on node dead")),
+            ("FailureTarget", "live", Some("no reason is given")),
+            ("None", "live", None),
+        ] {
+            let pod = json!({"spec": {"nodeName": node, "containers": []}, "status": {"phase": "Running"}});
+            match (progress(condition, vec![pod]).await, expected) {
+                (Progress::Failed(Failure { reason, .. }), Some(expected)) => {
+                    assert!(reason.contains(expected), "{reason}");
+                }
+                (Progress::Running(None), None) => {}
+                _ => panic!("{condition} on {node}"),
+            }
+        }
     }
 
     #[tokio::test]

@@ -8,12 +8,13 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKe
 use aws_lc_rs::hmac;
 
 const MAGIC: &[u8; 8] = b"MSTYENC1";
+const ID_BYTES: usize = 8;
 const SALT_BYTES: usize = 32;
 const PIECE_BYTES: usize = 1 << 20;
 const KEY_BYTES_MIN: usize = 32;
 const KEY_BYTES_MAX: usize = 4096;
 
-/// The key of an archive. Each file has a key of its own, which is derived from this one.
+/// The key of an archive, or of backups. Each file has a key of its own, which is derived from this one.
 #[derive(Clone)]
 pub struct Key(hmac::Key);
 
@@ -45,7 +46,7 @@ impl Key {
     /// Names the key without revealing it.
     pub fn id(&self) -> String {
         let tag = hmac::sign(&self.0, b"id");
-        hex::encode(&tag.as_ref()[..8])
+        hex::encode(&tag.as_ref()[..ID_BYTES])
     }
 
     /// The name is part of the key, so one file cannot stand in for another.
@@ -106,6 +107,15 @@ impl Key {
         }
         Ok(())
     }
+}
+
+/// The id of the key with which a file is encrypted. `None` if it is not encrypted.
+pub(crate) fn key_id(mut from: impl Read) -> std::io::Result<Option<String>> {
+    if read(&mut from, MAGIC.len())? != MAGIC {
+        return Ok(None);
+    }
+    let id = read(&mut from, 2 * ID_BYTES)?;
+    Ok(Some(id.escape_ascii().to_string()))
 }
 
 /// Returns fewer bytes only at the end.

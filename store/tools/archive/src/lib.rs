@@ -12,6 +12,7 @@ pub mod calls;
 mod check;
 pub mod commands;
 mod delete;
+pub mod encrypted_backup;
 mod encryption;
 mod files;
 mod history;

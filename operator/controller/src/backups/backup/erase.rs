@@ -36,8 +36,14 @@ impl BackupReconciler<'_> {
                 self.delete_job(&job).await?;
                 return self.release().await;
             }
-            // The job could store the file again. With foreground deletion, it exists until its pods have ended.
-            progress::delete(&self.api(), &job, DeleteParams::foreground()).await?;
+            // The job could store the file again. With foreground deletion, it exists until its pods have ended. On a lost
+            // node they never end.
+            let params = match progress::is_on_lost_node(self.context, self.namespace, &job).await?
+            {
+                true => DeleteParams::background(),
+                false => DeleteParams::foreground(),
+            };
+            progress::delete(&self.api(), &job, params).await?;
             return self
                 .report("the job that takes the backup is being stopped".to_owned())
                 .await;
@@ -64,7 +70,7 @@ impl BackupReconciler<'_> {
         }
         let wanted = async || {
             let cluster = self.cluster().await?;
-            let pod = self.pod(cluster.as_ref()).await?;
+            let pod = self.pod_without_key(cluster.as_ref()).await?;
             Ok::<_, Error>(job::on_file(&pod, self.backup, job::ERASE)?)
         };
         let Some(job) = job else {

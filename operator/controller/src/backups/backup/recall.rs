@@ -17,6 +17,7 @@ use serde_json::json;
 use super::{BackupReconciler, RETRY_INTERVAL, Requeue};
 use crate::backups::error::Error;
 use crate::backups::labels::SCHEDULE;
+use crate::backups::pod::Access;
 use crate::backups::progress::{self, Failure, Progress};
 use crate::backups::{file, job, verifier};
 
@@ -101,7 +102,11 @@ impl BackupReconciler<'_> {
             return Ok(None);
         }
         let cluster = self.cluster().await?;
-        let wanted = job::on_file(&self.pod(cluster.as_ref()).await?, self.backup, job::CHECK)?;
+        let wanted = job::on_file(
+            &self.pod_without_key(cluster.as_ref()).await?,
+            self.backup,
+            job::CHECK,
+        )?;
         let Some(job) = self.job(job::CHECK).await? else {
             progress::create(&self.api(), &wanted).await?;
             return Ok(Some(RETRY_INTERVAL));
@@ -142,7 +147,11 @@ impl BackupReconciler<'_> {
             return Ok(Search::Over);
         }
         let verifier = verifier::choose(self.context, self.backup, cluster).await;
-        let wanted = job::find(&self.pod(cluster).await?, self.backup, verifier)?;
+        let wanted = job::find(
+            &self.pod(cluster, Access::ReadOrDelete).await?,
+            self.backup,
+            verifier,
+        )?;
         let searching = || {
             Search::Waiting(
                 "a job looks for the file of an earlier backup with this name".to_owned(),

@@ -12,6 +12,7 @@ use super::recall::Search;
 use super::{BackupReconciler, RETRY_INTERVAL, Requeue};
 use crate::backups::error::Error;
 use crate::backups::job::{self, Source};
+use crate::backups::pod::Access;
 use crate::backups::progress::{self, Failure, Progress, RestoredSnapshot};
 use crate::backups::verifier;
 
@@ -48,6 +49,7 @@ impl BackupReconciler<'_> {
             phase: Some(BackupPhase::Running),
             started_at: Some(Time(Timestamp::now())),
             source: Some(source(cluster)),
+            encryption_key_secret: self.status().encryption_key_secret,
             ..MainstayBackupStatus::default()
         })
         .await?;
@@ -56,7 +58,7 @@ impl BackupReconciler<'_> {
 
     async fn render(&self, cluster: &MainstayCluster) -> Result<Job, Error> {
         let name = cluster.name_any();
-        let pod = self.pod(Some(cluster)).await?;
+        let pod = self.pod(Some(cluster), Access::Store).await?;
         let source = Source {
             credentials: &SecretNames::of(&name).operator,
             host: &format!("{name}-client.{}.svc", self.namespace),

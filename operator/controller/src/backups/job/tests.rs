@@ -48,7 +48,8 @@ fn agent_pod<'a>(
 ) -> AgentPod<'a> {
     AgentPod {
         namespace: Some("shop".to_owned()),
-        destination: &backup.spec.destination,
+        destination: backup.destination_with_key(),
+        is_for_one_node: true,
         overrides: backup.spec.pod_template.as_ref(),
         cluster,
         settings,
@@ -159,14 +160,6 @@ fn a_job_meets_the_same_policies_as_the_members() {
         assert_eq!(pod.runtime_class_name.as_deref(), Some("sandbox"));
         let affinity = pod.affinity.unwrap();
         assert!(affinity.node_affinity.is_some() && affinity.pod_anti_affinity.is_none());
-        // The only rule about other pods is the preference for the archiver that mounts the same claim.
-        let near = json!(affinity.pod_affinity);
-        let term = &near["preferredDuringSchedulingIgnoredDuringExecution"][0]["podAffinityTerm"];
-        assert_eq!(
-            term["labelSelector"]["matchLabels"],
-            json!({"mainstay.dev/archive-claim": "c"})
-        );
-        assert!(near["requiredDuringSchedulingIgnoredDuringExecution"].is_null());
         let containers = [pod.init_containers.unwrap_or_default(), pod.containers].concat();
         assert_eq!(
             json!(containers[0].env),
@@ -176,6 +169,50 @@ fn a_job_meets_the_same_policies_as_the_members() {
             assert_eq!(container.image_pull_policy.as_deref(), Some("Always"));
             assert_eq!(container.security_context.unwrap().run_as_group, Some(8));
         }
+    }
+}
+
+#[test]
+fn a_job_must_run_beside_the_archiver_only_if_one_node_can_use_the_volume() {
+    let backup = backup("nightly", json!({"volume": {"claimName": "c"}}));
+    let settings = Settings::default();
+    for is_for_one_node in [true, false] {
+        let pod = AgentPod {
+            is_for_one_node,
+            ..agent_pod(&backup, None, &settings)
+        };
+        let template = json!(
+            on_file(&pod, &backup, ERASE)
+                .unwrap()
+                .spec
+                .unwrap()
+                .template
+        );
+        let near = &template["spec"]["affinity"]["podAffinity"];
+        let required = &near["requiredDuringSchedulingIgnoredDuringExecution"][0];
+        let preferred =
+            &near["preferredDuringSchedulingIgnoredDuringExecution"][0]["podAffinityTerm"];
+        assert_eq!(required.is_object(), is_for_one_node);
+        let term = if is_for_one_node { required } else { preferred };
+        let label = "mainstay.dev/archive-claim";
+        assert_eq!(term["labelSelector"]["matchLabels"], json!({label: "c"}));
+        // Otherwise the pod could not run without an archiver.
+        assert_eq!(template["metadata"]["labels"][label], "c");
+    }
+}
+
+#[test]
+fn only_the_agent_gets_the_key_of_the_destination() {
+    let destination = json!({"s3": {"bucket": "all"}, "encryptionKeySecret": {"name": "k"}});
+    let [take, drill, _] = pods(&backup("nightly", destination));
+    for pod in [take, drill].map(|pod| json!(pod)) {
+        assert!(pod["volumes"].to_string().contains(r#""secretName":"k""#));
+        let has_key = |containers: &Value| {
+            containers[0]["volumeMounts"]
+                .to_string()
+                .contains("/encryption-key")
+        };
+        assert!(has_key(&pod["initContainers"]) && !has_key(&pod["containers"]));
     }
 }
 

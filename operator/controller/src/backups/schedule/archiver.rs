@@ -19,10 +19,11 @@ use mainstay_operator_api::owner::owns;
 use mainstay_operator_api::{MainstayBackupSchedule, MainstayCluster};
 use mainstay_operator_member::probe_port;
 use mainstay_operator_observe::archive::read_key;
-use mainstay_operator_observe::restore;
+use mainstay_operator_observe::placement;
 
 use super::super::error::Error;
 use super::super::job;
+use super::super::pod::{Access, AgentPod};
 use crate::reconciler::context::Context;
 pub use report::{Report, State};
 
@@ -86,9 +87,15 @@ impl Archiver<'_> {
             );
             return Ok(spec.continuous.as_ref().map(|_| State::Waiting(message)));
         }
-        let progress = match &found {
-            Some(found) => self.progress(found).await?,
-            None => Err(State::Starting("the archiver starts".to_owned())),
+        let pod = self.pod(found.as_ref()).await?;
+        let lost_node = match &pod {
+            Some(pod) => placement::lost_node(&self.context.client, pod).await,
+            None => None,
+        };
+        let progress = match (&found, &lost_node) {
+            (_, Some(reason)) => Err(State::Unknown(reason.clone())),
+            (Some(found), None) => self.progress(found, pod.as_ref()).await,
+            (None, None) => Err(State::Starting("the archiver starts".to_owned())),
         };
         status.holds_last_writes = match &progress {
             Ok(progress) => {
@@ -119,6 +126,9 @@ impl Archiver<'_> {
             Ok(_) if status.holds_last_writes => Ok(Some(state)),
             Ok(cluster) if must_stay && archived != cluster.uid().as_deref() => Ok(Some(state)),
             Ok(cluster) => {
+                if let Some(pod) = pod.as_ref().filter(|_| lost_node.is_some()) {
+                    self.replace(pod).await?;
+                }
                 let missing = self.start(continuous, cluster, progress.as_ref().ok());
                 Ok(Some(missing.await?.unwrap_or(state)))
             }
@@ -135,32 +145,34 @@ impl Archiver<'_> {
         progress: Option<&Progress>,
     ) -> Result<Option<State>, Error> {
         let (client, namespace) = (&self.context.client, &self.namespace);
-        let Some(image) = &self.context.settings.operator_image else {
-            return Ok(Some(State::Waiting(
-                "the operator was started without --operator-image".to_owned(),
-            )));
-        };
-        let key = continuous.encryption_key_secret.as_ref();
-        let destination =
-            restore::check_destination(client, namespace, &self.schedule.spec.destination).await;
-        let key_id = destination
-            .and(read_key(client, namespace, key).await)
-            .and_then(|key| {
-                let id = key
-                    .map(|key| Key::new(&key).map(|key| key.id()))
-                    .transpose();
-                id.map_err(|error| format!("the key of the archive is invalid: {error}"))
-            });
-        let key_id = match key_id {
-            Ok(key_id) => key_id,
-            Err(message) => return Ok(Some(State::Waiting(message))),
-        };
+        let spec = &self.schedule.spec;
+        let destination = (spec.destination_with_key(), Access::Store);
+        let overrides = spec.pod_template.as_ref();
+        let pod = AgentPod::new(
+            self.context,
+            namespace,
+            destination,
+            overrides,
+            Some(&cluster.spec),
+        )
+        .await?;
+        let key = read_key(
+            client,
+            namespace,
+            pod.destination.encryption_key_secret.as_ref(),
+        )
+        .await;
+        let key = key.map_err(Error::Missing)?.map(|key| Key::new(&key));
+        let key = key
+            .transpose()
+            .map_err(|error| Error::Missing(format!("the encryption key is invalid: {error}")))?;
+        let key_id = key.as_ref().map(Key::id);
         let desired = deployment::render(
             self.context,
             self.schedule,
             continuous,
             cluster,
-            (image, key_id.as_deref()),
+            (&pod, key_id.as_deref()),
         )
         .await?;
         let applied = DesiredObject::of(&desired)?.apply(client).await;
@@ -185,28 +197,49 @@ impl Archiver<'_> {
         }
     }
 
-    /// Asks the archiver. If it does not answer, returns why.
-    async fn progress(&self, found: &Deployment) -> Result<Result<Progress, State>, Error> {
+    /// Kubernetes would wait five minutes before it replaces a pod on a lost node.
+    async fn replace(&self, pod: &Pod) -> Result<(), Error> {
+        if pod.metadata.deletion_timestamp.is_some() {
+            return Ok(());
+        }
         let pods = self.context.api::<Pod>(Some(&self.namespace));
-        let pods = pods
-            .list(&ListParams::default().labels(&deployment::selector(found)))
-            .await;
-        let pods = pods
-            .map_err(Error::api("the archiver's pod cannot be read"))?
-            .items;
-        let pods = pods
-            .iter()
-            .filter(|pod| pod.metadata.deletion_timestamp.is_none());
-        let address = match report::address(found, pods.max_by_key(|pod| pod.creation_timestamp()))
-        {
-            Ok(address) => (address, deployment::PORT).into(),
-            Err(state) => return Ok(Err(state)),
+        let deleted = pods.delete(&pod.name_any(), &DeleteParams::default()).await;
+        deleted
+            .map(drop)
+            .map_err(Error::api("the archiver's pod cannot be deleted"))
+    }
+
+    /// The newest pod. One that is being deleted counts only if there is no other, because the next one may wait for it.
+    async fn pod(&self, found: Option<&Deployment>) -> Result<Option<Pod>, Error> {
+        let Some(found) = found else {
+            return Ok(None);
         };
-        Ok(match probe_port::get(address, "/").await {
-            Ok((_, body)) => {
-                serde_json::from_slice(&body).map_err(|error| State::Unknown(error.to_string()))
-            }
-            Err(error) => Err(State::Unknown(error.to_string())),
-        })
+        let pods = self.context.api::<Pod>(Some(&self.namespace));
+        let params = ListParams::default().labels(&deployment::selector(found));
+        let pods = pods.list(&params).await;
+        let pods = pods.map_err(Error::api("the archiver's pod cannot be read"))?;
+        Ok(pods.into_iter().max_by_key(|pod| {
+            (
+                pod.metadata.deletion_timestamp.is_none(),
+                pod.creation_timestamp(),
+            )
+        }))
+    }
+
+    /// Asks the archiver. If it does not answer, returns why.
+    async fn progress(&self, found: &Deployment, pod: Option<&Pod>) -> Result<Progress, State> {
+        let pod = pod.filter(|pod| pod.metadata.deletion_timestamp.is_none());
+        if let Some(pod) = pod
+            && let Some(obstacle) = placement::volume_obstacle(&self.context.client, pod).await
+        {
+            return Err(State::Failing(obstacle));
+        }
+        let address = (report::address(found, pod)?, deployment::PORT).into();
+        let answer = probe_port::get(address, "/").await;
+        let (_, body) = answer.map_err(|error| State::Unknown(error.to_string()))?;
+        serde_json::from_slice(&body).map_err(|error| State::Unknown(error.to_string()))
     }
 }
+
+#[cfg(test)]
+mod tests;

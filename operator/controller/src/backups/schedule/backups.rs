@@ -60,7 +60,7 @@ pub async fn create(
         },
         spec: MainstayBackupSpec {
             cluster: spec.cluster.clone(),
-            destination: spec.destination.clone(),
+            destination: spec.destination_with_key(),
             when_deleted: Retention::Delete,
             pod_template: spec.pod_template.clone(),
         },

@@ -16,8 +16,7 @@ use mainstay_operator_observe::restore;
 use super::retention::in_phase;
 use super::{RETRY_INTERVAL, time_until};
 use crate::backups::error::Error;
-use crate::backups::limit_ranges::LimitRanges;
-use crate::backups::pod::AgentPod;
+use crate::backups::pod::{Access, AgentPod};
 use crate::backups::progress::{self, Failure, Progress, RestoredSnapshot};
 use crate::backups::{job, verifier};
 use crate::reconciler::condition;
@@ -124,8 +123,8 @@ impl Drills<'_> {
         now: Timestamp,
     ) -> Result<DrillOutcome, Error> {
         let client = &self.context.client;
-        let destination = &backup.spec.destination;
-        if let Err(missing) = restore::check_destination(client, self.namespace, destination).await
+        let destination = backup.destination_with_key();
+        if let Err(missing) = restore::check_destination(client, self.namespace, &destination).await
         {
             status.last_drill_at = Some(Time(now));
             return Ok(DrillOutcome {
@@ -142,23 +141,14 @@ impl Drills<'_> {
     }
 
     async fn render(&self, backup: &MainstayBackup) -> Result<Job, Error> {
-        let settings = &self.context.settings;
-        let pod = AgentPod {
-            namespace: self.schedule.namespace(),
-            destination: &backup.spec.destination,
-            overrides: self.schedule.spec.pod_template.as_ref(),
-            cluster: self.cluster.map(|cluster| &cluster.spec),
-            settings,
-            limit_ranges: LimitRanges::read(
-                self.context,
-                self.schedule.metadata.namespace.as_deref(),
-            )
-            .await,
-            operator_image: settings
-                .operator_image
-                .as_deref()
-                .ok_or_else(Error::no_image)?,
-        };
+        let pod = AgentPod::new(
+            self.context,
+            self.namespace,
+            (backup.destination_with_key(), Access::ReadOrDelete),
+            self.schedule.spec.pod_template.as_ref(),
+            self.cluster.map(|cluster| &cluster.spec),
+        )
+        .await?;
         let verifier = verifier::choose(self.context, backup, self.cluster).await;
         let mut job = job::drill(&pod, backup, self.schedule, verifier)?;
         job.annotations_mut()

@@ -77,7 +77,7 @@ impl<'a> Unfinished<'a> {
 
     fn is_outdated(&self, backup: &MainstayBackup) -> bool {
         let (spec, generation) = (&self.schedule.spec, self.schedule.metadata.generation);
-        let differs = backup.spec.destination != spec.destination
+        let differs = backup.spec.destination != spec.destination_with_key()
             || backup.spec.pod_template != spec.pod_template;
         // An admission webhook can change each new backup. Such a difference must not start one backup after the other.
         let created_by = backup

@@ -9,11 +9,10 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::{Resource, ResourceExt};
 use mainstay_operator_act::labels::{INSTANCE, MANAGED_BY, NAME, OPERATOR};
 use mainstay_operator_act::render::SecretNames;
-use mainstay_operator_act::render::destination::{encryption_key, variable};
+use mainstay_operator_act::render::destination::variable;
 use mainstay_operator_api::archive::{self, ContinuousSpec};
 use mainstay_operator_api::{MainstayBackupSchedule, MainstayCluster};
 
-use crate::backups::limit_ranges::LimitRanges;
 use crate::backups::pod::{AgentPod, mount};
 use crate::backups::{job, scratch};
 use crate::reconciler::context::Context;
@@ -36,48 +35,29 @@ pub async fn render(
     schedule: &MainstayBackupSchedule,
     continuous: &ContinuousSpec,
     cluster: &MainstayCluster,
-    (operator_image, key_id): (&str, Option<&str>),
+    (pod, key_id): (&AgentPod<'_>, Option<&str>),
 ) -> Result<Deployment, serde_json::Error> {
     let (namespace, name) = (schedule.namespace().unwrap_or_default(), cluster.name_any());
-    let pod = AgentPod {
-        namespace: schedule.namespace(),
-        destination: &schedule.spec.destination,
-        overrides: schedule.spec.pod_template.as_ref(),
-        cluster: Some(&cluster.spec),
-        settings: &context.settings,
-        operator_image,
-        limit_ranges: LimitRanges::read(context, Some(&namespace)).await,
-    };
-    let mut agent = agent(&pod, continuous, &namespace, &name)?;
+    let agent = agent(pod, continuous, &namespace, &name)?;
     // A new base needs more space than a restore.
     let bytes = cluster.spec.quota_bytes() / 3 * 4;
-    let mut volumes =
+    let volumes =
         vec![scratch::volume(&context.client, &namespace, &name, &cluster.spec, bytes).await];
-    if let Some((volume, mount, file)) = continuous
-        .encryption_key_secret
-        .as_ref()
-        .map(encryption_key)
-    {
-        volumes.push(volume);
-        agent.volume_mounts.get_or_insert_default().push(mount);
-        agent.env.get_or_insert_default().push(file);
-    }
     let selected = BTreeMap::from([
         (NAME.to_owned(), PRODUCT.to_owned()),
         (INSTANCE.to_owned(), job::short_name(schedule)),
         (MANAGED_BY.to_owned(), OPERATOR.to_owned()),
     ]);
-    let labels = selected
-        .clone()
-        .into_iter()
-        .chain(pod.claim_label())
-        .collect();
     let spec = PodSpec {
         containers: vec![agent],
         volumes: Some(volumes),
         ..PodSpec::default()
     };
-    let mut template = pod.template(labels, Some(&SecretNames::of(&name).operator), spec);
+    let mut template = pod.template(
+        selected.clone(),
+        Some(&SecretNames::of(&name).operator),
+        spec,
+    );
     let annotations = template
         .metadata
         .get_or_insert_default()
@@ -134,7 +114,7 @@ fn agent(
     agent.env.get_or_insert_default().extend([
         variable(
             "MAINSTAY_DESTINATION",
-            serde_json::to_string(pod.destination)?,
+            serde_json::to_string(&pod.destination)?,
         ),
         variable("MAINSTAY_BACKUP_NAME", archive::path(namespace, cluster)),
         variable("TMPDIR", SCRATCH.to_owned()),
