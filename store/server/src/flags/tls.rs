@@ -156,10 +156,11 @@ pub fn peer(
     Ok(Some(settings))
 }
 
-/// Whether another member of a new cluster may have an `https` peer URL.
+/// Whether a member of a new cluster may have an `https` peer URL.
 fn lists_tls_peer(values: &Values) -> bool {
-    let mut known =
+    let listed =
         items(values.text("initial-cluster")).filter_map(|member| Some(member.split_once('=')?.1));
+    let mut known = listed.chain(items(values.text(PEER.advertise)));
     let discovers = ["discovery-srv", "discovery-endpoints"]
         .iter()
         .any(|flag| !values.text(flag).is_empty());
