@@ -36,8 +36,8 @@ crds:
   # delete all clusters. Only one release in a Kubernetes cluster may install them.
   install: true
 
-# Number of operator pods. One is active, the others are on standby.
-replicas: 1
+# Number of operator pods. One is active. If its node fails, another takes over within about 20 seconds.
+replicas: 2
 # Number of objects that are reconciled in parallel.
 concurrency: 4
 # Log level, or levels by module.
@@ -114,7 +114,7 @@ priorityClassName: ""
 nodeSelector: {}
 # Taints that the pods tolerate. When the cluster of a backup was deleted, the jobs for this backup tolerate them too.
 tolerations: []
-# Affinity of the pods. By default they prefer different nodes.
+# Affinity of the pods. They prefer different zones and nodes, unless you set your own preferences in podAntiAffinity.
 affinity: {}
 # Topology spread constraints of the pods.
 topologySpreadConstraints: []
@@ -124,7 +124,7 @@ extraObjects: []
 
 # PodDisruptionBudget of the operator.
 podDisruptionBudget:
-  # Whether to create it.
+  # Whether to create it. It blocks the drain of the only node.
   enabled: false
   # Maximum number of pods that may be down during a drain.
   maxUnavailable: 1

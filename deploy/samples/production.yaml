@@ -56,10 +56,16 @@ spec:
               matchLabels:
                 app.kubernetes.io/name: mainstay
                 app.kubernetes.io/instance: orders
+    # Required too: no zone gets more than two of the five members, so the cluster needs three zones.
+    # Keep minDomains equal to replicas, and maxSkew below half of replicas. Kubernetes then compares each zone with zero
+    # instead of the emptiest zone, so a zone that is lost, full or cordoned does not keep pods out of the other zones.
     topologySpreadConstraints:
-      - maxSkew: 1
+      - maxSkew: 2
+        minDomains: 5
         topologyKey: topology.kubernetes.io/zone
-        whenUnsatisfiable: ScheduleAnyway
+        whenUnsatisfiable: DoNotSchedule
+        # Members on cordoned nodes must still count.
+        nodeTaintsPolicy: Ignore
         labelSelector:
           matchLabels:
             app.kubernetes.io/name: mainstay

@@ -65,6 +65,37 @@ Mainstay publishes no images. Build and push them with `cargo xtask dist build a
 {{- end -}}
 {{- end -}}
 
+{{- /*
+Keeps the pods in different zones, or at least on different nodes. It is a preference, because a requirement would fail on
+a single node. The scheduler scales the sums to one range, so a small weight for nodes leaves most of that range to zones.
+The pods that a rollout replaces do not count.
+*/ -}}
+{{- define "operator.apart" -}}
+podAntiAffinity:
+  preferredDuringSchedulingIgnoredDuringExecution:
+    {{- range $key, $weight := dict "topology.kubernetes.io/zone" 100 "kubernetes.io/hostname" 10 }}
+    - weight: {{ $weight }}
+      podAffinityTerm:
+        topologyKey: {{ $key }}
+        matchLabelKeys: [pod-template-hash]
+        labelSelector:
+          matchLabels:
+            {{- include "operator.selector" $ | nindent 12 }}
+    {{- end }}
+{{- end -}}
+
+{{- /*
+Pods that had to share a node stay there when more nodes arrive. So Kubernetes must replace the pods of a lost node after
+seconds, and not after its default of five minutes. It uses the first toleration that matches, so those of the values win.
+*/ -}}
+{{- define "operator.tolerations" -}}
+{{- $tolerations := default list .Values.tolerations -}}
+{{- range list "node.kubernetes.io/not-ready" "node.kubernetes.io/unreachable" -}}
+{{- $tolerations = append $tolerations (dict "key" . "operator" "Exists" "effect" "NoExecute" "tolerationSeconds" 5) -}}
+{{- end -}}
+{{- toYaml $tolerations -}}
+{{- end -}}
+
 {{- /* The pod's security context for Pod Security "restricted". Values can replace its fields. */ -}}
 {{- define "operator.podSecurity" -}}
 {{ toYaml (mergeOverwrite (include "operator.podSecurityDefaults" . | fromYaml) .Values.podSecurityContext) }}

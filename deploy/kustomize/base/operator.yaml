@@ -511,7 +511,7 @@ metadata:
     app.kubernetes.io/part-of: mainstay
     app.kubernetes.io/version: 0.4.0
 spec:
-  replicas: 1
+  replicas: 2
   strategy:
     type: RollingUpdate
     rollingUpdate:
@@ -541,17 +541,38 @@ spec:
         runAsUser: 65532
         seccompProfile:
           type: RuntimeDefault
+      tolerations:
+      - effect: NoExecute
+        key: node.kubernetes.io/not-ready
+        operator: Exists
+        tolerationSeconds: 5
+      - effect: NoExecute
+        key: node.kubernetes.io/unreachable
+        operator: Exists
+        tolerationSeconds: 5
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
-          - weight: 100
-            podAffinityTerm:
-              topologyKey: kubernetes.io/hostname
+          - podAffinityTerm:
               labelSelector:
                 matchLabels:
-                  app.kubernetes.io/name: mainstay-operator
-                  app.kubernetes.io/instance: mainstay-operator
                   app.kubernetes.io/component: operator
+                  app.kubernetes.io/instance: mainstay-operator
+                  app.kubernetes.io/name: mainstay-operator
+              matchLabelKeys:
+              - pod-template-hash
+              topologyKey: kubernetes.io/hostname
+            weight: 10
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/component: operator
+                  app.kubernetes.io/instance: mainstay-operator
+                  app.kubernetes.io/name: mainstay-operator
+              matchLabelKeys:
+              - pod-template-hash
+              topologyKey: topology.kubernetes.io/zone
+            weight: 100
       containers:
       - name: operator
         image: registry.invalid/mainstay-operator:0.4.0

@@ -15,6 +15,10 @@ use crate::error::Error;
 
 /// The timeout of connecting, including the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// A member whose node is lost closes no connection. Pings end a call to it, such as a backup, long before the call's timeout.
+/// The interval must be longer than `--grpc-keepalive-min-time`.
+const PING_INTERVAL: Duration = Duration::from_secs(10);
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The operator's client certificate and the CA that it trusts.
 #[derive(Clone)]
@@ -53,7 +57,9 @@ pub(crate) async fn open(address: &Address, credentials: &Credentials) -> Result
     // `dial` adds TLS, so tonic sees a plain connection.
     let endpoint = Endpoint::from_shared(format!("http://{host}:{}", address.socket.port()))
         .map_err(|error| unreachable_error(error.to_string()))?
-        .connect_timeout(CONNECT_TIMEOUT);
+        .connect_timeout(CONNECT_TIMEOUT)
+        .http2_keep_alive_interval(PING_INTERVAL)
+        .keep_alive_timeout(PING_TIMEOUT);
     let (address, Credentials(tls)) = (address.clone(), credentials.clone());
     let dial = service_fn(move |_| dial(address.clone(), tls.clone()));
     let attempt = tokio::time::timeout(CONNECT_TIMEOUT, endpoint.connect_with_connector(dial));

@@ -110,6 +110,7 @@ fn without_server(flags: &Flags) -> Vec<Case> {
             value_sets::check_without_monitoring,
         ),
         Case::new("users-of-pods", value_sets::check_users),
+        Case::new("placement-of-pods", value_sets::check_placement),
         Case::new("no-ipv4-address", value_sets::check_without_ipv4),
         Case::new("names", chart::check_names),
         Case::new("roles-match-rbac-md", permissions::check),

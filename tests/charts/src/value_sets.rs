@@ -1,7 +1,7 @@
 //! Renders the chart with many sets of values. For each boolean value, one set changes only that value. One set turns
 //! all boolean values on, and one turns them all off. The other sets are in [`ROWS`].
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -32,8 +32,8 @@ const ROWS: &str = r#"
   text: '--namespace=team-a'
 - values: [monitoring.podMonitor.enabled=true, monitoring.clusterLabel=mainstay_cluster]
   text: '"targetLabel":"mainstay_cluster"'
-- values: [replicas=2]
-  text: '"replicas":2'
+- values: [replicas=1]
+  text: '"replicas":1'
 - values: [concurrency=9]
   text: '--concurrency=9'
 - values: [logLevel=debug]
@@ -225,6 +225,40 @@ pub fn check_without_monitoring(helm: &Helm) -> Result<()> {
     let objects = helm.template(&monitoring)?;
     for kind in ["ServiceMonitor", "PodMonitor", "PrometheusRule"] {
         manifest::only(&objects, kind)?;
+    }
+    Ok(())
+}
+
+/// The operator has a standby in another zone, also if the values add their own rules. No default rule excludes a single node.
+pub fn check_placement(helm: &Helm) -> Result<()> {
+    let own_rules = [
+        r#"affinity.nodeAffinity.preferredDuringSchedulingIgnoredDuringExecution:=[{"weight":1,"preference":{}}]"#,
+        r#"tolerations:=[{"operator":"Exists"}]"#,
+    ];
+    for (values, own_tolerations) in [(&[][..], 0), (&own_rules, 1)] {
+        let objects = helm.template(values)?;
+        let spec = &manifest::only(&objects, "Deployment")?["spec"];
+        ensure!(spec["replicas"] == 2, "there is no standby");
+        let pod = &spec["template"]["spec"];
+        let apart = &pod["affinity"]["podAntiAffinity"];
+        let terms = manifest::list(apart, "preferredDuringSchedulingIgnoredDuringExecution")?;
+        let keys = Vec::from_iter(terms.iter().map(|it| &it["podAffinityTerm"]["topologyKey"]));
+        let expected = ["kubernetes.io/hostname", "topology.kubernetes.io/zone"];
+        ensure!(keys == expected, "{apart}");
+        let tolerations = manifest::list(pod, "tolerations")?;
+        let seconds = Vec::from_iter(
+            tolerations
+                .iter()
+                .map(|it| it["tolerationSeconds"].as_u64()),
+        );
+        ensure!(
+            seconds.get(own_tolerations..) == Some(&[Some(5), Some(5)]),
+            "{seconds:?}"
+        );
+        let has_budget = objects.iter().any(|it| it["kind"] == "PodDisruptionBudget");
+        let has_requirement =
+            pod.to_string().contains("requiredDuring") || pod.to_string().contains("DoNotSchedule");
+        ensure!(!has_budget && !has_requirement, "a single node is excluded");
     }
     Ok(())
 }

@@ -277,7 +277,7 @@ impl Cluster {
             get events --sort-by=.lastTimestamp
             logs -l {selector} --tail=15 --prefix
             logs -l {selector} --tail=15 --prefix --previous --ignore-errors
-            logs deployment/mainstay-operator --namespace={} --tail=40",
+            logs deployment/mainstay-operator --namespace={} --all-pods --tail=40",
             install::NAMESPACE
         );
         let mut description = String::new();

@@ -105,11 +105,12 @@ impl Release {
         self.kubectl.run("get crd mainstayclusters.mainstay.dev")
     }
 
-    /// Waits until the operator is ready.
+    /// Waits until all pods of the operator are ready.
     pub fn wait_ready(&self) -> Result<()> {
+        let wanted = self.kubectl.field(DEPLOYMENT, "{.spec.replicas}")?;
         let path = "{.status.readyReplicas}";
         self.kubectl
-            .wait_field(DEPLOYMENT, path, |ready| ready == "1")
+            .wait_field(DEPLOYMENT, path, |ready| ready == wanted)
             .map(drop)
     }
 
@@ -121,14 +122,20 @@ impl Release {
     }
 }
 
+/// The name of the operator's pod that holds the Lease.
+pub fn active_pod(kubectl: &Kubectl) -> Result<String> {
+    let lease = format!("lease mainstay-operator --namespace={NAMESPACE}");
+    kubectl.wait_field(&lease, "{.spec.holderIdentity}", |name| !name.is_empty())
+}
+
 /// The operator's metrics, in the text format of Prometheus.
 pub struct Metrics(String);
 
 impl Metrics {
-    /// The URL for [`Metrics::read`].
+    /// The URL for [`Metrics::read`]. It is that of the active operator.
     pub fn url(kubectl: &Kubectl) -> Result<String> {
-        let pods = format!("pods --namespace={NAMESPACE}");
-        let address = kubectl.field(&pods, "{.items[0].status.podIP}")?;
+        let pod = format!("pod {} --namespace={NAMESPACE}", active_pod(kubectl)?);
+        let address = kubectl.field(&pod, "{.status.podIP}")?;
         let address = SocketAddr::new(address.parse()?, 8080);
         Ok(format!("http://{address}/metrics"))
     }

@@ -35,13 +35,14 @@ pub fn stop_operator(cluster: &Cluster) -> Result<()> {
     let set = cluster.key_set("away");
     let spec = |keys: &[&str]| keys_spec("away/", keys, "declared");
     set.apply_and_wait(spec(&["changed", "deleted", "dropped"]))?;
+    let replicas = cluster.kubectl.field(DEPLOYMENT, "{.spec.replicas}")?;
     scale_operator(&cluster.kubectl, "0")?;
     etcdctl.put("away/changed", "by another")?;
     etcdctl.run(&["del", "away/deleted"])?;
     set.apply(spec(&["changed", "deleted"]))?;
     etcdctl.expect_value("away/dropped", "declared")?;
     let since = Instant::now();
-    scale_operator(&cluster.kubectl, "1")?;
+    scale_operator(&cluster.kubectl, &replicas)?;
     etcdctl.wait_value("away/changed", Some("declared"))?;
     etcdctl.wait_value("away/deleted", Some("declared"))?;
     etcdctl.wait_value("away/dropped", None)?;

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use mainstay_harness::process;
 use serde_json::{Value, json};
 
@@ -44,7 +44,7 @@ pub fn run(kubectl: &Kubectl) -> Result<()> {
         // Kubernetes creates this ConfigMap in every namespace.
         names.lines().all(|name| name.ends_with("kube-root-ca.crt"))
     })?;
-    let peak = process::peak_resident(operator_pid()?)?;
+    let peak = operator_peak()?;
     times::add(format!("peak memory of the operator: {} MiB", peak >> 20));
     ensure!(peak < MEMORY_LIMIT, "the operator used {peak} bytes");
     Ok(())
@@ -96,16 +96,14 @@ fn wait_queue_empty(kubectl: &Kubectl) -> Result<()> {
     .map(drop)
 }
 
-/// The operator's process id, in the machine's process namespace.
-fn operator_pid() -> Result<u32> {
+/// The most memory that one of the operator's processes has used.
+fn operator_peak() -> Result<u64> {
     let is_operator = |pid: &u32| {
         let line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
         line.starts_with(b"/usr/local/bin/mainstay-operator\0")
     };
     let processes = cgroup::processes()?.into_iter();
-    let pids: Vec<u32> = processes.filter(is_operator).collect();
-    match *pids {
-        [pid] => Ok(pid),
-        _ => bail!("the operator has the processes {pids:?} instead of one"),
-    }
+    let peaks = processes.filter(is_operator).map(process::peak_resident);
+    let peak = peaks.collect::<Result<Vec<_>>>()?.into_iter().max();
+    peak.context("the operator has no process")
 }

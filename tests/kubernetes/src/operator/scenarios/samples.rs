@@ -28,7 +28,7 @@ pub fn objects(kubectl: &Kubectl, checkout: &Path, name: &str) -> Result<Vec<Val
 }
 
 /// Applies the minimal sample, its network policy and the production sample. The production sample
-/// needs five nodes, and each of its members needs two CPUs and 8 GiB. The test reduces these requirements
+/// needs five nodes in three zones, and each of its members needs two CPUs and 8 GiB. The test reduces these requirements
 /// before it applies that sample.
 pub fn check_ready(kubectl: &Kubectl, checkout: &Path) -> Result<()> {
     kubectl.apply(&[restricted_namespace(NAMESPACE)])?;
@@ -43,9 +43,11 @@ pub fn check_ready(kubectl: &Kubectl, checkout: &Path) -> Result<()> {
     spec["resources"] = json!({
         "requests": {"cpu": "20m", "memory": "64Mi"}, "limits": {"memory": "1Gi"},
     });
-    let scheduling = spec["scheduling"].as_object_mut();
-    let affinity = scheduling.and_then(|fields| fields.remove("affinity"));
-    ensure!(affinity.is_some(), "the sample has no affinity");
+    for field in ["affinity", "topologySpreadConstraints"] {
+        let scheduling = spec["scheduling"].as_object_mut();
+        let removed = scheduling.and_then(|fields| fields.remove(field));
+        ensure!(removed.is_some(), "the sample has no {field}");
+    }
     namespaced.apply(&production)?;
     let minimal = Cluster::in_namespace(kubectl, NAMESPACE, "db");
     times::record("sample minimal: 3/3 ready", minimal.wait_ready(3)?);

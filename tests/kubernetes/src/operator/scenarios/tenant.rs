@@ -59,7 +59,7 @@ pub fn check_isolation(kubectl: &Kubectl) -> Result<()> {
     let restarts_after = restarts(kubectl)?;
     if restarts_after != restarts_before {
         let log = kubectl.output(&format!(
-            "logs {} --previous --tail=20",
+            "logs {} --all-pods --previous --ignore-errors --tail=20",
             install::DEPLOYMENT.replacen(' ', "/", 1)
         ));
         let log = log.unwrap_or_else(|error| format!("{error:#}"));
