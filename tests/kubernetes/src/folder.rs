@@ -1,9 +1,13 @@
 //! The paths of the node's files.
 
+use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
+
+use crate::workers::name::WorkerName;
 
 /// The longest allowed path of the folder. The path of a Unix socket has at most 107 bytes, and the
 /// path of containerd's ttrpc socket starts with the folder.
@@ -11,7 +15,10 @@ const PATH_BYTES_MAX: usize = 107 - "/containerd/state/containerd.sock.ttrpc".le
 
 /// The folder of a node. After the node is taken down, only the logs remain.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Folder(PathBuf);
+pub struct Folder {
+    path: PathBuf,
+    logs: PathBuf,
+}
 
 impl Folder {
     /// The node's folder in the cache.
@@ -27,15 +34,46 @@ impl Folder {
                 path.display()
             );
         }
-        Ok(Self(path))
+        let logs = path.join("logs");
+        Ok(Self { path, logs })
+    }
+
+    /// The folder of a worker of this cluster. Its logs are among those of the cluster, so they outlive its disk.
+    pub fn of_worker(&self, name: WorkerName) -> Result<Self> {
+        Ok(Self {
+            logs: self.logs.join(name.to_string()),
+            ..Self::new(self.join(&format!("nodes/{name}")))?
+        })
+    }
+
+    /// Creates the folders that the programs of a node expect.
+    pub(crate) fn create(&self) -> Result<()> {
+        create_folder(&self.logs)?;
+        let paths = [
+            "etc",
+            "cni/conf",
+            "pods",
+            "volumes",
+            "containerd",
+            "kubelet/plugins_registry",
+        ];
+        paths
+            .iter()
+            .try_for_each(|path| create_folder(&self.join(path)))
+    }
+
+    /// Deletes the state of running containers, which a real node has in memory.
+    pub(crate) fn forget_containers(&self) -> Result<()> {
+        remove_folder(&self.join("containerd/state"))?;
+        remove_folder(&self.join("containerd/runc"))
     }
 
     pub fn path(&self) -> &Path {
-        &self.0
+        &self.path
     }
 
     pub fn join(&self, name: &str) -> PathBuf {
-        self.0.join(name)
+        self.path.join(name)
     }
 
     /// Like [`Folder::join`], but returns a string, for use as the value of a flag.
@@ -44,18 +82,23 @@ impl Folder {
     }
 
     pub fn logs(&self) -> PathBuf {
-        self.join("logs")
+        self.logs.clone()
     }
 
     /// The file with the output of the node's init process: one line for each step of the start, then
     /// [`crate::init::READY`], then errors.
     pub fn init_log(&self) -> PathBuf {
-        self.join("logs/init.log")
+        self.logs.join("init.log")
     }
 
     /// The administrator's kubeconfig.
     pub fn kubeconfig(&self) -> PathBuf {
         self.join("kubeconfig")
+    }
+
+    /// The folder with the images and the file systems of containers.
+    pub fn containerd_root(&self) -> PathBuf {
+        self.join("containerd/root")
     }
 
     pub fn containerd_socket(&self) -> PathBuf {
@@ -81,7 +124,26 @@ impl Folder {
 
 /// Creates a folder and its parents.
 pub fn create_folder(path: &Path) -> Result<()> {
-    std::fs::create_dir_all(path).with_context(|| format!("cannot create {}", path.display()))
+    fs::create_dir_all(path).with_context(|| format!("cannot create {}", path.display()))
+}
+
+/// Deletes a folder with its content, if it exists.
+pub fn remove_folder(path: &Path) -> Result<()> {
+    match fs::remove_dir_all(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        result => result.with_context(|| format!("cannot remove {}", path.display())),
+    }
+}
+
+/// Makes room for the log of a restarted program: `kubelet.log` becomes `kubelet.1.log`, the next time `kubelet.2.log`.
+pub fn keep_old_log(log: &Path) -> Result<()> {
+    if !log.exists() {
+        return Ok(());
+    }
+    let mut names = (1..=u32::MAX).map(|number| log.with_extension(format!("{number}.log")));
+    let free_name = names.find(|name| !name.exists());
+    fs::rename(log, free_name.context("too many logs")?)
+        .with_context(|| format!("cannot rename {}", log.display()))
 }
 
 #[cfg(test)]

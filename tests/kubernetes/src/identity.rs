@@ -11,6 +11,7 @@ use time::Duration;
 use crate::NAME;
 use crate::addresses::IpFamilies;
 use crate::folder::{Folder, create_folder};
+use crate::workers::name::WorkerName;
 
 const LIFETIME: Duration = Duration::days(365);
 
@@ -36,7 +37,9 @@ const USERS: &[(&str, &str, &str)] = &[
 
 /// Writes certificates, keys and one kubeconfig for each user to the folder `pki`. Also writes the
 /// administrator's kubeconfig to [`Folder::kubeconfig`].
-pub fn write(folder: &Folder, families: IpFamilies) -> Result<()> {
+///
+/// The key of the authority is not kept. So with `has_workers`, each possible worker gets its certificate now.
+pub fn write(folder: &Folder, families: IpFamilies, has_workers: bool) -> Result<()> {
     let dir = folder.join("pki");
     create_folder(&dir)?;
     let authority = Authority::new("mainstay-node-ca")?;
@@ -76,9 +79,19 @@ pub fn write(folder: &Folder, families: IpFamilies) -> Result<()> {
             write_kubeconfig(folder.kubeconfig(), families, &ca, &pair)?;
         }
     }
-    let user = format!("system:node:{NAME}");
-    let pair = issue("kubelet", &user, "system:nodes", &[NAME, &node])?;
-    write_kubeconfig(dir.join("kubelet.kubeconfig"), families, &ca, &pair)
+    let workers = WorkerName::all().filter(|_| has_workers);
+    let workers = workers.map(|name| (name.to_string(), name.address().to_string()));
+    for (name, address) in workers.chain([(NAME.to_owned(), node)]) {
+        let (file, user) = (kubelet_file(&name), format!("system:node:{name}"));
+        let pair = issue(&file, &user, "system:nodes", &[&name, &address])?;
+        write_kubeconfig(dir.join(format!("{file}.kubeconfig")), families, &ca, &pair)?;
+    }
+    Ok(())
+}
+
+/// The name of a kubelet's certificate, key and kubeconfig, without the extension.
+pub fn kubelet_file(node: &str) -> String {
+    format!("kubelet-{node}")
 }
 
 /// Writes a kubeconfig with the paths of a user's certificate and key. The file is JSON, which is also valid YAML.

@@ -18,7 +18,7 @@ use tar::{Builder, EntryType};
 use tempfile::{NamedTempFile, TempPath};
 use xtask::{images, paths};
 
-use crate::worker;
+use crate::node_programs;
 pub use archive::digest;
 use archive::{Archive, add_file, header};
 
@@ -108,7 +108,7 @@ pub fn emulated_arm64_program(name: &str, version: &str, binary: &Path) -> Resul
 /// The image of the process that keeps a pod's namespaces open.
 pub fn pause(binary: &Path) -> Result<Image> {
     let entries = vec![("pause".into(), read_program(binary)?)];
-    Ok(Image::new(worker::PAUSE.into(), entries, "/pause"))
+    Ok(Image::new(node_programs::PAUSE.into(), entries, "/pause"))
 }
 
 /// An image with Debian's static busybox and a link for each of its commands.

@@ -12,15 +12,22 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use mainstay_harness::background::Background;
 use mainstay_harness::{command, process};
-use rustix::process::WaitOptions;
+use rustix::process::{Signal, WaitOptions};
+use signal_hook::iterator::Signals;
 
 use crate::folder::Folder;
 use crate::kubectl::Kubectl;
-use crate::node_config::{NodeConfig, Program};
-use crate::{NAME, control_plane, host_changes, kubeadm, network, provisioner, worker};
+use crate::network::{self, Network};
+use crate::node_config::{NodeConfig, Program, Role};
+use crate::workers::name::WorkerName;
+use crate::workers::{images, links};
+use crate::{NAME, control_plane, host_changes, kubeadm, node_programs, provisioner};
 
 /// The line that is printed when the node is ready.
 pub const READY: &str = "the node is ready";
+/// The signals with which `workers.rs` asks the first process to stop and to start the kubelet.
+pub const STOP_KUBELET: Signal = Signal::USR1;
+pub const START_KUBELET: Signal = Signal::USR2;
 /// How long each step may take. The API server needs three seconds on two idle cores.
 const STEP_LIMIT: Duration = Duration::from_secs(120);
 
@@ -39,24 +46,58 @@ pub fn run(config: &Path) -> Result<()> {
         started_at: Instant::now(),
     };
     init.start()?;
+    let mut signals =
+        Signals::new([Signal::CHILD, STOP_KUBELET, START_KUBELET].map(Signal::as_raw))?;
     println!("{READY}");
-    init.reap_processes()
+    while init.reap_processes()? {
+        for signal in signals.wait() {
+            if signal == STOP_KUBELET.as_raw() {
+                init.kill("kubelet");
+            } else if signal == START_KUBELET.as_raw() && !init.runs("kubelet") {
+                init.spawn(node_programs::kubelet(&init.config)?)?;
+            }
+        }
+    }
+    Ok(())
 }
 
 impl Init {
     fn start(&mut self) -> Result<()> {
         mount_file_systems()?;
-        self.wait("the network link to the machine", || {
-            network::exists(network::UPLINK)
+        self.wait("the network link", || {
+            Network::Own.has_link(network::UPLINK)
         })?;
+        match self.config.worker() {
+            Some(name) => self.start_worker(name),
+            None => self.start_control_plane(),
+        }
+    }
+
+    fn start_worker(&mut self, name: WorkerName) -> Result<()> {
+        links::configure_worker(name)?;
+        self.spawn(node_programs::containerd(&self.config)?)?;
+        self.load_images()?;
+        self.spawn(node_programs::csi_plugin(&self.config))?;
+        self.spawn(node_programs::kubelet(&self.config)?)?;
+        self.spawn(node_programs::proxy(&self.config)?)?;
+        self.wait_for_kubelet()?;
+        let kubectl = self.kubectl();
+        self.wait("the CSI plugin", || {
+            let drivers = kubectl.field(&format!("csinode {name}"), "{.spec.drivers[*].name}");
+            drivers.is_ok_and(|names| names == provisioner::CSI_DRIVER)
+        })
+    }
+
+    fn start_control_plane(&mut self) -> Result<()> {
         let families = self.config.ip_families;
+        let has_workers = matches!(self.config.role, Role::ControlPlane);
         network::configure_node(families)?;
-        self.spawn(worker::containerd(&self.config)?)?;
+        self.spawn(node_programs::containerd(&self.config)?)?;
         let has_static_datastore = self.config.has_static_datastore;
         if has_static_datastore {
             self.load_images()?;
             kubeadm::write_static_pod(&self.config)?;
-            self.spawn(worker::kubelet(&self.config)?)?;
+            self.spawn(node_programs::kubelet(&self.config)?)?;
         } else {
             self.spawn(control_plane::datastore(&self.config))?;
         }
@@ -67,22 +108,28 @@ impl Init {
         if !has_static_datastore {
             self.load_images()?;
         }
-        let kubectl = Kubectl::new(&self.config.peers, &self.config.folder);
+        if has_workers {
+            links::configure_router()?;
+            self.kill("containerd");
+            images::save_template(&self.config.folder)?;
+            self.spawn(node_programs::containerd(&self.config)?)?;
+            self.wait_for_containerd()?;
+        }
+        let kubectl = self.kubectl();
         let succeeds = |command: &str| kubectl.run(command).is_ok();
         self.wait("the API server", || succeeds("get --raw /readyz"))?;
         self.spawn(control_plane::controller_manager(&self.config))?;
         self.spawn(control_plane::scheduler(&self.config))?;
         if !has_static_datastore {
-            self.spawn(worker::kubelet(&self.config)?)?;
+            self.spawn(node_programs::kubelet(&self.config)?)?;
         }
-        self.spawn(worker::proxy(&self.config)?)?;
+        self.spawn(node_programs::proxy(&self.config)?)?;
         self.spawn(control_plane::name_server(&self.config)?)?;
-        kubectl.apply(&provisioner::storage_classes())?;
+        kubectl.apply(&provisioner::objects(has_workers))?;
         self.spawn(provisioner::program(&self.config.folder)?)?;
         let get_account = "get serviceaccount default";
         self.wait("the controllers", || succeeds(get_account))?;
-        let wait_node = format!("wait --for=condition=Ready --timeout=1s node/{NAME}");
-        self.wait("the node's kubelet", || succeeds(&wait_node))?;
+        self.wait_for_kubelet()?;
         self.wait("the name server", || {
             resolves("kubernetes.default.svc.cluster.local", families.node())
         })
@@ -95,14 +142,37 @@ impl Init {
         Ok(())
     }
 
-    /// Waits for containerd and loads the configured images.
-    fn load_images(&mut self) -> Result<()> {
+    fn runs(&self, program: &str) -> bool {
+        self.running.iter().any(|(name, _)| *name == program)
+    }
+
+    /// Kills a program and waits until it has exited.
+    fn kill(&mut self, program: &str) {
+        self.running.retain(|(name, _)| *name != program);
+    }
+
+    fn kubectl(&self) -> Kubectl {
+        Kubectl::new(&self.config.peers, self.config.cluster())
+    }
+
+    fn wait_for_kubelet(&mut self) -> Result<()> {
+        let (kubectl, name) = (self.kubectl(), self.config.name());
+        let wait = format!("wait --for=condition=Ready --timeout=1s node/{name}");
+        self.wait("the node's kubelet", || kubectl.run(&wait).is_ok())
+    }
+
+    fn wait_for_containerd(&mut self) -> Result<()> {
         let folder = self.config.folder.clone();
         self.wait("containerd", || {
             command::output(ctr(&folder).arg("version")).is_ok()
-        })?;
+        })
+    }
+
+    /// Waits for containerd and loads the configured images.
+    fn load_images(&mut self) -> Result<()> {
+        self.wait_for_containerd()?;
         for archive in &self.config.images {
-            import(&folder, archive)?;
+            import(&self.config.folder, archive)?;
         }
         Ok(())
     }
@@ -123,11 +193,11 @@ impl Init {
         Ok(())
     }
 
-    /// Reaps the programs of the node and orphaned processes of its pods. Returns when no process
-    /// is left.
-    fn reap_processes(self) -> Result<()> {
+    /// Reaps the programs of the node and orphaned processes of its pods that have exited. Returns false if no
+    /// process is left.
+    fn reap_processes(&self) -> Result<bool> {
         loop {
-            match rustix::process::wait(WaitOptions::empty()) {
+            match rustix::process::wait(WaitOptions::NOHANG) {
                 Ok(Some((pid, status))) => {
                     let pid = pid.as_raw_nonzero().get().unsigned_abs();
                     let mut programs = self.running.iter();
@@ -136,8 +206,8 @@ impl Init {
                         println!("{name} exited: {status:?}");
                     }
                 }
-                Ok(None) | Err(rustix::io::Errno::INTR) => {}
-                Err(rustix::io::Errno::CHILD) => return Ok(()),
+                Ok(None) => return Ok(true),
+                Err(rustix::io::Errno::CHILD) => return Ok(false),
                 Err(error) => return Err(error).context("cannot wait for processes"),
             }
         }

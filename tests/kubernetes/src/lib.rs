@@ -7,9 +7,11 @@
 //! kernel settings and restores them, even after a run that was killed.
 //!
 //! The entry points are [`Node::up`] and [`Node::down`]. Read `node.rs` first, then `init.rs`, the
-//! first process of the node.
+//! first process of the node. With [`Options::workers`], this node runs only the control plane, and
+//! [`Workers`] controls further nodes in three zones.
 
 mod addresses;
+mod boot;
 mod cgroup;
 pub mod chart;
 mod control_plane;
@@ -27,6 +29,7 @@ mod kubectl;
 mod network;
 mod node;
 mod node_config;
+mod node_programs;
 mod object_watch;
 mod objects;
 pub mod operator;
@@ -34,13 +37,15 @@ pub mod provisioner;
 pub mod quick_start;
 pub mod suite;
 mod tools;
-mod worker;
+mod workers;
 
 pub use addresses::IpFamilies;
 pub use folder::Folder;
 pub use kubectl::Kubectl;
 pub use node::{Node, Options, down, load};
+pub use workers::Workers;
+pub use workers::name::{WorkerName, Zone};
 
 /// The name of the Kubernetes node, of its network interface on this machine and of its control
-/// groups. A machine can run only one node.
+/// groups. A machine can run only one cluster.
 pub const NAME: &str = "mainstay-node";

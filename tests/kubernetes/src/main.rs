@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result};
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand, ValueEnum};
 use mainstay_harness::interrupt;
 use mainstay_kubernetes::operator::{self, Platform, Programs, TestScope};
 use mainstay_kubernetes::{
-    Folder, Node, Options, chart, etcd_image, gitops, image, init, kubeadm, provisioner,
-    quick_start, suite,
+    Folder, Node, Options, WorkerName, Workers, Zone, chart, etcd_image, gitops, image, init,
+    kubeadm, provisioner, quick_start, suite,
 };
 use xtask::paths;
 
@@ -30,12 +30,24 @@ enum Command {
         /// Start only the node, without the operator and the sample cluster
         #[arg(long = "bare")]
         node_only: bool,
+        /// Also start this many worker nodes in three zones: a1, b1, c1, a2 and so on
+        #[arg(long, value_name = "N", default_value_t = 0)]
+        nodes: usize,
         #[command(flatten)]
         node: NodeArguments,
     },
+    /// Add worker nodes, or let them fail
+    Worker {
+        action: WorkerAction,
+        /// A zone from a to c and a number from 1 to 9, such as a2
+        #[arg(required = true)]
+        names: Vec<WorkerName>,
+    },
+    /// Cut a zone off, or connect it again
+    Zone { action: ZoneAction, zone: Zone },
     /// Stop the node and delete everything except its logs
     Down,
-    /// Load an image archive into the node
+    /// Load an image archive into all nodes
     Load { image: PathBuf },
     /// Write an archive with images for this machine
     Image {
@@ -93,6 +105,28 @@ enum Command {
     /// The volume provisioner of the node
     #[command(hide = true)]
     Provisioner { folder: PathBuf },
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum WorkerAction {
+    /// Boot it, also if it is new, and wait until it is ready
+    On,
+    /// Cut its power
+    Off,
+    /// Cut its power and erase its disk; its Node object stays
+    Wipe,
+    /// Stop only its kubelet; its pods keep running
+    StopKubelet,
+    /// Start its kubelet again
+    StartKubelet,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum ZoneAction {
+    /// Drop all packets between the zone and everything else
+    Cut,
+    /// Let them pass again
+    Heal,
 }
 
 #[derive(Args)]
@@ -193,13 +227,26 @@ fn main() -> ExitCode {
 /// Returns false if a test case failed.
 fn run(command: Command) -> Result<bool> {
     match command {
-        Command::Up { node_only, node } => {
-            let options = node.options()?;
+        Command::Up {
+            node_only,
+            nodes,
+            node,
+        } => {
+            let mut options = node.options()?;
+            options.workers = WorkerName::first(nodes)?;
             let node = Node::up(&options)?;
             if !node_only {
                 operator::install_with_sample(&node, &programs(&options)?)?;
             }
             print_hints(&node, node_only);
+        }
+        Command::Worker { action, names } => control_workers(action, &names)?,
+        Command::Zone { action, zone } => {
+            let workers = Workers::of(&Folder::of_cache()?)?;
+            match action {
+                ZoneAction::Cut => workers.cut(zone)?,
+                ZoneAction::Heal => workers.heal(zone)?,
+            }
         }
         Command::Down => mainstay_kubernetes::down(&Folder::of_cache()?)?,
         Command::Load { image } => mainstay_kubernetes::load(&Folder::of_cache()?, &image)?,
@@ -235,6 +282,19 @@ fn run(command: Command) -> Result<bool> {
         Command::Provisioner { folder } => provisioner::run(&Folder::new(folder)?)?,
     }
     Ok(true)
+}
+
+fn control_workers(action: WorkerAction, names: &[WorkerName]) -> Result<()> {
+    interrupt::listen()?;
+    let workers = Workers::of(&Folder::of_cache()?)?;
+    let act = match action {
+        WorkerAction::On => return workers.switch_on(names),
+        WorkerAction::Off => Workers::switch_off,
+        WorkerAction::Wipe => Workers::wipe,
+        WorkerAction::StopKubelet => Workers::stop_kubelet,
+        WorkerAction::StartKubelet => Workers::start_kubelet,
+    };
+    names.iter().try_for_each(|name| act(&workers, *name))
 }
 
 fn programs(options: &Options) -> Result<Programs> {

@@ -28,18 +28,60 @@ pub const UPLINK: &str = "uplink";
 /// cache, and send packets to that address for half a minute or longer.
 const BRIDGE_ADDRESS: &str = "02:00:0a:59:00:01";
 
+/// A network namespace.
+#[derive(Clone, Copy, Debug)]
+pub enum Network {
+    /// That of the caller.
+    Own,
+    /// That of the process with this id.
+    Of(u32),
+}
+
+impl Network {
+    /// Runs a command line, which is split at whitespace.
+    pub fn run(self, line: &str) -> Result<()> {
+        self.output(line).map(drop)
+    }
+
+    fn output(self, line: &str) -> Result<String> {
+        let line = match self {
+            Self::Own => line.to_owned(),
+            Self::Of(pid) => format!("nsenter --target {pid} --net {line}"),
+        };
+        let mut words = line.split_whitespace();
+        let program = words.next().context("the command line is empty")?;
+        command::output(Command::new(program).args(words))
+    }
+
+    pub fn ip(self, arguments: &str) -> Result<()> {
+        self.run(&format!("ip {arguments}"))
+    }
+
+    /// True if the namespace has an interface with this name.
+    pub fn has_link(self, name: &str) -> bool {
+        self.ip(&format!("link show dev {name}")).is_ok()
+    }
+
+    /// Deletes a veth pair, if it exists.
+    pub fn delete_link(self, name: &str) -> Result<()> {
+        match self.ip(&format!("link delete dev {name}")) {
+            Err(_) if !self.has_link(name) => Ok(()),
+            result => result,
+        }
+    }
+}
+
 /// Creates the veth pair between this machine and the network namespace of process `pid`, and
 /// configures the machine's end. [`configure_node`] configures the other end.
 pub fn connect(pid: u32, families: IpFamilies) -> Result<()> {
-    let pid = pid.to_string();
-    ip(&[
-        "link", "add", NAME, "type", "veth", "peer", "name", UPLINK, "netns", &pid,
-    ])?;
-    ip(&["link", "set", NAME, "up"])?;
+    Network::Own.ip(&format!(
+        "link add {NAME} type veth peer name {UPLINK} netns {pid}"
+    ))?;
+    Network::Own.ip(&format!("link set {NAME} up"))?;
     for family in families.all() {
         add_address(NAME, family.machine, family)?;
-        let node = family.node.to_string();
-        ip(&["route", "add", family.services, "via", &node, "dev", NAME])?;
+        let (services, node) = (family.services, family.node);
+        Network::Own.ip(&format!("route add {services} via {node} dev {NAME}"))?;
     }
     Ok(())
 }
@@ -47,69 +89,56 @@ pub fn connect(pid: u32, families: IpFamilies) -> Result<()> {
 /// Gives an interface an address in the subnet of `family`.
 fn add_address(interface: &str, address: &str, family: &Addresses) -> Result<()> {
     let (_, length) = family.subnet.split_once('/').unwrap_or_default();
-    let address = format!("{address}/{length}");
-    let mut arguments = vec!["address", "add", &address, "dev", interface];
-    if family.node.is_ipv6() {
-        // Otherwise the address is unusable for a second, while the kernel checks that it is unique.
-        arguments.push("nodad");
-    }
-    ip(&arguments)
-}
-
-/// Deletes the veth pair, if it exists.
-pub fn disconnect() -> Result<()> {
-    if exists(NAME) {
-        ip(&["link", "delete", NAME])?;
-    }
-    Ok(())
+    // Without `nodad`, the address is unusable for a second, while the kernel checks that it is unique.
+    let flag = if family.node.is_ipv6() { "nodad" } else { "" };
+    Network::Own.ip(&format!(
+        "address add {address}/{length} dev {interface} {flag}"
+    ))
 }
 
 /// Returns an error if this machine already has a route to the node's address ranges.
 pub fn check_ranges_unused(families: IpFamilies) -> Result<()> {
-    for family in families.all() {
-        let version = if family.node.is_ipv6() { "-6" } else { "-4" };
-        for range in [family.subnet, family.services] {
-            let show = [version, "route", "show", "to", "root", range];
-            let found = command::output(Command::new("ip").args(show))?;
-            let found = found.trim();
-            if !found.is_empty() {
-                bail!("this machine already has a route to {range}: {found}");
-            }
-        }
-    }
-    Ok(())
+    let mut ranges = families
+        .all()
+        .iter()
+        .flat_map(|family| [family.subnet, family.services]);
+    ranges.try_for_each(check_range_unused)
 }
 
-/// True if the caller's network namespace has an interface with this name.
-pub fn exists(name: &str) -> bool {
-    command::output(Command::new("ip").args(["link", "show", "dev", name])).is_ok()
+pub fn check_range_unused(range: &str) -> Result<()> {
+    let version = if range.contains(':') { "-6" } else { "-4" };
+    let found = Network::Own.output(&format!("ip {version} route show to root {range}"))?;
+    let found = found.trim();
+    if !found.is_empty() {
+        bail!("this machine already has a route to {range}: {found}");
+    }
+    Ok(())
 }
 
 /// Configures the node's end of the veth pair. Must run in the node's network namespace, after [`connect`].
 pub fn configure_node(families: IpFamilies) -> Result<()> {
-    ip(&["link", "set", "lo", "up"])?;
-    ip(&[
-        "link",
-        "add",
-        BRIDGE,
-        "address",
-        BRIDGE_ADDRESS,
-        "type",
-        "bridge",
-    ])?;
-    ip(&["link", "set", BRIDGE, "up"])?;
-    ip(&["link", "set", UPLINK, "master", BRIDGE, "up"])?;
+    Network::Own.ip("link set lo up")?;
+    Network::Own.ip(&format!(
+        "link add {BRIDGE} address {BRIDGE_ADDRESS} type bridge"
+    ))?;
+    Network::Own.ip(&format!("link set {BRIDGE} up"))?;
+    Network::Own.ip(&format!("link set {UPLINK} master {BRIDGE} up"))?;
     for family in families.all() {
         add_address(BRIDGE, &family.node.to_string(), family)?;
         // Connections to other addresses fail immediately instead of timing out.
-        ip(&["route", "add", "unreachable", family.everywhere])?;
-        let forwarding = match family.node.is_ipv6() {
-            true => "/proc/sys/net/ipv6/conf/all/forwarding",
-            false => "/proc/sys/net/ipv4/ip_forward",
-        };
-        std::fs::write(forwarding, "1").context("cannot enable IP forwarding")?;
+        Network::Own.ip(&format!("route add unreachable {}", family.everywhere))?;
+        enable_forwarding(family)?;
     }
     Ok(())
+}
+
+/// Applies to the caller's network namespace.
+pub fn enable_forwarding(family: &Addresses) -> Result<()> {
+    let forwarding = match family.node.is_ipv6() {
+        true => "/proc/sys/net/ipv6/conf/all/forwarding",
+        false => "/proc/sys/net/ipv4/ip_forward",
+    };
+    std::fs::write(forwarding, "1").context("cannot enable IP forwarding")
 }
 
 /// Adds a test port to the node's bridge, or removes that port. `pid` is the node's first process.
@@ -118,22 +147,13 @@ pub fn configure_node(families: IpFamilies) -> Result<()> {
 /// deletes the machine's ARP entry for the bridge, so the machine resolves the bridge's address again.
 pub fn set_test_port(pid: u32, is_present: bool) -> Result<()> {
     const PORT: &str = "lowest";
-    let pid = pid.to_string();
-    let ip_link_in_node = |arguments: &[&str]| {
-        let mut command = Command::new("nsenter");
-        command.args(["--target", &pid, "--net", "ip", "link"]);
-        command::output(command.args(arguments)).map(drop)
-    };
+    let node = Network::Of(pid);
     if !is_present {
-        return ip_link_in_node(&["delete", PORT]);
+        return node.delete_link(PORT);
     }
-    let address = "02:00:00:00:00:01";
-    ip_link_in_node(&["add", PORT, "address", address, "type", "veth"])?;
-    ip_link_in_node(&["set", PORT, "master", BRIDGE, "up"])?;
-    let node = IPV4.node.to_string();
-    ip(&["neighbour", "flush", "to", &node, "dev", NAME])
-}
-
-fn ip(arguments: &[&str]) -> Result<()> {
-    command::output(Command::new("ip").args(arguments)).map(drop)
+    node.ip(&format!(
+        "link add {PORT} address 02:00:00:00:00:01 type veth"
+    ))?;
+    node.ip(&format!("link set {PORT} master {BRIDGE} up"))?;
+    Network::Own.ip(&format!("neighbour flush to {} dev {NAME}", IPV4.node))
 }

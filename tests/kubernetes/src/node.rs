@@ -3,24 +3,24 @@
 use std::fs::{self, File, TryLockError};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::process::{Child, Command};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use mainstay_harness::background::Background;
-use mainstay_harness::{interrupt, process};
+use mainstay_harness::process;
 use xtask::paths;
 
 use crate::addresses::IpFamilies;
-use crate::folder::{Folder, create_folder};
+use crate::boot::{self, WAIT_LIMIT};
+use crate::cgroup::Group;
+use crate::folder::{Folder, create_folder, remove_folder};
 use crate::host_changes::HostChanges;
 use crate::kubectl::Kubectl;
-use crate::node_config::{NodeConfig, Program};
-use crate::{NAME, cgroup, identity, image, init, network, tools};
-
-/// The time limit of two separate waits. The start of the node waits until the first process runs. The
-/// stop of the node waits until the network link is deleted.
-const WAIT_LIMIT: Duration = Duration::from_secs(20);
+use crate::network::{self, Network};
+use crate::node_config::{NodeConfig, Program, Role};
+use crate::workers::name::{self, WorkerName};
+use crate::workers::{Workers, links};
+use crate::{NAME, identity, image, init, tools};
 
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -38,6 +38,9 @@ pub struct Options {
     pub ip_families: IpFamilies,
     /// The name server keeps each answer for 30 s.
     pub caches_names: bool,
+    /// The worker nodes to start. With at least one, the first node runs only the control plane, the name server
+    /// keeps its answers, and [`Workers`] can add more nodes.
+    pub workers: Vec<WorkerName>,
 }
 
 impl Options {
@@ -56,6 +59,7 @@ impl Options {
             program_folder: program_folder.to_path_buf(),
             ip_families: IpFamilies::Ipv4,
             caches_names: false,
+            workers: Vec::new(),
         })
     }
 }
@@ -81,7 +85,7 @@ impl Node {
         let lock = lock(&options.folder)?;
         stop(&options.folder)?;
         network::check_ranges_unused(options.ip_families)?;
-        let unshare = prepare(options).and_then(|()| start(options));
+        let unshare = prepare(options).and_then(|config| start(&config, &options.workers));
         match unshare {
             Ok(unshare) => Ok(Self {
                 folder: options.folder.clone(),
@@ -111,7 +115,16 @@ impl Node {
 
     /// Returns an error if a program of the node has exited since the node was ready.
     pub fn check(&self) -> Result<()> {
-        let errors = init::errors(&self.folder)?;
+        let mut errors = init::errors(&self.folder)?;
+        for name in WorkerName::all() {
+            // If the path is too long for a worker, no worker has started.
+            if let Ok(folder) = self.folder.of_worker(name)
+                && folder.init_log().exists()
+            {
+                let lines = init::errors(&folder)?.into_iter();
+                errors.extend(lines.map(|line| format!("{name}: {line}")));
+            }
+        }
         if !errors.is_empty() {
             bail!("{}", errors.join("; "));
         }
@@ -131,7 +144,7 @@ impl Node {
 /// node stops.
 pub(crate) fn spawn(folder: &Folder, program: Program) -> Result<Background> {
     let background = program.spawn(folder)?;
-    cgroup::add(background.child.id())?;
+    Group::cluster().add(background.child.id())?;
     Ok(background)
 }
 
@@ -142,12 +155,16 @@ pub fn down(folder: &Folder) -> Result<()> {
     stop(folder)
 }
 
-/// Loads an image archive into the node that another program has started.
+/// Loads an image archive into all nodes of the cluster that another program has started.
 pub fn load(folder: &Folder, archive: &Path) -> Result<()> {
-    if cgroup::first_process()?.is_none() {
+    if Group::cluster().first_process()?.is_none() {
         bail!("no node is running");
     }
-    init::import(folder, archive)
+    init::import(folder, archive)?;
+    match NodeConfig::read(&folder.node_config())?.role {
+        Role::ControlPlane => Workers::of(folder)?.load(archive),
+        Role::Single | Role::Worker { .. } => Ok(()),
+    }
 }
 
 /// Locks the node. A program holds the lock while it starts, uses or stops the node. Returns an
@@ -167,99 +184,62 @@ fn lock(folder: &Folder) -> Result<File> {
     }
 }
 
-/// Writes the files that the node needs to start.
-fn prepare(options: &Options) -> Result<()> {
-    let folder = &options.folder;
-    let _ = fs::remove_dir_all(folder.logs());
-    for path in ["logs", "etc", "cni/conf", "pods", "volumes", "containerd"] {
-        create_folder(&folder.join(path))?;
+/// Writes the files that the node needs to start, and returns its configuration.
+fn prepare(options: &Options) -> Result<NodeConfig> {
+    let (folder, has_workers) = (&options.folder, !options.workers.is_empty());
+    if has_workers {
+        ensure!(
+            options.ip_families == IpFamilies::Ipv4 && !options.has_static_datastore,
+            "a cluster with workers can have neither IPv6 nor kubeadm's datastore"
+        );
+        network::check_range_unused(name::RANGE)?;
     }
+    remove_folder(&folder.logs())?;
+    folder.create()?;
     // The folder holds private keys and the Secrets of all pods.
     fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o700))?;
     HostChanges::prepare(folder)?;
-    identity::write(folder, options.ip_families)?;
+    identity::write(folder, options.ip_families, has_workers)?;
     let pause = folder.join("etc/pause.tar");
     image::pause(&options.program_folder.join("mainstay-pause"))?.write(&pause)?;
-    let config = NodeConfig {
+    Ok(NodeConfig {
         folder: folder.clone(),
+        role: if has_workers {
+            Role::ControlPlane
+        } else {
+            Role::Single
+        },
+        program_folder: options.program_folder.clone(),
         peers: fs::canonicalize(&options.peers).context("cannot find the folder of the peers")?,
         datastore: options.datastore.clone(),
         has_static_datastore: options.has_static_datastore,
         images: [vec![pause], options.images.clone()].concat(),
         ip_families: options.ip_families,
-        caches_names: options.caches_names,
-    };
-    config.write()
+        caches_names: options.caches_names || has_workers,
+    })
 }
 
-/// Starts the first process in new namespaces, connects its network and waits until the node is
-/// ready. Returns the `unshare` process.
-fn start(options: &Options) -> Result<Child> {
-    let folder = &options.folder;
-    let group = cgroup::create()?;
-    let log = File::create(folder.init_log()).context("cannot write the log of the node")?;
-    // The shell joins the control group before it starts other processes, so all of them are in the
-    // group. `setsid` keeps the node running after the terminal is closed.
-    let script = "echo $$ > \"$0\" && exec setsid unshare --mount --net --pid --fork --kill-child \
-                  --mount-proc -- \"$@\"";
-    let mut unshare = Command::new("sh")
-        .args(["-c", script])
-        .arg(&group)
-        .arg(options.program_folder.join("mainstay-kubernetes"))
-        .arg("init")
-        .arg(folder.node_config())
-        .stdin(Stdio::null())
-        .stdout(log.try_clone()?)
-        .stderr(log)
-        .spawn()
-        .context("cannot start the node's first process")?;
-    let mut first_pid = None;
-    process::wait_until("the node's first process", WAIT_LIMIT, || {
-        first_pid = cgroup::first_process()?;
-        Ok(first_pid.is_some() || unshare.try_wait()?.is_some())
-    })?;
-    let first_pid = first_pid.context("the node's first process exited immediately")?;
-    network::connect(first_pid, options.ip_families)?;
-    print_progress(&folder.init_log(), &mut unshare)?;
-    Ok(unshare)
-}
-
-/// Prints the output of the first process until the node is ready.
-fn print_progress(log: &Path, unshare: &mut Child) -> Result<()> {
-    let mut printed_lines = 0;
-    loop {
-        // Read the exit status first, then the log, so that the last lines are not missed.
-        let exit_status = unshare.try_wait()?;
-        let text = fs::read_to_string(log).context("cannot read the log of the node")?;
-        let lines = text.split_inclusive('\n');
-        for line in lines
-            .filter(|line| line.ends_with('\n'))
-            .skip(printed_lines)
-        {
-            print!("{NAME}: {line}");
-            printed_lines += 1;
-        }
-        if text.lines().any(|line| line == init::READY) {
-            return Ok(());
-        }
-        if let Some(status) = exit_status {
-            bail!("the node exited with {status}");
-        }
-        if interrupt::requested() {
-            bail!("interrupted");
-        }
-        std::thread::sleep(process::POLL);
+/// Starts the node and then its workers, and prints each step. Returns the node's `unshare` process.
+fn start(config: &NodeConfig, workers: &[WorkerName]) -> Result<Child> {
+    let connect = |pid| network::connect(pid, config.ip_families);
+    let unshare = boot::start(config, connect, |line| println!("{NAME}: {line}"))?;
+    if !workers.is_empty() {
+        links::add_machine_route()?;
+        Workers::of(&config.folder)?.switch_on(workers)?;
+        let names = Vec::from_iter(workers.iter().map(WorkerName::to_string));
+        println!("{NAME}: the workers {} are ready", names.join(", "));
     }
+    Ok(unshare)
 }
 
 /// Kills all processes of the node, restores the settings of the machine, and deletes the node's
 /// folder except the logs.
 fn stop(folder: &Folder) -> Result<()> {
-    cgroup::destroy()?;
+    Group::cluster().destroy()?;
     // The kernel deletes the link together with the namespace, a moment after the last process has exited.
-    let _ = network::disconnect();
+    Network::Own.delete_link(NAME)?;
     process::wait_uninterrupted("the network link is deleted", WAIT_LIMIT, || {
-        Ok(!network::exists(NAME))
+        Ok(!Network::Own.has_link(NAME))
     })?;
     HostChanges::undo(folder)?;
     for entry in fs::read_dir(folder.path()).into_iter().flatten().flatten() {

@@ -6,28 +6,38 @@
 //!   capacity that Kubernetes reports.
 //! - A volume of [`SIZED_CLASS`] is a tmpfs with the requested size, so it can become full.
 //!
+//! A cluster with workers has three classes. Their volumes are directories without a size limit:
+//! - A volume of [`LOCAL_CLASS`] is on the disk of one worker.
+//! - A volume of [`ZONAL_CLASS`] belongs to a zone. The provisioner attaches it, and a CSI plugin mounts it.
+//! - A volume of [`CLASS`] can be used on all nodes at once, like a network file system.
+//!
 //! Claims for raw block devices stay pending.
 
+mod placement;
 mod step;
 mod tmpfs;
 
+use std::fmt::Debug;
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use futures::{StreamExt, stream};
-use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
-use k8s_openapi::api::storage::v1::StorageClass;
+use futures::{Stream, StreamExt, stream};
+use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
+use k8s_openapi::api::storage::v1::{StorageClass, VolumeAttachment};
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use kube::runtime::{WatchStreamExt, reflector, watcher};
-use kube::{Api, Client, ResourceExt};
+use kube::{Api, Client, Resource, ResourceExt};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::folder::{Folder, create_folder};
+use crate::folder::{Folder, create_folder, remove_folder};
 use crate::kubectl;
 use crate::node_config::Program;
+use crate::operator::cluster::merge;
+use placement::Placement;
 use step::Step;
 
 /// The default StorageClass of the node.
@@ -35,6 +45,12 @@ pub const CLASS: &str = "mainstay-local";
 pub const PROVISIONER: &str = "mainstay.dev/local";
 /// The StorageClass with a size limit.
 pub const SIZED_CLASS: &str = "mainstay-sized";
+pub const LOCAL_CLASS: &str = "local";
+/// The default StorageClass of a cluster with workers.
+pub const ZONAL_CLASS: &str = "zonal";
+pub const CSI_DRIVER: &str = "zonal.mainstay.dev";
+/// The scheduler sets this annotation on a claim that waits for its first pod.
+const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 /// How long the provisioner waits after an error before it checks all claims and volumes again. A change of a
 /// claim or volume ends the wait early.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -46,49 +62,64 @@ pub(crate) fn program(folder: &Folder) -> Result<Program> {
     Ok(Program::new("provisioner", &executable).arguments(&arguments))
 }
 
-pub(crate) fn storage_classes() -> [Value; 2] {
-    [(CLASS, "true"), (SIZED_CLASS, "false")].map(|(name, is_default)| {
-        json!({
-            "apiVersion": "storage.k8s.io/v1",
-            "kind": "StorageClass",
-            "metadata": {
-                "name": name,
-                "annotations": {"storageclass.kubernetes.io/is-default-class": is_default},
-            },
-            "provisioner": PROVISIONER,
-            "allowVolumeExpansion": true,
-            "reclaimPolicy": "Delete",
-            "volumeBindingMode": "Immediate",
-        })
-    })
+/// The StorageClasses of a cluster, and the driver that they need.
+pub(crate) fn objects(has_workers: bool) -> Vec<Value> {
+    if !has_workers {
+        return vec![class(CLASS, true, None), class(SIZED_CLASS, false, None)];
+    }
+    let driver = json!({
+        "apiVersion": "storage.k8s.io/v1",
+        "kind": "CSIDriver",
+        "metadata": {"name": CSI_DRIVER},
+        "spec": {"attachRequired": true, "fsGroupPolicy": "File"},
+    });
+    vec![
+        driver,
+        class(ZONAL_CLASS, true, Some(placement::IN_ZONE)),
+        class(LOCAL_CLASS, false, Some(placement::ON_NODE)),
+        class(CLASS, false, None),
+    ]
+}
+
+fn class(name: &str, is_default: bool, placement: Option<&str>) -> Value {
+    let mut class = json!({
+        "apiVersion": "storage.k8s.io/v1",
+        "kind": "StorageClass",
+        "metadata": {
+            "name": name,
+            "annotations": {"storageclass.kubernetes.io/is-default-class": is_default.to_string()},
+        },
+        "provisioner": PROVISIONER,
+        "allowVolumeExpansion": true,
+        "reclaimPolicy": "Delete",
+        "volumeBindingMode": "Immediate",
+    });
+    if let Some(placement) = placement {
+        class["parameters"] = json!({placement::PARAMETER: placement});
+        class["volumeBindingMode"] = json!("WaitForFirstConsumer");
+    }
+    class
 }
 
 struct Provisioner {
     client: Client,
     volumes: Api<PersistentVolume>,
-    /// Contains the directories of the volumes.
-    folder: PathBuf,
+    cluster: Folder,
 }
 
 /// Runs the provisioner for the node in `folder`.
 #[tokio::main(flavor = "current_thread")]
 pub async fn run(folder: &Folder) -> Result<()> {
     let client = kubectl::client(&folder.kubeconfig()).await?;
-    let (claims, claim_writer) = reflector::store::<PersistentVolumeClaim>();
-    let (volumes, volume_writer) = reflector::store::<PersistentVolume>();
-    let claim_events = watcher(Api::all(client.clone()), watcher::Config::default())
-        .default_backoff()
-        .reflect(claim_writer)
-        .map(|event| event.map(drop));
-    let volume_events = watcher(Api::all(client.clone()), watcher::Config::default())
-        .default_backoff()
-        .reflect(volume_writer)
-        .map(|event| event.map(drop));
-    let mut events = pin!(stream::select(claim_events, volume_events));
+    let (claims, claim_events) = follow(&client);
+    let (volumes, volume_events) = follow(&client);
+    let (attachments, attachment_events) = follow(&client);
+    let events = stream::select(claim_events, volume_events);
+    let mut events = pin!(stream::select(events, attachment_events));
     let provisioner = Provisioner {
         volumes: Api::all(client.clone()),
         client,
-        folder: folder.volumes(),
+        cluster: folder.clone(),
     };
     let mut failed = false;
     loop {
@@ -103,13 +134,29 @@ pub async fn run(folder: &Folder) -> Result<()> {
             Some(Some(Ok(()))) | None => {}
         }
         failed = false;
-        for step in step::steps(&claims.state(), &volumes.state()) {
+        for step in step::steps(&claims.state(), &volumes.state(), &attachments.state()) {
             if let Err(error) = provisioner.perform(&step).await {
                 println!("{step}: {error:#}");
                 failed = true;
             }
         }
     }
+}
+
+/// The current objects of one kind, and the stream that must be polled to keep them current.
+fn follow<K>(
+    client: &Client,
+) -> (
+    reflector::Store<K>,
+    impl Stream<Item = watcher::Result<()>> + use<K>,
+)
+where
+    K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + 'static,
+{
+    let (store, writer) = reflector::store();
+    let events = watcher(Api::all(client.clone()), watcher::Config::default());
+    let events = events.default_backoff().reflect(writer);
+    (store, events.map(|event| event.map(drop)))
 }
 
 impl Provisioner {
@@ -122,6 +169,7 @@ impl Provisioner {
                 claim,
                 size,
             } => self.expand(volume, namespace, claim, size).await,
+            Step::Attach(attachment) => self.attach(attachment).await,
             Step::Delete(volume) => self.delete(volume).await,
         }
     }
@@ -132,12 +180,20 @@ impl Provisioner {
         let name = step::volume_name(claim);
         let class_name = spec.storage_class_name.clone().unwrap_or_default();
         let class: StorageClass = Api::all(self.client.clone()).get(&class_name).await?;
-        let path = self.folder.join(&name);
+        let selected_node = claim.annotations().get(SELECTED_NODE).map(String::as_str);
+        let nodes: Api<Node> = Api::all(self.client.clone());
+        if let Some(node) = selected_node
+            && nodes.get_opt(node).await?.is_none()
+        {
+            return self.reschedule(claim).await;
+        }
+        let placement = Placement::of(&class, selected_node)?;
+        let path = placement.directory(&self.cluster, &name)?;
         create_directory(&path)?;
         if class_name == SIZED_CLASS {
             tmpfs::mount(&path, &step::requested_size(claim).unwrap_or_default())?;
         }
-        let volume: PersistentVolume = serde_json::from_value(json!({
+        let mut volume = json!({
             "metadata": {
                 "name": name,
                 "annotations": {step::PROVISIONED_BY: PROVISIONER},
@@ -147,7 +203,6 @@ impl Provisioner {
                 "accessModes": spec.access_modes,
                 "storageClassName": class_name,
                 "persistentVolumeReclaimPolicy": class.reclaim_policy.as_deref().unwrap_or("Delete"),
-                "hostPath": {"path": path, "type": "Directory"},
                 "claimRef": {
                     "apiVersion": "v1",
                     "kind": "PersistentVolumeClaim",
@@ -156,7 +211,9 @@ impl Provisioner {
                     "uid": claim.uid(),
                 },
             },
-        }))?;
+        });
+        merge(&mut volume["spec"], &placement.spec(&name, &path));
+        let volume: PersistentVolume = serde_json::from_value(volume)?;
         match self.volumes.create(&PostParams::default(), &volume).await {
             // The volume exists already, but the watch has not delivered it yet.
             Err(kube::Error::Api(status)) if status.code == 409 => {}
@@ -165,8 +222,30 @@ impl Provisioner {
         Ok(())
     }
 
+    /// Lets the scheduler choose another node for a claim.
+    async fn reschedule(&self, claim: &PersistentVolumeClaim) -> Result<()> {
+        let namespace = claim.namespace().unwrap_or_default();
+        let claims: Api<PersistentVolumeClaim> = Api::namespaced(self.client.clone(), &namespace);
+        let patch = Patch::Merge(json!({"metadata": {"annotations": {SELECTED_NODE: null}}}));
+        claims
+            .patch(&claim.name_any(), &PatchParams::default(), &patch)
+            .await?;
+        Ok(())
+    }
+
+    /// Each node can already reach the directory, so only the status changes. To detach the volume, Kubernetes
+    /// deletes the VolumeAttachment.
+    async fn attach(&self, name: &str) -> Result<()> {
+        let attachments: Api<VolumeAttachment> = Api::all(self.client.clone());
+        let patch = Patch::Merge(json!({"status": {"attached": true}}));
+        attachments
+            .patch_status(name, &PatchParams::default(), &patch)
+            .await?;
+        Ok(())
+    }
+
     async fn expand(&self, volume: &str, namespace: &str, claim: &str, size: &str) -> Result<()> {
-        tmpfs::expand(&self.folder.join(volume), size)?;
+        tmpfs::expand(&self.cluster.volumes().join(volume), size)?;
         let parameters = PatchParams::default();
         let patch = Patch::Merge(json!({"spec": {"capacity": {"storage": size}}}));
         self.volumes.patch(volume, &parameters, &patch).await?;
@@ -180,12 +259,18 @@ impl Provisioner {
     /// Deletes the directory, then the PersistentVolume. If the deletion is interrupted, the
     /// PersistentVolume still exists, so the provisioner repeats the deletion.
     async fn delete(&self, name: &str) -> Result<()> {
-        let path = self.folder.join(name);
-        if path.exists() {
-            tmpfs::unmount(&path)?;
-            std::fs::remove_dir_all(&path)
-                .with_context(|| format!("cannot remove {}", path.display()))?;
-        }
+        // The watch can lag behind a change of the reclaim policy.
+        let Some(volume) = self
+            .volumes
+            .get_opt(name)
+            .await?
+            .filter(step::must_be_deleted)
+        else {
+            return Ok(());
+        };
+        let path = placement::directory_of(&self.cluster, &volume);
+        tmpfs::unmount(&path)?;
+        remove_folder(&path)?;
         match self.volumes.delete(name, &DeleteParams::default()).await {
             Err(kube::Error::Api(status)) if status.code == 404 => {}
             result => result.map(|_| println!("deleted {name}"))?,

@@ -90,7 +90,9 @@ const WORKLOAD_CASES: &[(&str, Case<Workload>)] = &[
 /// The API server stays reachable when a port is added to the bridge and removed again. The MAC address of
 /// this port is lower than those of the pods; `network.rs` explains why that matters.
 fn check_bridge_change(node: &Node) -> Result<()> {
-    let pid = cgroup::first_process()?.context("the node has no process")?;
+    let pid = cgroup::Group::cluster()
+        .first_process()?
+        .context("the node has no process")?;
     let request = || node.kubectl.run("get --raw /readyz");
     network::set_test_port(pid, true)?;
     let result = request();
@@ -117,9 +119,7 @@ fn check_range_stream(node: &Node) -> Result<()> {
 
 /// After a program of the node has exited, [`Node::check`] returns an error with the name of this program.
 fn check_program_exit_reported(node: &Node) -> Result<()> {
-    let name = |pid: &u32| std::fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-    let mut processes = cgroup::processes()?.into_iter();
-    let scheduler = processes.find(|pid| name(pid).trim() == "kube-scheduler");
+    let scheduler = cgroup::Group::cluster().find_program("kube-scheduler")?;
     process::kill(scheduler.context("the scheduler is not running")?);
     let is_reported = || Ok(expect_error(node.check(), "kube-scheduler exited").is_ok());
     process::wait_until("the exit is reported", node.kubectl.limit, is_reported).map(drop)
@@ -136,18 +136,20 @@ fn start_after_killed_run(options: &Options) -> Result<()> {
     // Starts three nodes. The first node is still running when the second one starts. The second node
     // is killed, so only its folder remains when the third one starts.
     drop(Node::up(options)?);
-    let first_processes = cgroup::processes()?;
+    let first_processes = cgroup::Group::cluster().processes()?;
     let node = Node::up(options)?;
-    let second_processes = cgroup::processes()?;
+    let second_processes = cgroup::Group::cluster().processes()?;
     if let Some(pid) = first_processes
         .iter()
         .find(|pid| second_processes.contains(pid))
     {
         bail!("process {pid} of the first node is still running");
     }
-    let init = cgroup::first_process()?.context("the second node has no process")?;
+    let init = cgroup::Group::cluster()
+        .first_process()?
+        .context("the second node has no process")?;
     process::kill(init);
-    let have_exited = || Ok(cgroup::processes()?.is_empty());
+    let have_exited = || Ok(cgroup::Group::cluster().processes()?.is_empty());
     let what = "all processes exit after the node's init process was killed";
     process::wait_until(what, node.kubectl.limit, have_exited)?;
     drop(node);

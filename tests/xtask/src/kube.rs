@@ -17,13 +17,27 @@ use crate::{dist, image};
 pub enum Task {
     /// Start the node with our images; the node keeps running after this command ends
     Up {
-        /// The flags of `mainstay-kubernetes up`
+        /// The flags of `mainstay-kubernetes up`, such as `--nodes 3` for three worker nodes
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         flags: Vec<String>,
     },
     /// Stop the node and delete everything except its logs
     Down,
-    /// Load one of our images, or an archive, into the running node
+    /// After `up --nodes N`: add worker nodes or let them fail, such as `worker off a1`
+    #[command(disable_help_flag = true)]
+    Worker {
+        /// The arguments of `mainstay-kubernetes worker`
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<String>,
+    },
+    /// After `up --nodes N`: `zone cut a` cuts a zone off, and `zone heal a` connects it again
+    #[command(disable_help_flag = true)]
+    Zone {
+        /// The arguments of `mainstay-kubernetes zone`
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<String>,
+    },
+    /// Load one of our images, or an archive, into all running nodes
     Load { image: String },
     /// Test the node; `test operator`, `test chart` and `test gitops` test these on the node; `test etcd-image`, `test kubeadm` and `test quick-start` follow these pages of the manual
     Test {
@@ -45,6 +59,8 @@ pub fn run(task: &Task) -> Result<()> {
     match task {
         Task::Up { flags } => start_node("up", None, flags, &[]),
         Task::Down => tasks::run_command(&mut program("down")?),
+        Task::Worker { arguments } => tasks::run_command(program("worker")?.args(arguments)),
+        Task::Zone { arguments } => tasks::run_command(program("zone")?.args(arguments)),
         Task::Load { image } => load(image),
         Task::Test { kubernetes, flags } => test(kubernetes.as_deref(), flags),
     }
@@ -139,6 +155,9 @@ fn start_node(
         .any(has_word)
     {
         peer_names.extend(peers::S3);
+    }
+    if has_word("--nodes") {
+        peer_names.extend(peers::WORKERS);
     }
     if command == "chart" {
         peer_names.extend(peers::S3);

@@ -64,6 +64,10 @@ const MODULES: &[Module] = &[
         programs: &[("coredns", ".")],
     },
     Module {
+        name: "csi",
+        programs: &[("csi-plugin", ".")],
+    },
+    Module {
         name: "s3",
         programs: &[("versitygw", "github.com/versity/versitygw/cmd/versitygw")],
     },
@@ -94,6 +98,9 @@ pub const NODE: &[&str] = &[
     "coredns",
     "helm",
 ];
+
+/// The programs that worker nodes need in addition to [`NODE`].
+pub const WORKERS: &[&str] = &["csi-plugin"];
 
 /// The programs that the test of `docs/kubeadm.md` needs in addition to [`NODE`].
 pub const KUBEADM: &[&str] = &["kubeadm", "etcdutl"];

@@ -285,7 +285,9 @@ impl Story {
 
     /// Runs commands in the node's namespaces, with the page's variables.
     fn shell(&self, script: &str) -> Result<String> {
-        let first = cgroup::first_process()?.context("the node has no process")?;
+        let first = cgroup::Group::cluster()
+            .first_process()?
+            .context("the node has no process")?;
         let (bin, peers) = (self.folder.path().join("bin"), self.options.peers.display());
         let script = format!("cd \"$0\"\n{}{script}", self.page.variables);
         let mut shell = Command::new("nsenter");

@@ -1,4 +1,4 @@
-//! Decides which volumes to create, expand and delete. `provisioner.rs` performs these steps.
+//! Decides which volumes to create, attach, expand and delete. `provisioner.rs` performs these steps.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,10 +7,11 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::{
     PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimSpec,
 };
+use k8s_openapi::api::storage::v1::VolumeAttachment;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt;
 
-use super::PROVISIONER;
+use super::{CSI_DRIVER, PROVISIONER};
 
 /// Kubernetes sets this annotation on a claim that an external provisioner must handle.
 const STORAGE_PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
@@ -20,6 +21,8 @@ pub const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
     Provision(Arc<PersistentVolumeClaim>),
+    /// Has the name of the VolumeAttachment.
+    Attach(String),
     Expand {
         volume: String,
         namespace: String,
@@ -33,17 +36,19 @@ impl fmt::Display for Step {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Provision(claim) => write!(out, "provision for {}", claim.name_any()),
+            Self::Attach(attachment) => write!(out, "attach {attachment}"),
             Self::Expand { volume, size, .. } => write!(out, "expand {volume} to {size}"),
             Self::Delete(volume) => write!(out, "delete {volume}"),
         }
     }
 }
 
-/// Returns all necessary steps. `claims` and `volumes` come from watches, which can lag. So a step that was
+/// Returns all necessary steps. The objects come from watches, which can lag. So a step that was
 /// already performed may be returned again, until the watch delivers the changed object.
 pub fn steps(
     claims: &[Arc<PersistentVolumeClaim>],
     volumes: &[Arc<PersistentVolume>],
+    attachments: &[Arc<VolumeAttachment>],
 ) -> Vec<Step> {
     let mut steps = Vec::new();
     for claim in claims {
@@ -54,7 +59,18 @@ pub fn steps(
             _ => {}
         }
     }
-    let deletable = volumes.iter().filter(|volume| must_be_deleted(volume));
+    let waiting = attachments
+        .iter()
+        .filter(|attachment| is_waiting(attachment));
+    steps.extend(waiting.map(|attachment| Step::Attach(attachment.name_any())));
+    let is_attached = |volume: &PersistentVolume| {
+        let mut sources = attachments.iter().map(|attachment| &attachment.spec.source);
+        sources.any(|source| source.persistent_volume_name == volume.metadata.name)
+    };
+    // Like a cloud, which refuses to delete an attached disk.
+    let deletable = volumes
+        .iter()
+        .filter(|volume| must_be_deleted(volume) && !is_attached(volume));
     steps.extend(deletable.map(|volume| Step::Delete(volume.name_any())));
     steps
 }
@@ -81,6 +97,14 @@ fn is_waiting_for_volume(claim: &PersistentVolumeClaim) -> bool {
     annotation_names_our_provisioner(claim, STORAGE_PROVISIONER)
         && claim.spec.as_ref().is_none_or(needs_volume)
         && claim.metadata.deletion_timestamp.is_none()
+}
+
+fn is_waiting(attachment: &VolumeAttachment) -> bool {
+    let is_attached = attachment
+        .status
+        .as_ref()
+        .is_some_and(|status| status.attached);
+    attachment.spec.attacher == CSI_DRIVER && !is_attached
 }
 
 fn is_ours(volume: &PersistentVolume) -> bool {
@@ -111,7 +135,7 @@ fn expansion(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Option
     })
 }
 
-fn must_be_deleted(volume: &PersistentVolume) -> bool {
+pub fn must_be_deleted(volume: &PersistentVolume) -> bool {
     let (spec, status) = (volume.spec.as_ref(), volume.status.as_ref());
     let policy = spec.and_then(|spec| spec.persistent_volume_reclaim_policy.as_deref());
     let phase = status.and_then(|status| status.phase.as_deref());
@@ -155,12 +179,12 @@ mod tests {
     fn a_pending_claim_gets_one_volume() {
         let waiting = [claim("Pending", "1Gi", "")];
         let provision = Step::Provision(waiting[0].clone());
-        assert_eq!(steps(&waiting, &[]), [provision]);
+        assert_eq!(steps(&waiting, &[], &[]), [provision]);
         let volume = volume("Available", "1Gi", "Delete", our_annotations());
-        assert_eq!(steps(&waiting, &[volume]), []);
+        assert_eq!(steps(&waiting, &[volume], &[]), []);
         let mut foreign = (*waiting[0]).clone();
         foreign.metadata.annotations = None;
-        assert_eq!(steps(&[Arc::new(foreign)], &[]), []);
+        assert_eq!(steps(&[Arc::new(foreign)], &[], &[]), []);
     }
 
     #[test]
@@ -173,13 +197,39 @@ mod tests {
         ] {
             let claim = claim("Bound", "2Gi", claim_size);
             let volume = volume("Bound", volume_size, "Delete", our_annotations());
-            let steps = steps(&[claim], &[volume]);
+            let steps = steps(&[claim], &[volume], &[]);
             let is_expansion = |step: &Step| matches!(step, Step::Expand { .. });
             assert!(
                 steps.len() == expected && steps.iter().all(is_expansion),
                 "the claim has {claim_size}, the volume has {volume_size}, the steps are {steps:?}"
             );
         }
+    }
+
+    fn attachment(attacher: &str, volume: &str, is_attached: bool) -> Arc<VolumeAttachment> {
+        let value = json!({
+            "metadata": {"name": "csi-1"},
+            "spec": {"attacher": attacher, "nodeName": "a1", "source": {"persistentVolumeName": volume}},
+            "status": {"attached": is_attached},
+        });
+        Arc::new(serde_json::from_value(value).unwrap())
+    }
+
+    #[test]
+    fn only_our_waiting_attachments_are_attached() {
+        let steps = |attachment| steps(&[], &[], &[attachment]);
+        let attach = Step::Attach("csi-1".into());
+        assert_eq!(steps(attachment(CSI_DRIVER, "pvc-1", false)), [attach]);
+        assert_eq!(steps(attachment(CSI_DRIVER, "pvc-1", true)), []);
+        assert_eq!(steps(attachment("other", "pvc-1", false)), []);
+    }
+
+    #[test]
+    fn a_released_volume_stays_while_it_is_attached() {
+        let released = [volume("Released", "1Gi", "Delete", our_annotations())];
+        let steps = |volume| steps(&[], &released, &[attachment(CSI_DRIVER, volume, true)]);
+        assert_eq!(steps("pvc-1"), []);
+        assert_eq!(steps("pvc-2"), [Step::Delete("pvc-1".into())]);
     }
 
     #[test]
@@ -192,7 +242,7 @@ mod tests {
             ("Released", "Delete", json!({}), false),
         ] {
             let row = format!("{phase} {policy} {annotations}");
-            let steps = steps(&[], &[volume(phase, "1Gi", policy, annotations)]);
+            let steps = steps(&[], &[volume(phase, "1Gi", policy, annotations)], &[]);
             let expected: &[Step] = if is_deleted { &deletion } else { &[] };
             assert_eq!(steps, expected, "{row}");
         }

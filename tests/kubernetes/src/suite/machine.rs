@@ -46,7 +46,7 @@ impl MachineState {
             let exists = Path::new(folder).exists();
             lines.insert(format!("folder {folder} exists: {exists}"));
         }
-        for pid in cgroup::processes()? {
+        for pid in cgroup::Group::cluster().processes()? {
             lines.insert(format!("process {pid} in the control groups of {NAME}"));
         }
         Ok(Self(lines))
@@ -67,7 +67,7 @@ impl MachineState {
 /// Prints the resident memory of each program of the node, largest first.
 pub fn print_memory() -> Result<()> {
     let mut sums: BTreeMap<String, u64> = BTreeMap::new();
-    for pid in cgroup::processes()? {
+    for pid in cgroup::Group::cluster().processes()? {
         let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
         // The process may exit before its memory is read.
         let bytes = mainstay_harness::process::resident(pid).unwrap_or_default();

@@ -74,7 +74,8 @@ fn shell(node: &Node, script: &str) -> Result<String> {
     bash.args(["-euo", "pipefail", "-c", &format!("{PROGRAMS}{script}")]);
     bash.env(
         "NODE",
-        cgroup::first_process()?
+        cgroup::Group::cluster()
+            .first_process()?
             .context("the node has no process")?
             .to_string(),
     );

@@ -39,7 +39,7 @@ pub const SUITES: &[Suite] = &[
 
     peers("etcd", "xtask peers etcd etcdctl etcdutl benchmark"),
     peers("api-server", "xtask peers kube-apiserver kubectl").with(&[Openssl]),
-    peers("node-peers", "xtask peers kube-controller-manager kube-scheduler kubelet kube-proxy coredns helm"),
+    peers("node-peers", "xtask peers kube-controller-manager kube-scheduler kubelet kube-proxy coredns csi-plugin helm"),
     peers("helm", "xtask peers helm"),
     peers("s3", "xtask peers versitygw kube-controller-manager"),
     peers("linters", "xtask peers promtool actionlint"),

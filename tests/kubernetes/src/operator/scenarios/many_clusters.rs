@@ -102,7 +102,7 @@ fn operator_peak() -> Result<u64> {
         let line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
         line.starts_with(b"/usr/local/bin/mainstay-operator\0")
     };
-    let processes = cgroup::processes()?.into_iter();
+    let processes = cgroup::Group::cluster().processes()?.into_iter();
     let peaks = processes.filter(is_operator).map(process::peak_resident);
     let peak = peaks.collect::<Result<Vec<_>>>()?.into_iter().max();
     peak.context("the operator has no process")
