@@ -71,8 +71,9 @@ auth:
 tls:
   # Between clients and members.
   client:
-    # Whether clients connect with https.
-    enabled: false
+    # Whether clients connect with https. Default: true for a new cluster, and an existing cluster keeps its scheme.
+    # Under Argo CD and with `helm template`, the chart cannot tell these apart, so you must set true or false.
+    enabled: null
     # Whether each client needs a certificate of the CA.
     requireCertificate: false
     # The Secret with the certificate of the members. Default: the chart generates it.

@@ -2,7 +2,7 @@
 {{- define "mainstay.memberPod" -}}
 {{- $name := include "mainstay.fullname" . }}
 {{- $domain := include "mainstay.memberDomain" . }}
-{{- $client := ternary "https" "http" .Values.tls.client.enabled }}
+{{- $client := include "mainstay.scheme" . }}
 {{- $peer := ternary "https" "http" .Values.tls.peer.enabled }}
 {{- $volumes := list "pod" "root" "server-tls" "peer-tls" }}
 {{- $hasVolume := include "mainstay.hasVolumes" . }}
@@ -75,7 +75,7 @@ spec:
         - --listen-peer-urls={{ $peer }}://0.0.0.0:2380
         - --initial-advertise-peer-urls={{ $peer }}://$(POD_NAME).{{ $domain }}:2380
         - --listen-metrics-urls=http://0.0.0.0:2381
-        {{- if .Values.tls.client.enabled }}
+        {{- if include "mainstay.hasClientTls" . }}
         - --cert-file=/etc/mainstay/server-tls/tls.crt
         - --key-file=/etc/mainstay/server-tls/tls.key
         {{- end }}

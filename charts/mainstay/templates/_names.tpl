@@ -21,7 +21,7 @@ has at most 52. A longer name ends with its hash, so that two long names stay di
 
 {{- /* The URL for clients. */ -}}
 {{- define "mainstay.endpoint" -}}
-{{ ternary "https" "http" .Values.tls.client.enabled }}://{{ include "mainstay.fullname" . }}.{{ .Release.Namespace }}.svc:{{ int .Values.service.port }}
+{{ include "mainstay.scheme" . }}://{{ include "mainstay.fullname" . }}.{{ .Release.Namespace }}.svc:{{ int .Values.service.port }}
 {{- end -}}
 
 {{- /* The DNS name of a member is the name of its pod in this domain. */ -}}

@@ -69,7 +69,8 @@ securityContext:
 {{- $item := dict "key" (include "mainstay.passwordKey" $root) "path" "password" -}}
 {{- $_ := set $sources "root" (dict "secret" (dict "secretName" (include "mainstay.passwordSecret" $root) "items" (list $item))) -}}
 {{- end -}}
-{{- range $volume, $tls := dict "server-tls" $root.Values.tls.client "peer-tls" $root.Values.tls.peer -}}
+{{- $client := dict "enabled" (include "mainstay.hasClientTls" $root) "existingSecret" $root.Values.tls.client.existingSecret -}}
+{{- range $volume, $tls := dict "server-tls" $client "peer-tls" $root.Values.tls.peer -}}
 {{- if $tls.enabled -}}
 {{- $_ := set $sources $volume (dict "secret" (dict "secretName" (default (printf "%s-%s" $name $volume) $tls.existingSecret))) -}}
 {{- end -}}

@@ -7,7 +7,7 @@
 {{- if and .Values.tls.peer.enabled (not .Values.tls.peer.existingSecret) -}}
 {{- $_ := set $hosts "peer" (list (print "*." $domain)) -}}
 {{- end -}}
-{{- if and .Values.tls.client.enabled (not .Values.tls.client.existingSecret) -}}
+{{- if and (include "mainstay.hasClientTls" .) (not .Values.tls.client.existingSecret) -}}
 {{- $service := printf "%s.%s.svc" $name $namespace -}}
 {{- $names := list $name (print $name "." $namespace) $service (print "*." $domain) "localhost" -}}
 {{- $names = concat $names (list (print $service "." .Values.clusterDomain) (print "*." $domain "." .Values.clusterDomain)) -}}

@@ -28,10 +28,14 @@ auth.enabled={{ .Values.auth.enabled }}, tls.peer.enabled={{ .Values.tls.peer.en
 {{- if and (include "mainstay.isArgoCd" .) (dig "create" true (default dict .Values.rbac)) }}true{{ end -}}
 {{- end -}}
 
-{{- /* The number of members before this revision. It outlives `helm uninstall`. 0 if it is not known. */ -}}
+{{- /* The JSON of the pods' configuration before this revision. It outlives `helm uninstall`. */ -}}
+{{- define "mainstay.lastConfig" -}}
+{{- dig "data" "config.json" "{}" (lookup "v1" "ConfigMap" .Release.Namespace (print (include "mainstay.fullname" .) "-pod")) -}}
+{{- end -}}
+
+{{- /* The number of members before this revision. 0 if it is not known. */ -}}
 {{- define "mainstay.lastCount" -}}
-{{- $config := dig "data" "config.json" "{}" (lookup "v1" "ConfigMap" .Release.Namespace (print (include "mainstay.fullname" .) "-pod")) | fromJson -}}
-{{- len (default list $config.members) -}}
+{{- len (default list (include "mainstay.lastConfig" . | fromJson).members) -}}
 {{- end -}}
 
 {{- /*

@@ -6,7 +6,7 @@
 {{- if .Values.auth.enabled }}
 {{- $args = concat $args (list "--user=root" "--password-file=/etc/mainstay/root/password") }}
 {{- end }}
-{{- if .Values.tls.client.enabled }}
+{{- if include "mainstay.hasClientTls" . }}
 {{- $args = append $args "--cacert=/etc/mainstay/server-tls/ca.crt" }}
 {{- end }}
 {{- if .Values.tls.client.requireCertificate }}

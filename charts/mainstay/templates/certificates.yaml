@@ -68,6 +68,9 @@ Without lookup, each run has another CA. The type of a Secret cannot change, so 
 {{- if not (include "mainstay.hasLookup" $) }}
 {{- $type = printf "mainstay.dev/set-existingSecret-%s" (get $secret.data "tls.crt" | sha256sum | trunc 8) }}
 {{- $_ := merge $annotations (omit (include "mainstay.kept" $ | fromYaml) "helm.sh/resource-policy") }}
+{{- else if eq $suffix "ca" }}
+{{- /* Like the password, it outlives the release, so clients still trust a cluster that continues with its volumes. */}}
+{{- $_ := set $annotations "helm.sh/resource-policy" "keep" }}
 {{- end }}
 ---
 apiVersion: v1

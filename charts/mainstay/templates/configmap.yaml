@@ -12,7 +12,7 @@
 {{- if .Values.auth.enabled }}
 {{- $_ := set $config "rootPasswordFile" "/etc/mainstay/root/password" }}
 {{- end }}
-{{- if .Values.tls.client.enabled }}
+{{- if include "mainstay.hasClientTls" . }}
 {{- $_ := set $config "clientTls" "/etc/mainstay/server-tls" }}
 {{- $_ = set $config "needsClientCertificate" .Values.tls.client.requireCertificate }}
 {{- end }}

@@ -2,6 +2,8 @@
 
 pub mod changes;
 pub mod gitops;
+pub mod scheme;
+mod user;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,9 +15,12 @@ use xtask::paths;
 use crate::helm::{Helm, value_flags_without_images};
 use crate::{alerts, manifest, programs};
 
+/// Without an API server, the chart needs this value.
+const WITH_TLS: &str = "tls.client.enabled=true";
+
 /// Turns on every object of the chart. Some texts need quotes.
 const ALL: &[&str] = &[
-    "tls.client.enabled=true",
+    WITH_TLS,
     "tls.client.requireCertificate=true",
     "backup.enabled=true",
     r#"restore:={"file":"a: \"b\" $(c).db","existingClaim":"old"}"#,
@@ -41,7 +46,11 @@ const INVALID: &[(&str, &str)] = &[
     ("auth.rbac.create=false", "rbac"),
     ("backup.keep=0", "keep"),
     ("persistence.size=8", "size"),
-    ("tls.client.requireCertificate=true", "requireCertificate"),
+    (
+        "tls.client.enabled=false,tls.client.requireCertificate=true",
+        "requireCertificate",
+    ),
+    ("tls.client.enabled=maybe", "enabled"),
     ("extraArgs={--force-new-cluster}", "extraArgs"),
     (r#"extraEnvVars:=[{"name":"ETCD_WAL_DIR"}]"#, "extraEnvVars"),
 ];
@@ -63,7 +72,7 @@ fn run(helm: &Helm, arguments: &[&str], values: &[&str]) -> Result<String> {
 
 fn template(helm: &Helm, release: &str, values: &[&str]) -> Result<Vec<Value>> {
     let arguments = ["template", release, &chart()?, "--namespace=plain"];
-    manifest::objects(&run(helm, &arguments, values)?)
+    manifest::objects(&run(helm, &arguments, &[&[WITH_TLS], values].concat())?)
 }
 
 pub fn check_values(helm: &Helm) -> Result<()> {
@@ -112,7 +121,7 @@ pub fn check_subchart(helm: &Helm) -> Result<()> {
     let dependencies = [alias("etcd"), alias("Second_DB")];
     let about =
         json!({"apiVersion": "v2", "name": "p", "version": "1.0.0", "dependencies": dependencies});
-    let own = json!({"enabled": true, "image": {"repository": "m"}, "backup": {"enabled": true}});
+    let own = json!({"enabled": true, "image": {"repository": "m"}, "backup": {"enabled": true}, "tls": {"client": {"enabled": false}}});
     let global = json!({"imageRegistry": "r", "imagePullSecrets": ["a", {"name": "b"}], "storageClass": "c"});
     let values = json!({"global": global, "etcd": own, "Second_DB": own});
     let uses = r#"{kind: Uses, metadata: {name: a}, url: {{ include "mainstay.endpoint" .Subcharts.etcd | quote }}}"#;

@@ -163,6 +163,14 @@ const API_SERVER: &[(&str, Step)] = &[
     ("plain-chart-with-helm-3", plain_chart::gitops::check_helm_3),
     ("plain-chart-with-helm-4", plain_chart::gitops::check_helm_4),
     (
+        "plain-chart-scheme-with-helm-3",
+        plain_chart::scheme::check_helm_3,
+    ),
+    (
+        "plain-chart-scheme-with-helm-4",
+        plain_chart::scheme::check_helm_4,
+    ),
+    (
         "operator-permissions",
         service_account::check_all_namespaces,
     ),

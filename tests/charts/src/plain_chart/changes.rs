@@ -30,7 +30,7 @@ pub fn check_objects(server: &Kubernetes) -> Result<()> {
     );
     let plain = [
         "auth.enabled=false",
-        "tls.peer.enabled=false",
+        "tls.peer.enabled=false,tls.client.enabled=false",
         "backup.enabled=true",
     ];
     objects.extend(template(&server.helm, "plain", &plain)?);
@@ -42,7 +42,7 @@ pub fn check_objects(server: &Kubernetes) -> Result<()> {
 fn upgrade(server: &Kubernetes, release: &str, values: &[&str]) -> Result<String> {
     let mut command = server.helm_command();
     command.args(["upgrade", "--install", release, &chart()?, "-n", NAMESPACE]);
-    command.args(flags(&[&["tls.client.enabled=true"], values].concat()));
+    command.args(flags(values));
     Ok(programs::run(&mut command, "")?.stdout)
 }
 

@@ -1,46 +1,27 @@
 //! With both versions of Helm: what the first Job learns, `helm template`, and installations of an earlier release.
 
-use std::path::PathBuf;
-use std::process::Command;
-
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
-use xtask::{conda, paths, release};
+use xtask::release;
 
 use super::changes::job_variable;
-use super::{chart, flags};
+use super::user::User;
+use super::{WITH_TLS, chart};
 use crate::helm::Helm;
-use crate::install::create_restricted_namespace;
 use crate::kubernetes::Kubernetes;
 use crate::{manifest, programs};
 
-struct User<'a> {
-    server: &'a Kubernetes,
-    helm: PathBuf,
-    namespace: &'static str,
-}
-
 pub fn check_helm_3(server: &Kubernetes) -> Result<()> {
-    check(&User {
-        server,
-        helm: paths::peer("helm")?,
-        namespace: "helm-3",
-    })
+    check(&User::with_helm_3(server, "helm-3")?)
 }
 
 pub fn check_helm_4(server: &Kubernetes) -> Result<()> {
-    let helm = conda::install(conda::HELM_4, "helm")?.context("Helm 4 needs micromamba")?;
-    check(&User {
-        server,
-        helm,
-        namespace: "helm-4",
-    })
+    check(&User::with_helm_4(server, "helm-4")?)
 }
 
 fn check(user: &User<'_>) -> Result<()> {
     /// The first release that has this chart.
     const FIRST_CHART: &str = release::RELEASES[3];
-    create_restricted_namespace(user.server, user.namespace)?;
     check_facts_for_job(user)?;
     check_who_gets_a_role(user)?;
     check_upgrade(user, "same", &chart()?)?;
@@ -54,33 +35,6 @@ fn check(user: &User<'_>) -> Result<()> {
         )?;
     }
     Ok(())
-}
-
-impl User<'_> {
-    fn helm(&self, words: &str, chart: &str, values: &[&str]) -> Result<String> {
-        let mut command = Command::new(&self.helm);
-        command.envs(
-            self.server
-                .helm_command()
-                .get_envs()
-                .filter_map(|(name, value)| Some((name, value?))),
-        );
-        command
-            .args(words.split(' '))
-            .args([chart, "-n", self.namespace]);
-        Ok(programs::run(command.args(flags(values)), "")?.stdout)
-    }
-
-    fn kubectl(&self, words: &str) -> Result<String> {
-        self.server.kubectl(&Vec::from_iter(
-            words.split(' ').chain(["-n", self.namespace]),
-        ))
-    }
-
-    fn sync(&self, name: &str, chart: &str, values: &[&str]) -> Result<String> {
-        let objects = self.helm(&format!("template {name}"), chart, values)?;
-        self.server.kubectl_with(&["apply", "-f", "-"], &objects)
-    }
 }
 
 /// No Job runs here, so each one is unfinished until it is deleted.
@@ -130,7 +84,7 @@ fn check_who_gets_a_role(user: &User<'_>) -> Result<()> {
         ("template a --dry-run=server", "rbac.create=true", false),
     ] {
         let has_role = user
-            .helm(command, &chart()?, &[value])?
+            .helm(command, &chart()?, &[WITH_TLS, value])?
             .contains("kind: Role");
         ensure!(has_role == expected, "{command} with {value}");
     }
@@ -179,7 +133,7 @@ fn check_upgrade(user: &User<'_>, name: &str, first_chart: &str) -> Result<()> {
     user.sync(
         &format!("{name}-argo"),
         &chart()?,
-        &["persistence.annotations.a=b"],
+        &[WITH_TLS, "persistence.annotations.a=b"],
     )?;
     let set = user
         .server

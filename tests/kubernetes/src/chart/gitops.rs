@@ -85,7 +85,7 @@ fn correct_image(terminal: &Terminal) -> Result<()> {
 fn run_without_volumes(terminal: &Terminal) -> Result<()> {
     terminal.run(&format!(
         "openssl genrsa 2048 > jwt-token.pem; kubectl create secret generic jwt --from-file jwt-token.pem
-        {} --set persistence.enabled=false,auth.jwt.existingSecret=jwt --wait",
+        {} --set persistence.enabled=false,tls.client.enabled=false,auth.jwt.existingSecret=jwt --wait",
         helm("brief")
     ))?;
     let script = r#"etcdctl put key value
@@ -96,5 +96,5 @@ fn run_without_volumes(terminal: &Terminal) -> Result<()> {
         address=$(kubectl get pod brief-mainstay-0 -o 'jsonpath={.status.podIP}')
         curl -fsS $address:2379/v3/kv/range -H "Authorization: $token" -d '{"key": "a2V5"}' | grep dmFsdWU=
         helm uninstall brief"#;
-    terminal.connected_to("brief", script).map(drop)
+    terminal.connected_without_tls("brief", script).map(drop)
 }

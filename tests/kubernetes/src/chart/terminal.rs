@@ -82,14 +82,25 @@ impl Terminal {
         self.run(&format!("{{\n{connect}\n}} > /dev/null\n{script}"))
     }
 
-    /// Runs a script as root of a release without TLS for clients.
+    /// Runs a script as root of a release with default values. The address of the Service outlives the pods, unlike a
+    /// forwarded port, but is not in the certificate.
     pub fn connected_to(&self, release: &str, script: &str) -> Result<String> {
+        let script = format!("export ETCDCTL_INSECURE_SKIP_TLS_VERIFY=true\n{script}");
+        self.connected_with("https", release, &script)
+    }
+
+    /// Runs a script as root of a release without TLS for clients.
+    pub fn connected_without_tls(&self, release: &str, script: &str) -> Result<String> {
+        self.connected_with("http", release, script)
+    }
+
+    fn connected_with(&self, scheme: &str, release: &str, script: &str) -> Result<String> {
         let name = format!("{release}-mainstay");
         let kubectl = &self.cluster.kubectl;
         let address = kubectl.field(&format!("service {name}"), "{.spec.clusterIP}")?;
         let password = "go-template={{.data.password|base64decode}}";
         self.run(&format!(
-            "export ETCDCTL_ENDPOINTS=http://{address}:2379 ETCDCTL_DIAL_TIMEOUT=20s
+            "export ETCDCTL_ENDPOINTS={scheme}://{address}:2379 ETCDCTL_DIAL_TIMEOUT=20s
             export ETCDCTL_USER=root:$(kubectl get secret {name}-root -o '{password}')
             {script}"
         ))

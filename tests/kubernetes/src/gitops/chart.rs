@@ -43,7 +43,9 @@ const VALUES: &str = "values.json";
 fn prepare(argo: &ArgoCd, name: &str, values: &Value) -> Result<Application> {
     let app = Application::prepare(argo, name)?;
     copy_chart(&app)?;
-    app.edit(VALUES, &json!({"image": {"repository": "mainstay"}}))?;
+    let required =
+        json!({"image": {"repository": "mainstay"}, "tls": {"client": {"enabled": false}}});
+    app.edit(VALUES, &required)?;
     app.edit(VALUES, values).map(|()| app)
 }
 

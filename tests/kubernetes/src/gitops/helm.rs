@@ -27,7 +27,7 @@ fn with_both_helms(
             "{helm} install {name} {commit}/charts/mainstay --wait --timeout 3m --set replicaCount={members} \
                 --set-string image.repository=mainstay,image.tag={commit}"
         ))?;
-        terminal.connected_to(&name, "etcdctl put key value")?;
+        terminal.connected_without_tls(&name, "etcdctl put key value")?;
         case(&name, &helm)?;
         terminal.run(&format!("{helm} uninstall {name}")).map(drop)
     })
@@ -49,6 +49,13 @@ pub fn upgrade(terminal: &Terminal) -> Result<()> {
         terminal.run(&format!("{secrets} > {name}.secrets"))?;
         let set = |values| format!("upgrade {name} charts/mainstay --reuse-values --set {values}");
         for (command, members) in [
+            // Without the old values, only the chart knows that the clients use http.
+            (
+                format!(
+                    "upgrade {name} charts/mainstay --set replicaCount=1 --set-string image.repository=mainstay,image.tag={PREVIOUS}"
+                ),
+                1,
+            ),
             (set("logLevel=warn"), 1),
             (set("image.tag="), 1),
             (set("replicaCount=3"), 3),
@@ -64,7 +71,7 @@ pub fn upgrade(terminal: &Terminal) -> Result<()> {
                 {secrets} | cmp - {name}.secrets",
                 expect_cluster(members, "value")
             );
-            terminal.connected_to(name, &script)?;
+            terminal.connected_without_tls(name, &script)?;
         }
         expect_pods(terminal, name, PREVIOUS, 1)
     })
@@ -83,7 +90,7 @@ pub fn stop_fully(terminal: &Terminal) -> Result<()> {
                 until [[ $($logs) = *'{OLDER_MEMBER}'* ]]; do sleep 1; done
                 etcdctl put key {value}"
             );
-            terminal.connected_to(name, &script)?;
+            terminal.connected_without_tls(name, &script)?;
             terminal
                 .expect_refusal(&format!("{upgrade} --wait --timeout 20s"), "UPGRADE FAILED")?;
             expect_pods(terminal, name, BEFORE_PREVIOUS, 2)
@@ -92,7 +99,7 @@ pub fn stop_fully(terminal: &Terminal) -> Result<()> {
             let check = expect_cluster(3, value);
             let script =
                 format!("{commands} --wait --timeout 3m\nkubectl rollout status {set}\n{check}");
-            terminal.connected_to(name, &script)
+            terminal.connected_without_tls(name, &script)
         };
         get_stuck("second")?;
         finish(&format!("{helm} rollback {name} 1"), "second")?;
