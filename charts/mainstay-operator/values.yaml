@@ -65,6 +65,9 @@ rbac:
   # Whether the operator may read nodes, volumes and storage classes. This needs a ClusterRole, even with
   # watchNamespaces. Without it the operator cannot detect lost nodes, and gives no reason for pending volumes.
   clusterWideReads: true
+  # Whether the operator may keep the old volume of a member until the new member has caught up. This needs clusterWideReads, and
+  # adds a ClusterRole and an admission policy. Without it, a person must replace a member whose node does not answer.
+  keepVolumes: true
   # Whether the Kubernetes roles view, edit and admin include Mainstay's resources.
   aggregate: true
   # Whether admission policies check that users may use what their resources refer to. A user then needs permission

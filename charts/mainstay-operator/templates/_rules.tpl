@@ -118,3 +118,9 @@
   resources: [storageclasses]
   verbs: [get]
 {{- end -}}
+
+{{- define "operator.keepVolumes" -}}
+- apiGroups: [""]
+  resources: [persistentvolumes]
+  verbs: [list, patch]
+{{- end -}}

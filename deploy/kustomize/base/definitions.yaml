@@ -2172,7 +2172,7 @@ spec:
                     default: 600
                     description: |-
                       How long a member must have failed before it is replaced, in seconds: 60 to 86400. Default: 600. A member has
-                      failed if its volume is on a node that no longer exists, or if it keeps crashing.
+                      failed if it keeps crashing, if its node does not answer, or if no node can mount its volume.
                     format: int32
                     maximum: 86400
                     minimum: 60

@@ -391,6 +391,25 @@ rules:
   - get
 ---
 apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: mainstay-operator-volumes
+  labels:
+    app.kubernetes.io/name: mainstay-operator
+    app.kubernetes.io/instance: mainstay-operator
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/part-of: mainstay
+    app.kubernetes.io/version: 0.4.0
+rules:
+- apiGroups:
+  - ''
+  resources:
+  - persistentvolumes
+  verbs:
+  - list
+  - patch
+---
+apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: mainstay-operator
@@ -423,6 +442,25 @@ roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
   name: mainstay-operator-reads
+subjects:
+- kind: ServiceAccount
+  name: mainstay-operator
+  namespace: mainstay-system
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: mainstay-operator-volumes
+  labels:
+    app.kubernetes.io/name: mainstay-operator
+    app.kubernetes.io/instance: mainstay-operator
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/part-of: mainstay
+    app.kubernetes.io/version: 0.4.0
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: mainstay-operator-volumes
 subjects:
 - kind: ServiceAccount
   name: mainstay-operator
@@ -897,6 +935,47 @@ spec:
     reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: mainstay-operator-volumes
+  labels:
+    app.kubernetes.io/name: mainstay-operator
+    app.kubernetes.io/instance: mainstay-operator
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/part-of: mainstay
+    app.kubernetes.io/version: 0.4.0
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - ''
+      apiVersions:
+      - v1
+      operations:
+      - UPDATE
+      resources:
+      - persistentvolumes
+  matchConditions:
+  - name: the-operator
+    expression: request.userInfo.username == 'system:serviceaccount:mainstay-system:mainstay-operator'
+  variables:
+  - name: labels
+    expression: object.metadata.?labels.orValue({})
+  - name: oldLabels
+    expression: oldObject.metadata.?labels.orValue({})
+  validations:
+  - expression: oldObject.spec.?claimRef.?name.orValue('').matches('^data-.+-[0-9]+$')
+    message: the operator may only change the volumes of members
+    reason: Forbidden
+  - expression: '''mainstay.dev/retained-for'' in variables.labels ? oldObject.spec.persistentVolumeReclaimPolicy == ''Delete'' && object.spec.persistentVolumeReclaimPolicy == ''Retain'' : ''mainstay.dev/retained-for'' in variables.oldLabels && object.spec.persistentVolumeReclaimPolicy == ''Delete'''
+    message: the operator may only retain a volume, and release a volume that it has retained
+    reason: Forbidden
+  - expression: dyn(object.spec).size() == dyn(oldObject.spec).size() && dyn(object.spec).all(field, field == 'persistentVolumeReclaimPolicy' || dyn(object.spec)[field] == dyn(oldObject.spec)[field]) && variables.labels.all(key, key == 'mainstay.dev/retained-for' || variables.oldLabels[?key] == variables.labels[?key]) && variables.oldLabels.all(key, key == 'mainstay.dev/retained-for' || key in variables.labels) && dyn(object.metadata).?annotations == dyn(oldObject.metadata).?annotations && dyn(object.metadata).?finalizers == dyn(oldObject.metadata).?finalizers && dyn(object.metadata).?ownerReferences == dyn(oldObject.metadata).?ownerReferences
+    message: the operator may only change the reclaim policy of a volume
+    reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: mainstay-operator-mainstayclusters
@@ -1019,5 +1098,20 @@ spec:
   paramRef:
     selector: {}
     parameterNotFoundAction: Allow
+  validationActions:
+  - Deny
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: mainstay-operator-volumes
+  labels:
+    app.kubernetes.io/name: mainstay-operator
+    app.kubernetes.io/instance: mainstay-operator
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/part-of: mainstay
+    app.kubernetes.io/version: 0.4.0
+spec:
+  policyName: mainstay-operator-volumes
   validationActions:
   - Deny

@@ -10,6 +10,7 @@ mod error;
 pub mod finalizer;
 pub mod labels;
 pub mod parts;
+pub mod reclaim_policy;
 pub mod render;
 pub mod replace;
 pub mod step;

@@ -57,6 +57,13 @@ impl Executor<'_> {
                 force,
             } => self.delete_pod(*ordinal, uid, *force).await,
             Step::DeleteVolume { ordinal, uid } => self.delete_volume(*ordinal, uid).await,
+            Step::RetainVolume { name, version } => {
+                self.set_reclaim_policy(name, version, Some(self.info.uid))
+                    .await
+            }
+            Step::ReleaseVolume { name, version } => {
+                self.set_reclaim_policy(name, version, None).await
+            }
             Step::GrowVolume { ordinal, uid, to } => self.grow_volume(*ordinal, uid, *to).await,
             Step::LabelVolume {
                 ordinal,
@@ -101,6 +108,8 @@ pub fn name(step: &Step) -> &'static str {
         Step::EvictPod { .. } => "EvictPod",
         Step::DeletePod { .. } => "DeletePod",
         Step::DeleteVolume { .. } => "DeleteVolume",
+        Step::RetainVolume { .. } => "RetainVolume",
+        Step::ReleaseVolume { .. } => "ReleaseVolume",
         Step::GrowVolume { .. } => "GrowVolume",
         Step::AnnotatePods { .. } => "AnnotatePods",
         Step::CreateCertificates => "CreateCertificates",

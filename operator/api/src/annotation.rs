@@ -54,6 +54,9 @@ pub const ADOPTED_LABEL: &str = "mainstay.dev/adopted";
 /// Label on adopted or restored claims. It says that a member of a healthy cluster has used the data on the volume. The value is
 /// the uid of the claim. If a backup tool restores the claim, the claim gets another uid, and its volume must be checked again.
 pub const CHECKED_LABEL: &str = "mainstay.dev/checked";
+/// Label on a PersistentVolume whose reclaim policy the operator has changed from `Delete` to `Retain`, because it replaces the
+/// member. The value is the uid of the cluster. If a person removes the label, the volume stays.
+pub const RETAINED_LABEL: &str = "mainstay.dev/retained-for";
 
 /// A value of [`MOVE_LEADER`] that differs from all earlier ones, so that the operator also acts if the same member was
 /// requested before.

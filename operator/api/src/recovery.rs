@@ -12,7 +12,7 @@ pub struct RecoverySpec {
     #[serde(default = "automatic")]
     pub failed_member: Repair,
     /// How long a member must have failed before it is replaced, in seconds: 60 to 86400. Default: 600. A member has
-    /// failed if its volume is on a node that no longer exists, or if it keeps crashing.
+    /// failed if it keeps crashing, if its node does not answer, or if no node can mount its volume.
     #[serde(default = "default_replace_after")]
     #[schemars(range(min = 60, max = 86400))]
     pub replace_after_seconds: u32,

@@ -10,12 +10,15 @@ mod cluster;
 #[cfg(test)]
 mod fake_api;
 mod members;
+mod mounts;
 #[cfg(test)]
 mod node_tests;
 mod nodes;
 pub mod objects;
 mod observation;
+mod persistent_volumes;
 pub mod placement;
+mod places;
 mod pods;
 mod problems;
 mod record;

@@ -3,14 +3,19 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use kube::Client;
+use mainstay_operator_api::{MainstayCluster, MainstayClusterSpec};
+use mainstay_operator_plan::observed::{Availability, Reclaim, Volume};
 use serde_json::{Value, json};
 
 use crate::fake_api::api_server;
-use crate::{nodes, pods, volumes};
+use crate::{mounts, nodes, persistent_volumes, pods, volumes};
 
 /// This node exists but does not report to Kubernetes.
 const SILENT: &str = "silent";
 const DELETED: &str = "deleted";
+/// A zone without nodes.
+const ZONE: &str = "empty";
 
 /// The object that the API server returns for `path`. Each volume is on the disk of the node that has the same name.
 fn find(path: &str, query: &str) -> Option<Value> {
@@ -23,25 +28,110 @@ fn find(path: &str, query: &str) -> Option<Value> {
         let nodes: Vec<Value> = nodes.collect();
         return Some(json!({"kind": "NodeList", "apiVersion": "v1", "items": nodes}));
     }
+    if path == "/api/v1/persistentvolumes" {
+        let volume = |namespace: &str, claim: &str| {
+            json!({
+                "metadata": {"name": claim, "resourceVersion": "1"},
+                "spec": {"claimRef": {"namespace": namespace, "name": claim}},
+            })
+        };
+        let items = [
+            volume("prod", "data-db-2"),
+            volume("prod", "rescue"),
+            volume("other", "data-db-1"),
+        ];
+        return Some(json!({"metadata": {}, "items": items}));
+    }
     if let Some(name) = path.strip_prefix("/api/v1/persistentvolumes/") {
-        let rule = json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [name]});
+        let key = if name == ZONE {
+            nodes::ZONE
+        } else {
+            "kubernetes.io/hostname"
+        };
+        let rule = json!({"key": key, "operator": "In", "values": [name]});
         let terms = json!([{ "matchExpressions": [rule] }]);
         let affinity = json!({"required": {"nodeSelectorTerms": terms}});
-        return Some(json!({"metadata": {"name": name}, "spec": {"nodeAffinity": affinity}}));
+        let spec = json!({"nodeAffinity": affinity, "persistentVolumeReclaimPolicy": "Delete"});
+        return Some(json!({"metadata": {"name": name, "resourceVersion": "1"}, "spec": spec}));
     }
     (path == "/api/v1/nodes/silent").then_some(node)
 }
 
+/// Observes a claim that has no pod, and is bound to the volume with this name.
+async fn read_volume(client: &Client, name: &str) -> (Volume, persistent_volumes::Found) {
+    let claim = json!({"metadata": {}, "spec": {"volumeName": name}});
+    let claim: PersistentVolumeClaim = serde_json::from_value(claim).unwrap();
+    let claims = BTreeMap::from([(0, claim)]);
+    let mut cluster = MainstayCluster::new("db", MainstayClusterSpec::default());
+    cluster.metadata.namespace = Some("prod".to_owned());
+    let (mut volumes, pods) = (volumes::read(&claims), BTreeMap::new());
+    let found = persistent_volumes::read(client, &cluster, &claims, &pods, &mut volumes).await;
+    (volumes.remove(&0).unwrap(), found.unwrap())
+}
+
 #[tokio::test]
-async fn a_volume_on_the_disk_of_a_deleted_node_is_lost() {
-    let claim = |node: &str| -> PersistentVolumeClaim {
-        let claim = json!({"metadata": {}, "spec": {"volumeName": node}});
-        serde_json::from_value(claim).unwrap()
-    };
-    let claims = BTreeMap::from([(0, claim(DELETED)), (1, claim(SILENT))]);
-    let volumes = volumes::read(&api_server(find), &claims, &BTreeMap::new()).await;
-    assert!(volumes[&0].node_gone);
-    assert!(!volumes[&1].node_gone);
+async fn only_a_volume_on_the_disk_of_a_deleted_node_is_lost() {
+    for (name, nodes, is_lost) in [
+        (DELETED, Availability::Missing, true),
+        (SILENT, Availability::Down, false),
+        (ZONE, Availability::Missing, false),
+    ] {
+        let (volume, _) = read_volume(&api_server(find), name).await;
+        assert_eq!(volume.node_gone, is_lost, "{name}");
+        let backing = volume.backing.unwrap();
+        assert_eq!(backing.reclaim, Reclaim::Deleted);
+        let place = backing.place.unwrap();
+        assert_eq!((place.name.as_str(), place.nodes), (name, nodes));
+    }
+}
+
+#[tokio::test]
+async fn a_retained_volume_that_a_person_has_bound_to_another_claim_is_left_alone() {
+    let (_, found) = read_volume(&api_server(find), SILENT).await;
+    let ordinals = found.retained_volumes.iter().map(|volume| volume.ordinal);
+    assert_eq!(Vec::from_iter(ordinals), [2]);
+}
+
+#[tokio::test]
+async fn events_can_only_rule_out_that_a_pod_waits_for_its_volume() {
+    // The uid of each pod says which event it has.
+    let client = api_server(|_, query| {
+        let event = |reason: &str, message: &str, year: &str| {
+            json!([{
+                "metadata": {}, "involvedObject": {}, "reason": reason, "message": message,
+                "lastTimestamp": format!("{year}-01-01T00:00:00Z"),
+            }])
+        };
+        let items = match query.rsplit("%3D").next()? {
+            "none" => json!([]),
+            "disk" => event("FailedMount", "path does not exist", "2021"),
+            "secret" => event("FailedMount", "secret \"db-tls\" not found", "2021"),
+            "pull" => event("Pulling", "", "2021"),
+            "oldpull" => event("Pulling", "", "2020"),
+            "network" => event("FailedCreatePodSandBox", "", "2021"),
+            _ => return None,
+        };
+        Some(json!({"metadata": {}, "items": items}))
+    });
+    for (uid, has_sandbox, waits) in [
+        ("none", "False", true),
+        ("disk", "False", true),
+        ("oldpull", "False", true),
+        ("none", "True", false),
+        ("secret", "False", false),
+        ("pull", "False", false),
+        ("network", "False", false),
+        ("unreadable", "False", false),
+    ] {
+        let condition = json!({
+            "type": "PodReadyToStartContainers", "status": has_sandbox, "lastTransitionTime": "2021-01-01T00:00:00Z",
+        });
+        let container = json!({"state": {"waiting": {"reason": "ContainerCreating"}}});
+        let status = json!({"conditions": [condition], "containerStatuses": [container]});
+        let pod = json!({"metadata": {"uid": uid, "namespace": "prod"}, "status": status});
+        let since = mounts::mounting_since(&client, &serde_json::from_value(pod).unwrap()).await;
+        assert_eq!(since.is_some(), waits, "{uid}");
+    }
 }
 
 #[tokio::test]
@@ -60,10 +150,11 @@ async fn the_node_of_a_pod_that_is_not_ready_is_observed() {
 #[tokio::test]
 async fn an_empty_page_of_nodes_does_not_prove_that_a_node_is_gone() {
     let client = api_server(|path, query| match path {
+        "/api/v1/nodes" if query.contains("more") => find(path, SILENT),
         "/api/v1/nodes" => Some(json!({"metadata": {"continue": "more"}, "items": []})),
         _ => find(path, query),
     });
-    assert!(!nodes::are_volume_nodes_gone(&client, SILENT).await);
+    assert!(!read_volume(&client, DELETED).await.0.node_gone);
 }
 
 #[tokio::test]

@@ -21,7 +21,9 @@ use mainstay_operator_plan::step::Part;
 
 use crate::members::{self, MemberPod, MemberResponses};
 use crate::objects::{self, ObjectSelector, Objects};
-use crate::{Error, auth, certificates, pods, problems, record, restore, volumes};
+use crate::{
+    Error, auth, certificates, persistent_volumes, pods, problems, record, restore, volumes,
+};
 
 /// The finalizer of Kubernetes for a foreground deletion.
 const FOREGROUND: &str = "foregroundDeletion";
@@ -147,6 +149,10 @@ pub async fn observe(source: &Source<'_>) -> Result<Observation, Error> {
         false => RestoreView::None,
     };
     let unlabelled = volumes::find_unlabelled(source, &selector, record.as_ref(), &objects).await?;
+    let claims = &objects.volumes;
+    let mut volumes = volumes::read(claims);
+    let found =
+        persistent_volumes::read(source.client, cluster, claims, &pods, &mut volumes).await?;
     let observed = Observed {
         now: Timestamp::now(),
         cluster: identity(cluster),
@@ -158,7 +164,9 @@ pub async fn observe(source: &Source<'_>) -> Result<Observation, Error> {
         workload: objects.workload.as_ref().map(|set| workload(set, source)),
         foreign_volumes: unlabelled.foreign,
         adoptable_volumes: unlabelled.adoptable,
-        volumes: volumes::read(source.client, &objects.volumes, &pods).await,
+        volumes,
+        retained_volumes: found.retained_volumes,
+        open_nodes: found.open_nodes,
         probes: probes(&responses, &objects),
         tls: certificates::read(source, &objects, &responses),
         auth,

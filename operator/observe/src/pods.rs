@@ -8,6 +8,7 @@ use kube::{Client, ResourceExt};
 use mainstay_operator_plan::observed::{NO_SPACE, Pod, PodPhase};
 use mainstay_operator_plan::record;
 
+use crate::mounts;
 use crate::nodes::{self, NodeState};
 
 const REVISION_LABEL: &str = "controller-revision-hash";
@@ -25,6 +26,7 @@ pub async fn read(client: &Client, pods: &BTreeMap<u32, ApiPod>) -> BTreeMap<u32
             let state = nodes::state(client, node).await;
             pod.node_gone = state == NodeState::Gone;
             pod.silent_node = (state == NodeState::Silent).then(|| node.to_owned());
+            pod.mounting_since = mounts::mounting_since(client, api_pod).await;
         }
         observed_pods.insert(*ordinal, pod);
     }
@@ -70,6 +72,8 @@ fn read_pod(pod: &ApiPod) -> Pod {
         phase: phase(status.phase.as_deref()),
         ready,
         deleting: pod.metadata.deletion_timestamp.is_some(),
+        stop_deadline: pod.metadata.deletion_timestamp.as_ref().map(|time| time.0),
+        mounting_since: None,
         restarts: containers
             .iter()
             .map(|container| u32::try_from(container.restart_count).unwrap_or(0))

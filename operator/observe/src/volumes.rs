@@ -5,39 +5,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use kube::{Client, ResourceExt};
+use kube::ResourceExt;
 use mainstay_operator_api::{MainstayCluster, quantity};
-use mainstay_operator_plan::observed::{Pod, StoredRecord, Volume};
+use mainstay_operator_plan::observed::{StoredRecord, Volume};
 
+use crate::Error;
 use crate::objects::{self, ObjectSelector, Objects};
 use crate::observation::Source;
-use crate::{Error, nodes};
 
 /// The condition of a claim whose disk has grown, while its file system still has the old size.
 const RESIZE_PENDING: &str = "FileSystemResizePending";
 /// The label that Velero adds to all objects that it restores.
 const VELERO_RESTORE: &str = "velero.io/restore-name";
 
-pub async fn read(
-    client: &Client,
-    claims: &BTreeMap<u32, PersistentVolumeClaim>,
-    pods: &BTreeMap<u32, Pod>,
-) -> BTreeMap<u32, Volume> {
-    let mut volumes = BTreeMap::new();
-    for (ordinal, claim) in claims {
-        let mut volume = volume(claim);
-        // If the pod runs, its volume is available. So look up the volume's nodes only for a missing or unschedulable pod.
-        let may_be_lost = pods.get(ordinal).is_none_or(Pod::is_unschedulable);
-        let bound_to = claim
-            .spec
-            .as_ref()
-            .and_then(|spec| spec.volume_name.as_deref());
-        if let Some(name) = bound_to.filter(|_| may_be_lost) {
-            volume.node_gone = nodes::are_volume_nodes_gone(client, name).await;
-        }
-        volumes.insert(*ordinal, volume);
-    }
-    volumes
+/// `persistent_volumes.rs` adds what only the PersistentVolumes show.
+pub fn read(claims: &BTreeMap<u32, PersistentVolumeClaim>) -> BTreeMap<u32, Volume> {
+    let claims = claims.iter();
+    claims
+        .map(|(ordinal, claim)| (*ordinal, volume(claim)))
+        .collect()
 }
 
 /// Claims that new members would use, but that lack the labels of the cluster. [`objects::read`] does not find them.
@@ -140,6 +126,7 @@ fn volume(claim: &PersistentVolumeClaim) -> Volume {
             .any(|condition| condition.type_ == RESIZE_PENDING && condition.status == "True"),
         deleting: claim.metadata.deletion_timestamp.is_some(),
         node_gone: false,
+        backing: None,
         copied: is_copy(claim),
         created: claim.creation_timestamp().map(|time| time.0),
         owners: claim

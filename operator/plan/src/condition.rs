@@ -45,7 +45,7 @@ pub(crate) fn all(
 ) -> Vec<Condition> {
     let activity = decision.and_then(|decision| decision.activity.as_ref());
     let available = available(view, activity, quorum);
-    let reconciling = reconciling(view, decision);
+    let reconciling = reconciling(view, decision, findings);
     let stalled = stalled(activity, findings);
     let degraded = degraded(view, activity, findings, quorum);
     let tls = tls(view);
@@ -193,7 +193,11 @@ fn available(
     }
 }
 
-fn reconciling(view: &ClusterView<'_>, decision: Option<&Decision>) -> ConditionState {
+fn reconciling(
+    view: &ClusterView<'_>,
+    decision: Option<&Decision>,
+    findings: &[Finding],
+) -> ConditionState {
     let activity = decision.and_then(|decision| decision.activity.as_ref());
     match activity {
         Some(activity) if is_requested_pause(activity) => {
@@ -217,7 +221,11 @@ fn reconciling(view: &ClusterView<'_>, decision: Option<&Decision>) -> Condition
                     None => {
                         let notice =
                             rotation::notice_for_clients(view).or_else(|| restore::notice(view));
-                        let message = notice.unwrap_or_else(|| "nothing to do".to_owned());
+                        let idle = match findings {
+                            [] => "nothing to do",
+                            _ => "waiting until the problem in the condition Degraded ends",
+                        };
+                        let message = notice.unwrap_or_else(|| idle.to_owned());
                         state("False", Reason::Reconciled, message)
                     }
                 },

@@ -12,6 +12,7 @@ use mainstay_operator_api::storage::Retention;
 use crate::decision::{Decision, activity};
 use crate::observed::{Pod, Volume};
 use crate::record::MemberPhase;
+use crate::retained_volumes;
 use crate::step::Step;
 use crate::view::ClusterView;
 
@@ -22,6 +23,10 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     let activity_for = |text: &str| activity(Phase::Deleting, Reason::Deleting, text);
     if !view.observed.cluster.finalizer {
         return activity_for("nothing is left to delete").wait();
+    }
+    if let Some(volume) = view.observed.retained_volumes.first() {
+        return activity_for("releasing the volume of a replaced member")
+            .with(retained_volumes::release(volume));
     }
     if keeps_objects(view) {
         return activity_for("the pods and volumes stay").with(Step::RemoveFinalizer);
@@ -47,7 +52,13 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
         view.observed.spec.storage.when_deleted == Retention::Delete && may_delete_volumes(view);
     if deletes_volumes && our_volumes(view).next().is_some() {
         if !view.observed.pods.is_empty() {
-            return activity_for("the pods are stopping; then the volumes are deleted").wait();
+            let text = "the pods are stopping; then the volumes are deleted";
+            return match view.observed.pods.values().find_map(Pod::node_advice) {
+                Some(advice) => activity_for(&format!("{text}. A pod cannot stop: {advice}"))
+                    .stalled(Reason::MemberUnavailable)
+                    .wait(),
+                None => activity_for(text).wait(),
+            };
         }
         return match delete_next_volume(view) {
             Some(step) => activity_for("deleting the volumes").with(step),

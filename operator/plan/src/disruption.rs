@@ -29,7 +29,10 @@ fn pods_to_keep(record: &Record) -> Option<u32> {
     let members = (staying + count(&[Leaving, Replacing])).max(record.target as usize);
     // The pod of a member that is being removed can be ready, but the quorum must not depend on it.
     let without_leaving = quorum_size(staying) + count(&[Leaving, Replacing, Removed]);
-    let needed = u32::try_from(quorum_size(members).max(without_leaving)).ok()?;
+    // A drained member may need a new volume. Without a spare member, the next drain would begin as soon as one replacement
+    // ends, and a cluster of five would have a bare quorum during the whole upgrade of its nodes.
+    let spare = usize::from(!record.drained.is_empty() && quorum_size(members) + 1 < members);
+    let needed = u32::try_from((quorum_size(members) + spare).max(without_leaving)).ok()?;
     (members > 1).then_some(needed)
 }
 

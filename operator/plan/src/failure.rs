@@ -2,8 +2,8 @@
 //!
 //! A member that has lost its volume has failed. A member that has lost only its pod has not failed: the StatefulSet
 //! creates the pod again. Members are replaced one at a time, and only while the others are a quorum. Only a few are replaced
-//! per hour: if members fail one after another, a person must find the cause. A failed member that still serves is replaced
-//! only when all others are voters.
+//! per hour: if members fail one after another, a person must find the cause. Requests and the failures of nodes do not count
+//! for that limit. A failed member that still serves is replaced only when all others are voters.
 
 use std::time::Duration;
 
@@ -16,8 +16,9 @@ use mainstay_operator_api::status::Phase;
 use crate::decision::{Decision, activity};
 use crate::observed::Pod;
 use crate::record::MemberPhase;
+use crate::stranded::{self, Cause};
 use crate::view::ClusterView;
-use crate::{membership_change, quorum, volume, volume_copies};
+use crate::{membership_change, quorum, retained_volumes, volume, volume_copies};
 
 /// The limit of replacements in an hour.
 const MAX_REPLACEMENTS: usize = 3;
@@ -33,13 +34,23 @@ pub(crate) struct Failure {
     pub message: String,
     /// Whether the spec allows the operator to replace it.
     pub may_replace: bool,
+    pub kind: FailureKind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FailureKind {
+    /// The same cause may hit the new member, so the replacement counts for [`MAX_REPLACEMENTS`].
+    MayRepeat,
+    /// A person has asked for the replacement.
+    Requested,
+    /// See `stranded.rs`. The old volume may be intact, so it is kept.
+    Stranded,
 }
 
 /// All failed members, the most certain failures first.
 pub(crate) fn all(view: &ClusterView<'_>) -> Vec<Failure> {
     let members = view.member_records().into_iter();
-    let is_voter = |phase| matches!(phase, MemberPhase::Voter | MemberPhase::Bootstrapping);
-    let voters = members.filter(|(_, member)| is_voter(member.phase));
+    let voters = members.filter(|(_, member)| member.is_voter());
     let ordinals: Vec<u32> = voters.map(|(ordinal, _)| ordinal).collect();
     let checks = [
         replacement_request,
@@ -47,7 +58,7 @@ pub(crate) fn all(view: &ClusterView<'_>) -> Vec<Failure> {
         lost_volume,
         copied_volume,
         deleted_claim,
-        lost_node,
+        stranded_member,
         removed_member,
         crash_loop,
     ];
@@ -79,6 +90,7 @@ fn replacement_request(view: &ClusterView<'_>, ordinal: u32) -> Option<Failure> 
         reason: Reason::Replacing,
         message: "the annotation requests its replacement".to_owned(),
         may_replace: true,
+        kind: FailureKind::Requested,
     })
 }
 
@@ -89,6 +101,7 @@ fn corrupt_data(view: &ClusterView<'_>, ordinal: u32) -> Option<Failure> {
         reason: Reason::DataCorrupt,
         message: "its data differs from that of the others".to_owned(),
         may_replace: view.observed.spec.recovery.failed_member == Repair::Automatic,
+        kind: FailureKind::MayRepeat,
     })
 }
 
@@ -99,6 +112,7 @@ fn lost_volume(view: &ClusterView<'_>, ordinal: u32) -> Option<Failure> {
         reason: Reason::VolumeLost,
         message: "its volume is gone or empty".to_owned(),
         may_replace: true,
+        kind: FailureKind::MayRepeat,
     })
 }
 
@@ -112,6 +126,7 @@ pub(crate) fn copied_volume(view: &ClusterView<'_>, ordinal: u32) -> Option<Fail
         message: "somebody has replaced its volume by a copy, which can be older than the data of the others"
             .to_owned(),
         may_replace: true,
+        kind: FailureKind::MayRepeat,
     })
 }
 
@@ -124,19 +139,26 @@ fn deleted_claim(view: &ClusterView<'_>, ordinal: u32) -> Option<Failure> {
         reason: Reason::VolumeLost,
         message: "somebody has deleted its PersistentVolumeClaim".to_owned(),
         may_replace: true,
+        kind: FailureKind::MayRepeat,
     })
 }
 
-/// The volume of the member is on a node that no longer exists, and the member has been down for longer than the spec allows.
-/// The operator waits that long because the node may come back.
-fn lost_node(view: &ClusterView<'_>, ordinal: u32) -> Option<Failure> {
-    view.volume(ordinal).filter(|volume| volume.node_gone)?;
-    let is_down_too_long = is_down_too_long(view, view.pod(ordinal)?);
-    (is_down_too_long && !view.takes_part(ordinal)).then(|| Failure {
+/// The member has been stranded for longer than the spec allows. If only a person may replace it, `finding.rs` says so.
+fn stranded_member(view: &ClusterView<'_>, ordinal: u32) -> Option<Failure> {
+    let stranded = stranded::find(view, ordinal).filter(|it| it.has_failed)?;
+    let is_voter = view.member_records().get(&ordinal)?.is_voter();
+    let (reason, kind) = match stranded.cause {
+        // This volume is new. The next one may not work either.
+        Cause::CannotMount(_) if !is_voter => (Reason::MemberUnavailable, FailureKind::MayRepeat),
+        Cause::NodeDeleted(_) => (Reason::VolumeLost, FailureKind::Stranded),
+        _ => (Reason::MemberUnavailable, FailureKind::Stranded),
+    };
+    Some(Failure {
         ordinal,
-        reason: Reason::VolumeLost,
-        message: "its volume is on a node that no longer exists".to_owned(),
-        may_replace: view.observed.spec.recovery.failed_member == Repair::Automatic,
+        reason,
+        message: stranded.cause.describe(),
+        may_replace: true,
+        kind,
     })
 }
 
@@ -153,12 +175,13 @@ fn removed_member(view: &ClusterView<'_>, ordinal: u32) -> Option<Failure> {
         reason: Reason::MemberUnavailable,
         message: "somebody has removed it from the cluster".to_owned(),
         may_replace: true,
+        kind: FailureKind::MayRepeat,
     })
 }
 
 /// Whether a pod has been down for longer than the spec allows.
 fn is_down_too_long(view: &ClusterView<'_>, pod: &Pod) -> bool {
-    let limit = Duration::from_secs(view.observed.spec.recovery.replace_after_seconds.into());
+    let limit = stranded::replace_after(view);
     let since = pod.unready_since;
     since.is_some_and(|since| view.time_since(since) >= limit)
 }
@@ -183,6 +206,7 @@ fn crash_loop(view: &ClusterView<'_>, ordinal: u32) -> Option<Failure> {
         reason: Reason::MemberCrashing,
         message: format!("it has crashed {} times", pod.restarts),
         may_replace: view.observed.spec.recovery.failed_member == Repair::Automatic,
+        kind: FailureKind::MayRepeat,
     })
 }
 
@@ -265,9 +289,11 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     }
 }
 
-/// Replaces a learner that crashes, or whose replacement is requested.
+/// Replaces a learner that crashes or is stranded, or whose replacement is requested.
 pub(crate) fn replace_learner(view: &ClusterView<'_>, ordinal: u32) -> Option<Decision> {
-    let failure = replacement_request(view, ordinal).or_else(|| crash_loop(view, ordinal))?;
+    let failure = replacement_request(view, ordinal)
+        .or_else(|| crash_loop(view, ordinal))
+        .or_else(|| stranded_member(view, ordinal))?;
     failure.may_replace.then(|| begin(view, &failure))?
 }
 
@@ -276,23 +302,42 @@ fn begin(view: &ClusterView<'_>, failure: &Failure) -> Option<Decision> {
     let name = view.observed.cluster.member(failure.ordinal);
     let activity_for = |message: String| activity(Phase::Repairing, failure.reason, message);
     let recent = recent_replacements(view, &view.record()?.replacements);
-    if recent.len() >= MAX_REPLACEMENTS {
+    let is_voter = view.member_records().get(&failure.ordinal)?.is_voter();
+    // A node that is drained and gets a new disk leaves an empty volume or a deleted claim behind.
+    let follows_drain = is_voter
+        && failure.reason == Reason::VolumeLost
+        && stranded::was_drained(view, failure.ordinal);
+    let counts = failure.kind == FailureKind::MayRepeat && !follows_drain;
+    if counts && recent.len() >= MAX_REPLACEMENTS {
         let message = format!(
-            "{name}: {}. {MAX_REPLACEMENTS} members were replaced within an hour; the next replacement waits",
-            failure.message
+            "{name}: {}. {MAX_REPLACEMENTS} members were replaced within an hour; the next replacement waits{}",
+            failure.message,
+            stranded::replace_advice(view, failure.ordinal)
         );
         return activity_for(message)
             .stalled(Reason::TooManyReplacements)
             .wait();
     }
+    if is_voter
+        && failure.kind == FailureKind::Stranded
+        && let Some(step) = retained_volumes::retain(view, failure.ordinal)
+    {
+        return activity_for(format!(
+            "{name}: keeping its old volume until a new member has caught up"
+        ))
+        .with(step);
+    }
     let volume = view
         .volume(failure.ordinal)
         .map(|volume| volume.uid.clone());
     let step = view.update_record(|record| {
-        record.replacements = recent.into_iter().chain([view.now()]).collect();
+        record.replacements = recent
+            .into_iter()
+            .chain(counts.then(|| view.now()))
+            .collect();
         if let Some(member) = record.members.get_mut(&failure.ordinal) {
-            if member.phase == MemberPhase::Joining {
-                // The record does not contain the volume of a learner yet. The volume may be the cause of the failure, so
+            if member.phase == MemberPhase::Joining || failure.kind == FailureKind::Stranded {
+                // The record does not contain the volume of a new member yet. The volume may be the cause of the failure, so
                 // record it here: then the replacement deletes it too.
                 member.volume_uid = volume;
             }

@@ -26,6 +26,8 @@ pub(crate) enum Fault {
     IgnoreBudget,
     /// Old data is deleted before the backup that replaces it is verified.
     ReplaceUnchecked,
+    /// The volume of a stranded member is deleted with its claim.
+    DropOldVolume,
 }
 
 #[cfg(not(test))]

@@ -10,7 +10,7 @@ use crate::record::MemberPhase;
 use crate::view::ClusterView;
 use crate::{
     deletion, failure, maintenance_window, older_member, progress, quota, restore_request,
-    restore_space, standby, version, volume, volume_growth,
+    restore_space, standby, stranded, version, volume, volume_growth,
 };
 
 /// A problem that needs attention.
@@ -74,6 +74,9 @@ pub(crate) fn all(view: &ClusterView<'_>) -> Vec<Finding> {
     if progress::awaited_change(view).is_none() {
         findings.extend(unavailable(view, &failed_members));
     }
+    let others = stranded_pods(view, &failed_members);
+    let others = Vec::from_iter(others.filter(|other| !findings.contains(other)));
+    findings.extend(others);
     let window = maintenance_window::why_invalid(view);
     findings.extend(window.map(|why| finding(Reason::WindowInvalid, why)));
     findings
@@ -288,6 +291,21 @@ fn crashing_pods(view: &ClusterView<'_>, failed_members: &[u32]) -> Option<Findi
     Some(finding(Reason::MemberCrashing, message))
 }
 
+/// Stranded pods in any phase of the cluster, such as those of a learner or of a restore. During a change that goes well, a new pod
+/// is unschedulable for a moment.
+fn stranded_pods(view: &ClusterView<'_>, failed_members: &[u32]) -> impl Iterator<Item = Finding> {
+    let ordinals = view.observed.pods.keys();
+    let ordinals =
+        ordinals.filter(|it| !failed_members.contains(it) && !progress::is_starting(view, **it));
+    ordinals.filter_map(|ordinal| {
+        let (name, why) = (
+            view.observed.cluster.member(*ordinal),
+            stranded::explain(view, *ordinal)?,
+        );
+        Some(finding(Reason::MemberUnavailable, format!("{name}: {why}")))
+    })
+}
+
 /// Voters that do not serve. Skips the members that have a more precise finding, such as those in `failed_members`.
 fn unavailable(view: &ClusterView<'_>, failed_members: &[u32]) -> Vec<Finding> {
     let Some(record) = view
@@ -326,6 +344,19 @@ pub(crate) fn why_unavailable(view: &ClusterView<'_>, ordinal: u32) -> String {
     let Some(pod) = view.pod(ordinal) else {
         return "it has no pod".to_owned();
     };
+    if let Some(why) = stranded::explain(view, ordinal) {
+        return why;
+    }
+    if let Some(node) = pod
+        .silent_node
+        .as_ref()
+        .filter(|_| view.takes_part(ordinal))
+    {
+        return format!(
+            "it runs, but the kubelet of node {node} does not report, so the Services leave it out. Start the kubelet{}",
+            stranded::replace_advice(view, ordinal)
+        );
+    }
     if let Some(advice) = pod.node_advice() {
         return advice;
     }

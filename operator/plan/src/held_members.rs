@@ -1,4 +1,5 @@
-//! Members in phase `Held` are added again one by one, as learners.
+//! Members in phase `Held` are added again one by one, as learners. They do not wait for a voter that is down: its node may stay
+//! away for long, and `failure.rs` has already begun any replacement that is due.
 
 use crate::decision::{Decision, step_without_status};
 use crate::membership_change;
@@ -7,7 +8,7 @@ use crate::view::ClusterView;
 
 pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     let record = view.record()?;
-    if record.in_flight().is_some() || !view.all_serve() || !view.learners().is_empty() {
+    if record.in_flight().is_some() || !view.learners().is_empty() {
         return None;
     }
     let mut held = record

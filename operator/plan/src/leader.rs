@@ -1,4 +1,6 @@
-//! Moves the leadership: before the leader stops or is removed, and on request.
+//! Moves the leadership: before the leader stops or is removed, when its pod is not ready, and on request.
+
+use std::time::Duration;
 
 use mainstay_operator_api::annotation;
 use mainstay_operator_api::condition::Reason;
@@ -7,6 +9,25 @@ use mainstay_operator_api::status::Phase;
 use crate::decision::{Decision, activity, step_without_status};
 use crate::step::Step;
 use crate::view::ClusterView;
+
+/// A new member can lead before the kubelet has seen that it is ready.
+const STARTUP_TIME: Duration = Duration::from_secs(30);
+
+/// Moves the leadership away from a pod that is not ready, because the Service for the leader has no endpoint then. This happens
+/// if the kubelet stops: the member keeps running, so the others hold no election. A member that is stopped hands over by itself.
+pub(crate) fn leave_unready_pod(view: &ClusterView<'_>) -> Option<Decision> {
+    let leader = view.member_by_id(view.leader()?)?;
+    let pod = view.pod(view.ordinal(leader)?)?;
+    let is_starting = pod
+        .created
+        .is_some_and(|at| view.time_since(at) < STARTUP_TIME);
+    let is_temporary = pod.silent_node.is_none() && (is_starting || pod.deleting);
+    // An alarm CORRUPT makes all pods unready.
+    if pod.ready || is_temporary || view.has_corrupt_member() || view.status(leader.id).is_none() {
+        return None;
+    }
+    step_without_status(move_away_from(view, leader.id)?)
+}
 
 /// Moves the leadership from `id` to another member. Prefers members with the newest template, then those that have
 /// applied the most entries. `None` if no other member serves.

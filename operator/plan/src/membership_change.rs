@@ -12,7 +12,7 @@ use crate::observed::{Pod, Volume};
 use crate::record::{MemberPhase, MemberRecord, Origin};
 use crate::step::Step;
 use crate::view::{ClusterView, STALL_TIMEOUT, is_created_after, quorum_size};
-use crate::{failure, leader};
+use crate::{failure, leader, progress, retained_volumes, stranded};
 
 pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     let (ordinal, member) = view.record()?.in_flight()?;
@@ -131,6 +131,11 @@ fn add(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Option<De
             });
             return activity_for("recording its old pod").with(step);
         }
+        let gives_up_volume = stranded::find(view, ordinal).is_some_and(|it| it.has_failed);
+        if let Some(step) = abandon_pod(view, ordinal, gives_up_volume) {
+            return activity_for("its old pod does not stop; it gets a new pod and volume")
+                .with(step);
+        }
         if pod.deleting && !pod.node_gone {
             return wait_until_stopped(view, ordinal, pod, "its old pod is stopping", activity_for);
         }
@@ -229,6 +234,27 @@ fn former_pod<'a>(view: &ClusterView<'a>, ordinal: u32, member: &MemberRecord) -
     (!is_new).then_some(pod)
 }
 
+/// The next step to get rid of a pod that cannot stop. Call it only if the member list has no member at this ordinal.
+///
+/// The server may still run, but it was removed, so it neither votes nor gets entries. It must not share its volume with the next
+/// pod either. So the pod is deleted by force only when its claim is being deleted.
+fn abandon_pod(view: &ClusterView<'_>, ordinal: u32, may_delete_volume: bool) -> Option<Step> {
+    let (pod, volume) = (view.pod(ordinal)?, view.volume(ordinal)?);
+    if !stranded::cannot_stop(view, pod) {
+        return None;
+    }
+    if !volume.deleting {
+        let uid = volume.uid.clone();
+        return may_delete_volume.then_some(Step::DeleteVolume { ordinal, uid });
+    }
+    let (uid, force) = (pod.uid.clone(), true);
+    Some(Step::DeletePod {
+        ordinal,
+        uid,
+        force,
+    })
+}
+
 /// Waits for a pod to stop. If its node does not answer, the pod stays until a person tells Kubernetes that the node is off.
 /// If the node does not answer and another member has failed, the operator stops waiting and replaces that member first.
 fn wait_until_stopped(
@@ -266,8 +292,17 @@ fn why_waiting(view: &ClusterView<'_>, ordinal: u32) -> String {
     if pod.is_none() && volume.is_some_and(|volume| volume.deleting) {
         return "its old volume is being deleted".to_owned();
     }
+    if let Some(why) = stranded::explain(view, ordinal) {
+        return why;
+    }
     if let Some(reason) = pod.and_then(|pod| pod.waiting.as_deref()) {
-        return format!("its pod waits: {reason}");
+        let is_pending = volume.is_some_and(Volume::is_pending);
+        return match retained_volumes::advice(view, ordinal)
+            .filter(|_| is_pending && !progress::is_starting(view, ordinal))
+        {
+            Some(advice) => format!("its pod waits: {reason}. Add a node for it. {advice}"),
+            None => format!("its pod waits: {reason}"),
+        };
     }
     let probe = view.observed.probes.get(&ordinal);
     match probe.and_then(|probe| probe.reason.as_deref()) {
@@ -381,11 +416,15 @@ fn clean_up(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Opti
     if replicas > ordinal {
         return activity_for("its pod is stopped once the cluster has a quorum").wait();
     }
+    let deletes_volume = view.observed.spec.storage.when_scaled == Retention::Delete;
+    if let Some(step) = abandon_pod(view, ordinal, deletes_volume) {
+        return activity_for("its pod does not stop; deleting the pod and its volume").with(step);
+    }
     if let Some(pod) = view.pod(ordinal) {
         return wait_until_stopped(view, ordinal, pod, "its pod is stopping", activity_for);
     }
     if let Some(volume) = view.volume(ordinal)
-        && view.observed.spec.storage.when_scaled == Retention::Delete
+        && deletes_volume
     {
         if volume.deleting {
             return activity_for("its volume is being deleted").wait();
@@ -447,7 +486,7 @@ fn replace(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Optio
     }
     if failure::has_other_failure(view, ordinal) {
         let step = set_phase(view, ordinal, MemberPhase::Held);
-        return activity_for("it will be added when the others are healthy").with(step);
+        return activity_for("it will be added after the other failed members").with(step);
     }
     activity_for("adding it again, without its old data").with(begin_incarnation(view, ordinal))
 }
@@ -466,6 +505,9 @@ fn delete_volume_and_pod(
         return activity_for("deleting its volume").with(Step::DeleteVolume { ordinal, uid });
     }
     // Kubernetes deletes the claim when no pod uses it.
+    if let Some(step) = abandon_pod(view, ordinal, true) {
+        return activity_for("deleting its pod, which cannot stop").with(step);
+    }
     match view.pod(ordinal) {
         Some(pod) if !pod.deleting || pod.node_gone => {
             activity_for("stopping its pod").with(Step::DeletePod {
@@ -473,10 +515,6 @@ fn delete_volume_and_pod(
                 uid: pod.uid.clone(),
                 force: pod.node_gone,
             })
-        }
-        Some(pod) if pod.silent_node.is_some() => {
-            let text = "its volume is deleted when its pod has stopped";
-            wait_until_stopped(view, ordinal, pod, text, activity_for)
         }
         Some(_) => None,
         None => activity_for("its volume is being deleted").wait(),

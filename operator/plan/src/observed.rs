@@ -3,6 +3,7 @@
 
 mod probe;
 mod tls;
+mod volume;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,6 +15,7 @@ pub use self::probe::{DataIdentity, Disk, LogEnd, NO_SPACE, Probe};
 pub use self::tls::{
     Authority, CaCertificate, Certificate, Leaf, LoadedCertificate, Plane, TlsView,
 };
+pub use self::volume::{Availability, PersistentVolume, Place, Reclaim, RetainedVolume};
 use crate::record::Record;
 use crate::step::{ObjectGroup, Part};
 
@@ -39,6 +41,10 @@ pub struct Observed {
     pub pods: BTreeMap<u32, Pod>,
     /// The PersistentVolumeClaims `data-<cluster>-<ordinal>`, by ordinal.
     pub volumes: BTreeMap<u32, Volume>,
+    pub retained_volumes: Vec<RetainedVolume>,
+    /// Some nodes that could take a new member: more than there are members, if so many exist. They are only read while no
+    /// node takes the pod of a member because of its volume.
+    pub open_nodes: BTreeSet<String>,
     /// Ordinals that have no member but have a foreign claim: one that does not belong to the cluster. A new pod would use it.
     pub foreign_volumes: BTreeSet<u32>,
     /// The uids of claims that the cluster must adopt but that lack the labels of the operator, by ordinal. People
@@ -131,6 +137,10 @@ pub struct Pod {
     /// Condition Ready.
     pub ready: bool,
     pub deleting: bool,
+    /// If it is being deleted: when its grace period ends.
+    pub stop_deadline: Option<Timestamp>,
+    /// Since when it has waited for its node to mount its volumes. `None` if it waits for something else, such as its image.
+    pub mounting_since: Option<Timestamp>,
     pub restarts: u32,
     /// Why the container waits (such as `CrashLoopBackOff`), or why the pod has no node (such as `Unschedulable`). `None` if
     /// Kubernetes reports no such reason.
@@ -194,6 +204,8 @@ pub struct Volume {
     pub deleting: bool,
     /// Whether its data is on a local disk of a node that no longer exists.
     pub node_gone: bool,
+    /// `None` while its pod runs or starts normally, and if the operator may not read PersistentVolumes.
+    pub backing: Option<PersistentVolume>,
     /// Whether it was created from a backup, a snapshot or another volume.
     pub copied: bool,
     /// When it was created.

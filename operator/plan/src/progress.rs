@@ -7,8 +7,8 @@ use mainstay_operator_api::status::Phase;
 
 use crate::decision::{Activity, Decision, activity};
 use crate::observed::Pod;
-use crate::quorum;
 use crate::view::{ClusterView, STALL_TIMEOUT};
+use crate::{quorum, stranded};
 
 /// The scheduler refuses a new pod for some seconds, until its volume is bound.
 pub const SCHEDULING_TIME: Duration = Duration::from_secs(20);
@@ -65,7 +65,7 @@ pub(crate) fn awaited_change(view: &ClusterView<'_>) -> Option<Activity> {
     all_start.then(|| activity(*phase, *reason, format!("waiting for the pod of {name}")))
 }
 
-fn is_starting(view: &ClusterView<'_>, ordinal: u32) -> bool {
+pub(crate) fn is_starting(view: &ClusterView<'_>, ordinal: u32) -> bool {
     if quorum::is_data_gone(view, ordinal) {
         return false;
     }
@@ -73,12 +73,13 @@ fn is_starting(view: &ClusterView<'_>, ordinal: u32) -> bool {
         return true;
     };
     let is_younger = |pod: &Pod, age| pod.created.is_some_and(|at| view.time_since(at) <= age);
-    if pod.node_gone || pod.silent_node.is_some() {
+    if pod.node_gone || pod.silent_node.is_some() || stranded::is_slow_to_mount(view, pod) {
         return false;
     }
     if pod.deleting {
         let since = pod.unready_since;
-        return since.is_none_or(|since| view.time_since(since) <= STALL_TIMEOUT);
+        return stranded::find(view, ordinal).is_none()
+            && since.is_none_or(|since| view.time_since(since) <= STALL_TIMEOUT);
     }
     if pod.ready {
         let mut pods = view.observed.pods.values();

@@ -78,7 +78,11 @@ pub struct Record {
     /// `None` if a person has forced it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub format_at_way_back: Option<u32>,
-    /// The times of replacements in the last hour.
+    /// The members that have left a cordoned node, while no other node could mount their volumes. An ordinal stays here until
+    /// its member, or the successor, serves again. See `stranded.rs`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub drained: BTreeSet<u32>,
+    /// The times of the replacements in the last hour that could be part of a loop.
     #[serde(default)]
     pub replacements: Vec<Timestamp>,
     /// The last enlargement of volumes.
@@ -451,6 +455,11 @@ impl MemberRecord {
     /// Whether the member needs a pod. A new member gets its pod after it was added to the member list.
     pub fn has_pod(&self) -> bool {
         !matches!(self.phase, MemberPhase::Removed | MemberPhase::Adding)
+    }
+
+    /// Whether the member votes, and no change of its membership is in progress.
+    pub fn is_voter(&self) -> bool {
+        matches!(self.phase, MemberPhase::Voter | MemberPhase::Bootstrapping)
     }
 
     /// Whether the member is in the initial cluster that a joining member gets.

@@ -16,7 +16,7 @@ use crate::quorum::{self, Quorum};
 use crate::record::{MemberPhase, Origin, Record, Recovery, RecoveryPhase};
 use crate::step::Step;
 use crate::view::{ClusterView, STALL_TIMEOUT};
-use crate::{objects, rollout, volume};
+use crate::{objects, rollout, stranded, volume};
 
 fn recovering(message: impl Into<String>) -> Activity {
     activity(Phase::Recovering, Reason::Recovering, message)
@@ -248,11 +248,10 @@ fn fence(view: &ClusterView<'_>, recovery: &Recovery) -> Option<Decision> {
             value: refresh,
         });
     }
-    let running = view
-        .observed
-        .pods
-        .iter()
-        .filter(|(_, pod)| !pod.has_never_started());
+    let running =
+        view.observed.pods.iter().filter(|(_, pod)| {
+            !pod.has_never_started() && !stranded::has_failed_to_mount(view, pod)
+        });
     let not_held: Vec<u32> = running
         .map(|(ordinal, _)| *ordinal)
         .filter(|ordinal| !is_held(ordinal) && !may_ignore(view, recovery, *ordinal))

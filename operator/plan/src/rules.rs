@@ -11,7 +11,8 @@ use crate::{
     adoption, alarm, auth, bootstrap, certificate, claim_owners, deletion, external_certificates,
     failure, held_members, hibernation, intent_refresh, inventory, leader, membership_change,
     objects, older_member, progress, quorum, recovery, restore, restore_request, restore_space,
-    restored_access, rollout, rotation, scale, storage_class, volume, volume_growth,
+    restored_access, retained_volumes, rollout, rotation, scale, storage_class, stranded, volume,
+    volume_growth,
 };
 
 type Rule = for<'a> fn(&ClusterView<'a>) -> Option<Decision>;
@@ -19,6 +20,7 @@ type Rule = for<'a> fn(&ClusterView<'a>) -> Option<Decision>;
 /// The phases in order of priority.
 const PHASES: &[&[Rule]] = &[
     STOP,
+    KEEP_SERVING,
     PREPARE,
     RUN_PODS,
     FIND_QUORUM,
@@ -35,6 +37,9 @@ const STOP: &[Rule] = &[
     unreadable_record,
     copied_pods,
 ];
+
+/// Clients wait for these rules, so nothing else may delay them.
+const KEEP_SERVING: &[Rule] = &[leader::leave_unready_pod];
 
 /// What a pod needs before it can start: certificates, Services, the record and the intents.
 const PREPARE: &[Rule] = &[
@@ -83,6 +88,7 @@ const REPAIR_MEMBERS: &[Rule] = &[
     bootstrap::confirm_late_members,
     alarm::next,
     older_member::stall,
+    stranded::record_drains,
     membership_change::next,
     failure::next,
     held_members::next,
@@ -104,6 +110,7 @@ const FOLLOW_SPEC: &[Rule] = &[
     rollout::wait_for_template,
     volume::grow_refused_claims,
     volume::label_claims,
+    retained_volumes::release_unneeded,
 ];
 
 /// Says what cannot be done.

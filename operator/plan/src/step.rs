@@ -65,12 +65,24 @@ pub enum Step {
     DeletePod {
         ordinal: u32,
         uid: String,
-        /// Delete without a grace period, because the node no longer exists.
+        /// Delete without a grace period, because the node no longer exists. Or the pod may still run, but its member was
+        /// removed and its claim is being deleted.
         force: bool,
     },
     DeleteVolume {
         ordinal: u32,
         uid: String,
+    },
+    /// Changes the reclaim policy of a PersistentVolume from `Delete` to `Retain`, and labels the volume. `version` is its
+    /// resource version.
+    RetainVolume {
+        name: String,
+        version: String,
+    },
+    /// Reverts `RetainVolume`.
+    ReleaseVolume {
+        name: String,
+        version: String,
     },
     /// Raises the requested size of a claim. `to` is the new size in bytes.
     GrowVolume {

@@ -15,6 +15,7 @@ use crate::observed::{
 };
 use crate::record::{MemberPhase, MemberRecord, Record};
 use crate::step::{ObjectGroup, Part, Step};
+use crate::stranded::silent_node_advice;
 
 /// A pod or a member that needs longer than this to start is reported.
 pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(600);
@@ -188,6 +189,15 @@ impl<'a> ClusterView<'a> {
         status.is_some_and(|status| status.leader != 0)
     }
 
+    /// Whether the member at this ordinal serves, and is a voter in the record too.
+    pub fn is_serving_voter(&self, ordinal: u32) -> bool {
+        let member = self
+            .record()
+            .and_then(|record| record.members.get(&ordinal));
+        member.is_some_and(MemberRecord::is_voter)
+            && self.member_at(ordinal).is_some_and(|it| self.serves(it))
+    }
+
     /// The number of voters that serve.
     pub fn serving_count(&self) -> usize {
         let voters = self.voters();
@@ -345,12 +355,7 @@ impl Pod {
 
     /// Advice for a person if the pod's node does not answer. It lists the commands that mark the node as off in Kubernetes.
     pub(crate) fn node_advice(&self) -> Option<String> {
-        let node = self.silent_node.as_deref()?;
-        Some(format!(
-            "node {node} does not answer, and its pods may still run. If it is off permanently: kubectl \
-             delete node {node}. If it is off and comes back later: kubectl taint nodes {node} \
-             node.kubernetes.io/out-of-service=nodeshutdown:NoExecute"
-        ))
+        self.silent_node.as_deref().map(silent_node_advice)
     }
 
     /// Whether no process runs in the pod now.

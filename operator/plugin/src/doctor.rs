@@ -201,6 +201,14 @@ fn problems_in(status: &MainstayClusterStatus) -> Vec<(String, String)> {
     found
 }
 
+/// What the operator works on or waits for.
+fn unfinished_change(status: &MainstayClusterStatus) -> Option<&str> {
+    let kinds = [ConditionType::Stalled, ConditionType::Reconciling];
+    let mut conditions = kinds.into_iter().filter_map(|kind| condition(status, kind));
+    let active = conditions.find(|condition| condition.status == "True")?;
+    Some(&active.message)
+}
+
 fn text(cluster: &MainstayCluster, diagnosis: &Diagnosis) -> String {
     let status = &diagnosis.status;
     let phase = status.phase.map(|phase| phase.to_string());
@@ -218,7 +226,10 @@ fn text(cluster: &MainstayCluster, diagnosis: &Diagnosis) -> String {
         problems.map(|(reason, message)| format!("{reason}: {message}")),
     );
     if diagnosis.problems.is_empty() {
-        lines.push("\nNothing is wrong.".to_owned());
+        lines.push(match unfinished_change(status) {
+            Some(message) => format!("\nA change is not complete: {message}"),
+            None => "\nNothing is wrong.".to_owned(),
+        });
     }
     section(
         &mut lines,

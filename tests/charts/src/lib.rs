@@ -33,6 +33,7 @@ mod tenant;
 mod validation;
 mod value_sets;
 mod values;
+mod volume_policy;
 mod workflows;
 
 use mainstay_harness::suite;

@@ -20,8 +20,8 @@ struct Row {
     verbs: Vec<String>,
 }
 
-/// Reads the rows of the three tables in `docs/reference/rbac.md`. See [`tables`].
-fn read_rows() -> Result<[Vec<Row>; 3]> {
+/// Reads the rows of the four tables in `docs/reference/rbac.md`. See [`tables`].
+fn read_rows() -> Result<[Vec<Row>; 4]> {
     let mut tables: Vec<Vec<Row>> = Vec::new();
     for line in paths::read("docs/reference/rbac.md")?.lines() {
         if line.starts_with("| group ") {
@@ -47,8 +47,8 @@ fn read_rows() -> Result<[Vec<Row>; 3]> {
         });
     }
     let count = tables.len();
-    let tables: Option<[Vec<Row>; 3]> = tables.try_into().ok();
-    tables.with_context(|| format!("docs/reference/rbac.md has {count} tables, expected 3"))
+    let tables: Option<[Vec<Row>; 4]> = tables.try_into().ok();
+    tables.with_context(|| format!("docs/reference/rbac.md has {count} tables, expected 4"))
 }
 
 /// The permissions in the tables of `docs/reference/rbac.md`:
@@ -56,7 +56,8 @@ fn read_rows() -> Result<[Vec<Row>; 3]> {
 /// 1. needed in every namespace with clusters
 /// 2. needed in addition if cert-manager issues certificates
 /// 3. read access to cluster-scoped objects
-pub fn tables() -> Result<[Permissions; 3]> {
+/// 4. needed to keep the old volumes of replaced members
+pub fn tables() -> Result<[Permissions; 4]> {
     Ok(read_rows()?.map(|rows| {
         let permissions_of_row = |row: Row| {
             let permission = move |verb| (row.group.clone(), row.resource.clone(), verb);
@@ -68,7 +69,7 @@ pub fn tables() -> Result<[Permissions; 3]> {
 
 /// The tables as Helm templates.
 pub fn templates() -> Result<String> {
-    let [namespaced, cert_manager, clusterwide] = read_rows()?;
+    let [namespaced, cert_manager, clusterwide, volumes] = read_rows()?;
     let mut text = String::from(
         "{{- /* Written by `cargo xtask charts render` from docs/reference/rbac.md, which explains each rule. */ -}}\n",
     );
@@ -89,6 +90,8 @@ pub fn templates() -> Result<String> {
     text.extend(cert_manager.iter().map(rule));
     text.push_str("{{- end }}\n{{- end -}}\n\n{{- define \"operator.clusterWideReads\" -}}\n");
     text.extend(clusterwide.iter().map(rule));
+    text.push_str("{{- end -}}\n\n{{- define \"operator.keepVolumes\" -}}\n");
+    text.extend(volumes.iter().map(rule));
     text.push_str("{{- end -}}\n");
     Ok(text)
 }
@@ -96,7 +99,7 @@ pub fn templates() -> Result<String> {
 /// The Roles and ClusterRoles contain exactly the permissions of the tables. This is checked both when the
 /// operator watches all namespaces and when `watchNamespaces` is set.
 pub fn check(helm: &Helm) -> Result<()> {
-    let [basic_permissions, cert_manager, clusterwide] = tables()?;
+    let [basic_permissions, cert_manager, clusterwide, volumes] = tables()?;
     let (lease, namespaced): (Permissions, Permissions) = basic_permissions
         .into_iter()
         .partition(|(_, resource, _)| resource == "leases");
@@ -115,6 +118,11 @@ pub fn check(helm: &Helm) -> Result<()> {
         &all_namespaces,
         "Role mainstay-system/mainstay-operator-lease",
         &lease,
+    )?;
+    expect_permissions(
+        &all_namespaces,
+        "ClusterRole mainstay-operator-volumes",
+        &volumes,
     )?;
     let with_cert_manager = helm.template(&["certManager.enabled=true"])?;
     let extended: Permissions = namespaced.union(&cert_manager).cloned().collect();

@@ -21,7 +21,7 @@ const DENIED: &[(&str, &str, &str, &str, &str)] = &[
     (SAMPLES, "", "serviceaccounts/token", "", "create"),
     (SAMPLES, "", "nodes", "", "patch"),
     (SAMPLES, "", "nodes", "", "delete"),
-    (SAMPLES, "", "persistentvolumes", "", "list"),
+    (SAMPLES, "", "persistentvolumes", "", "delete"),
     (SAMPLES, RBAC, "roles", "", "create"),
     (SAMPLES, RBAC, "clusterroles", "", "bind"),
     (SAMPLES, MAINSTAY, "mainstayclusters", "", "delete"),
@@ -78,10 +78,10 @@ fn check_answers(server: &Kubernetes, reviews: &[(Value, bool)]) -> Result<()> {
 /// The account has all permissions of `docs/reference/rbac.md` in every namespace, and none of [`DENIED`].
 pub fn check_all_namespaces(server: &Kubernetes) -> Result<()> {
     samples::create_namespace(server)?;
-    let [namespaced, _, clusterwide] = permissions::tables()?;
+    let [namespaced, _, clusterwide, volumes] = permissions::tables()?;
     let account = "mainstay-system:mainstay-operator";
     let mut reviews = Vec::new();
-    for permission in namespaced.iter().chain(&clusterwide) {
+    for permission in namespaced.iter().chain(&clusterwide).chain(&volumes) {
         let (namespace, name) = match permission.1.as_str() {
             "leases" => (NAMESPACE, RELEASE),
             _ => (SAMPLES, ""),
@@ -123,7 +123,7 @@ pub fn check_selected_namespaces(server: &Kubernetes) -> Result<()> {
     if !notes.contains("namespaces team-a, team-b") || !notes.contains("crds.install=false") {
         bail!("Helm's notes must mention the namespaces and the missing CRDs: {notes}");
     }
-    let [namespaced, _, clusterwide] = permissions::tables()?;
+    let [namespaced, _, clusterwide, volumes] = permissions::tables()?;
     let case = |permission, namespace, name, expected| {
         let account = "narrow:narrow-mainstay-operator";
         (review(account, permission, namespace, name), expected)
@@ -143,7 +143,7 @@ pub fn check_selected_namespaces(server: &Kubernetes) -> Result<()> {
             reviews.push(case(permission, namespace, "", expected));
         }
     }
-    let clusterwide = clusterwide.iter();
+    let clusterwide = clusterwide.iter().chain(&volumes);
     reviews.extend(clusterwide.map(|permission| case(permission, "", "", false)));
     check_answers(server, &reviews)?;
     server.run_helm(&["uninstall", "narrow", "-n", "narrow"])?;

@@ -14,7 +14,7 @@ use crate::kubernetes::Kubernetes;
 use crate::{
     alerts, backups, chart, flags, generated, images, install, isolation, operator, permissions,
     plain_chart, platforms, plugin, protection, releases, samples, service_account, tenant,
-    validation, value_sets, values, workflows,
+    validation, value_sets, values, volume_policy, workflows,
 };
 
 /// The command-line flags that this program has in addition to the usual flags of a Rust test.
@@ -178,6 +178,7 @@ const API_SERVER: &[(&str, Step)] = &[
         "permissions-in-selected-namespaces",
         service_account::check_selected_namespaces,
     ),
+    ("operator-only-retains-volumes", volume_policy::check),
     ("references-need-permissions", tenant::check_permissions),
     ("deletion-protection", tenant::check_deletion_protection),
     (

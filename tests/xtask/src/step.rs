@@ -20,6 +20,8 @@ pub enum Task {
     BuildTests { crates: crate_tests::Crates },
     /// Run the tests that `build-tests` has built
     RunTests { kind: crate_tests::Kind },
+    /// Fail nodes and zones in the planner's simulation, with a range of seeds such as 0..1000
+    NodeSearch { seeds: String },
     /// Run the examples in the doc comments
     DocTests,
     /// Send the README's requests to the members of `cargo xtask up`
@@ -39,6 +41,7 @@ pub fn run(task: &Task) -> Result<()> {
         Task::Programs { programs } => programs::build(*programs),
         Task::BuildTests { crates } => crate_tests::build(*crates),
         Task::RunTests { kind } => crate_tests::run(*kind),
+        Task::NodeSearch { seeds } => crate_tests::search_node_failures(seeds),
         Task::DocTests => {
             tasks::run_command(&mut builds::quick("test --locked --workspace --doc")?)
         }

@@ -13,6 +13,7 @@ use super::Executor;
 use super::objects::ignore_missing;
 use crate::apply::MANAGER;
 use crate::error::Error;
+use crate::reclaim_policy::Change;
 use crate::render::meta::merge_labels;
 use crate::render::workload::{CLAIM, claim_annotations};
 
@@ -71,6 +72,23 @@ impl Executor<'_> {
         }
         let deleted = api.delete(&name, &params).await;
         ignore_missing(deleted.map(drop), &format!("volume {name}"))
+    }
+
+    pub(super) async fn set_reclaim_policy(
+        &self,
+        volume: &str,
+        version: &str,
+        retained_for: Option<&str>,
+    ) -> Result<(), Error> {
+        let change = Change {
+            volume,
+            version,
+            retained_for,
+        };
+        ignore_missing(
+            change.apply(self.client).await,
+            &format!("PersistentVolume {volume}"),
+        )
     }
 
     pub(super) async fn grow_volume(

@@ -72,6 +72,8 @@ impl World {
                     volume.deleting = true;
                 }
             }
+            Step::RetainVolume { name, .. } => self.set_retained(&name, true),
+            Step::ReleaseVolume { name, .. } => self.set_retained(&name, false),
             Step::GrowVolume { .. } if self.no_expansion => self.growth_refused = true,
             Step::GrowVolume { ordinal, uid, to } => {
                 let grows_now = !self.grows_offline && to <= self.largest_volume;

@@ -214,6 +214,8 @@ impl World {
                 format!("delete pod db-{ordinal}")
             }
             Step::DeleteVolume { ordinal, .. } => format!("delete volume {ordinal}"),
+            Step::RetainVolume { .. } => "retain a volume".to_owned(),
+            Step::ReleaseVolume { .. } => "release a volume".to_owned(),
             Step::GrowVolume { ordinal, .. } => format!("grow volume {ordinal}"),
             Step::AnnotatePods { ordinals, .. } => format!("refresh pods {ordinals:?}"),
             Step::CreateCertificates => "create the certificates".to_owned(),

@@ -178,7 +178,9 @@ impl World {
                 };
                 let own = self.volumes.get(ordinal).and_then(|it| it.disk.as_ref());
                 let mut disks = own.into_iter().chain(self.site.backups_of(pod));
-                if !disks.all(|disk| self.site.can_mount(disk, node)) {
+                let is_mounted = disks.all(|disk| self.site.can_mount(disk, node));
+                pod.mounting_since = pod.mounting_since.or(Some(now)).filter(|_| !is_mounted);
+                if !is_mounted || self.site.nodes[node].pulls_slowly {
                     pod.waiting = Some("ContainerCreating".to_owned());
                     continue;
                 }
@@ -262,8 +264,12 @@ impl World {
             })
             .map(|(ordinal, _)| *ordinal)
             .collect();
-        self.volumes
-            .retain(|ordinal, volume| !volume.deleting || used.contains(ordinal));
+        let is_unused =
+            |ordinal: &u32, volume: &mut SimVolume| volume.deleting && !used.contains(ordinal);
+        for (ordinal, volume) in self.volumes.extract_if(.., is_unused) {
+            let disk = volume.disk.filter(|disk| disk.is_retained);
+            self.site.released.extend(disk.map(|disk| (ordinal, disk)));
+        }
     }
 
     pub fn update_readiness(&mut self) {

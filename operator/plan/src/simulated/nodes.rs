@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 
-use crate::simulated::placement::{BackupClaim, Place, Storage};
+use crate::simulated::placement::{BackupClaim, Place, SimDisk, Storage};
 use crate::simulated::world::World;
 
 /// Seconds without a report until Kubernetes marks a node and its pods as not ready.
@@ -36,6 +36,8 @@ pub struct SimNode {
     pub is_out_of_service: bool,
     /// Whether Kubernetes has noticed that it does not report.
     pub is_silent: bool,
+    /// Whether its pods wait for their image.
+    pub pulls_slowly: bool,
     /// How often its disk was wiped.
     pub wipes: u32,
     last_report: Timestamp,
@@ -53,6 +55,17 @@ impl SimNode {
     }
 }
 
+/// The cluster-wide permissions of the operator.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Rights {
+    #[default]
+    All,
+    /// It may read nodes and PersistentVolumes.
+    Reads,
+    /// It has none.
+    Namespace,
+}
+
 /// The machines and the storage of the Kubernetes cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Site {
@@ -65,6 +78,9 @@ pub struct Site {
     pub requires_own_node: bool,
     /// The volume with the backups. `None` if they are in a bucket.
     pub backups: Option<BackupClaim>,
+    /// The volumes that have outlived their claims, with the ordinals of these claims.
+    pub released: Vec<(u32, SimDisk)>,
+    pub rights: Rights,
 }
 
 impl Site {
@@ -189,6 +205,9 @@ impl World {
             pod.running &= !node.is_gone();
             if node.last_report <= evicted_before {
                 pod.stopping.get_or_insert(1);
+            }
+            if pod.stopping.is_some() {
+                pod.stopping_since.get_or_insert(self.now);
             }
         }
         for volume in self.volumes.values_mut() {

@@ -11,7 +11,7 @@ use crate::observed::{
     PasswordView, Pod, PodPhase, Probe, Problem, RestoreView, TlsView, Volume,
 };
 use crate::simulated::kubernetes::FETCHING;
-use crate::simulated::nodes::zone_of;
+use crate::simulated::nodes::{Rights, zone_of};
 use crate::simulated::world::{RESTORES, SimPod, SimVolume, World};
 use crate::step::Part;
 
@@ -44,6 +44,8 @@ impl World {
                 .filter(|(_, volume)| !volume.unlabelled)
                 .map(|(ordinal, volume)| (*ordinal, cached.claim(volume)))
                 .collect(),
+            retained_volumes: self.retained_volumes(),
+            open_nodes: cached.open_nodes(),
             members: self.members(),
             probes: self.probes(),
             tls: TlsView {
@@ -102,6 +104,7 @@ impl World {
     }
 
     fn pod(&self, pod: &SimPod) -> Pod {
+        let reads_nodes = self.site.rights != Rights::Namespace;
         Pod {
             uid: pod.uid.clone(),
             revision: pod.revision.clone(),
@@ -112,13 +115,15 @@ impl World {
             },
             ready: pod.ready,
             deleting: pod.stopping.is_some(),
+            stop_deadline: pod.stopping_since,
+            mounting_since: pod.mounting_since,
             restarts: if pod.crashing { 9 } else { 0 },
             waiting: pod.waiting.clone(),
             has_failed: false,
             out_of_memory: false,
             out_of_disk: pod.out_of_disk,
-            node_gone: pod.node_gone,
-            silent_node: pod.silent.then(|| pod.node.unwrap_or("far").to_owned()),
+            node_gone: pod.node_gone && reads_nodes,
+            silent_node: (pod.silent && reads_nodes).then(|| pod.node.unwrap_or("far").to_owned()),
             node: pod.node.map(str::to_owned),
             zone: pod.node.map(|node| zone_of(node).to_owned()),
             created: Some(pod.created),
@@ -140,7 +145,8 @@ impl World {
             capacity: volume.capacity,
             awaits_pod: volume.awaits_pod,
             deleting: volume.deleting,
-            node_gone: volume.node_gone,
+            node_gone: volume.node_gone && self.site.rights != Rights::Namespace,
+            backing: volume.disk.as_ref().and_then(|disk| self.backing(disk)),
             copied: volume.copied,
             created: Some(volume.created),
             owners: volume.owners.clone(),

@@ -35,6 +35,9 @@ impl Place {
 /// A PersistentVolume with the access mode `ReadWriteOnce`.
 #[derive(Clone, Debug)]
 pub struct SimDisk {
+    pub name: String,
+    /// Whether the operator has changed its reclaim policy from `Delete` to `Retain`.
+    pub is_retained: bool,
     pub place: Place,
     /// Only zonal volumes are attached.
     pub attached_to: Option<NodeName>,
@@ -56,8 +59,12 @@ impl Site {
             Storage::Local => Place::Node { node, wipes },
             Storage::Zonal => Place::Zone(zone_of(node)),
         };
-        let attached_to = None;
-        SimDisk { place, attached_to }
+        SimDisk {
+            name: String::new(),
+            is_retained: false,
+            place,
+            attached_to: None,
+        }
     }
 
     /// Whether the kubelet of this node can mount the volume now.
@@ -105,7 +112,10 @@ impl World {
             let Some(node) = self.best_node(ordinal) else {
                 continue;
             };
-            let disk = self.site.provision(self.site.storage, node);
+            let disk = SimDisk {
+                name: format!("pv-of-{}", self.volumes[&ordinal].uid),
+                ..self.site.provision(self.site.storage, node)
+            };
             self.pods.entry(ordinal).and_modify(|pod| {
                 (pod.node, pod.waiting) = (Some(node), Some("ContainerCreating".to_owned()));
             });

@@ -20,6 +20,7 @@ impl World {
     /// Records a violation if the step breaks a guarantee.
     pub fn check_step(&mut self, step: &Step, observed: &Observed) {
         self.check_owners(step, observed);
+        self.check_stranded(step, observed);
         if self.check_replacement(step) {
             return;
         }

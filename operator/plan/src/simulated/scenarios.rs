@@ -17,6 +17,8 @@ mod life;
 mod maintenance;
 mod members;
 mod moved_volumes;
+mod node_failures;
+mod node_upgrades;
 mod obstacles;
 mod out_of_space;
 mod pods;
@@ -50,6 +52,12 @@ fn assert_steps(world: &mut World, expected: &[&str]) {
 fn assert_becomes_ready(world: &mut World) {
     world.settle();
     assert_ready(world);
+}
+
+/// The incarnation of each member. It is 1 until the member is replaced.
+fn incarnations(world: &World) -> Vec<u64> {
+    let members = world.record().unwrap().members.values();
+    members.map(|member| member.incarnation).collect()
 }
 
 fn assert_ready(world: &World) {

@@ -38,6 +38,9 @@ pub struct SimPod {
     pub was_running: bool,
     /// Ticks until the pod has stopped. `None` if it is not being deleted.
     pub stopping: Option<u32>,
+    /// Only set in a world with nodes, like `mounting_since`.
+    pub stopping_since: Option<Timestamp>,
+    pub mounting_since: Option<Timestamp>,
     pub node_gone: bool,
     /// Whether its node does not report to Kubernetes.
     pub silent: bool,

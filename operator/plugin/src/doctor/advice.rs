@@ -137,7 +137,7 @@ const ADVICE: &[(Reason, &[Row])] = &[
             RECOVER,
         ],
     ),
-    (Reason::MemberUnavailable, &[POD, LOG]),
+    (Reason::MemberUnavailable, &[POD, LOG, ZONES]),
     (Reason::MemberCrashing, &[POD, PREVIOUS_LOG, REPLACE]),
     (Reason::VolumeLost, &[VOLUMES, REPLACE]),
     (Reason::MemberStalled, &[POD, LOG]),
@@ -183,7 +183,12 @@ const ADVICE: &[(Reason, &[Row])] = &[
     ),
     (
         Reason::TooManyReplacements,
-        &[PODS, VOLUMES, ("the nodes", "kubectl describe nodes")],
+        &[
+            PODS,
+            VOLUMES,
+            ("the nodes", "kubectl describe nodes"),
+            REPLACE,
+        ],
     ),
     (
         Reason::SpaceExhausted,
@@ -313,7 +318,8 @@ pub fn for_reasons(
     let rows = reasons
         .iter()
         .filter_map(find_entry)
-        .flat_map(|(_, rows)| *rows);
+        .flat_map(|(_, rows)| *rows)
+        .filter(|row| **row != REPLACE || can_replace(cluster, status));
     let mut commands: Vec<Advice> = Vec::new();
     for row in rows {
         for advice in fill(row, cluster, status) {
@@ -323,6 +329,13 @@ pub fn for_reasons(
         }
     }
     commands
+}
+
+/// Whether the operator would replace a member that is not ready. The other voters must be a quorum without it.
+fn can_replace(cluster: &MainstayCluster, status: &MainstayClusterStatus) -> bool {
+    let ready = status.members.iter().filter(|member| member.ready).count();
+    let others = status.members.len().saturating_sub(1);
+    ready > others / 2 && !cluster.spec.paused
 }
 
 fn fill(
@@ -437,8 +450,30 @@ mod tests {
                 "kubectl -n prod logs db-1 --previous --tail=50",
                 "kubectl mainstay -n prod member replace db db-1",
                 "kubectl -n prod logs db-1 --tail=50",
+                "kubectl get nodes -L topology.kubernetes.io/zone",
             ]
         );
+    }
+
+    #[test]
+    fn a_replacement_is_only_advised_if_the_operator_would_carry_it_out() {
+        let is_advised = |paused: bool, ready: &[bool]| {
+            let (mut cluster, mut status) = (cluster(), status());
+            cluster.spec.paused = paused;
+            let member = |ready: &bool| MemberStatus {
+                ready: *ready,
+                ..MemberStatus::default()
+            };
+            status.members = ready.iter().map(member).collect();
+            let advice = for_reasons(&["VolumeLost".to_owned()], &cluster, &status);
+            advice
+                .iter()
+                .any(|it| it.command.contains("member replace"))
+        };
+        assert!(is_advised(false, &[true, true, false]));
+        assert!(!is_advised(true, &[true, true, false]));
+        assert!(!is_advised(false, &[true, false, false]));
+        assert!(!is_advised(false, &[false]));
     }
 
     #[test]

@@ -34,6 +34,12 @@ pub fn describe(step: &Step, observed: &Observed) -> String {
             member(ordinal)
         ),
         Step::DeleteVolume { ordinal, .. } => format!("deletes the volume of {}", member(ordinal)),
+        Step::RetainVolume { name, .. } => {
+            format!("keeps the PersistentVolume {name} until the new member has caught up")
+        }
+        Step::ReleaseVolume { name, .. } => {
+            format!("gives the PersistentVolume {name} its reclaim policy Delete back")
+        }
         Step::GrowVolume { ordinal, .. } => format!("enlarges the volume of {}", member(ordinal)),
         Step::AnnotatePods { ordinals, .. } => {
             let names: Vec<String> = ordinals.iter().map(member).collect();

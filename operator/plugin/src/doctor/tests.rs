@@ -54,6 +54,8 @@ fn new_cluster() -> Observed {
         foreign_volumes: BTreeSet::new(),
         adoptable_volumes: BTreeMap::new(),
         volumes: BTreeMap::new(),
+        retained_volumes: Vec::new(),
+        open_nodes: BTreeSet::new(),
         members: MemberView::Unknown("no member answers".into()),
         probes: BTreeMap::new(),
         tls: TlsView::default(),
@@ -136,7 +138,11 @@ fn work_in_progress_is_not_a_problem() {
         ],
     }));
     let text = text(&cluster, &diagnose_from_status(&cluster, "x"));
-    assert!(text.contains("\nNothing is wrong.\n"), "{text}");
+    assert!(!text.contains("Nothing is wrong"), "{text}");
+    assert!(
+        text.contains(&format!("\nA change is not complete: {message}\n")),
+        "{text}"
+    );
     assert!(text.contains("What happens next:\n"), "{text}");
     assert!(text.contains(&format!("ScalingUp: {message}")), "{text}");
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use mainstay_harness::command;
-use xtask::{builds, paths};
+use xtask::{builds, paths, tasks};
 
 use super::artifacts::{self, Executable, Target};
 
@@ -61,8 +61,8 @@ pub fn build(crates: Crates) -> Result<()> {
     fs::write(&file, messages).with_context(|| format!("cannot write {}", file.display()))
 }
 
-/// Runs all test programs of this kind, also after one has failed.
-pub fn run(kind: Kind) -> Result<()> {
+/// The test programs of this kind that [`build`] has built.
+fn programs(kind: Kind) -> Result<Vec<Executable>> {
     let file = messages_file(match kind {
         Kind::Unit | Kind::Integration => Crates::Product,
         Kind::Tools => Crates::Workspace,
@@ -73,8 +73,13 @@ pub fn run(kind: Kind) -> Result<()> {
     programs.retain(|program| program.is_test && Kind::of(program) == kind);
     programs.sort_by(|one, other| one.package.cmp(&other.package));
     ensure!(!programs.is_empty(), "{} lists no tests", file.display());
+    Ok(programs)
+}
+
+/// Runs all test programs of this kind, also after one has failed.
+pub fn run(kind: Kind) -> Result<()> {
     let mut failed = Vec::new();
-    for program in programs {
+    for program in programs(kind)? {
         let name = format!("{} in {}", program.name, program.package.display());
         println!("Running {name}");
         if !command::output(Command::new(&program.path).arg("--list"))?.contains(": test\n") {
@@ -93,4 +98,22 @@ pub fn run(kind: Kind) -> Result<()> {
     }
     ensure!(failed.is_empty(), "tests failed: {}", failed.join(", "));
     Ok(())
+}
+
+/// Runs the planner's search for node failures with more seeds than its unit test has.
+pub fn search_node_failures(seeds: &str) -> Result<()> {
+    const SEARCH: &str =
+        "simulated::node_search::each_history_ends_ready_or_names_a_step_for_a_person";
+    let mut programs = programs(Kind::Unit)?.into_iter();
+    let planner = programs.find(|program| program.package.ends_with("operator/plan"));
+    let planner = planner.context("the tests of the planner were not built")?;
+    // A filter that matches no test is no error.
+    let tests = command::output(Command::new(&planner.path).arg("--list"))?;
+    ensure!(tests.contains(SEARCH), "the planner has no test {SEARCH}");
+    let mut search = Command::new(&planner.path);
+    tasks::run_command(
+        search
+            .env("NODE_SEEDS", seeds)
+            .args([SEARCH, "--nocapture"]),
+    )
 }

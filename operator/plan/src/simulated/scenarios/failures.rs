@@ -265,13 +265,28 @@ fn a_crashing_member_is_replaced_but_only_a_few_times_per_hour() {
     let steps = world.run_for(300);
     assert_eq!(steps[0], "record 0 1:Replacing 2", "{steps:#?}");
     assert_ready(&world);
+    // Requests do not count for the limit of three in an hour.
     for incarnation in 2..4 {
         world.annotate(annotation::REPLACE_MEMBER, &format!("1:{incarnation}"));
         assert_becomes_ready(&mut world);
     }
-    world.annotate(annotation::REPLACE_MEMBER, "1:4");
+    for _ in 0..2 {
+        world.lose_volume(1);
+        assert_becomes_ready(&mut world);
+    }
+    world.lose_volume(1);
     assert_steps(&mut world, &[]);
     assert_eq!(world.condition("Reconciling"), "False TooManyReplacements");
+    // The limit does not block the command that the status advises.
+    assert!(
+        world
+            .message("Reconciling")
+            .ends_with("member replace db db-1")
+    );
+    world.annotate(annotation::REPLACE_MEMBER, "1:6");
+    assert_becomes_ready(&mut world);
+    world.lose_volume(1);
+    assert_steps(&mut world, &[]);
     world.run_for(3600);
     assert_ready(&world);
 }
@@ -326,14 +341,8 @@ fn the_status_says_what_to_do_about_a_silent_node() {
             .message("Degraded")
             .contains("kubectl delete node far")
     );
-    // The status also gives advice about the node after a person has requested a replacement.
+    // A removed member does no harm if it still runs, so a replacement does not wait for the node.
     world.annotate(annotation::REPLACE_MEMBER, "2:1");
-    world.settle();
-    let message = world.message("Reconciling");
-    assert!(message.contains("kubectl taint nodes far"), "{message}");
-    assert_eq!(world.condition("Reconciling"), "False MemberUnavailable");
-    let pod = world.pods.get_mut(&2).unwrap();
-    (pod.silent, pod.node_gone) = (false, true);
     assert_becomes_ready(&mut world);
 }
 

@@ -3,6 +3,7 @@
 
 use mainstay_operator_api::annotation;
 use mainstay_operator_api::recovery::Repair;
+use mainstay_operator_api::storage::Retention;
 
 use super::{assert_becomes_ready, assert_ready, assert_steps};
 use crate::simulated::driver::running_cluster;
@@ -60,7 +61,10 @@ fn with_manual_repair_a_crashing_learner_is_replaced_on_request() {
 
 #[test]
 fn a_learner_on_a_silent_node_does_not_delay_the_replacement_of_failed_members() {
-    let mut world = with_broken_learner(running_cluster(5), |pod| pod.silent = true);
+    // Otherwise the operator gives the learner a new volume and pod.
+    let mut world = running_cluster(5);
+    world.spec.recovery.failed_member = Repair::Manual;
+    let mut world = with_broken_learner(world, |pod| pod.silent = true);
     world.run_for(700);
     assert_eq!(world.condition("Reconciling"), "False MemberUnavailable");
     let message = world.message("Reconciling");
@@ -84,6 +88,8 @@ fn a_removed_member_on_a_silent_node_does_not_delay_the_replacement_of_a_failed_
     let pod = world.pods.get_mut(&4).unwrap();
     (pod.silent, pod.running, pod.ready) = (true, false, false);
     world.elect();
+    // The pod of a volume that stays is not deleted by force.
+    world.spec.storage.when_scaled = Retention::Retain;
     world.spec.replicas = 4;
     world.settle();
     assert_eq!(world.condition("Reconciling"), "False MemberUnavailable");
