@@ -143,7 +143,7 @@ backup:
   schedule: "0 * * * *"
   # How many backups of the present cluster stay.
   keep: 24
-  # A backup that takes longer is stopped, so that the next one can start.
+  # A backup that takes longer is stopped. Until then, it can overlap with the next one.
   timeoutSeconds: 3600
   # Your own PersistentVolumeClaim. Default: the chart creates one, and `helm uninstall` keeps it.
   existingClaim: ""

@@ -89,9 +89,27 @@
 {{- compact $claims | uniq | toJson -}}
 {{- end -}}
 
+{{- /*
+Takes the root and the list of mainstay.initClaims. Returns those that one pod can mount, as JSON. A new volume is created where
+its first pod runs. Volumes that were created for different nodes may be in different zones, and the pod would never start.
+*/ -}}
+{{- define "mainstay.mountableClaims" -}}
+{{- $claims := last . -}}
+{{- $nodes := list -}}
+{{- range $claims -}}
+{{- $claim := lookup "v1" "PersistentVolumeClaim" (first $).Release.Namespace . -}}
+{{- if eq (dig "status" "phase" "" $claim) "Bound" -}}
+{{- $nodes = append $nodes (dig "metadata" "annotations" "volume.kubernetes.io/selected-node" (print "unknown/" .) $claim) -}}
+{{- end -}}
+{{- end -}}
+{{- if gt (len (uniq $nodes)) 1 }}{{ $claims = list (first $claims) }}{{ end -}}
+{{- toJson $claims -}}
+{{- end -}}
+
 {{- define "mainstay.initJob" -}}
 {{- $restore := .Values.restore -}}
 {{- $claims := include "mainstay.initClaims" . | fromJsonArray -}}
+{{- $mounted := include "mainstay.mountableClaims" (list . $claims) | fromJsonArray -}}
 {{- $url := include "mainstay.restoreUrl" . -}}
 {{- $folder := include "mainstay.bucketFolder" . -}}
 {{- $args := list "pod" "init" -}}
@@ -106,7 +124,9 @@
 {{- if .Values.init.ignoreBackups }}{{ $args = append $args "--ignore-later-backups" }}{{ end -}}
 {{- end -}}
 {{- range $index, $claim := $claims -}}
-{{- if ne $claim (include "mainstay.restoreClaim" $) }}{{ $args = append $args (print "--unless-backups-in=/backups" (default "" $index)) }}{{ end -}}
+{{- /* The Job refuses for backups that it cannot read, and names the consent. */ -}}
+{{- $dir := has $claim $mounted | ternary (print "/backups" (default "" $index)) (print "/claim-of-another-node/" $claim) -}}
+{{- if ne $claim (include "mainstay.restoreClaim" $) }}{{ $args = append $args (print "--unless-backups-in=" $dir) }}{{ end -}}
 {{- end -}}
 {{- /* Another source can be left from a move, after which the cluster has saved backups of its own. */ -}}
 {{- $isFromOther := and (include "mainstay.restoreSource" .) (not (hasPrefix (print $folder "/") $url)) -}}
@@ -115,7 +135,7 @@
 {{- end -}}
 {{- if or $url $folder }}{{ $volumes = append $volumes "bucket" }}{{ end -}}
 {{- if include "mainstay.hasLookup" . }}{{ $volumes = append $volumes "revision" }}{{ end -}}
-{{- $job := include "mainstay.job" (dict "root" . "component" "init" "args" $args "volumes" $volumes "claims" $claims "env" (include "mainstay.initVariables" .)) | fromYaml -}}
+{{- $job := include "mainstay.job" (dict "root" . "component" "init" "args" $args "volumes" $volumes "claims" $mounted "env" (include "mainstay.initVariables" .)) | fromYaml -}}
 {{- $_ := set $job.template.spec "automountServiceAccountToken" (not (empty (include "mainstay.hookHasRole" .))) -}}
 {{- toYaml $job -}}
 {{- end -}}

@@ -132,11 +132,24 @@ at /backups and /backups1. The volume "bucket" brings the bucket's variables, an
 {{- $needsLabel := and $usesBucket .root.Values.serviceAccountName (not (.root.Values.bucket).existingSecret) (contains "az://" $urls) -}}
 {{- $labels := dict -}}
 {{- if $needsLabel }}{{ $labels = dict "azure.workload.identity/use" "true" }}{{ end -}}
+{{- $claimLabel := dict -}}
+{{- with .claims }}{{ $claimLabel = dict "mainstay.dev/claim" (first . | sha256sum | trunc 16) }}{{ end -}}
 metadata:
-  {{- include "mainstay.podMetadata" (list .root .component $labels) | nindent 2 }}
+  {{- include "mainstay.podMetadata" (list .root .component (merge $labels $claimLabel)) | nindent 2 }}
 spec:
   restartPolicy: Never
   {{- include "mainstay.podSettings" .root | nindent 2 }}
+  {{- with $claimLabel }}
+  {{- /* Most volumes attach to one node at a time, and a backup that waits for the cluster keeps its volume for minutes. */}}
+  affinity:
+    podAffinity:
+      preferredDuringSchedulingIgnoredDuringExecution:
+        - weight: 100
+          podAffinityTerm:
+            topologyKey: kubernetes.io/hostname
+            labelSelector:
+              matchLabels: {{ toJson . }}
+  {{- end }}
   containers:
     - name: {{ .component }}
       {{- include "mainstay.containerSettings" .root | nindent 6 }}
@@ -181,15 +194,12 @@ spec:
     {{- end }}
 {{- end -}}
 
-{{- /* The spec of a Job. Takes the same as mainstay.commandPod. */ -}}
+{{- /*
+The spec of a Job. Takes the same as mainstay.commandPod. It has no podFailurePolicy, with which Kubernetes would replace
+an evicted pod only after that pod has ended. A pod on a lost node never ends.
+*/ -}}
 {{- define "mainstay.job" -}}
 backoffLimit: 3
-podFailurePolicy:
-  rules:
-    - action: Ignore
-      onPodConditions:
-        - type: DisruptionTarget
-          status: "True"
 template:
   {{- include "mainstay.commandPod" . | nindent 2 }}
 {{- end -}}

@@ -33,14 +33,30 @@ auth.enabled={{ .Values.auth.enabled }}, tls.peer.enabled={{ .Values.tls.peer.en
 {{- dig "data" "config.json" "{}" (lookup "v1" "ConfigMap" .Release.Namespace (print (include "mainstay.fullname" .) "-pod")) -}}
 {{- end -}}
 
+{{- /* Not empty if backups or an archive may exist, also from before they were turned off. */ -}}
+{{- define "mainstay.hasBackups" -}}
+{{- if or .Values.backup.enabled (.Values.bucket).url (lookup "v1" "PersistentVolumeClaim" .Release.Namespace (include "mainstay.backupClaim" .)) }}true{{ end -}}
+{{- end -}}
+
 {{- /* The number of members before this revision. 0 if it is not known. */ -}}
 {{- define "mainstay.lastCount" -}}
 {{- len (default list (include "mainstay.lastConfig" . | fromJson).members) -}}
 {{- end -}}
 
 {{- /*
-Kubernetes replaces the pod with the highest number even if others are down. If that pod is down itself, it waits for the
-new one, so a wrong image can be corrected. Only the members that stay count.
+Not empty if Kubernetes restarts no ready pod of this StatefulSet while another one is down. The feature gate
+MaxUnavailableStatefulSet does that, which these versions have by default. With the gate, the API server fills in
+maxUnavailable. That field alone proves nothing, because it stays when an upgrade of Kubernetes turns the gate off.
+*/ -}}
+{{- define "mainstay.sparesReadyPods" -}}
+{{- $isDefault := semverCompare ">=1.35.0-0 <1.35.4-0 || >=1.37.0-0" (first .).Capabilities.KubeVersion.Version -}}
+{{- $limit := dig "spec" "updateStrategy" "rollingUpdate" "maxUnavailable" 0 (last .) -}}
+{{- if and $isDefault (eq (toString $limit) "1") }}true{{ end -}}
+{{- end -}}
+
+{{- /*
+Otherwise Kubernetes replaces the pod with the highest number even if others are down. If that pod is down itself, it waits
+for the new one, so a wrong image can be corrected. Only the members that stay count.
 */ -}}
 {{- define "mainstay.checkRestart" -}}
 {{- $root := index . 0 -}}
@@ -83,7 +99,9 @@ new one, so a wrong image can be corrected. Only the members that stay count.
 {{- fail (printf "persistence.size is %s, but the StatefulSet %s has %s. To enlarge the volumes, see docs/reference/kubernetes.md#chart-upgrades" $new $name $old) -}}
 {{- end -}}
 {{- end -}}
+{{- if not (include "mainstay.sparesReadyPods" (list . $set)) -}}
 {{- include "mainstay.checkRestart" (list . $set) -}}
+{{- end -}}
 {{- if and $source (ne $source (include "mainstay.earlier" . | fromJson).restore) (dig "status" "readyReplicas" 0 $set) -}}
 {{- fail (printf "%s is only for a new cluster, and %s has ready members. To replace its data, see docs/kubernetes/chart.md#backups" $value $name) -}}
 {{- end -}}

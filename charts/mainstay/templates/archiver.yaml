@@ -17,6 +17,8 @@
 {{- end }}
 {{- $pod := include "mainstay.commandPod" (dict "root" . "component" "archiver" "args" $args "volumes" (list "root" "server-tls" "bucket" "archive-key")) | fromYaml }}
 {{- $_ := mergeOverwrite $pod.spec (dict "restartPolicy" "Always" "terminationGracePeriodSeconds" 60) }}
+{{- /* Without it, the cluster autoscaler keeps the node of a pod that has an emptyDir. */}}
+{{- $_ = merge $pod.metadata (dict "annotations" (dict "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes" "scratch")) }}
 {{- $container := first $pod.spec.containers }}
 {{- $_ = set $container "resources" (default .Values.resources $values.resources) }}
 {{- $_ = set $container "ports" (list (dict "name" "archive" "containerPort" 2381)) }}

@@ -1,25 +1,7 @@
-{{- if .Values.backup.enabled }}
 {{- $usesVolume := empty (.Values.bucket).url }}
 {{- $claim := $usesVolume | ternary (include "mainstay.backupClaim" .) "" }}
 {{- $volumes := $usesVolume | ternary (list "pod") (list "pod" "bucket") }}
-{{- $args := list "pod" "backup" (include "mainstay.backupFolder" .) (printf "--keep=%d" (int .Values.backup.keep)) }}
-{{- $job := include "mainstay.job" (dict "root" . "component" "backup" "args" $args "volumes" (concat $volumes (list "root" "server-tls")) "claims" (compact (list $claim))) }}
-{{- $job = printf "activeDeadlineSeconds: %d\n%s" (int .Values.backup.timeoutSeconds) $job }}
-apiVersion: batch/v1
-kind: CronJob
-metadata:
-  {{- include "mainstay.metadata" (list . "-backup" "backup" dict) | nindent 2 }}
-spec:
-  schedule: {{ quote .Values.backup.schedule }}
-  timeZone: Etc/UTC
-  concurrencyPolicy: Forbid
-  successfulJobsHistoryLimit: 1
-  jobTemplate:
-    metadata:
-      labels:
-        {{- include "mainstay.labels" (list . "backup" dict) | nindent 8 }}
-    spec:
-      {{- $job | nindent 6 }}
+{{- if include "mainstay.hasBackups" . }}
 ---
 {{- /* Never runs by itself. A person makes a Job from it, to list and fetch backups. */}}
 apiVersion: batch/v1
@@ -36,6 +18,28 @@ spec:
     spec:
       ttlSecondsAfterFinished: 0
       {{- include "mainstay.job" (dict "root" . "component" "files" "args" (list "pod" "files" "wait") "volumes" $volumes "claims" (compact (list $claim))) | nindent 6 }}
+{{- end }}
+{{- if .Values.backup.enabled }}
+{{- $args := list "pod" "backup" (include "mainstay.backupFolder" .) (printf "--keep=%d" (int .Values.backup.keep)) }}
+{{- $job := include "mainstay.job" (dict "root" . "component" "backup" "args" $args "volumes" (concat $volumes (list "root" "server-tls")) "claims" (compact (list $claim))) }}
+{{- $job = printf "activeDeadlineSeconds: %d\n%s" (int .Values.backup.timeoutSeconds) $job }}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  {{- include "mainstay.metadata" (list . "-backup" "backup" dict) | nindent 2 }}
+spec:
+  schedule: {{ quote .Values.backup.schedule }}
+  timeZone: Etc/UTC
+  # A Job with a pod on a lost node stays active, so Forbid would end all backups. Replace would stop each slow backup.
+  concurrencyPolicy: Allow
+  successfulJobsHistoryLimit: 1
+  jobTemplate:
+    metadata:
+      labels:
+        {{- include "mainstay.labels" (list . "backup" dict) | nindent 8 }}
+    spec:
+      {{- $job | nindent 6 }}
 {{- if and $usesVolume (not .Values.backup.existingClaim) }}
 ---
 apiVersion: v1

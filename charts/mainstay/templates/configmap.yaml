@@ -8,6 +8,7 @@
 {{- end }}
 {{- $config := dict "members" $members "volume" "/var/lib/mainstay" "endpoint" (include "mainstay.endpoint" .) }}
 {{- $_ := set $config "backups" (include "mainstay.backupFolder" .) }}
+{{- $_ = set $config "hasBackups" (not (empty (include "mainstay.hasBackups" .))) }}
 {{- $_ = set $config "ownsBackups" (not (or .Values.backup.existingClaim .Values.restore.existingClaim)) }}
 {{- if .Values.auth.enabled }}
 {{- $_ := set $config "rootPasswordFile" "/etc/mainstay/root/password" }}

@@ -71,8 +71,10 @@ kind: Job
 metadata:
   {{- include "mainstay.metadata" (list . "-hook" "hook" dict $hook) | nindent 2 }}
 spec:
-  {{- /* Argo CD repeats a failed sync five times before it takes a newer commit. */}}
-  activeDeadlineSeconds: {{ empty $hasLookup | ternary 60 240 }}
+  {{- /* This includes the wait for a new node and for the image, and ends before Helm's own five minutes. */}}
+  activeDeadlineSeconds: 240
+  {{- /* Argo CD repeats a failed sync five times before it takes a newer commit, so a refusal must not use up that time. */}}
+  {{- if not $hasLookup }}{{ $_ := set $job "backoffLimit" 1 }}{{ end }}
   {{- toYaml $job | nindent 2 }}
 {{- end }}
 

@@ -33,6 +33,11 @@ pub struct Kubernetes {
 impl Kubernetes {
     /// Starts an API server that listens on `address`. Its Services have the same IP family as `address`.
     pub fn start(address: IpAddr, helm: &Helm) -> Result<Kubernetes> {
+        Kubernetes::start_with(address, helm, &[])
+    }
+
+    /// Like [`Kubernetes::start`], with more flags of the API server.
+    pub fn start_with(address: IpAddr, helm: &Helm, flags: &[String]) -> Result<Kubernetes> {
         let folder = tempfile::Builder::new()
             .prefix("mainstay-charts-")
             .tempdir()?;
@@ -46,11 +51,12 @@ impl Kubernetes {
         })?;
         datastore.wait_until_serving(READY_WAIT)?;
         let etcd = format!("--etcd-servers=http://{}", datastore.endpoints().join(","));
+        let flags = [&[etcd], flags].concat();
         let program = helm.api_server.clone();
         let program = program.map_or_else(|| paths::peer("kube-apiserver"), Ok)?;
         let mut kubernetes = Kubernetes {
             helm: helm.clone(),
-            server: ApiServer::start(&program, folder.path(), address, &[etcd])?,
+            server: ApiServer::start(&program, folder.path(), address, &flags)?,
             kubectl: paths::peer("kubectl")?,
             _datastore: datastore,
             folder,

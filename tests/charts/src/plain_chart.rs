@@ -2,6 +2,8 @@
 
 pub mod changes;
 pub mod gitops;
+pub mod nodes;
+pub mod rollouts;
 pub mod scheme;
 mod user;
 

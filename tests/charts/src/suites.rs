@@ -134,6 +134,7 @@ fn without_server(flags: &Flags) -> Vec<Case> {
             "plain-chart-guarded-claims",
             plain_chart::gitops::check_guarded_claims,
         ),
+        Case::new("plain-chart-lost-nodes", plain_chart::nodes::check_pods),
         Case::new("plain-chart-alerts", plain_chart::check_alerts),
         Case::new("workflows", |_| workflows::check()),
     ]
@@ -160,6 +161,8 @@ const API_SERVER: &[(&str, Step)] = &[
     ("third-party-crds", samples::install_third_party_crds),
     ("plain-chart-objects", plain_chart::changes::check_objects),
     ("plain-chart-upgrades", plain_chart::changes::check_upgrades),
+    ("plain-chart-rollouts", plain_chart::rollouts::check),
+    ("plain-chart-volumes", plain_chart::nodes::check_volumes),
     ("plain-chart-with-helm-3", plain_chart::gitops::check_helm_3),
     ("plain-chart-with-helm-4", plain_chart::gitops::check_helm_4),
     (
