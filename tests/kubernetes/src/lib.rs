@@ -30,6 +30,7 @@ mod network;
 mod node;
 mod node_config;
 mod node_programs;
+pub mod nodes;
 mod object_watch;
 mod objects;
 pub mod operator;

@@ -9,7 +9,7 @@ use mainstay_harness::interrupt;
 use mainstay_kubernetes::operator::{self, Platform, Programs, TestScope};
 use mainstay_kubernetes::{
     Folder, Node, Options, WorkerName, Workers, Zone, chart, etcd_image, gitops, image, init,
-    kubeadm, provisioner, quick_start, suite,
+    kubeadm, nodes, provisioner, quick_start, suite,
 };
 use xtask::paths;
 
@@ -87,6 +87,14 @@ enum Command {
     },
     /// Test the chart and the operator under Argo CD, and upgrades from the previous release
     Gitops {
+        /// Only the tests whose name contains one of these texts
+        #[arg(long, value_delimiter = ',')]
+        only: Vec<String>,
+        #[command(flatten)]
+        node: NodeArguments,
+    },
+    /// Test the operator and the chart on several nodes in three zones, which fail and are drained
+    Nodes {
         /// Only the tests whose name contains one of these texts
         #[arg(long, value_delimiter = ',')]
         only: Vec<String>,
@@ -265,6 +273,10 @@ fn run(command: Command) -> Result<bool> {
         Command::Gitops { only, node } => {
             let options = node.options()?;
             return gitops::run(&options, &programs(&options)?, &only);
+        }
+        Command::Nodes { only, node } => {
+            let options = node.options()?;
+            return nodes::run(&options, &programs(&options)?, &only);
         }
         Command::EtcdImage => {
             interrupt::listen()?;

@@ -49,3 +49,8 @@ pub fn restricted_pod(mut container: Value, volumes: Value) -> Value {
         "volumes": volumes,
     })
 }
+
+/// The objects of a list that kubectl has printed.
+pub fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list["items"].as_array().into_iter().flatten()
+}

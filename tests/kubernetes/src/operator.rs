@@ -6,7 +6,7 @@
 mod access;
 mod archive;
 mod archived_host;
-mod backups;
+pub(crate) mod backups;
 pub(crate) mod cluster;
 mod content;
 mod etcdctl;

@@ -13,7 +13,7 @@
 //!
 //! Claims for raw block devices stay pending.
 
-mod placement;
+pub(crate) mod placement;
 mod step;
 mod tmpfs;
 

@@ -39,7 +39,7 @@ pub enum Task {
     },
     /// Load one of our images, or an archive, into all running nodes
     Load { image: String },
-    /// Test the node; `test operator`, `test chart` and `test gitops` test these on the node; `test etcd-image`, `test kubeadm` and `test quick-start` follow these pages of the manual
+    /// Test the node; `test operator`, `test chart` and `test gitops` test these on the node; `test nodes` lets nodes and zones fail; `test etcd-image`, `test kubeadm` and `test quick-start` follow these pages of the manual
     Test {
         /// Another version of Kubernetes in `tests/peers`, such as 1.37; must come before the other arguments
         #[arg(long)]
@@ -82,9 +82,9 @@ fn load(image: &str) -> Result<()> {
 /// Tests a new node, or the operator on it if the first flag is `operator`.
 fn test(kubernetes: Option<&str>, flags: &[String]) -> Result<()> {
     match flags {
-        [first, flags @ ..] if first == "operator" => {
+        [first, flags @ ..] if first == "operator" || first == "nodes" => {
             server::test_program("kubectl-mainstay")?;
-            start_node("operator", kubernetes, flags, &[])
+            start_node(first, kubernetes, flags, &[])
         }
         [first, flags @ ..] if first == "chart" => {
             start_node("chart", kubernetes, flags, &["mainstay"])
@@ -156,7 +156,7 @@ fn start_node(
     {
         peer_names.extend(peers::S3);
     }
-    if has_word("--nodes") {
+    if command == "nodes" || has_word("--nodes") {
         peer_names.extend(peers::WORKERS);
     }
     if command == "chart" {

@@ -32,7 +32,11 @@ pub fn section<const N: usize>(page: &str, heading: &str) -> Result<[String; N]>
 
 impl Terminal {
     pub fn open(kubectl: &Kubectl, peers: PathBuf) -> Result<Terminal> {
-        kubectl.apply(&[restricted_namespace(NAMESPACE)])?;
+        Terminal::open_in(kubectl, peers, NAMESPACE)
+    }
+
+    pub fn open_in(kubectl: &Kubectl, peers: PathBuf, namespace: &str) -> Result<Terminal> {
+        kubectl.apply(&[restricted_namespace(namespace)])?;
         let folder = Arc::new(tempfile::tempdir()?);
         let charts = paths::checkout()?.join("charts");
         symlink(charts, folder.path().join("charts"))?;
@@ -40,12 +44,12 @@ impl Terminal {
         fs::create_dir(folder.path().join(".kube"))?;
         fs::write(folder.path().join(".kube/config"), config)?;
         let terminal = Terminal {
-            cluster: Cluster::in_namespace(kubectl, NAMESPACE, "shop-etcd"),
+            cluster: Cluster::in_namespace(kubectl, namespace, "shop-etcd"),
             folder,
             peers,
         };
         terminal.run(&format!(
-            "chmod 600 .kube/config; kubectl config set-context --current --namespace {NAMESPACE}"
+            "chmod 600 .kube/config; kubectl config set-context --current --namespace {namespace}"
         ))?;
         Ok(terminal)
     }
@@ -71,7 +75,7 @@ impl Terminal {
             .env_clear()
             .env("PATH", format!("{}:/usr/bin:/bin", self.peers.display()))
             .env("HOME", self.folder.path())
-            .env("NAMESPACE", NAMESPACE)
+            .env("NAMESPACE", &self.cluster.namespace)
             .env("IMAGE", "mainstay");
         command::output(bash.current_dir(self.folder.path()))
     }

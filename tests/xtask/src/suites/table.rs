@@ -203,6 +203,9 @@ pub const SUITES: &[Suite] = &[
         .long("xtask kube test chart --long")
         .after("etcd api-server node-peers")
         .on_node(),
+    demanding(Full, "nodes", 30, 100, "xtask kube test nodes")
+        .after("etcd api-server node-peers")
+        .on_node(),
     demanding(Full, "etcd-image", 20, 100, "xtask kube test etcd-image")
         .after("etcd api-server node-peers")
         .on_node(),
