@@ -2250,6 +2250,28 @@ spec:
               awaitsAccessRules:
                 description: Whether the restored cluster waits until its users, roles and stores match their resources.
                 type: boolean
+              backupCheck:
+                description: The check of backups that the cluster waits for.
+                nullable: true
+                properties:
+                  backup:
+                    description: The backup to verify. Without it, the check searches for backups.
+                    nullable: true
+                    type: string
+                  digest:
+                    description: The digest of its image.
+                    nullable: true
+                    type: string
+                  id:
+                    description: What the answer is for.
+                    type: string
+                  version:
+                    description: The version that must restore it.
+                    nullable: true
+                    type: string
+                required:
+                - id
+                type: object
               certificatesUntil:
                 description: The earliest date on which a certificate of the cluster expires.
                 nullable: true

@@ -3,12 +3,13 @@
 //! These are pure functions. Values that come from the running cluster, such as the number of pods, are arguments.
 //! Start with `workload.rs`.
 
-mod archive;
+pub mod archive;
 pub mod args;
 pub mod budget;
 pub mod certificates;
 pub mod destination;
 pub(crate) mod meta;
+pub mod neighbours;
 pub mod pod;
 mod replacement;
 pub mod resources;

@@ -45,6 +45,14 @@ impl Destination {
         }
     }
 
+    /// False if the folder `name` is known to be missing. A bucket has no folders, so it lists one as empty.
+    pub fn may_have_folder(&self, name: &str) -> Result<bool> {
+        match self {
+            Destination::Folder(root) => Ok(path_within(root, name)?.try_exists()?),
+            Destination::Bucket(_) => Ok(true),
+        }
+    }
+
     /// Stores a file under a name. In a volume the file gets this name only when it is complete, so a crash never leaves
     /// an incomplete file under this name. Fails if `stop` resolves while the data is being copied.
     ///

@@ -26,14 +26,14 @@ pub struct Arguments {
     #[command(flatten)]
     restore: Restore,
     /// File for the snapshot.
-    #[arg(long)]
+    #[arg(long, alias = "file")]
     to: PathBuf,
-    /// File with the intent of the member.
+    /// File with the intent of the member. A Job that verifies the backup has none.
     #[arg(long)]
-    intent: PathBuf,
+    intent: Option<PathBuf>,
     /// Path of the member's data. If it exists, nothing is copied.
     #[arg(long)]
-    unless: PathBuf,
+    unless: Option<PathBuf>,
     /// File for the reason of a failure, or the notes of a restore: the termination message of the container.
     #[arg(long, default_value = "/dev/termination-log")]
     outcome: PathBuf,
@@ -44,7 +44,9 @@ pub async fn run(arguments: &Arguments) -> Result<()> {
 }
 
 async fn fetch_if_needed(arguments: &Arguments) -> Result<()> {
-    let is_needed = intends_to_restore(&arguments.intent)? && !arguments.unless.exists();
+    let intent = arguments.intent.as_deref();
+    let has_data = arguments.unless.as_deref().is_some_and(Path::exists);
+    let is_needed = intent.map_or(Ok(true), intends_to_restore)? && !has_data;
     let part = arguments.to.with_extension("part");
     // Delete the files of earlier starts. The member may have restored them already, and the volume may have no space for two
     // files.
@@ -139,8 +141,8 @@ mod tests {
                 archive: false,
                 restore: Restore::default(),
                 to: self.path("restore.db"),
-                intent: self.path("intent.json"),
-                unless: self.path("member"),
+                intent: Some(self.path("intent.json")),
+                unless: Some(self.path("member")),
                 outcome: self.path("outcome"),
             })
             .await

@@ -43,12 +43,16 @@ impl FileName {
 
     /// Whether an earlier MainstayBackup with the same name has written the file `other`.
     pub fn follows(&self, other: &FileName) -> bool {
-        let has_same_scope = match other.scope {
+        other.backup == self.backup && other.uid != self.uid && self.may_share_scope(other)
+    }
+
+    /// Whether `other` is a file of the same cluster, or of an operator whose names do not tell.
+    pub fn may_share_scope(&self, other: &FileName) -> bool {
+        match other.scope {
             Some(_) => other.scope == self.scope,
             // People name their own snapshots after the day, such as `db-20260131.db`.
             None => !matches!(other.uid.parse(), Ok(20_000_101..=20_991_231_u32)),
-        };
-        other.backup == self.backup && other.uid != self.uid && has_same_scope
+        }
     }
 }
 

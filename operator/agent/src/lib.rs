@@ -10,6 +10,7 @@ mod erase;
 mod fetch;
 mod file_name;
 mod find;
+mod newest;
 mod read;
 
 use std::path::{Path, PathBuf};
@@ -41,6 +42,8 @@ pub enum Task {
     Fetch(fetch::Arguments),
     /// Copies a stored snapshot into a file, and reports its size and checksum.
     Read(read::Arguments),
+    /// Reports how far the newest backup and the archive of a cluster reach.
+    Newest(newest::Arguments),
     /// Checks that a stored snapshot exists.
     Check(find::Arguments),
     /// Deletes a stored snapshot.
@@ -144,6 +147,7 @@ pub async fn run(task: Task) -> Result<()> {
         Task::Backup(arguments) => backup::run(&arguments).await,
         Task::Fetch(arguments) => fetch::run(&arguments).await,
         Task::Read(arguments) => read::run(&arguments).await,
+        Task::Newest(arguments) => newest::run(&arguments).await,
         Task::Check(arguments) => find::check(&arguments).await,
         Task::Erase(arguments) => erase::run(&arguments).await,
         Task::Archive(action) => archive::run(action).await,
@@ -151,7 +155,7 @@ pub async fn run(task: Task) -> Result<()> {
 }
 
 /// Writes the result or the error into the termination message, which the operator reads.
-fn write_outcome(file: &Path, stored: Result<Outcome>) -> Result<()> {
+fn write_outcome(file: &Path, stored: Result<impl Serialize>) -> Result<()> {
     if let Ok(stored) = &stored {
         write_termination_message(file, &serde_json::to_string(stored)?);
     }

@@ -28,6 +28,13 @@ pub const RECOVER_QUORUM: &str = "mainstay.dev/recover-quorum";
 /// Replaces all data of the cluster, or of the volumes of a former cluster, by the backup in `spec.bootstrap.restoreFrom`. The
 /// value is [`replace_data_of`].
 pub const REPLACE_DATA: &str = "mainstay.dev/replace-data";
+/// Lets a cluster start, or recover from a survivor, although its backups may have newer data. The value is
+/// [`ignore_backups_of`] or [`ALWAYS`].
+pub const IGNORE_BACKUPS: &str = "mainstay.dev/ignore-backups";
+/// The value of [`IGNORE_BACKUPS`] that also holds for later recoveries, and for a manifest that is applied again.
+pub const ALWAYS: &str = "always";
+/// The operator writes the result of `status.backupCheck` here. Without the annotation, the check begins again.
+pub const BACKUP_CHECK: &str = "mainstay.dev/backup-check";
 /// Gives namespaces the stores of earlier namespaces with the same names. The value is a time, such as
 /// `2027-01-31T12:00:00Z`, optionally followed by `/` and a list of namespaces or `*`. It covers the namespaces that existed
 /// then. Without a list, it covers only restored resources that have [`STORE_CREATED`].
@@ -62,6 +69,11 @@ pub const RETAINED_LABEL: &str = "mainstay.dev/retained-for";
 /// requested before.
 pub fn move_leader_to(member: &str, now: Timestamp) -> String {
     format!("{member}/{now}")
+}
+
+/// The value of [`IGNORE_BACKUPS`] for the first data of one resource, or for one of its recoveries.
+pub fn ignore_backups_of(uid: &str, recovery: Option<u32>) -> String {
+    recovery.map_or_else(|| uid.to_owned(), |number| format!("{uid}/{number}"))
 }
 
 /// The value of [`REPLACE_DATA`]. It names one resource, one version of its spec, and the data that is replaced. So it has no

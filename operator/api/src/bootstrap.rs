@@ -62,4 +62,8 @@ pub struct SnapshotRef {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
     pub archive: Option<ArchiveSource>,
+    /// Only in the operator's record: the file is in a volume that one node at a time can use.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[schemars(skip)]
+    pub for_one_node: bool,
 }

@@ -182,7 +182,11 @@ reasons! {
     PodsRefused,
     /// The backup to restore from is missing or not complete.
     BackupMissing,
-    /// The first member could not get or restore the backup.
+    /// The cluster's own backups may be newer than the data with which it would start or recover.
+    BackupsFound,
+    /// The cluster's own backups cannot be read, so it neither starts nor recovers.
+    BackupsUnreadable,
+    /// The backup could not be fetched or restored.
     RestoreFailed,
     /// The operator does not carry out the request in the annotation `mainstay.dev/replace-data`.
     RestoreRefused,

@@ -73,6 +73,9 @@ pub struct MainstayClusterStatus {
     /// Whether the restored cluster waits until its users, roles and stores match their resources.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_access_rules: bool,
+    /// The check of backups that the cluster waits for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_check: Option<BackupCheck>,
     /// State of each member.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
@@ -82,6 +85,22 @@ pub struct MainstayClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
+}
+
+/// A question that only a Job can answer.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BackupCheck {
+    /// What the answer is for.
+    pub id: String,
+    /// The backup to verify. Without it, the check searches for backups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<String>,
+    /// The version that must restore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+    /// The digest of its image.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest: Option<String>,
 }
 
 impl MainstayClusterStatus {

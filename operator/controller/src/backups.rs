@@ -1,6 +1,7 @@
-//! The controllers of `MainstayBackup` and `MainstayBackupSchedule`.
+//! The controllers of `MainstayBackup` and `MainstayBackupSchedule`, and the one that checks backups for a cluster.
 
 mod backup;
+mod check;
 mod error;
 mod file;
 mod job;
@@ -23,7 +24,7 @@ use kube::core::{DeserializeGuard, PartialObjectMeta};
 use kube::runtime::controller::{self, Action, Config};
 use kube::runtime::reflector::{self, ObjectRef, reflector};
 use kube::runtime::{Controller, WatchStreamExt};
-use mainstay_operator_api::{MainstayBackup, MainstayBackupSchedule};
+use mainstay_operator_api::{MainstayBackup, MainstayBackupSchedule, MainstayCluster};
 
 use crate::reconciler::context::Context;
 use crate::reconciler::metrics::ObjectName;
@@ -33,8 +34,9 @@ use labels::SCHEDULE;
 
 const KIND: &str = "MainstayBackup";
 const SCHEDULE_KIND: &str = "MainstayBackupSchedule";
+const CHECK_KIND: &str = "MainstayClusterBackupCheck";
 
-/// Runs both controllers until `stop` resolves.
+/// Runs the controllers until `stop` resolves.
 pub async fn run(
     context: Arc<Context>,
     namespace: Option<String>,
@@ -82,7 +84,7 @@ pub async fn run(
             schedule_of,
         )
         .owns(context.api::<PartialObjectMeta<Job>>(scope), job_filter())
-        .graceful_shutdown_on(stop)
+        .graceful_shutdown_on(stop.clone())
         .run(
             reconcile_schedule,
             |object, error, context| error_policy(SCHEDULE_KIND, &object, error, &context),
@@ -97,7 +99,17 @@ pub async fn run(
             }
             async {}
         });
-    tokio::join!(backups, schedules);
+    let checks = watches::controller::<MainstayCluster>(context.api(scope))
+        .with_config(settings())
+        .owns(context.api::<PartialObjectMeta<Job>>(scope), job_filter())
+        .graceful_shutdown_on(stop)
+        .run(
+            reconcile_check,
+            |object, error, context| error_policy(CHECK_KIND, &object, error, &context),
+            context.clone(),
+        )
+        .for_each(|_| async {});
+    tokio::join!(backups, schedules, checks);
 }
 
 async fn reconcile_backup(
@@ -122,4 +134,18 @@ async fn reconcile_schedule(
     let started = Instant::now();
     let outcome = schedule::reconcile(&context, &object_name).await;
     finish(&context, SCHEDULE_KIND, object_name, started, outcome)
+}
+
+async fn reconcile_check(
+    object: Arc<DeserializeGuard<MainstayCluster>>,
+    context: Arc<Context>,
+) -> Result<Action, Error> {
+    let status = object.0.as_ref().ok().and_then(|it| it.status.as_ref());
+    let has_check = status.is_some_and(|status| status.backup_check.is_some());
+    let Some(object_name) = begin(&object, &context).filter(|_| has_check) else {
+        return Ok(Action::await_change());
+    };
+    let started = Instant::now();
+    let outcome = check::reconcile(&context, &object_name).await;
+    finish(&context, CHECK_KIND, object_name, started, outcome)
 }

@@ -48,6 +48,7 @@ pub(crate) async fn find(
         at,
         path,
         archive: Some(source),
+        for_one_node: false,
     })
 }
 

@@ -100,7 +100,6 @@ fn read_pod(pod: &ApiPod) -> Pod {
         copied_from: advertised_namespace(pod)
             .filter(|name| pod.namespace().is_some_and(|own| own != *name)),
         restores: has_restore_container(pod),
-        has_fetched: restore_container(pod).and_then(exit_code) == Some(0),
         lacks_space_to_fetch: fetch_error(pod).is_some_and(|error| error.contains(NO_SPACE)),
         annotations: pod.annotations().clone(),
     }

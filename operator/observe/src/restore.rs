@@ -1,13 +1,15 @@
 //! Finds the backup that a new cluster restores. Also checks that the restore has all the objects that it needs.
 
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
 use kube::{Api, Client, ResourceExt};
 use mainstay_operator_api::MainstayCluster;
+use mainstay_operator_api::archive::{ArchiveSource, path as archive_path};
 use mainstay_operator_api::backup::{BackupPhase, Credentials, Destination, MainstayBackup};
 use mainstay_operator_api::bootstrap::{RestoreSource, SnapshotRef};
 use mainstay_operator_plan::observed::{Backup, RestoreView};
 
-use crate::{archive, problems};
+use crate::{archive, placement, problems};
 
 /// Finds the backup in `spec.bootstrap.restoreFrom`.
 pub(crate) async fn read(client: &Client, cluster: &MainstayCluster) -> RestoreView {
@@ -16,39 +18,77 @@ pub(crate) async fn read(client: &Client, cluster: &MainstayCluster) -> RestoreV
         return RestoreView::None;
     };
     let namespace = cluster.namespace().unwrap_or_default();
-    match find(client, &namespace, source).await {
+    match find(client, &namespace, &cluster.name_any(), source).await {
         Ok(backup) => RestoreView::Ready(backup),
         Err(reason) => RestoreView::Missing(reason),
     }
 }
 
+/// A backup, and what its resource says about it.
+struct Found {
+    snapshot: SnapshotRef,
+    revision: Option<i64>,
+    /// See [`Backup::own_time`].
+    own_time: Option<Timestamp>,
+}
+
 /// The location in the result is a [`SnapshotRef`] as JSON. The error says what is missing and what to do.
-async fn find(client: &Client, namespace: &str, source: &RestoreSource) -> Result<Backup, String> {
-    let (snapshot, revision) = match (&source.from, &source.archive) {
-        (from, Some(target)) => (
-            archive::find(client, namespace, from.as_ref(), target).await?,
-            None,
-        ),
-        (Some(from), None) => (from.clone(), None),
+async fn find(
+    client: &Client,
+    namespace: &str,
+    cluster: &str,
+    source: &RestoreSource,
+) -> Result<Backup, String> {
+    let found = match (&source.from, &source.archive) {
+        (from, Some(target)) => {
+            let snapshot = archive::find(client, namespace, from.as_ref(), target).await?;
+            let is_own = snapshot.path.ends_with(&archive_path(namespace, cluster));
+            Found {
+                snapshot,
+                revision: None,
+                own_time: time_of(target).filter(|_| is_own),
+            }
+        }
+        (Some(from), None) => Found {
+            snapshot: from.clone(),
+            revision: None,
+            own_time: None,
+        },
         (None, None) => {
-            snapshot_of_backup(
-                client,
-                namespace,
-                source.backup.as_deref().unwrap_or_default(),
-            )
-            .await?
+            let name = source.backup.as_deref().unwrap_or_default();
+            snapshot_of_backup(client, namespace, cluster, name).await?
         }
     };
-    check_destination(client, namespace, &snapshot.at).await?;
-    let location = serde_json::to_string(&snapshot).map_err(|error| error.to_string())?;
-    Ok(Backup { location, revision })
+    let claim = check_destination(client, namespace, &found.snapshot.at).await?;
+    let snapshot = SnapshotRef {
+        for_one_node: claim.as_ref().is_some_and(placement::is_for_one_node),
+        ..found.snapshot
+    };
+    let file = snapshot.path.rsplit('/').next().map(str::to_owned);
+    Ok(Backup {
+        location: serde_json::to_string(&snapshot).map_err(|error| error.to_string())?,
+        revision: found.revision,
+        file: file.filter(|_| snapshot.archive.is_none()),
+        own_time: found.own_time,
+        on_volume: claim.is_some(),
+    })
+}
+
+/// `None` if only the archive knows the time of the target.
+fn time_of(target: &ArchiveSource) -> Option<Timestamp> {
+    match (&target.time, target.revision, &target.timeline) {
+        (Some(time), ..) => time.parse().ok(),
+        (None, None, None) => Some(Timestamp::now()),
+        _ => None,
+    }
 }
 
 async fn snapshot_of_backup(
     client: &Client,
     namespace: &str,
+    cluster: &str,
     name: &str,
-) -> Result<(SnapshotRef, Option<i64>), String> {
+) -> Result<Found, String> {
     let api: Api<MainstayBackup> = Api::namespaced(client.clone(), namespace);
     let backup = match api.get_opt(name).await {
         Ok(Some(backup)) => backup,
@@ -57,15 +97,18 @@ async fn snapshot_of_backup(
     };
     let at = backup.destination_with_key();
     let status = backup.status.unwrap_or_default();
+    let finished_at = status.finished_at.map(|time| time.0);
     match (status.phase, status.path) {
-        (Some(BackupPhase::Complete), Some(path)) => Ok((
-            SnapshotRef {
+        (Some(BackupPhase::Complete), Some(path)) => Ok(Found {
+            snapshot: SnapshotRef {
                 at,
                 path,
                 archive: None,
+                for_one_node: false,
             },
-            status.revision,
-        )),
+            revision: status.revision,
+            own_time: finished_at.filter(|_| backup.spec.cluster == cluster),
+        }),
         (Some(BackupPhase::Failed), _) => Err(format!(
             "MainstayBackup {name} failed and has no snapshot: set another backup in spec.bootstrap.restoreFrom"
         )),
@@ -74,19 +117,19 @@ async fn snapshot_of_backup(
 }
 
 /// Checks that the volume claim and the Secrets of a destination exist. The error says what is missing and what to do.
-/// A pod that mounts a missing object would never start, and it would give no reason.
+/// A pod that mounts a missing object would never start, and it would give no reason. Returns the claim, if it has one.
 pub async fn check_destination(
     client: &Client,
     namespace: &str,
     destination: &Destination,
-) -> Result<(), String> {
+) -> Result<Option<PersistentVolumeClaim>, String> {
     let key = destination.encryption_key_secret.as_ref();
     archive::read_key(client, namespace, key).await?;
     if let Some(volume) = &destination.volume {
         let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
         let name = &volume.claim_name;
-        return match api.get_metadata_opt(name).await {
-            Ok(Some(_)) => Ok(()),
+        return match api.get_opt(name).await {
+            Ok(Some(claim)) => Ok(Some(claim)),
             Ok(None) => Err(format!(
                 "PersistentVolumeClaim {name} of the destination does not exist: create it"
             )),
@@ -97,13 +140,13 @@ pub async fn check_destination(
         return Err("the destination has neither a volume nor a bucket".to_owned());
     };
     let Credentials::Secret { name, keys } = credentials else {
-        return Ok(());
+        return Ok(None);
     };
     let api: Api<Secret> = Api::namespaced(client.clone(), namespace);
     let secret = api.get_opt(name).await;
     let secret = secret.map_err(|error| format!("cannot read Secret {name}: {error}"))?;
     match secret_problem(secret.as_ref(), name, keys) {
-        None => Ok(()),
+        None => Ok(None),
         Some(message) => Err(message),
     }
 }

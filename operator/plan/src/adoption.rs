@@ -30,7 +30,7 @@ use crate::record::{
 };
 use crate::step::Step;
 use crate::view::{ClusterView, STALL_TIMEOUT};
-use crate::{bootstrap, deletion, recovery, restore_request, volume_copies};
+use crate::{bootstrap, deletion, own_backups, recovery, restore_request, volume_copies};
 
 /// The ordinals of all members are below this number. The spec does not allow a cluster with that many members.
 pub(crate) const MAX_ORDINALS: u32 = 32;
@@ -388,16 +388,26 @@ fn refuse_recovery(view: &ClusterView<'_>, ordinals: &[u32]) -> Option<Decision>
     is_lost.then(|| refuse_other_data(view, ordinals))?
 }
 
+/// Whether an adoption has found no data at all.
+pub(crate) fn has_only_empty_volumes(view: &ClusterView<'_>) -> bool {
+    let record = view.record().filter(|record| record.cluster_id.is_none());
+    let unidentified = record.map(unidentified_members).unwrap_or_default();
+    let is_empty = |ordinal: &u32| contents(view, *ordinal) == Contents::Empty;
+    !unidentified.is_empty() && unidentified.iter().all(is_empty)
+}
+
 /// All volumes are empty, so there is nothing to adopt.
 fn form_new_cluster(view: &ClusterView<'_>) -> Option<Decision> {
-    match &view.observed.restore {
-        RestoreView::None => {}
-        RestoreView::Missing(why) => return adopting(why).stalled(Reason::BackupMissing).wait(),
-        RestoreView::Ready(backup) => {
-            let record = restore_request::on_empty_volumes(view, backup);
-            return adopting("the volumes are empty: restoring the backup")
-                .with(Step::WriteRecord(Box::new(record)));
-        }
+    if let RestoreView::Missing(why) = &view.observed.restore {
+        return adopting(why).stalled(Reason::BackupMissing).wait();
+    }
+    if let Some(refusal) = own_backups::guard_first_data(view) {
+        return Some(refusal);
+    }
+    if let RestoreView::Ready(backup) = &view.observed.restore {
+        let record = restore_request::on_empty_volumes(view, backup);
+        return adopting("the volumes are empty: restoring the backup")
+            .with(Step::WriteRecord(Box::new(record)));
     }
     let step = view.update_record(|record| {
         record.adopting = false;

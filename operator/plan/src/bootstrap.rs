@@ -14,7 +14,7 @@ use crate::record::{
 };
 use crate::step::Step;
 use crate::view::{ClusterView, STALL_TIMEOUT};
-use crate::{adoption, deletion, restore, volume};
+use crate::{adoption, deletion, own_backups, restore, volume};
 
 /// The problem to report if the cluster needs to create an object, but an object of somebody else already has that name.
 pub(crate) fn foreign_object(view: &ClusterView<'_>) -> Option<(Reason, String)> {
@@ -113,6 +113,9 @@ pub(crate) fn create_record(view: &ClusterView<'_>) -> Option<Decision> {
                 .wait();
         }
     };
+    if let Some(refusal) = own_backups::guard_first_data(view) {
+        return Some(refusal);
+    }
     let record = first_record(view, restore);
     let message = match &record.bootstrap.restore {
         None => format!("forming a cluster of {}", record.bootstrap.replicas),

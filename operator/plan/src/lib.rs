@@ -11,6 +11,7 @@
 //! `record.rs` for the state that is kept. `rules.rs` has the order of the rules. `view.rs` answers the questions that
 //! several rules ask.
 
+pub mod backup_check;
 pub mod disruption;
 pub mod observed;
 pub mod record;
@@ -42,6 +43,7 @@ mod maintenance_window;
 mod membership_change;
 mod objects;
 mod older_member;
+mod own_backups;
 mod plan;
 mod progress;
 mod quorum;

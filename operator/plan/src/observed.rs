@@ -168,8 +168,6 @@ pub struct Pod {
     /// Whether it was created to restore a snapshot. Such a pod mounts the volume with the snapshot, or runs with the service
     /// account that may read the bucket.
     pub restores: bool,
-    /// Whether it has fetched the snapshot and verified its checksum.
-    pub has_fetched: bool,
     /// Whether it could not fetch the snapshot because the volume is too small for the file.
     pub lacks_space_to_fetch: bool,
     /// The namespace in its peer URL, if that is not its own.
@@ -335,6 +333,12 @@ pub struct Backup {
     pub location: String,
     /// The newest revision in the backup, if it is known.
     pub revision: Option<i64>,
+    /// The name of its file. `None` for an archive.
+    pub file: Option<String>,
+    /// The time of its state, if that is known and a cluster with this name has made the backup.
+    pub own_time: Option<Timestamp>,
+    /// Whether the pod that restores it must mount a volume with it.
+    pub on_volume: bool,
 }
 
 /// A problem that users must know about.

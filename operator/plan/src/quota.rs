@@ -30,7 +30,9 @@ pub(crate) fn substitute(
 
 /// Like [`substitute`], for the observed volumes.
 pub(crate) fn while_growing(observed: &Observed) -> Option<u64> {
-    let capacity = volume::smallest_capacity(&ClusterView::new(observed))?;
+    // While a restore replaces the only volume, its successor gets the size in the template.
+    let of_template = observed.workload.as_ref().map(|it| it.storage_request);
+    let capacity = volume::smallest_capacity(&ClusterView::new(observed)).or(of_template)?;
     substitute(&observed.spec, observed.workload.as_ref(), capacity)
 }
 

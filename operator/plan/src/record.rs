@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::fault::{Fault, planted};
 use crate::observed::{Cluster, Plane};
+use crate::version;
 
 /// Path of the backup file that the first member restores. It is on the volume of that member.
 pub const SNAPSHOT_PATH: &str = "/var/lib/mainstay/restore.db";
@@ -123,8 +124,7 @@ pub struct Bootstrap {
     /// The backup that the first member restores.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<String>,
-    /// The restore raises the revision by this number, and marks all earlier revisions as compacted. So a client of the old
-    /// cluster learns that its revision is compacted, and reads everything again.
+    /// For members of 0.3, which do not raise the revision by themselves: the restore raises it by this number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bump_revision: Option<u64>,
     /// The restore makes a standby, and does not raise the revision. Only the members know whether it has opened since.
@@ -154,7 +154,7 @@ pub struct OldData {
 pub enum OldDataPhase {
     /// Ends when no pod exists.
     Stopping,
-    /// Ends when the first pod has fetched the backup.
+    /// Ends when the backup is verified. It is already, unless an older operator has stopped the members.
     Checking,
     /// Ends when the first pod and its volume are gone.
     Clearing,
@@ -344,9 +344,7 @@ impl Record {
 
     /// The number of replicas that the StatefulSet needs.
     pub fn pod_count(&self) -> u32 {
-        let phase = self.old_data.as_ref().map(|old| old.phase);
-        if self.hibernated || matches!(phase, Some(OldDataPhase::Stopping | OldDataPhase::Clearing))
-        {
+        if self.hibernated || self.keeps_old_data() {
             return 0;
         }
         let with_pod = self.members.iter().filter(|(_, member)| member.has_pod());
@@ -383,6 +381,8 @@ impl Record {
             true => NO_SNAPSHOT_PATH,
             false => SNAPSHOT_PATH,
         };
+        let release = self.accepted_release.as_ref();
+        let needs_bump = !self.bootstrap.standby && !release.is_some_and(version::raises_revision);
         Intent {
             mode,
             cluster_id: parse_id(self.cluster_id.as_deref().filter(|_| gets_id)),
@@ -390,7 +390,7 @@ impl Record {
             initial_cluster: (mode != Mode::Hold).then(|| initial_cluster.to_owned()),
             snapshot: restores.then(|| snapshot.into()),
             standby: restores && self.bootstrap.standby,
-            bump_revision: (restores && !self.bootstrap.standby)
+            bump_revision: (restores && needs_bump)
                 .then_some(self.bootstrap.bump_revision.unwrap_or(BUMP_REVISION)),
         }
     }

@@ -16,7 +16,7 @@ use crate::quorum::{self, Quorum};
 use crate::record::{MemberPhase, Origin, Record, Recovery, RecoveryPhase};
 use crate::step::Step;
 use crate::view::{ClusterView, STALL_TIMEOUT};
-use crate::{objects, rollout, stranded, volume};
+use crate::{objects, own_backups, rollout, stranded, volume};
 
 fn recovering(message: impl Into<String>) -> Activity {
     activity(Phase::Recovering, Reason::Recovering, message)
@@ -277,15 +277,16 @@ fn fence(view: &ClusterView<'_>, recovery: &Recovery) -> Option<Decision> {
             .stalled(Reason::RecoveryRefused)
             .wait();
     };
-    if !is_held(&survivor) {
+    let probe = view.observed.probes.get(&survivor);
+    let Some(probe) = probe.filter(|probe| probe.is_held()) else {
         let name = view.observed.cluster.member(survivor);
         let advice = survivor_advice(view);
         let activity = recovering(format!(
             "waiting for {name}, the survivor, to start with its data. If it cannot, {advice}"
         ));
         return activity.stalled(Reason::MemberStalled).wait();
-    }
-    begin_forming(view, survivor)
+    };
+    own_backups::guard_survivor(view, survivor, probe).or_else(|| begin_forming(view, survivor))
 }
 
 /// Whether the server in this pod exits again and again. Such a server cannot confirm that it follows the intent `hold`.

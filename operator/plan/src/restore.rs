@@ -1,6 +1,7 @@
 //! The backup that the first member restores. `restore_request.rs` makes room for it if the cluster has data.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use mainstay_intent::revision_after_restore;
 use mainstay_operator_api::annotation::REPLACE_DATA;
@@ -11,9 +12,12 @@ use serde_json::Value;
 use crate::decision::{Activity, Decision, activity};
 use crate::observed::{Backup, Probe, RestoreView};
 use crate::record::{Bootstrap, Record};
-use crate::standby;
 use crate::step::Step;
-use crate::view::ClusterView;
+use crate::view::{ClusterView, STALL_TIMEOUT};
+use crate::{standby, volume_copies};
+
+/// How long the scheduler may look for a node that has both the first member's volume and the backup.
+const PLACEMENT_TIME: Duration = Duration::from_secs(60);
 
 pub(crate) fn restoring(message: impl Into<String>) -> Activity {
     activity(Phase::Restoring, Reason::Restoring, message)
@@ -40,7 +44,7 @@ fn source(view: &ClusterView<'_>) -> Option<Value> {
     serde_json::to_value(source).ok()
 }
 
-/// How a cluster is formed from this backup. The revision comes from the clock, so that no two restores issue the same revisions.
+/// How a cluster is formed from this backup.
 pub(crate) fn bootstrap(view: &ClusterView<'_>, backup: &Backup) -> Bootstrap {
     let revision = backup.revision.unwrap_or(0).max(0);
     let first = match source(view).is_some_and(|source| source.get("archive").is_some()) {
@@ -60,11 +64,15 @@ pub(crate) fn bootstrap(view: &ClusterView<'_>, backup: &Backup) -> Bootstrap {
     }
 }
 
-/// Whether the first member cannot fetch or restore its backup. Then it has no data.
+/// Whether the first member cannot reach, fetch or restore its backup. Then it has no data.
 fn has_failed(view: &ClusterView<'_>) -> bool {
     let mut problems = view.observed.problems.iter();
-    problems.any(|problem| problem.reason == Reason::RestoreFailed)
-        || view.observed.probes.values().any(Probe::cannot_restore)
+    problems.any(|problem| {
+        matches!(
+            problem.reason,
+            Reason::RestoreFailed | Reason::Unschedulable
+        )
+    }) || view.observed.probes.values().any(Probe::cannot_restore)
 }
 
 /// After a failure, continues with the backup that the spec names now. A backup that replaces data needs a new request instead.
@@ -105,6 +113,31 @@ pub(crate) fn replace_failed_pod(view: &ClusterView<'_>) -> Option<Decision> {
         uid: probe.pod_uid.clone(),
         force: pod.node_gone,
     })
+}
+
+/// The first pod may need the volume with the backup besides its own. A new volume is created where the pod can run. But a
+/// volume that exists already can be elsewhere: it was adopted, or the spec named another backup first. It has no data yet.
+pub(crate) fn replace_misplaced_volume(view: &ClusterView<'_>) -> Option<Decision> {
+    let record = view.record()?;
+    record.restoring()?;
+    let is_on_volume = matches!(&view.observed.restore, RestoreView::Ready(it) if it.on_volume);
+    let pod = view
+        .pod(0)
+        .filter(|pod| is_on_volume && pod.is_unschedulable())?;
+    let volume = view
+        .volume(0)
+        .filter(|volume| volume.bound && !volume.deleting && !volume.node_gone)?;
+    let has_waited =
+        |since: Option<_>| since.is_some_and(|it| view.time_since(it) > PLACEMENT_TIME);
+    // A storage class that binds at once may never choose the right place.
+    let keeps_trying = view.time_since(record.bootstrap.at) < STALL_TIMEOUT;
+    let is_due = has_waited(pod.created) && has_waited(volume.created) && keeps_trying;
+    (is_due && !volume_copies::may_be_copy(volume))
+        .then(|| restoring("no node has both the backup and the first member's empty volume; replacing that volume"))?
+        .with(Step::DeleteVolume {
+            ordinal: 0,
+            uid: volume.uid.clone(),
+        })
 }
 
 /// A note for the status if the spec names a backup that the running cluster has not restored.

@@ -1,25 +1,25 @@
 //! Replaces the data of a cluster, or of the volumes of a former cluster, by a backup. Only the annotation `REPLACE_DATA`
 //! starts this. The resource, its Services and its certificates stay.
 //!
-//! The old data may be better than nothing, so it is deleted as late as possible (see [`OldDataPhase`]): the first volume after
-//! the backup was fetched and verified, the other volumes after the restored cluster serves.
+//! A Job first restores the backup into a scratch directory, while the members serve. Only then do they stop. The old data may
+//! be better than nothing, so it is deleted as late as possible (see [`OldDataPhase`]): the first volume when no pod is left,
+//! the other volumes after the restored cluster serves. The first member gets a new volume, which can lie beside the backup.
 
 use std::collections::BTreeMap;
 
-use mainstay_operator_api::annotation::{REPLACE_DATA, replace_data_of};
+use mainstay_operator_api::annotation::{BACKUP_CHECK, REPLACE_DATA, replace_data_of};
 use mainstay_operator_api::condition::Reason;
+use mainstay_operator_api::status::BackupCheck;
 
-use crate::decision::Decision;
+use crate::backup_check::{self, Outcome};
+use crate::decision::{Activity, Decision};
 use crate::fault::{Fault, planted};
 use crate::observed::{Backup, Pod, RestoreView};
 use crate::record::{OldData, OldDataPhase, Record};
 use crate::restore::restoring;
 use crate::step::Step;
 use crate::view::ClusterView;
-use crate::{
-    auth, bootstrap, objects, restore_space, rollout, standby, version, volume, volume_copies,
-    volume_growth,
-};
+use crate::{auth, bootstrap, objects, standby, version, volume, volume_copies};
 
 /// The value of the annotation, if it is for this resource and has not been handled.
 fn request<'a>(view: &ClusterView<'a>) -> Option<&'a String> {
@@ -84,20 +84,95 @@ fn check<'a>(view: &ClusterView<'a>, request: &str) -> Result<&'a Backup, (Reaso
     }
 }
 
-/// Why a request is not carried out. The operator continues with its other work.
-pub(crate) fn refusal(view: &ClusterView<'_>) -> Option<(Reason, String)> {
-    check(view, request(view)?).err()
+/// The check that must succeed before members stop, or before old data is deleted.
+pub(crate) fn check_of_backup(view: &ClusterView<'_>) -> Option<BackupCheck> {
+    let requested = request(view).and_then(|text| requested_record(view, text));
+    let record = requested.as_ref().or(view.record())?;
+    let old = record.old_data.as_ref()?;
+    let keeps_data = old.phase <= OldDataPhase::Checking && !old.volumes.is_empty();
+    let id = record.handled.get(REPLACE_DATA)?;
+    let release = record.accepted_release.as_ref();
+    (requested.is_some() || keeps_data).then(|| BackupCheck {
+        id: id.clone(),
+        backup: record.bootstrap.restore.clone(),
+        version: release.map(|it| it.version.clone()),
+        digest: release.and_then(|it| it.digest.clone()),
+    })
 }
 
-pub(crate) fn begin(view: &ClusterView<'_>) -> Option<Decision> {
-    let request = request(view)?;
+/// The record with which the request would begin. `None` if it is refused.
+fn requested_record(view: &ClusterView<'_>, request: &str) -> Option<Record> {
     let backup = check(view, request).ok()?;
     let volumes = view.observed.volumes.iter();
     let volumes = volumes.map(|(ordinal, volume)| (*ordinal, volume.uid.clone()));
     let mut record = new_record(view, backup, volumes.collect());
     record
         .handled
-        .insert(REPLACE_DATA.to_owned(), request.clone());
+        .insert(REPLACE_DATA.to_owned(), request.to_owned());
+    Some(record)
+}
+
+/// What the replacement waits for. `None` if the backup is verified, or if nothing is requested.
+fn wait_for_check(view: &ClusterView<'_>) -> Option<Activity> {
+    let why = match backup_check::outcome(view, &check_of_backup(view)?) {
+        _ if planted(Fault::ReplaceUnchecked) => return None,
+        Outcome::Verified => return None,
+        Outcome::Running | Outcome::Found(_) => {
+            return Some(restoring(
+                "a Job verifies the backup; no data has been deleted",
+            ));
+        }
+        Outcome::Hindered(why) => format!("the backup cannot be verified yet: {why}. Correct that"),
+        Outcome::Failed(why) => format!(
+            "the backup cannot be restored: {why}. To try it again, remove the annotation {BACKUP_CHECK}. Restore another backup"
+        ),
+    };
+    let message = format!(
+        "no data has been deleted, because {why}, or withdraw the request: remove the annotation {REPLACE_DATA}"
+    );
+    Some(restoring(message).stalled(Reason::RestoreFailed))
+}
+
+/// Why a request is not carried out. The operator continues with its other work.
+pub(crate) fn refusal(view: &ClusterView<'_>) -> Option<(Reason, String)> {
+    if let Err(refusal) = check(view, request(view)?) {
+        return Some(refusal);
+    }
+    let waiting = wait_for_check(view).or_else(|| wait_for_nodes(view))?;
+    waiting.stalled.then_some((waiting.reason, waiting.message))
+}
+
+/// The rules continue while the backup is verified. Unless they report a step of their own, the status shows the check.
+pub(crate) fn show_check(view: &ClusterView<'_>, decision: Option<Decision>) -> Option<Decision> {
+    let reports_step = |it: &Decision| it.step.is_some() && it.activity.is_some();
+    let is_running = |it: &Activity| !it.stalled && backup_check::wanted(view).is_some();
+    match wait_for_check(view).filter(is_running) {
+        Some(running) if !decision.as_ref().is_some_and(reports_step) => Some(Decision {
+            step: decision.and_then(|it| it.step),
+            activity: Some(running),
+        }),
+        _ => decision,
+    }
+}
+
+/// Members that are about to stop are not changed: the spec may be meant for the restored data.
+pub(crate) fn hold_changes(view: &ClusterView<'_>) -> Option<Decision> {
+    show_check(view, None)
+}
+
+/// A pod on a node that does not answer never ends, so the restore could not follow the stop of the other members.
+fn wait_for_nodes(view: &ClusterView<'_>) -> Option<Activity> {
+    let advice = view.observed.pods.values().find_map(Pod::node_advice)?;
+    let message = format!("the data is replaced when all pods can stop: {advice}");
+    Some(restoring(message).stalled(Reason::MemberUnavailable))
+}
+
+pub(crate) fn begin(view: &ClusterView<'_>) -> Option<Decision> {
+    let mut record = requested_record(view, request(view)?)?;
+    if let Some(waiting) = wait_for_check(view).or_else(|| wait_for_nodes(view)) {
+        // Without a record, the next rule would form a cluster.
+        return view.record().is_none().then(|| waiting.wait())?;
+    }
     if let Some(old) = &mut record.old_data {
         old.record = view.record().and_then(|current| match &current.old_data {
             // The earlier request has failed.
@@ -155,7 +230,7 @@ pub(crate) fn cancel(view: &ClusterView<'_>) -> Option<Decision> {
     let record = view.record()?;
     let mut former = record.old_data.as_ref()?.record.clone()?;
     former.growth.clone_from(&record.growth);
-    version::keep_handled_request(record, &mut former);
+    version::use_up_request(view, &mut former);
     if view.observed.cluster.annotations.contains_key(REPLACE_DATA) {
         return None;
     }
@@ -174,19 +249,10 @@ pub(crate) fn resume(view: &ClusterView<'_>) -> Option<Decision> {
             true => enter(view, OldDataPhase::Restoring),
             false => enter(view, OldDataPhase::Checking),
         }),
-        OldDataPhase::Checking => {
-            // A pod cannot start on such a volume, and its data is lost in any case.
-            let is_lost = view
-                .volume(0)
-                .is_some_and(|volume| volume.lost || volume.node_gone || volume.deleting);
-            let has_fetched = view
-                .pod(0)
-                .is_some_and(|pod| pod.has_fetched && !view.is_outdated(pod));
-            match is_lost || has_fetched || planted(Fault::ReplaceUnchecked) {
-                true => enter(view, OldDataPhase::Clearing),
-                false => fetch_backup(view),
-            }
-        }
+        OldDataPhase::Checking => match wait_for_check(view) {
+            Some(waiting) => waiting.wait(),
+            None => enter(view, OldDataPhase::Clearing),
+        },
         OldDataPhase::Clearing => stop_pods(view).or_else(|| match first_volume {
             None => enter(view, OldDataPhase::Restoring),
             Some(volume) if volume.deleting => {
@@ -228,31 +294,11 @@ fn stop_pods(view: &ClusterView<'_>) -> Option<Decision> {
             force: pod.node_gone,
         });
     }
-    if let Some(advice) = pods.values().find_map(Pod::node_advice) {
-        return restoring(format!("a pod cannot stop: {advice}"))
-            .stalled(Reason::MemberUnavailable)
-            .wait();
+    if let Some(waiting) = wait_for_nodes(view) {
+        return waiting.wait();
     }
     let is_unprocessed = workload.is_some_and(|workload| workload.update_revision.is_empty());
     (is_unprocessed || !pods.is_empty()).then(|| stopping.wait())?
-}
-
-/// Starts the first pod on its old volume, only to fetch the backup.
-fn fetch_backup(view: &ClusterView<'_>) -> Option<Decision> {
-    let checking = restoring("verifying the backup; no data has been deleted yet");
-    let decision = objects::apply_workload(view)
-        .or_else(|| volume_growth::cancel(view))
-        .or_else(|| restore_space::enlarge(view))
-        .or_else(|| objects::scale_workload(view))
-        .or_else(|| rollout::replace_stuck_pods(view))
-        .or_else(|| volume::grow_full_volumes(view));
-    match decision {
-        Some(Decision { step, activity }) => Some(Decision {
-            step,
-            activity: activity.or(Some(checking)),
-        }),
-        None => checking.wait(),
-    }
 }
 
 /// Deletes the other old volumes when the restored cluster serves. This happens before members are added.

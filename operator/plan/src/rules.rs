@@ -69,6 +69,7 @@ const RUN_PODS: &[Rule] = &[
     objects::scale_workload,
     rollout::replace_stuck_pods,
     restore::replace_failed_pod,
+    restore::replace_misplaced_volume,
     volume::grow_full_volumes,
     volume::grow_claims,
     adoption::identify,
@@ -98,6 +99,7 @@ const REPAIR_MEMBERS: &[Rule] = &[
 
 /// Changes of a cluster whose members agree with the record.
 const FOLLOW_SPEC: &[Rule] = &[
+    restore_request::hold_changes,
     auth::next,
     restored_access::next,
     certificate::reissue_on_request,
@@ -127,6 +129,7 @@ const WRITERS: &[Rule] = &[
 
 pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     let decision = PHASES.iter().copied().flatten().find_map(|rule| rule(view));
+    let decision = restore_request::show_check(view, decision);
     let activity = match progress::continue_change(view, decision) {
         Some(Decision {
             step: None,

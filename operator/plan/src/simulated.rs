@@ -6,6 +6,7 @@
 
 mod act;
 mod argocd;
+mod backup_checks;
 mod disturbances;
 mod drain;
 mod driver;

@@ -10,7 +10,7 @@ use crate::observed::TlsView;
 use crate::quorum::{self, Quorum};
 use crate::record::{MemberRecord, Record};
 use crate::view::ClusterView;
-use crate::{condition, deletion, rotation, volume};
+use crate::{backup_check, condition, deletion, rotation, volume};
 
 pub(crate) fn build(view: &ClusterView<'_>, decision: Option<&Decision>) -> MainstayClusterStatus {
     let findings = finding::all(view);
@@ -56,6 +56,7 @@ pub(crate) fn build(view: &ClusterView<'_>, decision: Option<&Decision>) -> Main
         restored_at: record.and_then(Record::restored_at).map(Time),
         awaits_access_rules: record
             .is_some_and(|record| record.closed && record.cluster_id.is_some()),
+        backup_check: backup_check::wanted(view),
         members: members(view),
         conditions,
     }

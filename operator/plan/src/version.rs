@@ -76,6 +76,12 @@ pub(crate) fn release_in_effect(spec: &MainstayClusterSpec, record: &Record) -> 
     }
 }
 
+/// Whether the server raises the revision in a restore by itself. False if the version does not tell.
+pub(crate) fn raises_revision(release: &Release) -> bool {
+    const SINCE: Series = Series { major: 0, minor: 4 };
+    parse(&release.version) >= Some(SINCE)
+}
+
 /// Records of older operators do not contain the accepted release.
 fn accepted(spec: &MainstayClusterSpec, record: &Record) -> Release {
     record.accepted_release.clone().unwrap_or_else(|| Release {
@@ -129,9 +135,9 @@ pub(crate) fn keep_release(view: &ClusterView<'_>, restored: &mut Record) {
     restored.version.clone_from(&record.version);
 }
 
-/// A request that was used up during a cancelled restore was meant for the backup, and must not force the old data back.
-pub(crate) fn keep_handled_request(cancelled: &Record, former: &mut Record) {
-    if let Some(request) = cancelled.handled.get(GO_BACK) {
+/// A request that was made during a cancelled restore was meant for the backup, and must not force the old data back.
+pub(crate) fn use_up_request(view: &ClusterView<'_>, former: &mut Record) {
+    if let Some(request) = view.observed.cluster.annotations.get(GO_BACK) {
         former.handled.insert(GO_BACK.to_owned(), request.clone());
     }
 }

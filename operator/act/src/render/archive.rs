@@ -11,6 +11,18 @@ pub(super) fn add(pod: &mut PodSpec, source: &ArchiveSource) {
     let Some(fetch) = containers.find(|container| container.name == RESTORE_CONTAINER) else {
         return;
     };
+    fetch.args.get_or_insert_default().extend(flags(source));
+    // The agent cannot write a termination message if it refuses a flag.
+    fetch.termination_message_policy = Some("FallbackToLogsOnError".to_owned());
+    if let Some((volume, mount, file)) = source.encryption_key_secret.as_ref().map(encryption_key) {
+        pod.volumes.get_or_insert_default().push(volume);
+        fetch.volume_mounts.get_or_insert_default().push(mount);
+        fetch.env.get_or_insert_default().push(file);
+    }
+}
+
+/// The flags of `agent fetch` that select the state to restore.
+pub fn flags(source: &ArchiveSource) -> Vec<String> {
     let flags = [
         Some("--archive".to_owned()),
         source.time.as_ref().map(|time| format!("--time={time}")),
@@ -32,15 +44,5 @@ pub(super) fn add(pod: &mut PodSpec, source: &ArchiveSource) {
         .without_stores
         .iter()
         .map(|name| format!("--without-store={name}"));
-    fetch
-        .args
-        .get_or_insert_default()
-        .extend(flags.into_iter().flatten().chain(left_out));
-    // The agent cannot write a termination message if it refuses a flag.
-    fetch.termination_message_policy = Some("FallbackToLogsOnError".to_owned());
-    if let Some((volume, mount, file)) = source.encryption_key_secret.as_ref().map(encryption_key) {
-        pod.volumes.get_or_insert_default().push(volume);
-        fetch.volume_mounts.get_or_insert_default().push(mount);
-        fetch.env.get_or_insert_default().push(file);
-    }
+    flags.into_iter().flatten().chain(left_out).collect()
 }

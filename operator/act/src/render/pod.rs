@@ -15,8 +15,8 @@ use mainstay_operator_plan::record;
 use super::meta::merge_labels;
 use super::workload::WorkloadState;
 use super::{
-    ClusterInfo, args, destination, replacement, resources, security, stop_delay, strict_cas,
-    workload,
+    ClusterInfo, args, destination, neighbours, replacement, resources, security, stop_delay,
+    strict_cas, workload,
 };
 use crate::labels::{self, CLIENT_PORT, METRICS_PORT, PEER_PORT};
 
@@ -33,12 +33,13 @@ pub fn template(info: &ClusterInfo<'_>, state: &WorkloadState) -> PodTemplateSpe
         annotations.insert(annotation::RESTART.to_owned(), text.clone());
     }
     let mut labels = merge_labels(&spec.pod_template.labels, labels::of(info.name));
-    labels.extend(
-        restore
-            .map(|snapshot| destination::labels(&snapshot.at))
-            .unwrap_or_default(),
-    );
     let mut pod = replacement::adapt(pod(info, state), state);
+    if let Some(snapshot) = restore {
+        labels.extend(destination::labels(&snapshot.at));
+        labels.extend(neighbours::label(&snapshot.at));
+        let affinity = pod.affinity.get_or_insert_default();
+        neighbours::join(affinity, &snapshot.at, snapshot.for_one_node);
+    }
     if let Some(source) = restore.and_then(|snapshot| snapshot.archive.as_ref()) {
         super::archive::add(&mut pod, source);
     }

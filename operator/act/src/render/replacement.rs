@@ -4,20 +4,14 @@ use k8s_openapi::api::core::v1::PodSpec;
 
 use super::workload::WorkloadState;
 
-/// Two flags get a suffix:
-/// - `--unless` then names a path that does not exist. So the init container verifies the backup while the old data exists.
-/// - The ids of the cluster and its members are derived from `--initial-cluster-token`. They must differ from the old ids.
+/// The ids of the cluster and its members are derived from `--initial-cluster-token`. They must differ from the old ids.
 pub(super) fn adapt(mut pod: PodSpec, state: &WorkloadState) -> PodSpec {
     let Some(incarnation) = state.replacement else {
         return pod;
     };
-    let containers = pod
-        .init_containers
-        .iter_mut()
-        .flatten()
-        .chain(&mut pod.containers);
+    let containers = pod.containers.iter_mut();
     for arg in containers.flat_map(|container| container.args.iter_mut().flatten()) {
-        if arg.starts_with("--unless=") || arg.starts_with("--initial-cluster-token=") {
+        if arg.starts_with("--initial-cluster-token=") {
             arg.push_str(&format!("-{incarnation}"));
         }
     }
@@ -35,7 +29,7 @@ mod tests {
     use crate::render::{ClusterInfo, Settings, pod};
 
     #[test]
-    fn the_backup_is_fetched_beside_old_data_and_the_cluster_gets_another_id() {
+    fn a_cluster_whose_data_is_replaced_gets_another_id() {
         let operator_image = Some("operator".to_owned());
         let info = ClusterInfo {
             name: "db",
@@ -62,11 +56,6 @@ mod tests {
             strict_cas: false,
         };
         let text = json!(pod::template(&info, &state)).to_string();
-        for flag in [
-            "--unless=/var/lib/mainstay/data/member-7",
-            "--initial-cluster-token=u-7",
-        ] {
-            assert!(text.contains(flag), "{text}");
-        }
+        assert!(text.contains("--initial-cluster-token=u-7"), "{text}");
     }
 }

@@ -206,6 +206,44 @@ fn an_init_container_fetches_the_snapshot() {
 }
 
 #[test]
+fn the_restoring_pod_joins_the_other_users_of_the_claim() {
+    let own_rule = json!({"topologyKey": "zone", "labelSelector": {"matchLabels": {"app": "x"}}});
+    let own_rules =
+        json!({"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [own_rule]}});
+    for (for_one_node, affinity, is_required) in [
+        (true, json!(null), true),
+        (false, json!(null), false),
+        (true, own_rules, false),
+    ] {
+        let spec = serde_json::from_value(json!({"scheduling": {"affinity": affinity}})).unwrap();
+        let at = json!({"volume": {"claimName": "backups"}});
+        let from = json!({"at": at, "path": "a.db", "forOneNode": for_one_node});
+        let info = ClusterInfo {
+            name: "db",
+            namespace: "n",
+            uid: "u",
+            annotations: &Default::default(),
+            spec: &spec,
+            settings: &Settings::default(),
+        };
+        let state = WorkloadState {
+            restore: Some(serde_json::from_value(from).unwrap()),
+            ..state()
+        };
+        let template = json!(pod::template(&info, &state));
+        let label = "mainstay.dev/archive-claim";
+        assert_eq!(template["metadata"]["labels"][label], "backups");
+        let rules = &template["spec"]["affinity"]["podAffinity"];
+        let has_label = |kind: &str| {
+            let terms = &rules[format!("{kind}DuringSchedulingIgnoredDuringExecution")];
+            terms.to_string().contains(label)
+        };
+        assert_eq!(has_label("required"), is_required, "{rules}");
+        assert_eq!(has_label("preferred"), !is_required, "{rules}");
+    }
+}
+
+#[test]
 fn members_use_the_service_account_of_the_destination_during_a_restore() {
     let (spec, no_annotations) = (MainstayClusterSpec::default(), BTreeMap::new());
     let settings = Settings {

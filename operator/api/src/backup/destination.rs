@@ -204,6 +204,22 @@ impl Destination {
         self.storage() == other.storage()
     }
 
+    /// Whether both name the same files, with any credentials and keys.
+    pub fn is_same_folder(&self, other: &Destination) -> bool {
+        self.shares_storage_with(other) && self.folder() == other.folder()
+    }
+
+    fn folder(&self) -> &str {
+        let folders = [
+            self.volume.as_ref().map(|volume| &volume.path),
+            self.s3.as_ref().map(|s3| &s3.prefix),
+            self.gcs.as_ref().map(|gcs| &gcs.prefix),
+            self.azure.as_ref().map(|azure| &azure.prefix),
+        ];
+        let folder = folders.into_iter().flatten().flatten().next();
+        folder.map_or("", |folder| folder.trim_matches('/'))
+    }
+
     fn storage(&self) -> [Option<&str>; 6] {
         [
             self.volume.as_ref().map(|volume| &*volume.claim_name),

@@ -7,11 +7,11 @@ use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::batch::v1::{
     Job, JobSpec, PodFailurePolicy, PodFailurePolicyOnPodConditionsPattern, PodFailurePolicyRule,
 };
-use k8s_openapi::api::core::v1::{Container, PodSpec, ResourceRequirements, Volume};
+use k8s_openapi::api::core::v1::{Container, PodSpec, ResourceRequirements, Volume, VolumeMount};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Resource, ResourceExt};
 use mainstay_operator_act::labels::{INSTANCE, MANAGED_BY, NAME, OPERATOR};
-use mainstay_operator_api::{MainstayBackup, MainstayBackupSchedule};
+use mainstay_operator_api::{MainstayBackup, MainstayBackupSchedule, MainstayCluster};
 use sha2::{Digest, Sha256};
 
 use super::file;
@@ -32,7 +32,7 @@ const SHORT_SECONDS: i64 = 600;
 /// that has a temporary volume. The operator then finds no job, and creates the job again.
 const KEEP_SECONDS: i32 = 3600;
 /// A job name contains at most this many bytes of the resource name. The job name must fit into a label, which has at most 63
-/// characters. The job name also contains a part of the uid (9 characters) and the task (6 characters). A pod name is the job
+/// characters. The job name also contains a part of the uid (9 characters) and the task (14 characters). A pod name is the job
 /// name plus a suffix.
 const NAME_BYTES: usize = 40;
 /// The container that restores the snapshot. Its log contains the result.
@@ -44,6 +44,9 @@ pub const FIND: &str = "find";
 pub const CHECK: &str = "check";
 pub const ERASE: &str = "erase";
 pub const DRILL: &str = "drill";
+/// The start of the task that searches a destination for the newest backups. The task that verifies a backup before a restore
+/// starts with [`VERIFY`].
+pub const NEWEST: &str = "newest";
 
 const SNAPSHOT: &str = "/scratch/snapshot.db";
 
@@ -119,6 +122,35 @@ pub fn drill(
     job(schedule, DRILL, pod, None, restore_pod(agent, verifier))
 }
 
+/// The job that fetches a backup as the first member of the cluster will, and restores it into a scratch directory.
+pub fn verify(
+    pod: &AgentPod<'_>,
+    cluster: &MainstayCluster,
+    task: &str,
+    args: Vec<String>,
+    verifier: Verifier,
+) -> Rendered {
+    let agent = pod.agent("fetch", args)?;
+    job(cluster, task, pod, None, restore_pod(agent, verifier))
+}
+
+/// The job that reports the newest backups of the cluster in one destination.
+pub fn newest(
+    pod: &AgentPod<'_>,
+    cluster: &MainstayCluster,
+    task: &str,
+    args: Vec<String>,
+    scratch: Volume,
+) -> Rendered {
+    let spec = PodSpec {
+        containers: vec![with_scratch(pod.agent(NEWEST, args)?)],
+        volumes: Some(vec![scratch]),
+        ..PodSpec::default()
+    };
+    let seconds_max = RESTORE_SECONDS_MIN;
+    job(cluster, task, pod, None, Work { spec, seconds_max })
+}
+
 /// The job that checks that the stored snapshot exists ([`CHECK`]), or deletes it ([`ERASE`]).
 pub fn on_file(pod: &AgentPod<'_>, backup: &MainstayBackup, task: &str) -> Rendered {
     let agent = Container {
@@ -155,17 +187,21 @@ pub fn short_name(owner: &impl ResourceExt) -> String {
     format!("{prefix}-{}", uid.split('-').next().unwrap_or_default())
 }
 
+fn scratch_mount() -> VolumeMount {
+    mount("scratch", "/scratch", false)
+}
+
+/// Lets the agent write a snapshot into the scratch directory.
+fn with_scratch(mut agent: Container) -> Container {
+    let args = agent.args.get_or_insert_default();
+    args.push(format!("--file={SNAPSHOT}"));
+    let mounts = agent.volume_mounts.get_or_insert_default();
+    mounts.push(scratch_mount());
+    agent
+}
+
 /// A pod in which the agent writes a snapshot into the scratch directory, and then the server restores it there.
-fn restore_pod(mut agent: Container, verifier: Verifier) -> Work {
-    let scratch = mount("scratch", "/scratch", false);
-    agent
-        .args
-        .get_or_insert_default()
-        .push(format!("--file={SNAPSHOT}"));
-    agent
-        .volume_mounts
-        .get_or_insert_default()
-        .push(scratch.clone());
+fn restore_pod(agent: Container, verifier: Verifier) -> Work {
     let args = [
         "snapshot",
         "restore",
@@ -176,12 +212,12 @@ fn restore_pod(mut agent: Container, verifier: Verifier) -> Work {
         name: VERIFY.to_owned(),
         image: Some(verifier.server_image),
         args: Some(args.map(str::to_owned).to_vec()),
-        volume_mounts: Some(vec![scratch]),
+        volume_mounts: Some(vec![scratch_mount()]),
         ..Container::default()
     };
     let seconds = i64::try_from(verifier.bytes / SLOWEST_BYTES_PER_SECOND).unwrap_or(i64::MAX);
     let spec = PodSpec {
-        init_containers: Some(vec![agent]),
+        init_containers: Some(vec![with_scratch(agent)]),
         containers: vec![verify],
         volumes: Some(vec![verifier.scratch]),
         ..PodSpec::default()
@@ -227,9 +263,10 @@ where
         (MANAGED_BY.to_owned(), OPERATOR.to_owned()),
     ]);
     spec.restart_policy = Some("Never".to_owned());
+    let is_search = matches!(task, FIND | CHECK) || task.starts_with(NEWEST);
     let spec = JobSpec {
         // A search that finds nothing fails. The operator itself repeats a search that has failed for another reason.
-        backoff_limit: Some(if matches!(task, FIND | CHECK) { 0 } else { 2 }),
+        backoff_limit: Some(if is_search { 0 } else { 2 }),
         pod_failure_policy: Some(ignore_evictions()),
         active_deadline_seconds: Some(seconds_max),
         // Kubernetes deletes a temporary volume with its pod, and the pod with its job.

@@ -4,7 +4,8 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod};
 use kube::ResourceExt;
 
-use mainstay_operator_agent::{NotFound, Outcome};
+use mainstay_operator_agent::NotFound;
+use serde::de::DeserializeOwned;
 
 use super::job::VERIFY;
 use super::pod::AGENT;
@@ -67,7 +68,7 @@ pub fn has_started(pod: &Pod) -> bool {
 }
 
 /// Parses the termination message of the agent.
-pub fn agent_outcome(pod: &Pod) -> Option<Outcome> {
+pub fn agent_outcome<T: DeserializeOwned>(pod: &Pod) -> Option<T> {
     let agent = containers(pod).find(|container| container.name == AGENT)?;
     serde_json::from_str(ended(agent)?.message.as_ref()?).ok()
 }

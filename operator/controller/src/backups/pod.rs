@@ -4,15 +4,14 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{
-    Affinity, Container, EnvVar, LocalObjectReference, PersistentVolumeClaim, PodAffinity,
-    PodAffinityTerm, PodSpec, PodTemplateSpec, ResourceRequirements, VolumeMount,
-    WeightedPodAffinityTerm,
+    Affinity, Container, EnvVar, LocalObjectReference, PersistentVolumeClaim, PodSpec,
+    PodTemplateSpec, ResourceRequirements, VolumeMount,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 use mainstay_operator_act::labels::{self, INSTANCE};
-use mainstay_operator_act::render::{ClusterInfo, Settings, destination, security};
+use mainstay_operator_act::render::{ClusterInfo, Settings, destination, neighbours, security};
 use mainstay_operator_agent::NAMESPACE_VARIABLE;
 use mainstay_operator_api::MainstayClusterSpec;
 use mainstay_operator_api::backup::{BackupPodTemplate, Destination};
@@ -26,8 +25,6 @@ use crate::reconciler::context::Context;
 /// The name of the agent's container. Its termination message contains the result.
 pub const AGENT: &str = "agent";
 
-const CLAIM: &str = "mainstay.dev/archive-claim";
-const LABEL_MAX: usize = 63;
 const EPHEMERAL_STORAGE: &str = "ephemeral-storage";
 
 /// What the pod of an agent is built from.
@@ -63,25 +60,20 @@ impl<'a> AgentPod<'a> {
         cluster: Option<&'a MainstayClusterSpec>,
     ) -> Result<AgentPod<'a>, Error> {
         let checked = restore::check_destination(&context.client, namespace, &destination);
-        checked.await.map_err(Error::Missing)?;
-        let mut is_for_one_node = false;
-        if let Some(volume) = &destination.volume {
-            let claims = context.api::<PersistentVolumeClaim>(Some(namespace));
-            let claim = claims.get(&volume.claim_name).await;
-            let claim = claim.map_err(Error::api("the claim of the destination cannot be read"))?;
-            if access == Access::Store && is_of_member(&claim) {
-                return Err(Error::Missing(format!(
-                    "PersistentVolumeClaim {} belongs to a member, and would be deleted with its backups: name a claim of its own in the destination",
-                    volume.claim_name
-                )));
-            }
-            is_for_one_node = placement::is_for_one_node(&claim);
+        let claim = checked.await.map_err(Error::Missing)?;
+        if let Some(claim) = claim.as_ref().filter(|it| is_of_member(it))
+            && access == Access::Store
+        {
+            return Err(Error::Missing(format!(
+                "PersistentVolumeClaim {} belongs to a member, and would be deleted with its backups: name a claim of its own in the destination",
+                claim.name_any()
+            )));
         }
         let image = context.settings.operator_image.as_deref();
         Ok(AgentPod {
             namespace: Some(namespace.to_owned()),
             destination,
-            is_for_one_node,
+            is_for_one_node: claim.as_ref().is_some_and(placement::is_for_one_node),
             overrides,
             cluster,
             settings: &context.settings,
@@ -163,7 +155,7 @@ impl<'a> AgentPod<'a> {
             }
         }
         let mut labels = self.labels(own_labels);
-        labels.extend(self.claim_label());
+        labels.extend(neighbours::label(&self.destination));
         labels.extend(destination::labels(&self.destination));
         let mut annotations = cluster.pod_template.annotations.clone();
         annotations.extend(
@@ -175,6 +167,12 @@ impl<'a> AgentPod<'a> {
         let is_job = pod.restart_policy.as_deref() == Some("Never");
         let is_required = is_job && self.is_for_one_node;
         let scheduling = cluster.scheduling.clone();
+        // Members often must not share a node with other members. That rule would leave no node for this pod.
+        let mut affinity = Affinity {
+            node_affinity: scheduling.affinity.and_then(|it| it.node_affinity),
+            ..Affinity::default()
+        };
+        neighbours::join(&mut affinity, &self.destination, is_required);
         PodTemplateSpec {
             metadata: Some(ObjectMeta {
                 labels: Some(labels),
@@ -192,33 +190,13 @@ impl<'a> AgentPod<'a> {
                 security_context: Some(security::member_pod(&info)),
                 runtime_class_name: cluster.pod_template.runtime_class_name.clone(),
                 image_pull_secrets: Some(cluster.image.pull_secrets.clone()),
-                // Members often must not share a node with other members. That rule would leave no node for this pod.
-                affinity: Some(Affinity {
-                    node_affinity: scheduling
-                        .affinity
-                        .and_then(|affinity| affinity.node_affinity),
-                    pod_affinity: self
-                        .claim_label()
-                        .map(|label| near_other_agents(label, is_required)),
-                    ..Affinity::default()
-                })
-                .filter(|affinity| *affinity != Affinity::default()),
+                affinity: Some(affinity).filter(|affinity| *affinity != Affinity::default()),
                 tolerations: Some(scheduling.tolerations),
                 node_selector: Some(scheduling.node_selector),
                 priority_class_name: scheduling.priority_class_name,
                 ..pod
             }),
         }
-    }
-
-    /// The label of all agents that mount the claim of the destination.
-    fn claim_label(&self) -> Option<(String, String)> {
-        let name = &self.destination.volume.as_ref()?.claim_name;
-        let start = name.get(..LABEL_MAX).unwrap_or(name);
-        Some((
-            CLAIM.to_owned(),
-            start.trim_end_matches(['-', '.']).to_owned(),
-        ))
     }
 
     fn cluster_spec(&self) -> MainstayClusterSpec {
@@ -242,33 +220,6 @@ fn is_of_member(claim: &PersistentVolumeClaim) -> bool {
         claim.name_any().starts_with(&format!("data-{cluster}-"))
             && wanted.all(|(key, value)| claim.labels().get(&key) == Some(&value))
     })
-}
-
-/// An archiver mounts its claim all the time, and most volumes can be mounted on only one node. The pod has the label
-/// itself, so the scheduler lets it run on any node while no other pod has the label.
-fn near_other_agents(label: (String, String), is_required: bool) -> PodAffinity {
-    let pod_affinity_term = PodAffinityTerm {
-        label_selector: Some(LabelSelector {
-            match_labels: Some([label].into()),
-            ..LabelSelector::default()
-        }),
-        topology_key: "kubernetes.io/hostname".to_owned(),
-        ..PodAffinityTerm::default()
-    };
-    if is_required {
-        return PodAffinity {
-            required_during_scheduling_ignored_during_execution: Some(vec![pod_affinity_term]),
-            ..PodAffinity::default()
-        };
-    }
-    let term = WeightedPodAffinityTerm {
-        weight: 100,
-        pod_affinity_term,
-    };
-    PodAffinity {
-        preferred_during_scheduling_ignored_during_execution: Some(vec![term]),
-        ..PodAffinity::default()
-    }
 }
 
 /// Small requests, so that the pod fits on a node next to a member, and the limits of a member, which are enough for its data.

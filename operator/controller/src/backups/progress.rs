@@ -6,6 +6,7 @@ use kube::api::{DeleteParams, ListParams, LogParams, PostParams, Preconditions};
 use kube::{Api, ResourceExt};
 use mainstay_operator_api::owner::owns;
 use mainstay_operator_observe::{placement, pod_creation_error};
+use serde::de::DeserializeOwned;
 
 use super::error::Error;
 use super::job;
@@ -188,22 +189,35 @@ pub async fn follow_agent(
     })
 }
 
+/// The progress of a job whose agent reports a result, with the pod of that agent.
+pub async fn follow_report<T: DeserializeOwned>(
+    context: &Context,
+    namespace: &str,
+    job: &Job,
+) -> Result<Progress<(T, Pod)>, Error> {
+    let pod = match follow_pods(context, namespace, job).await? {
+        Progress::Running(reason) => return Ok(Progress::Running(reason)),
+        Progress::Failed(failure) => return Ok(Progress::Failed(failure)),
+        Progress::Complete(pod) => pod,
+    };
+    let report = pod.as_ref().and_then(outcome::agent_outcome).zip(pod);
+    let gone = || Failure {
+        reason: "the pod with the result of the job no longer exists".to_owned(),
+        lacks_file: false,
+    };
+    Ok(report.map_or_else(|| Progress::Failed(gone()), Progress::Complete))
+}
+
 /// The progress of a job that restores a snapshot.
 pub async fn follow(
     context: &Context,
     namespace: &str,
     job: &Job,
 ) -> Result<Progress<RestoredSnapshot>, Error> {
-    let pod = match follow_pods(context, namespace, job).await? {
+    let (outcome, pod) = match follow_report(context, namespace, job).await? {
         Progress::Running(reason) => return Ok(Progress::Running(reason)),
         Progress::Failed(failure) => return Ok(Progress::Failed(failure)),
-        Progress::Complete(pod) => pod,
-    };
-    let Some((outcome, pod)) = pod.as_ref().and_then(outcome::agent_outcome).zip(pod) else {
-        return Ok(Progress::Failed(Failure {
-            reason: "the pod with the result of the job no longer exists".to_owned(),
-            lacks_file: false,
-        }));
+        Progress::Complete(report) => report,
     };
     let params = LogParams {
         container: Some(job::VERIFY.to_owned()),

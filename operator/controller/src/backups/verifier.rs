@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use mainstay_operator_act::labels::PRODUCT;
 use mainstay_operator_act::render::ClusterInfo;
-use mainstay_operator_api::{MainstayBackup, MainstayCluster};
+use mainstay_operator_api::{MainstayBackup, MainstayCluster, MainstayClusterSpec};
 
 use super::job::Verifier;
 use super::scratch;
@@ -29,14 +29,6 @@ pub async fn choose(
     if let Some(running) = status.version.filter(|running| *running != spec.version) {
         (spec.version, spec.image.digest) = (running, None);
     }
-    let info = ClusterInfo {
-        name,
-        namespace: &namespace,
-        uid: "",
-        annotations: &BTreeMap::new(),
-        spec: &spec,
-        settings: &context.settings,
-    };
     let leader_image = image_of(context, &namespace, status.leader).await;
     let file_bytes = backup
         .status
@@ -44,10 +36,23 @@ pub async fn choose(
         .and_then(|status| u64::try_from(status.bytes?).ok());
     let bytes = file_bytes.unwrap_or_else(|| spec.quota_bytes());
     Verifier {
-        server_image: before_policies(leader_image, info.image()),
+        server_image: before_policies(leader_image, image(context, &spec)),
         scratch: scratch::volume(&context.client, &namespace, name, &spec, bytes).await,
         bytes,
     }
+}
+
+/// The server's image in this spec.
+pub fn image(context: &Context, spec: &MainstayClusterSpec) -> String {
+    let info = ClusterInfo {
+        name: "",
+        namespace: "",
+        uid: "",
+        annotations: &BTreeMap::new(),
+        spec,
+        settings: &context.settings,
+    };
+    info.image()
 }
 
 /// A policy can put a registry before the image of each pod, and would do so again for the job.

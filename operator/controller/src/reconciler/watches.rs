@@ -12,8 +12,10 @@ use kube::core::{DeserializeGuard, ObjectList, ObjectMeta, PartialObjectMeta};
 use kube::runtime::reflector::{self, reflector};
 use kube::runtime::watcher::{self, Event};
 use kube::runtime::{Controller, WatchStreamExt};
-use kube::{Api, Resource};
+use kube::{Api, Resource, ResourceExt};
+use mainstay_operator_api::annotation::BACKUP_CHECK;
 use mainstay_operator_api::backup::Destination;
+use mainstay_operator_api::status::BackupCheck;
 use mainstay_operator_api::{
     MainstayBackup, MainstayBackupSchedule, MainstayCluster, MainstayClusterSpec,
     MainstayClusterStatus, MainstayKeySet, MainstayRole, MainstayStore, MainstayUser,
@@ -35,11 +37,15 @@ pub trait CachedResource:
 
 impl CachedResource for MainstayCluster {
     /// Keeps the names of Secrets, because a change of such a Secret triggers a reconcile, and whether access rules are awaited.
+    /// An empty check of backups stands for one that is open, or whose answer is left.
     fn drop_unused(&mut self) {
         self.metadata.finalizers = None;
-        let status = self.status.take().filter(|it| it.awaits_access_rules);
-        self.status = status.map(|_| MainstayClusterStatus {
-            awaits_access_rules: true,
+        let status = self.status.take().unwrap_or_default();
+        let has_check =
+            status.backup_check.is_some() || self.annotations().contains_key(BACKUP_CHECK);
+        self.status = (status.awaits_access_rules || has_check).then(|| MainstayClusterStatus {
+            awaits_access_rules: status.awaits_access_rules,
+            backup_check: has_check.then(BackupCheck::default),
             ..MainstayClusterStatus::default()
         });
         self.spec = MainstayClusterSpec {
@@ -131,10 +137,10 @@ pub fn cached<K: CachedResource>(
 }
 
 fn drop_unused<K: CachedResource>(resource: &mut DeserializeGuard<K>) {
-    drop_unused_metadata(resource.meta_mut());
     if let Ok(resource) = &mut resource.0 {
         resource.drop_unused();
     }
+    drop_unused_metadata(resource.meta_mut());
 }
 
 pub fn drop_unused_metadata(meta: &mut ObjectMeta) {

@@ -1,5 +1,6 @@
 //! What a pod says about its member and its data, also while the member does not run.
 
+pub use mainstay_intent::newest::LogEnd;
 use mainstay_intent::reason::{self, Cause};
 
 /// The responses of a pod at `/member` and `/readyz`.
@@ -44,13 +45,6 @@ pub struct DataIdentity {
     pub cluster: u64,
     /// The incarnation of the member that wrote the data.
     pub incarnation: u64,
-}
-
-/// The last entry of a log. Ordered as in Raft: by term, then by index.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LogEnd {
-    pub term: u64,
-    pub index: u64,
 }
 
 /// The text of the error ENOSPC, as processes report it.

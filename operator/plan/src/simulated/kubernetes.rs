@@ -32,6 +32,7 @@ impl World {
         self.find_pods_to_drain();
         self.continue_drain();
         self.apply_access_rules();
+        self.answer_backup_check();
     }
 
     /// What the controllers of users, roles and stores do after a restore.

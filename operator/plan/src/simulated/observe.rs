@@ -129,7 +129,6 @@ impl World {
             created: Some(pod.created),
             unready_since: pod.unready_since,
             restores: pod.revision.ends_with(RESTORES),
-            has_fetched: pod.revision.ends_with(RESTORES) && pod.running,
             lacks_space_to_fetch: false,
             copied_from: None,
             annotations: pod.annotations.clone(),

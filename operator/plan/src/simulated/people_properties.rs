@@ -316,5 +316,5 @@ fn assert_caught(fault: Fault, expected: &str) {
 
 #[test]
 fn data_that_is_deleted_for_a_missing_backup_is_detected() {
-    assert_caught(Fault::ReplaceUnchecked, "before a backup can replace it");
+    assert_caught(Fault::ReplaceUnchecked, "before the backup is verified");
 }

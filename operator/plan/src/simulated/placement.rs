@@ -124,7 +124,7 @@ impl World {
         }
     }
 
-    /// Prefers nodes with few members, then zones with few members.
+    /// Prefers nodes with few members, then zones with few members. A pod that mounts the backups joins their other user.
     fn best_node(&self, ordinal: u32) -> Option<NodeName> {
         let volume = self.volumes.get(&ordinal).filter(|volume| {
             !volume.deleting && self.can_provision(volume) && !self.unschedulable.contains(&ordinal)
@@ -140,9 +140,12 @@ impl World {
                 .filter(|other| zone_of(other) == zone_of(name))
                 .count()
         };
+        let backups = self.site.backups.as_ref().filter(|_| disks[1].is_some());
+        let neighbour = backups.and_then(|claim| claim.used_on);
         let open = self.site.nodes.iter().filter(|(_, node)| node.is_open());
         open.map(|(name, _)| *name)
             .filter(|name| disks.iter().flatten().all(|disk| disk.place.matches(name)))
+            .filter(|name| neighbour.is_none_or(|node| node == *name))
             .filter(|name| !self.site.requires_own_node || on_node(name) == 0)
             .min_by_key(|name| (on_node(name), in_zone(name)))
     }

@@ -64,7 +64,11 @@ impl World {
         let is_usable = record
             .restoring()
             .is_some_and(|backup| !self.missing_backups.contains(backup));
+        let stops_members = written.is_some() && self.has_quorum();
         self.stopped_by_operator.clear();
+        if stops_members && !is_usable {
+            self.record_violation("the members stop before the backup is verified".to_owned());
+        }
         if let Step::DeleteVolume { ordinal, .. } = step {
             let volume = self.volumes.get(ordinal).filter(|volume| !volume.node_gone);
             let has_data = volume.is_some_and(|volume| volume.data.is_some());

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
 use mainstay_intent::Intent;
+use mainstay_intent::newest::NewestBackup;
 use mainstay_intent::reason::Reason;
 use mainstay_operator_api::{MainstayClusterSpec, MainstayClusterStatus, annotation};
 
@@ -201,6 +202,8 @@ pub struct World {
     pub largest_volume: u64,
     /// Locations of backups that cannot be fetched.
     pub missing_backups: BTreeSet<String>,
+    /// The newest backups of this cluster in its destinations, or why these cannot be read.
+    pub own_backups: Result<Vec<NewestBackup>, String>,
     /// Whether a person has asked to replace the data of the cluster.
     pub may_replace_data: bool,
     pub drain: Drain,
@@ -265,6 +268,7 @@ impl World {
             operator_version: 1,
             largest_volume: u64::MAX,
             missing_backups: BTreeSet::new(),
+            own_backups: Ok(Vec::new()),
             may_replace_data: false,
             drain: Drain::default(),
             is_terminating: false,
@@ -303,6 +307,7 @@ impl World {
         let volumes = self.volumes.values().filter(|volume| self.is_bound(volume));
         let capacity = volumes.map(|volume| volume.capacity).min();
         let substitute = capacity
+            .or(self.workload.as_ref().map(|it| it.storage_request))
             .and_then(|bytes| crate::quota::substitute(&self.spec, self.workload.as_ref(), bytes));
         substitute.unwrap_or_else(|| self.spec.quota_bytes())
     }
@@ -331,8 +336,13 @@ impl World {
         let source = serde_json::json!({"backup": location});
         self.spec.bootstrap.get_or_insert_default().restore_from =
             serde_json::from_value(source).unwrap();
-        let (location, revision) = (location.to_owned(), Some(BACKUP_REVISION));
-        self.restore = RestoreView::Ready(Backup { location, revision });
+        self.restore = RestoreView::Ready(Backup {
+            location: location.to_owned(),
+            revision: Some(BACKUP_REVISION),
+            file: Some(location.to_owned()),
+            own_time: Some(self.now),
+            on_volume: self.site.backups.is_some(),
+        });
         self.cluster.generation += 1;
     }
 

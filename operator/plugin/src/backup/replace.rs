@@ -7,7 +7,7 @@ use kube::ResourceExt;
 use kube::api::{Patch, PatchParams};
 use kube::runtime::wait::await_condition;
 use mainstay_operator_api::MainstayCluster;
-use mainstay_operator_api::annotation::{REPLACE_DATA, replace_data_of};
+use mainstay_operator_api::annotation::{BACKUP_CHECK, REPLACE_DATA, replace_data_of};
 use mainstay_operator_api::condition::{ConditionType, Reason};
 use mainstay_operator_api::status::Phase;
 use serde_json::{Value, json};
@@ -20,7 +20,7 @@ const BEGIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub fn confirm(name: &str, source: &Source) -> Result<()> {
     println!(
-        "The operator stops {name}, verifies {}, and then deletes the volumes of {name}.\nAll data that the backup does not \
+        "The operator verifies {}, and then stops {name} and deletes its volumes.\nAll data that the backup does not \
          contain is lost. If you have migrated a store to another cluster since the backup, its old copy will serve clients here again. \
          If the backup was taken from a standby, the restored cluster is a standby.",
         source.description
@@ -76,7 +76,8 @@ pub async fn request(target: &Target, name: &str, source: &Source) -> Result<()>
         generation,
         old_id.as_deref(),
     );
-    patch(json!({"metadata": {"annotations": {REPLACE_DATA: text}}})).await?;
+    // A backup that has failed its check before is checked again.
+    patch(json!({"metadata": {"annotations": {REPLACE_DATA: text, BACKUP_CHECK: null}}})).await?;
     println!(
         "requested: replace the data of {name} by {}",
         source.description

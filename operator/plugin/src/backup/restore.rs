@@ -8,17 +8,18 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
 use kube::api::{Api, ListParams};
 use mainstay_operator_act::labels;
+use mainstay_operator_api::annotation::{IGNORE_BACKUPS, ignore_backups_of};
 use mainstay_operator_api::backup::BackupPhase;
 use mainstay_operator_api::bootstrap::{BootstrapSpec, RestoreSource};
 use mainstay_operator_api::quantity::{self, Bytes};
 use mainstay_operator_api::storage::{RESTORE_FACTOR, StorageSpec};
 use mainstay_operator_api::{MainstayBackup, MainstayCluster, MainstayClusterSpec};
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::archive::{self, ArchiveTarget};
 use super::{authority, create, outcome, replace, separate};
-use crate::Target;
+use crate::{Target, request};
 
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("spec").args(["like", "filename", "default_spec"]))]
@@ -136,14 +137,27 @@ pub async fn restore(target: &Target, arguments: &Restore) -> Result<()> {
     if let Some(secret) = &ca {
         authority::hand_over(target, secret, name).await?;
     }
-    if has_data {
-        replace::request(target, name, &source).await?;
+    match has_data {
+        true => replace::request(target, name, &source).await?,
+        false => confirm_choice(target, name).await?,
     }
     println!(
         "To wait for the cluster: kubectl -n {} wait mainstaycluster/{name} --for=condition=Ready --timeout=15m",
         target.namespace
     );
     Ok(())
+}
+
+/// A person has just chosen this backup, so it is restored although the cluster may have newer ones.
+async fn confirm_choice(target: &Target, name: &str) -> Result<()> {
+    let uid = target.cluster(name).await?.uid().unwrap_or_default();
+    let annotations = json!({IGNORE_BACKUPS: ignore_backups_of(&uid, None)});
+    request::patch(
+        target,
+        name,
+        json!({"metadata": {"annotations": annotations}}),
+    )
+    .await
 }
 
 /// False if the user may not list claims. The operator then reports the volumes, and leaves them alone.

@@ -260,6 +260,14 @@ const ADVICE: &[(Reason, &[Row])] = &[
             ),
         ],
     ),
+    (Reason::BackupsFound, &[BACKUPS]),
+    (
+        Reason::BackupsUnreadable,
+        &[(
+            "the Jobs that read the backups",
+            "kubectl -n NAMESPACE describe jobs -l app.kubernetes.io/instance=CLUSTER",
+        )],
+    ),
     (
         Reason::RestoreFailed,
         &[

@@ -9,6 +9,7 @@
 //! `docs/internals/member.md#the-intent-file` explains the fields.
 
 mod decision;
+pub mod newest;
 pub mod reason;
 mod revision;
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mainstay_apply::rows;
+use mainstay_apply::{AppliedPosition, rows};
 use mainstay_auth::row::{self as auth_row, State};
 use mainstay_lease::row as lease_row;
 use mainstay_mvcc::{DEFAULT_STORE, FrozenStore};
@@ -10,6 +10,7 @@ use mainstay_proto::admin::{
     ChangesRequest, ChangesResponse, GrantedLease, Stamp, StoreChanges, StoreCursor, Users,
 };
 use mainstay_proto::entry::StoreRow;
+use mainstay_proto::peer::LogId;
 use prost::Message;
 
 use crate::{Auth, Error, stores};
@@ -70,8 +71,13 @@ pub fn changes(
     }
     let is_unchanged = stores.is_empty() && cursors.is_empty();
     let last_store_id = default.meta(rows::LAST_STORE)?;
+    let applied = AppliedPosition::decode(default.applied()?.as_deref())?;
     Ok(ChangesResponse {
         header: None,
+        applied: Some(LogId {
+            term: applied.term(),
+            index: applied.index(),
+        }),
         proof: request.proof.filter(|_| is_unchanged).or(request.stamp),
         stores,
         deleted: cursors.into_keys().collect(),

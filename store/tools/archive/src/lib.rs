@@ -19,6 +19,7 @@ mod history;
 mod locate;
 #[cfg(test)]
 mod model;
+mod newest;
 pub mod pages;
 mod place;
 mod planted;
@@ -34,6 +35,7 @@ mod v1;
 
 pub use encryption::Key;
 pub use files::{Archive, split_store_folder};
+pub use newest::state_of_backup;
 pub use restore::{Restore, Restored};
 pub use saved::Saved;
 pub use target::Target;

@@ -10,6 +10,7 @@ use flate2::write::DeflateEncoder;
 use mainstay_bbolt::trailer::Hasher;
 use mainstay_intent::revision_after_restore;
 use mainstay_proto::admin::{Stamp, StoreChanges, StoreCursor};
+use mainstay_proto::peer::LogId;
 use prost::Message;
 
 use crate::state::State;
@@ -100,6 +101,9 @@ pub struct Header {
     /// The last earlier segment at whose end each store had the base that it needed. So a reader can tell a lost base from a late one.
     #[prost(uint64, optional, tag = "16")]
     pub had_bases_at: Option<u64>,
+    /// The position of the cluster's log when a store last changed. A member whose log reaches it has all archived writes.
+    #[prost(message, optional, tag = "17")]
+    pub last_change: Option<LogId>,
 }
 
 #[derive(Clone, PartialEq, Message)]

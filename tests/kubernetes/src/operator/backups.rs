@@ -86,12 +86,16 @@ const CASES: &[(&str, Case<BackupTest>)] = &[
     ("a schedule deletes old backups", check_retention),
     ("a metric shows the last backup", check_metric),
     (
-        "a cluster that is created again empty leaves its predecessor's backups alone",
+        "a cluster starts empty beside its backups only with consent, and leaves them alone",
         lost_cluster::create_again_empty,
     ),
     (
         "a backup that is applied again keeps its file",
         lost_cluster::apply_backup_again,
+    ),
+    (
+        "a recovery refuses a survivor that is older than a backup",
+        lost_cluster::recover_from_older_survivor,
     ),
 ];
 

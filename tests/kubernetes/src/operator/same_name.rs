@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 
 use super::backups::back_up;
-use super::cluster::Cluster;
+use super::cluster::{Cluster, expect_same_pods};
 use super::content::{self, Content};
 use super::{plugin, s3, times};
 use crate::expect::expect_error;
@@ -94,9 +94,9 @@ fn write_more(cluster: &Cluster) -> Result<i64> {
     Ok(Content::read(cluster)?.revision)
 }
 
-/// The file of a complete backup is gone. The restore fails, and the old data comes back when the request is removed.
+/// The file of a complete backup is gone. The restore fails, and no member stops.
 fn keep_data_without_backup(cluster: &Cluster) -> Result<()> {
-    let before = Content::read(cluster)?;
+    let (before, pods) = (Content::read(cluster)?, cluster.pods()?);
     back_up(
         cluster,
         MISSING_BACKUP,
@@ -122,5 +122,5 @@ fn keep_data_without_backup(cluster: &Cluster) -> Result<()> {
         Content::read(cluster)? == before,
         "the old data has changed"
     );
-    Ok(())
+    expect_same_pods(&pods, &cluster.pods()?)
 }

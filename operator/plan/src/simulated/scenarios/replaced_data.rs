@@ -1,8 +1,9 @@
 //! Restores under the name of a cluster that has data, and what `restoreFrom` means in a manifest that is applied again.
 
-use mainstay_operator_api::annotation::REPLACE_DATA;
+use mainstay_operator_api::annotation::{BACKUP_CHECK, REPLACE_DATA};
 
 use super::{assert_becomes_ready, assert_ready, assert_steps};
+use crate::record::OldDataPhase;
 use crate::simulated::people::{MISSING_BACKUP, Object};
 use crate::simulated::world::{BACKUP_REVISION, World};
 
@@ -35,9 +36,6 @@ fn old_volumes_are_deleted_as_late_as_possible() {
     let mut steps = world.settle();
     steps.retain(|step| !step.ends_with("0:Bootstrapping") && step != "apply the StatefulSet");
     let expected = [
-        "scale to 0 pods",
-        // The pod fetches the backup beside the old data.
-        "scale to 1 pods",
         "scale to 0 pods",
         "delete volume 0",
         "scale to 1 pods",
@@ -85,8 +83,10 @@ fn a_backup_that_cannot_be_fetched_costs_no_data() {
         let mut world = running(replicas);
         let old = volumes(&world);
         world.replace_data(MISSING_BACKUP);
-        world.run_for(1200);
+        assert_eq!(world.run_for(1200), [""; 0]);
+        assert_eq!(world.condition("Available"), "True QuorumServes");
         assert_eq!(world.condition("Degraded"), "True RestoreFailed");
+        assert_eq!(world.condition("Ready"), "False RestoreFailed");
         let mut corrected = world.clone();
         corrected.replace_data("nightly");
         assert_becomes_ready(&mut corrected);
@@ -94,6 +94,39 @@ fn a_backup_that_cannot_be_fetched_costs_no_data() {
         world.cluster.annotations.remove(REPLACE_DATA);
         assert_becomes_ready(&mut world);
         assert_eq!((volumes(&world), world.clusters_formed), (old, 1));
+    }
+}
+
+#[test]
+fn a_backup_that_has_failed_is_tried_again_only_on_request() {
+    let mut world = running(3);
+    world.replace_data(MISSING_BACKUP);
+    world.settle();
+    world.missing_backups.clear();
+    assert_steps(&mut world, &[]);
+    world.cluster.annotations.remove(BACKUP_CHECK);
+    assert_becomes_ready(&mut world);
+    assert_eq!(world.clusters_formed, 2);
+}
+
+#[test]
+fn a_restore_that_an_older_operator_has_begun_verifies_its_backup_too() {
+    for phase in [OldDataPhase::Stopping, OldDataPhase::Checking] {
+        let mut world = running(3);
+        let old = volumes(&world);
+        world.replace_data("nightly");
+        world.begin_replacement();
+        let record = &mut world.stored_record.as_mut().unwrap().record;
+        record.old_data.as_mut().unwrap().phase = phase;
+        world.cluster.annotations.remove(BACKUP_CHECK);
+        let mut intact = world.clone();
+        assert_becomes_ready(&mut intact);
+        world.missing_backups.insert("nightly".to_owned());
+        (world.pods, world.raft.as_mut().unwrap().leader) = (Default::default(), 0);
+        world.workload.as_mut().unwrap().replicas = 0;
+        world.settle();
+        assert_eq!(world.condition("Stalled"), "True RestoreFailed");
+        assert_eq!(volumes(&world), old);
     }
 }
 

@@ -4,7 +4,6 @@ use mainstay_operator_api::maintenance::MaintenanceWindow;
 use mainstay_operator_api::{MainstayClusterSpec, annotation};
 
 use super::{assert_ready, assert_steps};
-use crate::simulated::people::MISSING_BACKUP;
 use crate::simulated::world::World;
 
 pub(super) fn cluster_of(version: &str, replicas: u32) -> World {
@@ -168,7 +167,7 @@ fn a_restore_runs_with_the_newer_version_and_its_data_decides_on_the_way_back() 
         world.format = format;
         world.spec.version = "0.3.0".to_owned();
         world.replace_data("nightly");
-        world.reconcile();
+        world.begin_replacement();
         let record = world.record().unwrap();
         assert!(record.old_data.is_some());
         assert_eq!(record.accepted_release.as_ref().unwrap().version, "0.4.0");
@@ -185,7 +184,7 @@ fn a_restore_does_not_get_around_a_refusal() {
         world.format = 5;
         world.spec.version = before.to_owned();
         world.replace_data("nightly");
-        world.reconcile();
+        world.begin_replacement();
         assert!(world.record().unwrap().old_data.is_some());
         world.spec.version = after.to_owned();
         world.settle();
@@ -201,8 +200,10 @@ fn an_annotation_for_a_cancelled_restore_forces_nothing_on_the_old_data() {
     world.format = 5;
     world.crashing_versions.insert("0.3.0".to_owned());
     world.spec.version = "0.3.0".to_owned();
-    world.replace_data(MISSING_BACKUP);
-    world.reconcile();
+    world.replace_data("nightly");
+    world.begin_replacement();
+    world.missing_backups.insert("nightly".to_owned());
+    world.cluster.annotations.remove(annotation::BACKUP_CHECK);
     world.annotate(annotation::GO_BACK, "now");
     world.run_for(1200);
     world.cluster.annotations.remove(annotation::REPLACE_DATA);

@@ -91,8 +91,11 @@ impl Open {
         let is_steady = |(then, clock, _): &(Instant, Millis, Millis)| {
             (time - clock - millis(arrived - *then)).abs() <= CLOCK_DRIFT_MAX
         };
-        let is_same = response.stores.is_empty()
-            && response.deleted.is_empty()
+        let has_changes = !response.stores.is_empty() || !response.deleted.is_empty();
+        if has_changes {
+            self.tip.header.last_change = response.applied;
+        }
+        let is_same = !has_changes
             && response.last_store_id == state.last_store_id
             && (response.proof, &evidence) == (state.proof, &state.evidence);
         // The state has not changed since the last answer, so it stands for all the time between.

@@ -129,6 +129,7 @@ fn response(cluster: &Cluster, request: &ChangesRequest, whole: bool) -> Changes
             .filter(|_| stores.is_empty() && deleted.is_empty())
             .or(request.stamp),
         last_store_id: cluster.last_store_id,
+        applied: None,
         stores,
         deleted,
     }

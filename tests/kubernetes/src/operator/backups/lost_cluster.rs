@@ -34,6 +34,39 @@ fn delete(test: &BackupTest) -> Result<()> {
     kubectl.run(&format!("delete namespace {namespace} --wait=false"))
 }
 
+/// Waits for the refusal, and gives the consent that it names.
+fn overrule_refusal(cluster: &Cluster, expected: &[&str]) -> Result<()> {
+    cluster.wait_condition("Stalled", "BackupsFound", expected)?;
+    let object = cluster.get()?;
+    let message = condition(&object, "Stalled")["message"].as_str();
+    let consent = message.and_then(|text| text.split_once("mainstay.dev/ignore-backups="));
+    let (_, value) = consent.context("the refusal names no consent")?;
+    cluster.annotate("ignore-backups", value)
+}
+
+/// `db-2` is down during a write and a backup, and then the other members lose their volumes.
+pub fn recover_from_older_survivor(parent: &BackupTest) -> Result<()> {
+    let test = create(parent, "older-survivor")?;
+    let (cluster, kubectl) = (&test.cluster, &test.cluster.kubectl);
+    cluster.apply_and_wait(3, &json!({}))?;
+    cluster.pause()?;
+    kubectl.run("scale statefulset db --replicas=2")?;
+    kubectl.wait_deleted("pod db-2")?;
+    content::put(cluster, "later", "only in the backup")?;
+    let status = back_up(cluster, "newer", on_volume(FOLDER), "Retain")?;
+    kubectl.run("scale statefulset db --replicas=0")?;
+    kubectl.run("delete pvc data-db-0 data-db-1 --timeout=120s")?;
+    cluster.patch(&json!({"paused": false}))?;
+    cluster.wait_condition("QuorumLost", "VolumesLost", &[])?;
+    let recoveries = cluster.get()?["status"]["recoveries"].to_string();
+    cluster.annotate("recover-quorum", &recoveries)?;
+    let file = status["path"].as_str().context("no path")?;
+    overrule_refusal(cluster, &[file, "is newer than db-2"])?;
+    cluster.wait_ready(3)?;
+    test.content.compare(&Content::read(cluster)?)?;
+    delete(&test)
+}
+
 /// The schedule keeps one backup. The empty cluster gets two.
 pub fn create_again_empty(parent: &BackupTest) -> Result<()> {
     let test = create(parent, "created-again")?;
@@ -48,7 +81,9 @@ pub fn create_again_empty(parent: &BackupTest) -> Result<()> {
     };
     let good = take("nightly-1")?;
     cluster.delete()?;
-    cluster.apply_and_wait(1, &json!({}))?;
+    cluster.apply(1, &json!({}))?;
+    overrule_refusal(cluster, &[&good, "restoreFrom"])?;
+    cluster.wait_ready(1)?;
     take("nightly-2")?;
     let empty = take("nightly-3")?;
     kubectl.wait_deleted("mbk nightly-2")?;

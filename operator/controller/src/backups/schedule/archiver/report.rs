@@ -164,7 +164,10 @@ pub fn cluster_to_archive<'a>(
     if cluster
         .status
         .as_ref()
-        .is_some_and(|status| status.phase == Some(Phase::Restoring))
+        // The members serve while the backup is verified.
+        .is_some_and(|status| {
+            status.phase == Some(Phase::Restoring) && status.backup_check.is_none()
+        })
     {
         Err(State::Waiting(format!(
             "MainstayCluster {name} restores a backup"

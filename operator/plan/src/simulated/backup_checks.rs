@@ -1,0 +1,47 @@
+//! What the controller of backups does for `status.backupCheck`.
+
+use mainstay_operator_api::annotation::BACKUP_CHECK;
+
+use crate::backup_check::{Answer, Outcome};
+use crate::simulated::world::World;
+
+impl World {
+    /// Runs until the backup is verified, and the operator has recorded that it replaces the data.
+    pub fn begin_replacement(&mut self) {
+        for _ in 0..10 {
+            self.answer_backup_check();
+            self.reconcile();
+            if self.record().is_some_and(|it| it.old_data.is_some()) {
+                return;
+            }
+        }
+        panic!("{}", self.message("Reconciling"));
+    }
+
+    pub fn answer_backup_check(&mut self) {
+        let Some(check) = self.status.as_ref().and_then(|it| it.backup_check.clone()) else {
+            self.cluster.annotations.remove(BACKUP_CHECK);
+            return;
+        };
+        let earlier = Answer::to(&check, self.cluster.annotations.get(BACKUP_CHECK));
+        if !earlier.as_ref().is_none_or(|it| it.outcome.is_open()) {
+            return;
+        }
+        let outcome = match (&check.backup, &self.own_backups) {
+            _ if earlier.is_none() => Outcome::Running,
+            (Some(backup), _) if self.missing_backups.contains(backup) => {
+                Outcome::Failed("there is no such file".to_owned())
+            }
+            (Some(_), _) => Outcome::Verified,
+            (None, Ok(found)) => Outcome::Found(found.clone()),
+            (None, Err(why)) => Outcome::Hindered(why.clone()),
+        };
+        let answer = Answer {
+            check,
+            since: earlier.map_or(self.now, |earlier| earlier.since),
+            jobs: Vec::new(),
+            outcome,
+        };
+        self.annotate(BACKUP_CHECK, &serde_json::to_string(&answer).unwrap());
+    }
+}

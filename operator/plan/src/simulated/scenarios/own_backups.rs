@@ -1,0 +1,157 @@
+//! A cluster whose backups may be newer than the data with which it would start or recover.
+
+use mainstay_intent::newest::{BackupSource, BackupState, LogEnd, NewestBackup};
+use mainstay_intent::revision_of_clock;
+use mainstay_operator_api::annotation::{ALWAYS, IGNORE_BACKUPS, RECOVER_QUORUM};
+use mainstay_operator_api::recovery::Repair;
+
+use super::assert_becomes_ready;
+use crate::observed::RestoreView;
+use crate::simulated::people::Object;
+use crate::simulated::world::{BACKUP_REVISION, World};
+
+const YEAR: i64 = 365 * 24 * 3600;
+const HOURLY: &str = "hourly-1.db";
+
+fn new_cluster() -> World {
+    let mut world = World::for_people(3);
+    world.now = world.later(YEAR);
+    world
+}
+
+fn backup(source: BackupSource, revision: i64, index: u64) -> Vec<NewestBackup> {
+    let log = Some(LogEnd { term: 1, index });
+    vec![NewestBackup {
+        name: HOURLY.to_owned(),
+        state: Ok(BackupState {
+            source,
+            revision,
+            log,
+        }),
+    }]
+}
+
+/// Expects the refusal, and runs the command that it names.
+fn agree(world: &mut World, reason: &str) {
+    world.run_for(900);
+    assert_eq!(world.condition("Stalled"), format!("True {reason}"));
+    assert!(!world.has_quorum());
+    let message = world.message("Stalled");
+    let (_, value) = message.split_once(&format!("{IGNORE_BACKUPS}=")).unwrap();
+    world.annotate(IGNORE_BACKUPS, value);
+    assert_becomes_ready(world);
+}
+
+#[test]
+fn no_cluster_starts_empty_beside_its_backups() {
+    let found = Ok(backup(BackupSource::Cluster(1), 9, 9));
+    let unreadable = Err("the bucket refuses".to_owned());
+    for (backups, reason) in [(found, "BackupsFound"), (unreadable, "BackupsUnreadable")] {
+        let mut world = new_cluster();
+        world.own_backups = backups;
+        agree(&mut world, reason);
+        // The volumes are lost. Git applies the resource again, with the consent that was given for the earlier one.
+        for keeps_claims in [true, false] {
+            let consent = world.cluster.annotations[IGNORE_BACKUPS].clone();
+            world.delete(Object::Cluster);
+            world.annotate(IGNORE_BACKUPS, &consent);
+            world.volumes.retain(|_, _| keeps_claims);
+            world.volumes.values_mut().for_each(|it| it.data = None);
+            agree(&mut world, reason);
+        }
+    }
+}
+
+#[test]
+fn backups_do_not_stop_a_cluster_that_has_data_or_lasting_consent() {
+    let mut world = new_cluster();
+    world.own_backups = Err("the bucket refuses".to_owned());
+    world.annotate(IGNORE_BACKUPS, ALWAYS);
+    assert_becomes_ready(&mut world);
+    world.create_again();
+    assert_becomes_ready(&mut world);
+    assert_eq!(world.clusters_formed, 1);
+}
+
+#[test]
+fn a_refused_cluster_restores_the_backup_that_a_person_names() {
+    let mut world = new_cluster();
+    world.own_backups = Ok(backup(BackupSource::Cluster(1), BACKUP_REVISION + 9, 9));
+    world.settle();
+    assert_eq!(world.condition("Stalled"), "True BackupsFound");
+    // Not the newest one, but of the same cluster.
+    world.restore_from("nightly");
+    assert_becomes_ready(&mut world);
+}
+
+#[test]
+fn a_restore_that_was_left_in_git_does_not_replace_later_backups() {
+    let mut world = new_cluster();
+    world.restore_from("nightly");
+    world.now = world.later(YEAR);
+    let of_restored_cluster = revision_of_clock(world.now.into());
+    world.own_backups = Ok(backup(BackupSource::Cluster(1), of_restored_cluster, 9));
+    agree(&mut world.clone(), "BackupsFound");
+
+    // A file of unknown origin, as after a migration from etcd.
+    world.own_backups = Ok(backup(BackupSource::Cluster(1), 9, 9));
+    for (file, is_refused) in [("etcd.db", true), (HOURLY, false)] {
+        let mut world = world.clone();
+        world.restore_from(file);
+        if let RestoreView::Ready(source) = &mut world.restore {
+            source.own_time = None;
+        }
+        match is_refused {
+            true => agree(&mut world, "BackupsFound"),
+            false => assert_becomes_ready(&mut world),
+        }
+    }
+}
+
+/// Only `db-2` has its volume. The newest backup has `ahead` more entries than that member.
+fn lost_majority(ahead: u64) -> World {
+    let mut world = new_cluster();
+    world.settle();
+    (0..2).for_each(|ordinal| world.lose_volume(ordinal));
+    world.settle();
+    let data = world.volumes[&2].data.clone().unwrap();
+    let source = BackupSource::Members(vec![data.id]);
+    world.own_backups = Ok(backup(source, 9, data.applied + ahead));
+    world
+}
+
+#[test]
+fn a_recovery_refuses_a_survivor_that_is_older_than_a_backup() {
+    let requests: [fn(&mut World); 3] = [
+        |world| world.annotate(RECOVER_QUORUM, "0"),
+        |world| world.annotate(RECOVER_QUORUM, "0:2"),
+        |world| world.spec.recovery.quorum_loss = Repair::Automatic,
+    ];
+    for request in requests {
+        let mut current = lost_majority(0);
+        request(&mut current);
+        current.run_for(900);
+        assert_becomes_ready(&mut current);
+
+        let mut older = lost_majority(1);
+        request(&mut older);
+        agree(&mut older, "BackupsFound");
+
+        let mut unreadable = lost_majority(0);
+        unreadable.own_backups = Err("its node does not answer".to_owned());
+        request(&mut unreadable);
+        agree(&mut unreadable, "BackupsUnreadable");
+    }
+}
+
+#[test]
+fn the_backup_is_restored_instead_of_a_refused_survivor() {
+    let mut world = lost_majority(50);
+    world.annotate(RECOVER_QUORUM, "0");
+    world.settle();
+    assert_eq!(world.condition("Stalled"), "True BackupsFound");
+    world.replace_data(HOURLY);
+    assert_becomes_ready(&mut world);
+    let restored = world.record().unwrap().bootstrap.restore.as_deref();
+    assert_eq!(restored, Some(HOURLY));
+}
