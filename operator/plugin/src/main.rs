@@ -2,6 +2,10 @@
 //! request something, they change a resource, and the operator reacts to the change. Only `migrate` also connects to
 //! something else, its source. Start with `doctor.rs`.
 
+// Replaces `println!` and its relatives by macros that ignore a closed pipe. So a command finishes its changes under `| head`.
+#[macro_use(eprintln, print, println)]
+extern crate anstream;
+
 mod backup;
 mod certificate;
 mod completion;
