@@ -130,7 +130,7 @@ continuousBackup:
   enabled: false
   # How far back a restore can go.
   retention: 7d
-  # A Secret whose `key` encrypts the archive. Keep a copy outside of Kubernetes.
+  # A Secret whose `key` encrypts the archive and the backups in the bucket. Keep a copy outside of Kubernetes.
   encryptionKeySecret: ""
   # Requests and limits of the archiver. Default: those of a member.
   resources: {}

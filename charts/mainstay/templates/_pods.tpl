@@ -127,6 +127,8 @@ at /backups and /backups1. The volume "bucket" brings the bucket's variables, an
 */ -}}
 {{- define "mainstay.commandPod" -}}
 {{- $usesBucket := has "bucket" .volumes -}}
+{{- $hasKey := and $usesBucket (.root.Values.continuousBackup).encryptionKeySecret -}}
+{{- $volumes := $usesBucket | ternary (append .volumes "archive-key") .volumes -}}
 {{- /* AKS gives the identity of the ServiceAccount only to pods with this label. */ -}}
 {{- $urls := list (.root.Values.bucket).url .root.Values.restore.file .root.Values.restore.from | compact | join " " | lower -}}
 {{- $needsLabel := and $usesBucket .root.Values.serviceAccountName (not (.root.Values.bucket).existingSecret) (contains "az://" $urls) -}}
@@ -165,13 +167,17 @@ spec:
         - name: MAINSTAY_BUCKET_SETTINGS
           value: /etc/mainstay/bucket
         {{- end }}
+        {{- if $hasKey }}
+        - name: MAINSTAY_ENCRYPTION_KEY_FILE
+          value: /etc/mainstay/archive-key/key
+        {{- end }}
         {{- range (.root.Values.bucket).extraEnvVars }}
         - {{ toJson . }}
         {{- end }}
         {{- end }}
       resources: {{ toJson .root.Values.jobResources }}
       volumeMounts:
-        {{- include "mainstay.mounts" (list .root .volumes) | trim | nindent 8 }}
+        {{- include "mainstay.mounts" (list .root $volumes) | trim | nindent 8 }}
         {{- range $index, $_ := .claims }}
         - name: backups{{ default "" $index }}
           mountPath: /backups{{ default "" $index }}
@@ -182,7 +188,7 @@ spec:
           mountPath: /tmp
         {{- end }}
   volumes:
-    {{- include "mainstay.volumes" (list .root .volumes) | trim | nindent 4 }}
+    {{- include "mainstay.volumes" (list .root $volumes) | trim | nindent 4 }}
     {{- range $index, $_ := .claims }}
     - name: backups{{ default "" $index }}
       persistentVolumeClaim:

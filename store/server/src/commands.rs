@@ -17,7 +17,7 @@ use anyhow::Result;
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use mainstay_cli::{Exit, Output, stdio};
 
-use self::offline::{certs, documents, import, inspect, raise, restore, status};
+use self::offline::{certs, decrypt, documents, import, inspect, raise, restore, status};
 use self::online::{archive, doctor, keys, migrate, store, top, usage};
 use crate::flags::help;
 
@@ -101,6 +101,8 @@ enum Snapshot {
     Restore(restore::Arguments),
     /// Prints the --bump-revision with which etcdutl restores a backup so that no revision is used twice.
     BumpRevision(raise::BumpArguments),
+    /// Turns an encrypted backup into a file in etcd's format.
+    Decrypt(decrypt::Arguments),
 }
 
 /// The program with its commands, without the flags of a member.
@@ -137,6 +139,7 @@ fn run(command: Command) -> Result<Exit> {
             Snapshot::Status(arguments) => status::run(&arguments),
             Snapshot::Restore(arguments) => restore::run(&arguments),
             Snapshot::BumpRevision(arguments) => raise::print_bump(&arguments),
+            Snapshot::Decrypt(arguments) => decrypt::run(&arguments),
         },
         Command::Archive { action } => archive::run(action),
         Command::Store { action } => online::block_on(store::run(action)),

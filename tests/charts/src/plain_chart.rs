@@ -88,8 +88,34 @@ pub fn check_values(helm: &Helm) -> Result<()> {
         programs::expect_error(result, &["schema", word]).context(*value)?;
     }
     check_azure_label(helm)?;
+    check_encryption_key(helm)?;
     let without_image = template(helm, "db", &["image.repository="]);
     programs::expect_error(without_image, &["set image.repository"])
+}
+
+/// The pods that store and read backups in the bucket get the key of the archive.
+fn check_encryption_key(helm: &Helm) -> Result<()> {
+    for (values, expected) in [
+        (
+            "bucket.url=s3://b/p,continuousBackup.encryptionKeySecret=key",
+            true,
+        ),
+        ("bucket.url=s3://b/p", false),
+    ] {
+        for object in template(helm, "db", &[values, "backup.enabled=true"])? {
+            let text = object.to_string();
+            if text.contains("s3://b/p") && text.contains("containers")
+                || manifest::kind(&object) == "CronJob"
+            {
+                let parts = ["MAINSTAY_ENCRYPTION_KEY_FILE", r#""secretName":"key""#];
+                ensure!(
+                    parts.map(|part| text.contains(part)) == [expected; 2],
+                    "{values}: {text}"
+                );
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Only pods that reach Azure with the identity of their ServiceAccount get it.

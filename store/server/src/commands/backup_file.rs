@@ -5,8 +5,9 @@ use std::fs::File;
 use std::io::{self, IsTerminal as _, Seek};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use mainstay_apply::DEFAULT_STORE_NAME;
+use mainstay_archive::{Key, encrypted_backup};
 use mainstay_bucket::{Bucket, Location};
 use mainstay_cli::stdio::{self, BinaryOutput};
 use mainstay_cli::{Output, Usage};
@@ -72,6 +73,34 @@ fn copy_of_input() -> Result<File> {
 
 /// Each call downloads the backup again if it is in a bucket.
 pub fn open(path: &Path) -> Result<File> {
+    open_with_key(path, None)
+}
+
+/// Like [`open`], but decrypts a backup that is encrypted.
+pub fn open_with_key(path: &Path, key: Option<&Key>) -> Result<File> {
+    let (file, name) = (open_as_stored(path)?, path.display());
+    let needed = match file.metadata()?.is_file() {
+        true => encrypted_backup::key_id(&file)?,
+        false => None,
+    };
+    match (needed, key) {
+        (None, _) => Ok(file),
+        (Some(id), None) => bail!(
+            "{name} is encrypted with the key that has the id {id}; first run `mainstay snapshot decrypt`, or in the \
+             chart set continuousBackup.encryptionKeySecret"
+        ),
+        (Some(_), Some(key)) => {
+            let mut plain = temporary()?;
+            encrypted_backup::decrypt(&file, key, &plain)
+                .with_context(|| format!("cannot decrypt {name}"))?;
+            plain.rewind()?;
+            Ok(plain)
+        }
+    }
+}
+
+/// Like [`open`], but leaves an encrypted backup as it is.
+pub fn open_as_stored(path: &Path) -> Result<File> {
     if stdio::is_dash(path) {
         return copy_of_input();
     }
@@ -96,12 +125,18 @@ pub enum NewBackup {
     InBucket {
         bucket: Bucket,
         url: PathBuf,
+        key: Option<Key>,
         file: File,
     },
 }
 
 impl NewBackup {
     pub fn create(destination: &Path) -> Result<NewBackup> {
+        NewBackup::create_with_key(destination, None)
+    }
+
+    /// The key applies only to a bucket.
+    pub fn create_with_key(destination: &Path, key: Option<Key>) -> Result<NewBackup> {
         Ok(match Location::open(destination)? {
             _ if stdio::is_dash(destination) => NewBackup::Piped {
                 out: BinaryOutput::new("a backup")?,
@@ -112,6 +147,7 @@ impl NewBackup {
                 file: local_copy(&bucket, destination)?,
                 url: destination.to_owned(),
                 bucket,
+                key,
             },
         })
     }
@@ -152,7 +188,18 @@ impl NewBackup {
         match self {
             NewBackup::Local(new) => new.rename(),
             NewBackup::Piped { out, file } => out.send(&file).map(|()| "-".into()),
-            NewBackup::InBucket { bucket, url, file } => {
+            NewBackup::InBucket {
+                bucket,
+                url,
+                key,
+                mut file,
+            } => {
+                if let Some(key) = key {
+                    let encrypted = temporary()?;
+                    encrypted_backup::encrypt(&file, &key, &encrypted)
+                        .context("cannot encrypt the backup in TMPDIR")?;
+                    file = encrypted;
+                }
                 let _bar = progress::step("uploading");
                 transfer(async { bucket.upload("", &file, signals::install()?.recv()).await })
                     .with_context(|| format!("cannot store {}", url.display()))?;

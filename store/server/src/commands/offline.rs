@@ -1,6 +1,7 @@
 //! The commands that work on files, and need no running member.
 
 pub mod certs;
+pub mod decrypt;
 pub mod documents;
 pub mod import;
 pub mod inspect;

@@ -7,6 +7,7 @@
 //! A Helm release can pin the image of the version before its chart. So the chart passes new input in variables, and never in new arguments.
 
 mod backup;
+mod backup_key;
 mod config;
 mod continue_alone;
 mod files;

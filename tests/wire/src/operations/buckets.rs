@@ -36,6 +36,7 @@ pub fn cases(_: &Flags) -> Vec<Case> {
             listings::refused_and_unlisted,
         ),
         case("a condition that is not implemented", quirks::no_conditions),
+        case("a key encrypts scheduled backups", scheduled::encryption),
         case("a retention policy", scheduled::retention_policy),
         case("a range that is ignored", quirks::ignored_range),
         case("a cut download without ranges", quirks::cut_download),

@@ -18,6 +18,7 @@ use mainstay_connect::backup::{NewFile, save};
 use mainstay_snapshot::trailer;
 
 use super::Waiting;
+use super::backup_key;
 use super::config::Config;
 use super::lineage::{TIME_FORMAT, cluster_of, commit, next_stamp, split_continued};
 use super::shelf::{Saved, Shelf};
@@ -116,7 +117,7 @@ async fn download(client: &Client, shelf: &Shelf, name: &str) -> Result<()> {
         let backup = match shelf.is_local() {
             // The temporary name is always the same, so that the next run removes the file of a killed one.
             true => NewBackup::Local(NewFile::create(&shelf.path("new"))?.named(shelf.path(name))),
-            false => NewBackup::create(&shelf.path(name))?,
+            false => NewBackup::create_with_key(&shelf.path(name), backup_key::read()?)?,
         };
         let snapshot = client.maintenance().snapshot().await?;
         let mut size = 0;

@@ -6,9 +6,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use clap::Subcommand;
 
+use super::backup_key;
 use super::config::Config;
 use super::shelf::{Saved, Shelf};
-use crate::commands::backup_file;
 
 /// A forgotten pod must not keep the volume from the backups for long.
 const LIFETIME: Duration = Duration::from_secs(1800);
@@ -67,7 +67,7 @@ pub async fn run(config: &Config, action: &Action) -> Result<()> {
                 "a terminal would damage the backup; run `kubectl exec` without -t"
             );
             let path = shelf.path(&find(&shelf, name).await?.name);
-            io::copy(&mut backup_file::open(&path)?, &mut out)?;
+            io::copy(&mut backup_key::open(&path)?, &mut out)?;
         }
         Action::Delete { name } => shelf.delete(&find(&shelf, name).await?).await?,
     }

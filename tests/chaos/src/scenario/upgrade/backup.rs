@@ -57,6 +57,25 @@ pub async fn open(name: &str, options: &Options, tally: &mut Tally) -> anyhow::R
     Ok(())
 }
 
+/// The frozen file is the backup of `4f24a158` in the format that the operator stores with a key.
+pub async fn open_encrypted(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
+    let folder = options.directory.join("backups");
+    let expected = frozen::unpack("4f24a158-backup", &folder)?;
+    let encrypted = frozen::files("encrypted-backup.db")?;
+    let (key, plain) = (folder.join("key"), folder.join("decrypted.db"));
+    fs::write(&key, frozen::KEY)?;
+    let mut cluster = frozen::prepare(options)?;
+    let mut decrypt = Command::new(&cluster.members[0].program);
+    decrypt
+        .args(["snapshot", "decrypt"])
+        .args([&encrypted, &plain]);
+    command::output(decrypt.arg("--encryption-key-file").arg(key))?;
+    restore(&mut cluster, &plain).await?;
+    let found = describe(&cluster).await?;
+    frozen::compare(tally, "the restored cluster", &found, &expected);
+    Ok(())
+}
+
 pub async fn open_stores(name: &str, options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
     let folder = options.directory.join("backups");
     let expected = frozen::unpack(name, &folder)?;

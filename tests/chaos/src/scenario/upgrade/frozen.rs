@@ -30,7 +30,7 @@ use crate::{
 
 /// The index of the first release that has stores and archives.
 const FIRST_WITH_STORES: usize = 2;
-const KEY: Option<&str> = Some("the key of all frozen archives, which is no secret");
+pub const KEY: &str = "the key of all frozen archives, which is no secret";
 const FOLDER: &str = "tests/chaos/data";
 /// Set this variable to the commit of a release to write its files, with the server in `MAINSTAY_BIN`.
 const FREEZE: &str = "MAINSTAY_FREEZE";
@@ -53,7 +53,11 @@ const KINDS: [(Kind, &str, usize); 6] = [
     (Kind::Stores, "-stores", FIRST_WITH_STORES),
     (Kind::StoreBackups, "-store-backups", FIRST_WITH_STORES),
     (Kind::Archive(None), "-archive", FIRST_WITH_STORES),
-    (Kind::Archive(KEY), "-encrypted-archive", FIRST_WITH_STORES),
+    (
+        Kind::Archive(Some(KEY)),
+        "-encrypted-archive",
+        FIRST_WITH_STORES,
+    ),
 ];
 
 impl Kind {
@@ -94,7 +98,12 @@ pub fn cases() -> Vec<Case> {
         let releases = RELEASES[first..].iter();
         releases.map(move |release| kind.open_case(format!("{release}{end}")))
     };
-    KINDS.into_iter().flat_map(of_kind).collect()
+    let encrypted = scenario("frozen encrypted-backup", backup::open_encrypted);
+    KINDS
+        .into_iter()
+        .flat_map(of_kind)
+        .chain([encrypted])
+        .collect()
 }
 
 /// A command of the member's program that connects to the member as root. Spaces separate the words of `line`.
@@ -283,7 +292,7 @@ pub fn unpack(name: &str, directory: &Path) -> anyhow::Result<String> {
     Ok(fs::read_to_string(files.with_extension("txt"))?)
 }
 
-fn files(name: &str) -> anyhow::Result<PathBuf> {
+pub fn files(name: &str) -> anyhow::Result<PathBuf> {
     Ok(paths::checkout()?.join(FOLDER).join(name))
 }
 

@@ -10,6 +10,7 @@ use mainstay_harness::command::CommandOutput;
 use mainstay_harness::process::wait_async;
 use parking_lot::Mutex;
 use serde_json::json;
+use tokio::process::Command;
 use tokio::time::sleep;
 
 use super::listings::{self, Ending};
@@ -19,13 +20,18 @@ use crate::operations::archive::fixture::WAIT;
 use crate::support::command;
 use crate::support::options::Options;
 
-async fn run_job(s3: &S3) -> Result<CommandOutput> {
+fn pod_command(s3: &S3) -> Result<Command> {
     let cluster = &s3.fixture.cluster;
     let file = cluster.dir().join("config.json");
-    let config = json!({"members": [], "volume": cluster.dir(), "endpoint": cluster.members[0].client_url()});
+    let config = json!({"members": [], "volume": cluster.dir(), "backups": "s3://backups/jobs", "endpoint": cluster.members[0].client_url()});
     fs::write(&file, config.to_string())?;
     let mut job = s3.fixture.mainstay("pod");
     job.arg("--config").arg(file);
+    Ok(job)
+}
+
+async fn run_job(s3: &S3) -> Result<CommandOutput> {
+    let mut job = pod_command(s3)?;
     job.args(["backup", "s3://backups/jobs", "--keep=2"]);
     command::run(&mut job, "", command::LIMIT).await
 }
@@ -39,6 +45,52 @@ async fn back_up(s3: &S3) -> Result<Vec<String>> {
     let output = run_job(s3).await?;
     ensure!(output.success(), "the Job failed: {output:?}");
     s3.names("jobs", ".db")
+}
+
+pub async fn encryption(options: &Options) -> Result<()> {
+    const VARIABLE: &str = "MAINSTAY_ENCRYPTION_KEY_FILE";
+    let mut s3 = S3::start(options).await?;
+    let dir = s3.fixture.cluster.dir().to_owned();
+    let (key, other_key, copy) = (dir.join("key"), dir.join("other"), dir.join("copy.db"));
+    fs::write(&key, "k".repeat(32))?;
+    fs::write(&other_key, "o".repeat(32))?;
+    back_up(&s3).await?;
+    s3.fixture
+        .variables
+        .insert(VARIABLE, key.display().to_string());
+    let names = back_up(&s3).await?;
+    let status = async |file: &std::path::Path| {
+        let mut status = s3.fixture.mainstay("snapshot");
+        command::run(status.arg("status").arg(file), "", command::LIMIT).await
+    };
+    for (name, is_encrypted) in names.iter().zip([false, true]) {
+        let output = status(&s3.path(&format!("jobs/{name}"))).await?;
+        ensure!(
+            output.stderr.contains("snapshot decrypt") == is_encrypted,
+            "{output:?}"
+        );
+        let mut get = pod_command(&s3)?;
+        get.args(["files", "get", name]);
+        fs::write(&copy, get.output().await?.stdout)?;
+        ensure!(
+            status(&copy).await?.success(),
+            "{name} was not printed as a plain backup"
+        );
+    }
+    for (key, is_right) in [(other_key, false), (key, true)] {
+        let (mut decrypt, plain) = (s3.fixture.mainstay("snapshot"), dir.join("plain.db"));
+        decrypt
+            .arg("decrypt")
+            .arg(format!("s3://backups/jobs/{}", names[1]));
+        decrypt.arg(&plain).arg("--encryption-key-file").arg(key);
+        let output = command::run(&mut decrypt, "", command::LIMIT).await?;
+        ensure!(
+            output.stderr.contains("wrong key") != is_right,
+            "{output:?}"
+        );
+        ensure!(plain.exists() == is_right && status(&plain).await?.success() == is_right);
+    }
+    Ok(())
 }
 
 pub async fn truncated_listing(options: &Options) -> Result<()> {

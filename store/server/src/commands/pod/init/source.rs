@@ -10,9 +10,8 @@ use mainstay_archive::Restore;
 use mainstay_proto::admin::Stamp;
 use tokio::io::AsyncRead;
 
-use crate::commands::backup_file;
 use crate::commands::online::archive::Location;
-use crate::commands::pod::{config::Config, lineage, shelf::Shelf};
+use crate::commands::pod::{backup_key, config::Config, lineage, shelf::Shelf};
 use crate::data_dir::parent;
 
 pub type Backup = Box<dyn AsyncRead + Unpin>;
@@ -155,9 +154,9 @@ async fn open_backup(path: &Path) -> Result<File> {
             .with_context(|| parent(path).display().to_string())?
             .name;
         println!("restoring {newest}");
-        return backup_file::open(&shelf.path(newest));
+        return backup_key::open(&shelf.path(newest));
     }
-    match backup_file::open(path) {
+    match backup_key::open(path) {
         Ok(file) => Ok(file),
         Err(error) => Err(error.context(match shelf.names().await {
             Ok(names) => format!("cannot open {path:?} (the directory has {names:?})"),
