@@ -997,7 +997,6 @@ spec:
               recovery:
                 default:
                   failedMember: Automatic
-                  noSpace: Automatic
                   quorumLoss: Manual
                   replaceAfterSeconds: 600
                 description: What the operator repairs automatically when members fail.
@@ -1012,10 +1011,9 @@ spec:
                     - Manual
                     type: string
                   noSpace:
-                    default: Automatic
                     description: |-
-                      What to do when the quota is exceeded. `Automatic` compacts old revisions, at most every 10 minutes, and disarms
-                      the alarm if this freed enough space. Default: `Automatic`.
+                      What to do when the quota is exceeded. `Automatic` erases the whole history if that frees enough space, at most every 10
+                      minutes. Default: `Automatic` with `spec.compaction`, otherwise `Manual`.
                     enum:
                     - Automatic
                     - Manual
@@ -2282,7 +2280,7 @@ spec:
                 type: string
               conditions:
                 description: |-
-                  `Available`, `Reconciling`, `Stalled`, `Degraded`, `TLSReady`, `QuorumLost`, `Ready`, `Colocated` and `Standby`. A hibernated or
+                  `Available`, `Reconciling`, `Stalled`, `Degraded`, `TLSReady`, `QuorumLost`, `Ready`, `Colocated`, `Standby` and `SpaceLow`. A hibernated or
                   paused cluster is `Ready`, because it matches the spec.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.

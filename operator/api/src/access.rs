@@ -74,6 +74,10 @@ pub struct MainstayUserSpec {
     /// A client certificate that identifies the user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<CertificateSpec>,
+    /// Issue and renew the certificate even while the cluster has no authentication. It then gives access to all keys,
+    /// whatever `roles` says.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_full_access: bool,
     /// What happens to the user in the cluster when this resource is deleted. Default: `Delete`.
     #[serde(default = "default_when_deleted")]
     pub when_deleted: Retention,

@@ -9,7 +9,7 @@ use crate::bootstrap::BootstrapSpec;
 use crate::maintenance::MaintenanceWindow;
 use crate::name_schema::NameSchema;
 use crate::pod_template::{DisruptionBudgetSpec, PodTemplateSpec};
-use crate::recovery::RecoverySpec;
+use crate::recovery::{RecoverySpec, Repair};
 use crate::scheduling::SchedulingSpec;
 use crate::secret::PasswordRef;
 use crate::server::{CompactionSpec, ServerSpec};
@@ -244,6 +244,14 @@ impl MainstayClusterSpec {
     pub fn quota_bytes(&self) -> u64 {
         let given = self.quota.as_deref().and_then(crate::quantity::bytes);
         given.unwrap_or_else(|| SERVER_QUOTA.min(self.storage.max_bytes() / 2))
+    }
+
+    /// Whether the operator may erase the history of a full store.
+    pub fn no_space(&self) -> Repair {
+        self.recovery.no_space.unwrap_or(match self.compaction {
+            Some(_) => Repair::Automatic,
+            None => Repair::Manual,
+        })
     }
 
     /// Whether the cluster continues with the volumes of a former one.

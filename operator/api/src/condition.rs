@@ -30,10 +30,12 @@ pub enum ConditionType {
     /// The cluster refuses its clients because of a live migration. A cluster that was never a standby does not have this
     /// condition.
     Standby,
+    /// The database uses much of its quota. This does not change `Ready`. The condition exists only while it is true.
+    SpaceLow,
 }
 
 impl ConditionType {
-    pub const ALL: [ConditionType; 9] = [
+    pub const ALL: [ConditionType; 10] = [
         ConditionType::Available,
         ConditionType::Reconciling,
         ConditionType::Stalled,
@@ -43,6 +45,7 @@ impl ConditionType {
         ConditionType::Ready,
         ConditionType::Colocated,
         ConditionType::Standby,
+        ConditionType::SpaceLow,
     ];
 }
 
@@ -58,6 +61,7 @@ impl fmt::Display for ConditionType {
             ConditionType::Ready => "Ready",
             ConditionType::Colocated => "Colocated",
             ConditionType::Standby => "Standby",
+            ConditionType::SpaceLow => "SpaceLow",
         })
     }
 }
@@ -150,6 +154,8 @@ reasons! {
     TooManyReplacements,
     /// The cluster rejects writes because the quota is exceeded.
     SpaceExhausted,
+    /// The database uses much of its quota.
+    QuotaNear,
     /// The data of a member differs from that of the others.
     DataCorrupt,
     /// There are volumes of a former cluster with this name.
@@ -200,6 +206,10 @@ reasons! {
     CertificatesExpiring,
     /// A certificate has expired.
     CertificatesExpired,
+    /// A CA is being replaced, and clients may need new files.
+    AuthorityChanging,
+    /// A certificate lacks a name that the spec requires.
+    NamesMissing,
     /// So many members run on one node that the others are no quorum.
     SameNode,
     /// All members run in one zone.

@@ -21,10 +21,11 @@ pub struct RecoverySpec {
     /// if only the lost members had it. Default: `Manual`.
     #[serde(default = "manual")]
     pub quorum_loss: Repair,
-    /// What to do when the quota is exceeded. `Automatic` compacts old revisions, at most every 10 minutes, and disarms
-    /// the alarm if this freed enough space. Default: `Automatic`.
-    #[serde(default = "automatic")]
-    pub no_space: Repair,
+    /// What to do when the quota is exceeded. `Automatic` erases the whole history if that frees enough space, at most every 10
+    /// minutes. Default: `Automatic` with `spec.compaction`, otherwise `Manual`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Repair")]
+    pub no_space: Option<Repair>,
 }
 
 /// Whether the operator repairs something itself.
@@ -54,7 +55,7 @@ impl Default for RecoverySpec {
             failed_member: automatic(),
             replace_after_seconds: default_replace_after(),
             quorum_loss: manual(),
-            no_space: automatic(),
+            no_space: None,
         }
     }
 }

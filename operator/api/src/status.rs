@@ -80,7 +80,7 @@ pub struct MainstayClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub members: Vec<MemberStatus>,
-    /// `Available`, `Reconciling`, `Stalled`, `Degraded`, `TLSReady`, `QuorumLost`, `Ready`, `Colocated` and `Standby`. A hibernated or
+    /// `Available`, `Reconciling`, `Stalled`, `Degraded`, `TLSReady`, `QuorumLost`, `Ready`, `Colocated`, `Standby` and `SpaceLow`. A hibernated or
     /// paused cluster is `Ready`, because it matches the spec.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]

@@ -105,11 +105,18 @@ fn certificate(
     let chain = read_pem(secret, "tls.crt");
     let parsed = ParsedCertificate::read(chain.first()?)?;
     let trusted = read_pem(secret, "ca.crt");
+    let missing = missing_names(cluster, secret, names);
+    // An address has several notations.
+    let mut extra_names = cluster.spec.tls.extra_sans.iter().map(|name| {
+        let address = name.parse::<std::net::IpAddr>();
+        address.map_or_else(|_| name.clone(), |address| address.to_string())
+    });
     Some(Certificate {
         issuer: issuer(&chain, &trusted).unwrap_or_default(),
         not_after: timestamp(parsed.not_after),
         bundle: fingerprints(&trusted),
-        missing_names: names.iter().any(|name| !has_name(cluster, &parsed, name)),
+        missing_names: !missing.is_empty(),
+        missing_extra_names: extra_names.any(|name| missing.contains(&name.as_str())),
         fingerprint: parsed.fingerprint,
     })
 }

@@ -22,7 +22,9 @@ mod places;
 mod pods;
 mod problems;
 mod record;
+mod refusals;
 pub mod restore;
+mod survey;
 mod volumes;
 
 pub use cluster::{Reader, observe_cluster};

@@ -22,7 +22,7 @@ use mainstay_operator_plan::step::Part;
 use crate::members::{self, MemberPod, MemberResponses};
 use crate::objects::{self, ObjectSelector, Objects};
 use crate::{
-    Error, auth, certificates, persistent_volumes, pods, problems, record, restore, volumes,
+    Error, auth, certificates, persistent_volumes, pods, problems, record, restore, survey, volumes,
 };
 
 /// The finalizer of Kubernetes for a foreground deletion.
@@ -137,6 +137,7 @@ pub async fn observe(source: &Source<'_>) -> Result<Observation, Error> {
     if let (MemberView::Unknown(reason), Err(why)) = (&mut members, &credentials) {
         reason.clone_from(why);
     }
+    survey::add(&cluster.spec, &mut members, &responses).await;
     let auth = cluster.spec.auth.as_ref();
     let (auth, password) = auth::read(auth, &objects, record.as_ref(), &members, &responses).await;
     let pods = pods::read(source.client, &objects.pods).await;
@@ -384,6 +385,8 @@ fn member_status(status: &Status, response: &MemberResponses) -> MemberStatus {
         learner: status.is_learner,
         alarms: alarms.collect(),
         is_index_full: metrics.is_some_and(|metrics| metrics.is_index_full),
+        quota: Some(size(status.db_size_quota)).filter(|quota| *quota > 0),
+        survey: None,
     }
 }
 

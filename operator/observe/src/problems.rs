@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod as ApiPod, Secret};
 use k8s_openapi::api::storage::v1::StorageClass;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -16,7 +17,7 @@ use mainstay_operator_plan::observed::{NO_SPACE, Pod, Problem};
 
 use crate::objects::Objects;
 use crate::observation::Source;
-use crate::{certificates, pods};
+use crate::{certificates, pods, refusals};
 
 /// The kubelet's reasons if it cannot pull an image.
 const IMAGE_REASONS: &[&str] = &[
@@ -253,13 +254,23 @@ fn restore_failure(pod: &ApiPod) -> Option<Problem> {
     })
 }
 
-/// If a StatefulSet cannot create its pods, only its events contain the reason.
+/// If a StatefulSet cannot create its pods, its status does not contain the reason.
 async fn rejected_pods(source: &Source<'_>, objects: &Objects) -> Option<Problem> {
     let set = objects.workload.as_ref()?;
-    let replicas = set.spec.as_ref()?.replicas.unwrap_or(1);
-    if i32::try_from(objects.pods.len()).unwrap_or(i32::MAX) >= replicas {
-        return None;
-    }
+    let replicas = u32::try_from(set.spec.as_ref()?.replicas.unwrap_or(1)).ok()?;
+    let missing = (0..replicas).find(|ordinal| !objects.pods.contains_key(ordinal))?;
+    let error = match refusals::of_member(source.client, set, missing).await {
+        Some(error) => error,
+        // A policy can refuse only the requests of the StatefulSet's controller.
+        None => recent_creation_error(source, set).await?,
+    };
+    Some(Problem {
+        reason: Reason::PodsRefused,
+        message: format!("the API server rejects the pods: {error}"),
+    })
+}
+
+async fn recent_creation_error(source: &Source<'_>, set: &StatefulSet) -> Option<String> {
     let namespace = source.cluster.namespace().unwrap_or_default();
     // Events stay for an hour. One from before the last change of the StatefulSet, or of readiness, is about an earlier attempt.
     let writes = set
@@ -272,11 +283,7 @@ async fn rejected_pods(source: &Source<'_>, objects: &Objects) -> Option<Problem
         .filter_map(|write| write.time.as_ref())
         .chain(ready.map(|it| &it.last_transition_time))
         .max();
-    let error = pod_creation_error(source.client, &namespace, &set.uid()?, since).await?;
-    Some(Problem {
-        reason: Reason::PodsRefused,
-        message: format!("the API server rejects the pods: {error}"),
-    })
+    pod_creation_error(source.client, &namespace, &set.uid()?, since).await
 }
 
 /// Why the API server last refused to create a pod for the StatefulSet or Job with this UID, if that was not before `since`.

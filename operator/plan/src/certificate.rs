@@ -10,6 +10,7 @@ use mainstay_operator_api::tls::TlsSource;
 use crate::decision::{Decision, step_without_status};
 use crate::observed::{Certificate, Leaf, Plane};
 use crate::record::RotationPhase;
+use crate::rotation;
 use crate::step::{Step, TlsStep};
 use crate::view::ClusterView;
 
@@ -97,6 +98,59 @@ fn expires_soon(view: &ClusterView<'_>, certificate: &Certificate) -> bool {
     let renew_before = DAY * view.observed.spec.tls.renew_before_days;
     let time_left = certificate.not_after.duration_since(view.now());
     time_left <= jiff::SignedDuration::try_from(renew_before).unwrap_or_default()
+}
+
+/// The warning while clients must load new files, or while the operator replaces a CA whose key it does not have.
+pub(crate) fn change_of_authority(view: &ClusterView<'_>) -> Option<String> {
+    let lost = Plane::ALL
+        .into_iter()
+        .find_map(|plane| lost_ca(view, plane));
+    match (lost, rotation::notice_for_clients(view)) {
+        (Some(lost), Some(notice)) => Some(format!("{lost}; {notice}")),
+        (lost, notice) => lost.or(notice),
+    }
+}
+
+/// Says so if certificates in use are from a CA that cannot sign any more, for example because somebody has deleted its Secret.
+fn lost_ca(view: &ClusterView<'_>, plane: Plane) -> Option<String> {
+    let tls = &view.observed.tls;
+    let signing = &tls.cas.get(&plane)?.signing.fingerprint;
+    let mut leaves = tls.leaves.iter().filter(|(leaf, _)| leaf.plane() == plane);
+    let waits = leaves.any(|(leaf, it)| it.issuer != *signing && !can_replace(view, *leaf, it));
+    let suffix = match plane {
+        Plane::Client => "ca",
+        Plane::Peer => "peer-ca",
+    };
+    let cluster = &view.observed.cluster.name;
+    waits.then(|| {
+        format!("Secret {cluster}-{suffix} does not have the CA that has signed the certificates in use, so a new CA replaces it")
+    })
+}
+
+/// `None` if the certificates that the operator issues have all names of `tls.extraSANs`.
+pub(crate) fn why_names_are_missing(view: &ClusterView<'_>) -> Option<String> {
+    if view.observed.spec.tls.source != TlsSource::Operator {
+        return None;
+    }
+    let mut leaves = view.observed.tls.leaves.iter();
+    let (leaf, _) = leaves.find(|(_, certificate)| certificate.missing_extra_names)?;
+    let why = match lost_ca(view, leaf.plane()) {
+        None => "it is being issued again".to_owned(),
+        Some(lost) => {
+            let deadline = rotation::deadline_for_clients(view);
+            let when = deadline.map_or("soon".to_owned(), |time| {
+                time.strftime("on %Y-%m-%d").to_string()
+            });
+            format!(
+                "{lost}. The new CA issues the certificate {when}. To get it now, put the old Secret back, or set the \
+                 annotation {}, after which all clients must load new files",
+                annotation::ROTATE_CA
+            )
+        }
+    };
+    Some(format!(
+        "a certificate of the members lacks a name of tls.extraSANs: {why}"
+    ))
 }
 
 /// Issues all certificates again if the annotation `ROTATE_CERTIFICATES` requests it. The request is done when all certificates

@@ -5,8 +5,9 @@ use mainstay_operator_api::condition::{ConditionType, Reason};
 use mainstay_operator_api::status::Phase;
 use mainstay_operator_api::tls::TlsSource;
 
+use crate::alarm;
 use crate::auth;
-use crate::certificate::DAY;
+use crate::certificate::{self, DAY};
 use crate::colocation;
 use crate::decision::{Activity, Decision};
 use crate::external_certificates;
@@ -67,6 +68,12 @@ pub(crate) fn all(
             (ConditionType::Standby, state(status, reason, message))
         }),
     );
+    rows.extend(alarm::warning(view).map(|message| {
+        (
+            ConditionType::SpaceLow,
+            state("True", Reason::QuotaNear, message),
+        )
+    }));
     rows.drain(..)
         .map(|(kind, state)| to_condition(view, kind, state, generation))
         .map(|condition| keep_old_condition_if_no_activity(view, decision, condition))
@@ -330,11 +337,17 @@ fn tls(view: &ClusterView<'_>) -> ConditionState {
             format!("a certificate has expired on {date}"),
         );
     }
+    if let Some(message) = certificate::why_names_are_missing(view) {
+        return state("False", Reason::NamesMissing, message);
+    }
     if let Some((days, advice)) = expiry_warning(view)
         && view.time_until(expiry) <= DAY * days
     {
         let message = format!("a certificate expires on {date}: {advice}");
         return state("True", Reason::CertificatesExpiring, message);
+    }
+    if let Some(message) = certificate::change_of_authority(view) {
+        return state("True", Reason::AuthorityChanging, message);
     }
     state(
         "True",

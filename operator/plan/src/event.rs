@@ -28,7 +28,8 @@ pub(crate) fn transitions(
             continue;
         };
         let event = Event {
-            warning: is_warning(&condition.type_, &condition.status),
+            warning: is_warning(&condition.type_, &condition.status)
+                || *reason == Reason::AuthorityChanging,
             reason: *reason,
             note: condition.message.clone(),
         };
@@ -45,6 +46,7 @@ fn is_warning(kind: &str, status: &str) -> bool {
         ConditionType::Degraded,
         ConditionType::QuorumLost,
         ConditionType::Colocated,
+        ConditionType::SpaceLow,
     ];
     let is_bad = |kinds: &[ConditionType]| kinds.iter().any(|bad| bad.to_string() == kind);
     // `Standby` is also unknown during each restore and hibernation.

@@ -2,15 +2,14 @@
 
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::quantity::{self, Bytes};
-use mainstay_operator_api::recovery::Repair;
 use mainstay_operator_api::storage::RESTORE_FACTOR;
 
 use crate::observed::{Alarm, AlarmKind, Observed, PodPhase};
 use crate::record::MemberPhase;
 use crate::view::ClusterView;
 use crate::{
-    deletion, failure, maintenance_window, older_member, progress, quota, restore_request,
-    restore_space, standby, stranded, version, volume, volume_growth,
+    alarm, deletion, failure, maintenance_window, older_member, progress, quota, restore_request,
+    restore_space, stranded, version, volume, volume_growth,
 };
 
 /// A problem that needs attention.
@@ -148,21 +147,13 @@ fn full_store(view: &ClusterView<'_>) -> Option<Finding> {
     }
     if members.status.values().any(|status| status.is_index_full) {
         let message = format!(
-            "the index of keys needs more than half of a member's memory, so the database refuses writes (NOSPACE on {}): \
-             delete keys, or raise the memory limit in spec.resources",
-            names.join(", ")
+            "the index of keys needs more than half of a member's memory, so the database refuses writes (NOSPACE on {}): {}",
+            names.join(", "),
+            alarm::advice(view, "raise the memory limit in spec.resources")
         );
         return Some(finding(Reason::SpaceExhausted, message));
     }
-    let advice = match view.observed.spec.recovery.no_space {
-        Repair::Automatic if standby::is_standby(view) => {
-            "a standby keeps the history of its source, so raise spec.quota"
-        }
-        Repair::Automatic => {
-            "the operator compacts the history; if that does not free enough space, delete keys or raise spec.quota"
-        }
-        Repair::Manual => "compact, delete keys or raise spec.quota, then run etcdctl alarm disarm",
-    };
+    let advice = alarm::advice(view, "raise spec.quota");
     Some(finding(
         Reason::SpaceExhausted,
         format!(

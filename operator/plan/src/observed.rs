@@ -275,6 +275,19 @@ pub struct MemberStatus {
     pub alarms: Vec<Alarm>,
     /// Its index of keys needs more memory than it may use, so it raises NOSPACE.
     pub is_index_full: bool,
+    /// The quota with which it runs. `None` if it reports none.
+    pub quota: Option<u64>,
+    /// Only the leader is asked for this, and only while the operator may compact a full store.
+    pub survey: Option<Survey>,
+}
+
+/// What a compaction of the whole history would do.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Survey {
+    /// The size of all stores afterwards.
+    pub remaining_bytes: u64,
+    pub remaining_revisions: u64,
+    pub erased_revisions: u64,
 }
 
 /// A cluster that refuses its clients because of a live migration.

@@ -170,14 +170,16 @@ fn diagnose_from_status(cluster: &MainstayCluster, why: &str) -> Diagnosis {
 /// Reason and message of each bad condition, without duplicates. Skips a condition if the operator is already working
 /// on its reason, or if the reason needs no action by the user.
 fn problems_in(status: &MainstayClusterStatus) -> Vec<(String, String)> {
-    const MOST_SERIOUS_FIRST: [ConditionType; 6] = [
+    const MOST_SERIOUS_FIRST: [ConditionType; 7] = [
         ConditionType::QuorumLost,
         ConditionType::Degraded,
         ConditionType::TlsReady,
         ConditionType::Available,
         ConditionType::Ready,
+        ConditionType::SpaceLow,
         ConditionType::Colocated,
     ];
+    const WARNINGS: [&str; 2] = ["CertificatesExpiring", "AuthorityChanging"];
     let reconciling = condition(status, ConditionType::Reconciling);
     let reconciling = reconciling.filter(|reconciling| reconciling.status == "True");
     let mut found: Vec<(String, String)> = Vec::new();
@@ -186,10 +188,11 @@ fn problems_in(status: &MainstayClusterStatus) -> Vec<(String, String)> {
             continue;
         };
         let is_good = match kind {
-            ConditionType::QuorumLost | ConditionType::Degraded | ConditionType::Colocated => {
-                condition.status == "False"
-            }
-            _ => condition.status == "True" && condition.reason != "CertificatesExpiring",
+            ConditionType::QuorumLost
+            | ConditionType::Degraded
+            | ConditionType::SpaceLow
+            | ConditionType::Colocated => condition.status == "False",
+            _ => condition.status == "True" && !WARNINGS.contains(&&*condition.reason),
         };
         let problem = (condition.reason.clone(), condition.message.clone());
         let is_in_progress = reconciling.is_some_and(|reconciling| reconciling.reason == problem.0);

@@ -15,7 +15,6 @@ const RBAC: &str = "rbac.authorization.k8s.io";
 
 /// What the operator must not be allowed to do: namespace, group, resource, name and verb.
 const DENIED: &[(&str, &str, &str, &str, &str)] = &[
-    (SAMPLES, "", "pods", "", "create"),
     (SAMPLES, "", "pods/exec", "", "create"),
     (SAMPLES, "", "serviceaccounts", "", "impersonate"),
     (SAMPLES, "", "serviceaccounts/token", "", "create"),

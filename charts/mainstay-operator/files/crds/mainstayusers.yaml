@@ -39,6 +39,11 @@ spec:
           spec:
             description: A user of a cluster.
             properties:
+              acceptFullAccess:
+                description: |-
+                  Issue and renew the certificate even while the cluster has no authentication. It then gives access to all keys,
+                  whatever `roles` says.
+                type: boolean
               certificate:
                 description: A client certificate that identifies the user.
                 nullable: true

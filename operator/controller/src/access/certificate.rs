@@ -1,5 +1,5 @@
 //! The certificate of a user or a store. The client CA of the cluster signs it. The certificate is renewed before it expires and when
-//! the CA changes.
+//! the CA changes. A cluster without authentication lets every certificate read and write all keys, so then none is issued unasked.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -8,6 +8,7 @@ use jiff::Timestamp;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use mainstay_client::access::AuthStatus;
 use mainstay_operator_act::tls::{self, CertificateRequest, CertificateWithKey, Purpose};
 use mainstay_operator_api::cluster::MainstayCluster;
 use mainstay_operator_api::owner::foreign_object_advice;
@@ -41,6 +42,14 @@ pub struct Wanted<'a> {
     pub secret_name: &'a str,
     pub common_name: &'a str,
     pub endpoints: Option<String>,
+    /// If this is false, the Secret only gets the trusted CAs, so that its certificate works until it expires.
+    pub may_issue: bool,
+}
+
+/// Whether the cluster checks permissions, and is not about to stop that. Without `spec.auth`, the operator leaves alone the
+/// authentication that a person has enabled.
+pub fn is_auth_enforced(cluster: &MainstayCluster, auth: AuthStatus) -> bool {
+    auth.enabled && cluster.spec.auth.as_ref().is_none_or(|auth| auth.enabled)
 }
 
 /// The content of a CA Secret.
@@ -49,12 +58,12 @@ struct Authority {
     bundle: String,
 }
 
-/// Returns the expiry time of the certificate, or the reason why there is no certificate.
+/// Returns the expiry time of the certificate, or what prevents it. The time is `None` if no first certificate may be issued.
 pub async fn issue_if_needed<K: AuthResource>(
     reconciler: &Reconciler<'_, K>,
     cluster: &MainstayCluster,
     wanted: &Wanted<'_>,
-) -> Result<Result<Time, ReadyState>, Error> {
+) -> Result<Result<Option<Time>, ReadyState>, Error> {
     let (name, common_name) = (wanted.secret_name, wanted.common_name);
     if cluster.spec.tls.source != TlsSource::Operator {
         update_trust(reconciler, name).await?;
@@ -93,10 +102,7 @@ pub async fn issue_if_needed<K: AuthResource>(
     let mut desired = data.clone();
     match required_action(data, &authority, common_name, now, renew_before) {
         Action::Nothing => {}
-        Action::UpdateBundle => {
-            desired.insert(BUNDLE.to_owned(), bytes(&authority.bundle));
-        }
-        Action::Issue => {
+        Action::Issue if wanted.may_issue => {
             let request = CertificateRequest {
                 common_name: common_name.to_owned(),
                 names: Vec::new(),
@@ -110,6 +116,10 @@ pub async fn issue_if_needed<K: AuthResource>(
                 (CERTIFICATE.to_owned(), bytes(&issued_pair.certificate)),
                 (KEY.to_owned(), bytes(&issued_pair.key)),
             ]);
+        }
+        Action::Issue if !data.contains_key(CERTIFICATE) => return Ok(Ok(None)),
+        Action::Issue | Action::UpdateBundle => {
+            desired.insert(BUNDLE.to_owned(), bytes(&authority.bundle));
         }
     }
     desired.extend(
@@ -128,7 +138,7 @@ pub async fn issue_if_needed<K: AuthResource>(
             .write_secret(name, found.as_ref(), "kubernetes.io/tls", desired)
             .await?;
     }
-    Ok(Ok(expires_at))
+    Ok(Ok(Some(expires_at)))
 }
 
 fn no_authority_state(cluster: &str, common_name: &str) -> ReadyState {
@@ -321,6 +331,81 @@ mod tests {
         })
     }
 
+    #[test]
+    fn authentication_counts_only_while_it_is_enabled_and_stays_so() {
+        let spec = |enabled| json!({"enabled": enabled, "rootSecret": {"name": "root"}});
+        for (auth, enabled, is_enforced) in [
+            (spec(true), true, true),
+            (Value::Null, true, true),
+            (Value::Null, false, false),
+            (spec(true), false, false),
+            (spec(false), true, false),
+        ] {
+            let cluster = resource("MainstayCluster", "db", &json!({"auth": auth}));
+            let status = AuthStatus {
+                enabled,
+                revision: 1,
+            };
+            let found = is_auth_enforced(&serde_json::from_value(cluster).unwrap(), status);
+            assert_eq!(found, is_enforced, "{auth} {enabled}");
+        }
+    }
+
+    /// Reconciles the Secret of a user, and returns the data that was written.
+    async fn written(authority: &Authority, old: Option<Data>, may_issue: bool) -> Option<Data> {
+        let of_ca = Data::from([
+            (BUNDLE.to_owned(), bytes(&authority.bundle)),
+            (CERTIFICATE.to_owned(), bytes(&authority.pair.certificate)),
+            (KEY.to_owned(), bytes(&authority.pair.key)),
+        ]);
+        let labels = json!({"app.kubernetes.io/managed-by": "mainstay-operator", "mainstay.dev/user": "shop"});
+        let (client, requests) = fake_api::client(move |method, uri| match &old {
+            _ if uri.path().ends_with("/db-ca") => (200, json!({"data": of_ca})),
+            None if method == "GET" => fake_api::failure(404, "NotFound", ""),
+            old => (200, json!({"metadata": {"labels": labels}, "data": old})),
+        });
+        let (cache, _writer) = reflector::store();
+        let context = Arc::new(Context::with_client(client));
+        let spec = json!({"cluster": "db", "whenDeleted": "Retain"});
+        let reconciler = Reconciler::<MainstayUser> {
+            controller: &ControllerContext::new(context, cache),
+            object_name: &ObjectName {
+                namespace: "n".to_owned(),
+                name: "shop".to_owned(),
+            },
+            object: &serde_json::from_value(resource("MainstayUser", "shop", &spec)).unwrap(),
+        };
+        let wanted = Wanted {
+            secret_name: "shop-tls",
+            common_name: "shop",
+            endpoints: None,
+            may_issue,
+        };
+        let cluster = MainstayCluster::new("db", Default::default());
+        let outcome = issue_if_needed(&reconciler, &cluster, &wanted).await;
+        outcome.unwrap().unwrap();
+        let change = requests.changes().pop()?;
+        let body = change.splitn(3, ' ').last().unwrap();
+        serde_json::from_str::<Secret>(body).unwrap().data
+    }
+
+    #[tokio::test]
+    async fn a_certificate_is_neither_issued_nor_renewed_without_permission() {
+        let now = SystemTime::now();
+        let (authority, former) = (new_authority("a", now), new_authority("former", now));
+        let expiring = secret_data(&authority, "shop", 5, now);
+        for old in [None, Some(Data::new()), Some(expiring.clone())] {
+            assert_eq!(written(&authority, old.clone(), false).await, None);
+            let new = written(&authority, old, true).await.unwrap();
+            assert!(expiry(&new) > expiry(&expiring));
+        }
+        // The client of an existing certificate must still trust the members.
+        let old = secret_data(&former, "shop", 90, now);
+        let new = written(&authority, Some(old.clone()), false).await.unwrap();
+        assert_eq!(new[BUNDLE], bytes(&authority.bundle));
+        assert_eq!(new[CERTIFICATE], old[CERTIFICATE]);
+    }
+
     #[tokio::test]
     async fn a_client_trusts_the_new_issuer_after_a_change_of_the_tls_source() {
         // In Base64, as in a Secret.
@@ -356,6 +441,7 @@ mod tests {
             secret_name: "shop-tls",
             common_name: "shop",
             endpoints: None,
+            may_issue: true,
         };
         let outcome = issue_if_needed(&reconciler, &cluster, certificate).await;
         assert_eq!(outcome.unwrap().unwrap_err().reason, reason::NO_AUTHORITY);

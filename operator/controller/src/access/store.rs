@@ -161,7 +161,7 @@ async fn run(
         );
         return Ok(ReadyState::new(reason::NOT_ALLOWED, message));
     }
-    if !session.auth.enabled {
+    if !certificate::is_auth_enforced(&session.cluster, session.auth) {
         return Ok(sessions::without_auth(&session.cluster).into());
     }
     reconciler.set_finalizer(true).await?;
@@ -242,9 +242,10 @@ async fn issue_certificate(
             reconciler.cluster_namespace(),
             &spec.cluster,
         )),
+        may_issue: certificate::is_auth_enforced(&session.cluster, session.auth),
     };
     match certificate::issue_if_needed(reconciler, &session.cluster, &wanted).await? {
-        Ok(until) => status.certificate_until = Some(until),
+        Ok(until) => status.certificate_until = until,
         Err(problem) => return Ok(Some(problem)),
     }
     let earlier = status.secret_name.as_deref();

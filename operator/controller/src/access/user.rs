@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use mainstay_client::access::{Access, AuthStatus, Refusal};
 use mainstay_operator_api::MainstayUser;
 use mainstay_operator_api::access::MainstayUserStatus;
@@ -173,18 +173,36 @@ impl UserReconcile<'_> {
         match &user.spec.certificate {
             None => self.status.certificate_until = None,
             Some(spec) => {
-                let wanted = certificate::Wanted {
-                    secret_name: &spec.secret_name,
-                    common_name: user.user_name(),
-                    endpoints: None,
-                };
-                match certificate::issue_if_needed(&self.reconciler, &session.cluster, &wanted)
+                self.reconcile_certificate(session, &spec.secret_name)
                     .await?
-                {
-                    Ok(until) => self.status.certificate_until = Some(until),
-                    Err(problem) => self.problems.push(problem),
-                }
             }
+        }
+        Ok(())
+    }
+
+    async fn reconcile_certificate(
+        &mut self,
+        session: &Session,
+        secret_name: &str,
+    ) -> Result<(), Error> {
+        let (user, cluster) = (self.reconciler.object, &session.cluster);
+        let wanted = certificate::Wanted {
+            secret_name,
+            common_name: user.user_name(),
+            endpoints: None,
+            may_issue: user.spec.accept_full_access
+                || certificate::is_auth_enforced(cluster, session.auth),
+        };
+        match certificate::issue_if_needed(&self.reconciler, cluster, &wanted).await? {
+            Ok(until) => {
+                if !wanted.may_issue {
+                    let reason = sessions::without_auth(cluster).reason;
+                    self.problems
+                        .push(ReadyState::new(reason, withheld(until.as_ref())));
+                }
+                self.status.certificate_until = until;
+            }
+            Err(problem) => self.problems.push(problem),
         }
         Ok(())
     }
@@ -331,6 +349,17 @@ impl UserReconcile<'_> {
         let message = role_missing(role).message;
         self.problems.iter().all(|known| known.message != message)
     }
+}
+
+/// `until` is the expiry of a certificate that the user has already.
+fn withheld(until: Option<&Time>) -> String {
+    let state = match until {
+        Some(Time(until)) => format!("the certificate is not renewed, and expires at {until}"),
+        None => "no certificate is issued".to_owned(),
+    };
+    format!(
+        "{state}: without authentication it gives access to all keys. To accept that, set spec.acceptFullAccess to true"
+    )
 }
 
 fn role_missing(role: &str) -> ReadyState {

@@ -96,6 +96,8 @@ pub struct Certificate {
     pub bundle: BTreeSet<String>,
     /// Whether it lacks names that it must have.
     pub missing_names: bool,
+    /// Whether one of those is in `tls.extraSANs`. The others can be names that no client uses, as after a change of `tls.source`.
+    pub missing_extra_names: bool,
 }
 
 /// The certificate and the CAs that a member has loaded for one plane.

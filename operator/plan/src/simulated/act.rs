@@ -109,6 +109,7 @@ impl World {
                 if let Some(raft) = self.raft_with_leader().filter(|raft| !raft.is_corrupt()) {
                     raft.compacted = raft.compacted.max(revision);
                     raft.bytes_in_use /= 2;
+                    raft.is_index_full &= std::mem::take(&mut raft.old_revisions) == 0;
                 }
             }
             Step::Disarm(alarm) => {
@@ -298,6 +299,7 @@ impl World {
             not_after: self.later(i64::from(self.spec.tls.certificate_days) * DAY),
             bundle: authority.bundle,
             missing_names: false,
+            missing_extra_names: false,
         }
     }
 
@@ -317,6 +319,7 @@ impl World {
                 not_after: self.later(i64::from(self.spec.tls.certificate_days) * DAY),
                 bundle: [ca.to_owned()].into(),
                 missing_names: false,
+                missing_extra_names: false,
             };
             self.signers
                 .insert(certificate.fingerprint.clone(), ca.to_owned());

@@ -263,8 +263,10 @@ pub fn cluster_on(replicas: u32, storage: Storage, nodes: &[NodeName]) -> World 
     world
 }
 
-/// Fills the store to its quota multiplied by `factor`, and raises the NOSPACE alarm.
+/// Fills the store to its quota multiplied by `factor`, and raises the NOSPACE alarm. The operator may compact the store,
+/// which halves its size.
 pub fn fill_store(world: &mut World, factor: u64) {
+    world.spec.recovery.no_space = Some(mainstay_operator_api::recovery::Repair::Automatic);
     let member = world.active_member(0).unwrap();
     let raft = world.raft.as_mut().unwrap();
     raft.bytes_in_use = factor * world.spec.quota_bytes();

@@ -137,6 +137,8 @@ impl History {
             }
             SimEvent::Corrupt(ordinal) => _ = world.raise_alarm(ordinal, AlarmKind::Corrupt),
             SimEvent::ReachQuota => {
+                world.spec.recovery.no_space =
+                    Some(mainstay_operator_api::recovery::Repair::Automatic);
                 world.raise_alarm(0, AlarmKind::NoSpace);
                 let quota = world.spec.quota_bytes();
                 world

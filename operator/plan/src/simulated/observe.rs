@@ -220,6 +220,12 @@ impl World {
                 learner,
                 alarms: raft.alarms.iter().copied().collect(),
                 is_index_full: raft.is_index_full,
+                quota: raft.quota,
+                survey: Some(crate::observed::Survey {
+                    remaining_bytes: raft.bytes_in_use / 2,
+                    remaining_revisions: 1000,
+                    erased_revisions: raft.old_revisions,
+                }),
             };
             (*id, status)
         });

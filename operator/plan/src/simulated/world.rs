@@ -115,6 +115,10 @@ pub struct Raft {
     pub compacted: i64,
     pub bytes_in_use: u64,
     pub is_index_full: bool,
+    /// The revisions that a compaction erases, beside 1000 keys.
+    pub old_revisions: u64,
+    /// The quota with which the members run, if it is not that of the spec.
+    pub quota: Option<u64>,
 }
 
 impl Raft {

@@ -53,6 +53,10 @@ const REPLACE_DATA: Row = (
 );
 const CANCEL_REPLACE_DATA: &str =
     "kubectl -n NAMESPACE annotate msc CLUSTER mainstay.dev/replace-data-";
+const DOUBLE_QUOTA: Row = (
+    "double the quota, if the volumes have enough space",
+    "kubectl -n NAMESPACE patch msc CLUSTER --type=merge -p '{\"spec\":{\"quota\":\"QUOTA\"}}'",
+);
 const SECRETS: Row = ("the Secrets", "kubectl -n NAMESPACE get secrets");
 const CLASSES: Row = ("the storage classes", "kubectl get storageclasses");
 const OPERATOR: Row = (
@@ -190,13 +194,8 @@ const ADVICE: &[(Reason, &[Row])] = &[
             REPLACE,
         ],
     ),
-    (
-        Reason::SpaceExhausted,
-        &[(
-            "double the quota, if the volumes have enough space",
-            "kubectl -n NAMESPACE patch msc CLUSTER --type=merge -p '{\"spec\":{\"quota\":\"QUOTA\"}}'",
-        )],
-    ),
+    (Reason::SpaceExhausted, &[DOUBLE_QUOTA]),
+    (Reason::QuotaNear, &[DOUBLE_QUOTA]),
     (Reason::DataCorrupt, &[LOG, REPLACE]),
     (Reason::VolumesFound, &[VOLUMES, ADOPT, REPLACE_DATA]),
     (Reason::RecordLost, &[BACKUPS, OPERATOR]),
@@ -296,6 +295,8 @@ const ADVICE: &[(Reason, &[Row])] = &[
     (Reason::CertificatesPending, &[SECRETS, OPERATOR]),
     (Reason::CertificatesExpiring, &[SECRETS]),
     (Reason::CertificatesExpired, &[SECRETS, OPERATOR]),
+    (Reason::AuthorityChanging, &[SECRETS]),
+    (Reason::NamesMissing, &[SECRETS]),
     (Reason::SameNode, &[PODS, ZONES]),
     (Reason::SameZone, &[PODS, ZONES]),
 ];

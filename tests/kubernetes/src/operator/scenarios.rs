@@ -4,10 +4,12 @@
 mod alerts;
 mod auth;
 mod backup_pods;
+mod backup_volume;
 mod cert_manager;
 mod certificates;
 mod copies;
 mod deletion;
+mod encrypted_backups;
 mod evictions;
 mod foreign_objects;
 pub mod manual;
@@ -24,6 +26,7 @@ mod role_labels;
 mod samples;
 mod sizes;
 mod tenant;
+mod true_status;
 mod volumes;
 
 use std::path::PathBuf;
@@ -212,6 +215,17 @@ const CASES_ON_SEPARATE_CLUSTERS: &[(&str, Case<Kubectl>)] = &[
     ("misconfigurations are corrected", correct_misconfigurations),
     ("certificates that the user provides", check_user_secrets),
     ("the storage quota is exceeded", exceed_quota),
+    (
+        "history is erased only on request",
+        misconfigurations::erase_history_on_request,
+    ),
+    (
+        "backups outlive their cluster",
+        backup_volume::outlive_cluster,
+    ),
+    ("a key encrypts backups", encrypted_backups::run),
+    ("a refused claim is named", true_status::refuse_new_member),
+    ("a deleted CA holds names back", true_status::delete_ca),
     ("a removed and a corrupt member", replacements::run),
     ("a refused template", refused_template::hibernate),
     ("an old name is used again", role_labels::check_new_cluster),

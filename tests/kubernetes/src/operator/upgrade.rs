@@ -9,6 +9,7 @@ use xtask::release::{self, BEFORE_PREVIOUS, FIRST, PREVIOUS};
 
 use super::cluster::{Cluster, condition, expect_same_pods};
 use super::content::{self, Content};
+use super::etcdctl::Etcdctl;
 use super::install::Release;
 use super::load::Load;
 use super::plugin;
@@ -17,6 +18,9 @@ use crate::kubectl::Kubectl;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const MEMBERS: u32 = 3;
+/// A user that has got a certificate from the previous operator, in a cluster without authentication.
+const USER: &str = "application";
+const USER_SECRET: &str = "application-tls";
 
 /// The version and the commit, because two releases report the same version.
 fn tag(commit: &str) -> Result<String> {
@@ -44,6 +48,9 @@ pub fn add_cases(installed: &Stage<Kubectl>, operator: Release) {
     let to_upgrade = operator.clone();
     let upgraded = installed.step("upgrade the operator", move |kubectl| {
         upgrade_operator(kubectl, &to_upgrade)
+    });
+    upgraded.case("stored settings keep their meaning", |[it, ..]| {
+        keep_settings(it)
     });
     upgraded.case("the previous release rolls, and goes back", |[it, ..]| {
         roll_and_go_back(it)
@@ -75,7 +82,17 @@ fn upgrade_operator(kubectl: &Kubectl, operator: &Release) -> Result<[Cluster; 3
         ensure!(condition(&cluster.get()?, "Progressing").is_object());
         pods.push(cluster.pods()?);
     }
+    let [previous, ..] = &clusters;
+    let user = previous.user(USER);
+    user.apply(json!({"certificate": {"secretName": USER_SECRET}}))?;
+    user.wait_not_ready("AuthDisabled", "")?;
+    let certificate = previous.secret(USER_SECRET)?;
     operator.apply_chart("upgrade")?;
+    user.wait_not_ready("AuthDisabled", "spec.acceptFullAccess")?;
+    ensure!(
+        previous.secret(USER_SECRET)? == certificate,
+        "the Secret of the user has changed"
+    );
     for (cluster, pods) in clusters.iter().zip(pods) {
         cluster.wait_until("the condition Progressing is gone", |object| {
             condition(object, "Progressing").is_null()
@@ -84,6 +101,22 @@ fn upgrade_operator(kubectl: &Kubectl, operator: &Release) -> Result<[Cluster; 3
         expect_same_pods(&pods, &cluster.pods()?)?;
     }
     Ok(clusters)
+}
+
+fn keep_settings(cluster: &Cluster) -> Result<()> {
+    cluster.apply_and_wait(MEMBERS, &json!({"version": tag(PREVIOUS)?}))?;
+    let no_space = cluster.field("msc", cluster.name, "{.spec.recovery.noSpace}")?;
+    ensure!(no_space == "Automatic", "noSpace is {no_space:?}");
+    Etcdctl::with_secret(cluster, USER_SECRET)?.put("by", "the old certificate")?;
+    let user = cluster.user(USER);
+    cluster
+        .kubectl
+        .run(&format!("delete secret {USER_SECRET}"))?;
+    user.wait_not_ready("AuthDisabled", "no certificate is issued")?;
+    user.apply(json!({"certificate": {"secretName": USER_SECRET}, "acceptFullAccess": true}))?;
+    user.wait_not_ready("AuthDisabled", "")?;
+    Etcdctl::with_secret(cluster, USER_SECRET)?.put("by", "a new certificate")?;
+    user.delete()
 }
 
 fn roll_and_go_back(cluster: &Cluster) -> Result<()> {

@@ -4,6 +4,7 @@
 use crate::observed::{Alarm, AlarmKind};
 use mainstay_operator_api::MainstayClusterSpec;
 use mainstay_operator_api::annotation;
+use serde_json::json;
 
 use super::{assert_ready, assert_steps};
 use crate::simulated::driver::{fill_store, running_cluster};
@@ -52,6 +53,85 @@ fn the_alarm_stays_while_the_index_needs_too_much_memory() {
     world.raft.as_mut().unwrap().is_index_full = false;
     world.settle();
     assert_accepts_writes(&world);
+}
+
+#[test]
+fn the_history_is_erased_only_if_the_spec_asks_for_it() {
+    let compaction = json!({"mode": "Periodic", "retention": "1h"});
+    for (spec, is_compacted) in [
+        (json!({}), false),
+        (json!({"recovery": {"quorumLoss": "Manual"}}), false),
+        (json!({"recovery": {"noSpace": "Automatic"}}), true),
+        (json!({"compaction": compaction}), true),
+        (
+            json!({"compaction": compaction, "recovery": {"noSpace": "Manual"}}),
+            false,
+        ),
+    ] {
+        let mut world = World::new(serde_json::from_value(spec.clone()).unwrap());
+        world.settle();
+        assert!(world.raise_alarm(0, AlarmKind::NoSpace));
+        world.raft.as_mut().unwrap().bytes_in_use = world.spec.quota_bytes();
+        let steps = world.run_for(900);
+        assert_eq!(
+            steps.iter().any(|it| it == "compact"),
+            is_compacted,
+            "{spec}"
+        );
+        assert_eq!(
+            world.condition("Ready").starts_with("True"),
+            is_compacted,
+            "{spec}"
+        );
+    }
+}
+
+#[test]
+fn a_higher_quota_ends_the_alarm_when_the_members_have_it_and_erases_nothing() {
+    for no_space in ["Manual", "Automatic"] {
+        let mut world = running_cluster(3);
+        fill_store(&mut world, 1);
+        world.spec.recovery.no_space = serde_json::from_value(json!(no_space)).unwrap();
+        let quota = world.spec.quota_bytes();
+        world.raft.as_mut().unwrap().quota = Some(quota);
+        world.spec.quota = Some((quota / 2 * 3).to_string());
+        world.settle();
+        assert!(world.message("Degraded").contains("when all members run"));
+        world.raft.as_mut().unwrap().quota = None;
+        assert_steps(&mut world, &["disarm"]);
+        assert_eq!(world.raft.as_ref().unwrap().compacted, 0);
+        assert_accepts_writes(&world);
+    }
+}
+
+#[test]
+fn a_full_index_is_compacted_only_if_it_has_much_history() {
+    for (old_revisions, is_compacted) in [(10, false), (500, true)] {
+        let mut world = running_cluster(3);
+        fill_store(&mut world, 0);
+        let raft = world.raft.as_mut().unwrap();
+        (raft.is_index_full, raft.old_revisions) = (true, old_revisions);
+        let steps = world.settle();
+        assert_eq!(
+            steps.iter().any(|it| it == "compact"),
+            is_compacted,
+            "{steps:?}"
+        );
+    }
+}
+
+#[test]
+fn a_store_warns_long_before_it_is_full_and_stays_ready() {
+    for (percent, warns) in [(50, false), (65, true)] {
+        let mut world = running_cluster(3);
+        world.raft.as_mut().unwrap().bytes_in_use = world.spec.quota_bytes() / 100 * percent;
+        let plan = crate::plan(&world.observe(&world));
+        let mut conditions = plan.status.conditions.iter();
+        assert_eq!(conditions.any(|it| it.type_ == "SpaceLow"), warns);
+        assert_eq!(plan.events.iter().any(|event| event.warning), warns);
+        world.settle();
+        assert_ready(&world);
+    }
 }
 
 /// The replacement must come before the compaction: members refuse to compact the history while one of them is corrupt.

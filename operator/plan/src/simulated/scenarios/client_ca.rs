@@ -88,3 +88,43 @@ fn a_requested_ca_does_not_wait_for_clients() {
             .is_empty()
     );
 }
+
+fn add_extra_name(world: &mut World) {
+    let certificate = world.tls.leaves.get_mut(&Leaf::Server).unwrap();
+    (certificate.missing_names, certificate.missing_extra_names) = (true, true);
+}
+
+#[test]
+fn a_deleted_ca_warns_and_the_status_says_why_a_new_name_is_missing() {
+    let mut world = running_cluster(3);
+    world.tls.cas.remove(&Plane::Client);
+    let mut warnings = Vec::new();
+    for _ in 0..3 {
+        warnings.extend(world.reconcile().events.into_iter().filter(|it| it.warning));
+    }
+    let warns = warnings.iter().any(|it| it.note.contains("Secret db-ca"));
+    assert!(warns, "{warnings:?}");
+    world.settle();
+    assert_ready(&world);
+
+    add_extra_name(&mut world);
+    world.settle();
+    assert_eq!(world.condition("Ready"), "False NamesMissing");
+    assert!(world.message("Ready").contains(annotation::ROTATE_CA));
+    world.annotate(annotation::ROTATE_CA, "now");
+    world.settle();
+    assert_ready(&world);
+    assert_eq!(world.condition("TLSReady"), "True CertificatesValid");
+}
+
+#[test]
+fn a_planned_replacement_warns_and_does_not_hold_a_new_name_back() {
+    let (mut world, old_ca) = with_new_ca();
+    add_extra_name(&mut world);
+    world.settle();
+    assert_ready(&world);
+    assert_eq!(world.condition("TLSReady"), "True AuthorityChanging");
+    assert!(!world.message("TLSReady").contains("Secret db-ca"));
+    let certificate = server_certificate(&world);
+    assert!(certificate.issuer == old_ca && !certificate.missing_names);
+}

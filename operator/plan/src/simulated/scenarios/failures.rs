@@ -358,8 +358,8 @@ fn a_full_store_is_compacted_and_the_alarm_disarmed() {
 fn a_store_that_stays_full_is_reported() {
     let mut world = running_cluster(3);
     fill_store(&mut world, 3);
-    assert_steps(&mut world, &["record 0 1 2", "compact"]);
+    assert_steps(&mut world, &[]);
     assert_eq!(world.condition("Degraded"), "True SpaceExhausted");
-    world.spec.recovery.no_space = Repair::Manual;
+    assert!(world.message("Degraded").contains("would free too little"));
     assert_eq!(world.run_for(900), Vec::<String>::new());
 }

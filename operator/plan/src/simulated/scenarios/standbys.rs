@@ -105,8 +105,8 @@ fn authentication_waits_until_the_standby_opens() {
 fn a_full_standby_is_not_compacted() {
     let mut world = running_cluster(3);
     world.standby = FOLLOWING;
-    fill_store(&mut world, 2);
-    assert_steps(&mut world, &["record 0 1 2"]);
+    fill_store(&mut world, 1);
+    assert_steps(&mut world, &[]);
     assert!(world.message("Degraded").contains("a standby keeps"));
 }
 

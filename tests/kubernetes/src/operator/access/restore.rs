@@ -24,7 +24,7 @@ pub fn run(kubectl: &Kubectl) -> Result<()> {
     for (user, when_deleted) in [(&gone, "Delete"), (&kept, "Retain"), (&narrowed, "Delete")] {
         let certificate = json!({"secretName": format!("{}-tls", user.name)});
         user.apply(
-            json!({"roles": ["reader"], "certificate": certificate, "whenDeleted": when_deleted}),
+            json!({"roles": ["reader"], "certificate": certificate, "whenDeleted": when_deleted, "acceptFullAccess": true}),
         )?;
         user.wait_not_ready("AuthDisabled", "")?;
     }

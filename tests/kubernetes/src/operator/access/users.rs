@@ -77,15 +77,25 @@ fn orders_spec() -> Value {
 }
 
 /// While authentication is disabled, the operator creates a user. The MainstayUser reports that the user
-/// has no effect yet.
+/// has no effect yet, and gets a certificate only if it accepts full access.
 pub fn create_user_before_auth(cluster: &Cluster) -> Result<()> {
     let first = cluster.user("first");
     let password = password_spec("first-password", true);
     first.apply(json!({"password": password, "certificate": certificate_spec("first-tls")}))?;
-    first.wait_not_ready("AuthDisabled", "enable it in spec.auth")?;
+    first.wait_not_ready(
+        "AuthDisabled",
+        "enable it in spec.auth; no certificate is issued",
+    )?;
     Etcdctl::open(cluster)?.run(&["user", "get", "first"])?;
-    let etcdctl = Etcdctl::with_secret(cluster, "first-tls")?;
-    etcdctl.put("anything", "by anybody")
+    ensure!(
+        cluster.secret("first-tls").is_err(),
+        "the user has a certificate"
+    );
+    let open = cluster.user("open");
+    open.apply(json!({"certificate": certificate_spec("open-tls"), "acceptFullAccess": true}))?;
+    open.wait_not_ready("AuthDisabled", "enable it in spec.auth")?;
+    Etcdctl::with_secret(cluster, "open-tls")?.put("anything", "by anybody")?;
+    open.delete()
 }
 
 /// After authentication is enabled, the cluster checks the permissions of the user that

@@ -219,6 +219,25 @@ pub fn exceed_quota(kubectl: &Kubectl) -> Result<()> {
     times::add(format!("successful writes meanwhile: {written}"));
     etcdctl.put("one-more", &large)?;
     check_hashes(&cluster, &etcdctl)?;
+    etcdctl.run(&["get", "large-0", "--rev=2"])?;
+    cluster.delete()
+}
+
+/// One key fills the store with its history.
+pub fn erase_history_on_request(kubectl: &Kubectl) -> Result<()> {
+    let cluster = Cluster::new(kubectl, "history");
+    cluster.apply_and_wait(1, &json!({"quota": "256Ki"}))?;
+    let (etcdctl, large) = (Etcdctl::open(&cluster)?, "x".repeat(60_000));
+    (0..3).try_for_each(|_| etcdctl.put("key", &large))?;
+    cluster.wait_condition("SpaceLow", "QuotaNear", &["spec.compaction"])?;
+    etcdctl.put("key", &large)?;
+    etcdctl.expect_error(&["put", "key", &large], "database space exceeded")?;
+    cluster.wait_condition("Degraded", "SpaceExhausted", &["compact the history"])?;
+    etcdctl.run(&["get", "key", "--rev=2"])?;
+    cluster.patch(&json!({"recovery": {"noSpace": "Automatic"}}))?;
+    cluster.wait_ready(1)?;
+    etcdctl.expect_error(&["get", "key", "--rev=2"], "compacted")?;
+    etcdctl.put("key", &large)?;
     cluster.delete()
 }
 
