@@ -92,7 +92,7 @@ impl Open {
             (time - clock - millis(arrived - *then)).abs() <= CLOCK_DRIFT_MAX
         };
         let has_changes = !response.stores.is_empty() || !response.deleted.is_empty();
-        if has_changes {
+        if has_changes || self.tip.header.last_change.is_none() {
             self.tip.header.last_change = response.applied;
         }
         let is_same = !has_changes
