@@ -62,6 +62,7 @@ pub fn run(options: &Options, is_long: bool, only: &[String]) -> Result<bool> {
                 disasters::upgrade_without_a_member(it)
             });
             shop.case("two lost volumes", |it| disasters::lose_majority(it));
+            shop.case("an old survivor", |it| disasters::refuse_old_survivor(it));
             shop.case("all volumes lost", |it| disasters::lose_all(it));
             shop.case("old volumes", |it| disasters::reinstall(it));
             shop.case("more members", |it| disasters::grow(it));

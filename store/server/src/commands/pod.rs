@@ -15,6 +15,7 @@ mod first_data;
 mod init;
 mod join_pause;
 mod lineage;
+mod newest;
 mod prepare;
 mod request;
 mod setup_port;

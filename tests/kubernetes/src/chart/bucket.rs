@@ -1,8 +1,9 @@
-//! A release with a bucket: copies of its namespace, and the loss of all its volumes.
+//! A release with a bucket: copies of its namespace, a survivor that is older than the archive, and the loss of all its volumes.
 
 use anyhow::{Result, ensure};
 use mainstay_pki::Authority;
 
+use super::disasters::outlive_majority;
 use super::terminal::{Terminal, section};
 use crate::copy;
 use crate::operator::{cluster::NAMESPACE, s3};
@@ -21,17 +22,18 @@ pub fn run(terminal: &Terminal, is_long: bool) -> Result<()> {
     let [restore] = section("chart.md", "Restore from the bucket")?;
     let [drill] = section("chart.md", "Rehearse")?;
     terminal.run(&install)?;
+    let get = verify.trim().replace("verify", "get key");
+    let archive = |value: &str| {
+        let wait = format!("until test \"$({get})\" = {value}; do sleep 1; done");
+        terminal.connected_to("store", &format!("etcdctl put key {value}\n{wait}"))
+    };
     terminal.connected_to(
         "store",
         "etcdctl put key saved
         kubectl create job saved --from cronjob/store-mainstay-backup
-        kubectl wait job/saved --for condition=Complete --timeout 2m
-        etcdctl put key archived",
+        kubectl wait job/saved --for condition=Complete --timeout 2m",
     )?;
-    let get = verify.trim().replace("verify", "get key");
-    terminal.run(&format!(
-        "until test \"$({get})\" = archived; do sleep 1; done"
-    ))?;
+    archive("archived")?;
     copy_namespace(terminal, "empty-copy", "")?;
     if is_long {
         copy_namespace(terminal, "full-copy", "pvc,")?;
@@ -39,6 +41,11 @@ pub fn run(terminal: &Terminal, is_long: bool) -> Result<()> {
         expect_value(terminal, "drill", "saved")?;
     }
     terminal.run(&verify)?;
+
+    let [continue_alone, _] = section("chart.md", "A lost majority")?;
+    let continue_alone = continue_alone.replace("shop-etcd", "store-mainstay");
+    outlive_majority(terminal, "store-mainstay", || archive("missed"))?;
+    terminal.expect_refusal(&continue_alone, "is newer than store-mainstay-2")?;
 
     let members = format!("{OWN},app.kubernetes.io/component=member");
     terminal.run(&format!(
@@ -50,7 +57,7 @@ pub fn run(terminal: &Terminal, is_long: bool) -> Result<()> {
         log.contains("there are backups")
     })?;
     terminal.run(&restore)?;
-    expect_value(terminal, "store", "archived")
+    expect_value(terminal, "store", "missed")
 }
 
 /// Also uninstalls the release.

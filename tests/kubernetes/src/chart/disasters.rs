@@ -114,12 +114,50 @@ pub fn lose_majority(terminal: &Terminal) -> Result<()> {
     let restore =
         "kubectl exec shop-etcd-0 -c prepare -- mainstay pod init --restore - < /dev/null";
     terminal.expect_refusal(restore, "shop-etcd-2 has data")?;
+    let unchecked = "kubectl exec shop-etcd-2 -c mainstay -- mainstay pod continue-alone";
+    terminal.expect_refusal(unchecked, "--ignore-backups")?;
     terminal.run(&continue_alone)?;
     // The survivor has the writes of that backup, and proves it.
     let log = terminal.run(&format!("{save}{save}kubectl logs $JOB"))?;
     let before = before.lines().last().context("no backup")?;
     ensure!(log.contains(&format!("Deleted {before}")), "{log}");
     expect_keys(terminal, &written)
+}
+
+/// The survivor was down during a write that a backup has.
+pub fn refuse_old_survivor(terminal: &Terminal) -> Result<()> {
+    let [continue_alone, _] = section("chart.md", "A lost majority")?;
+    let [save] = section("chart.md", "Back up to a volume")?;
+    outlive_majority(terminal, "shop-etcd", || {
+        terminal.connected(&format!("etcdctl put missed write\n{save}"))
+    })?;
+    terminal.expect_refusal(&continue_alone, "is newer than shop-etcd-2")?;
+    terminal.run(&continue_alone.replace("--newest-backup", "--ignore-backups --newest-backup"))?;
+    let missed = terminal.connected("etcdctl get missed")?;
+    ensure!(missed.is_empty(), "the survivor has {missed:?}");
+    Ok(())
+}
+
+/// The third member is down while `write` runs. Then the others lose their volumes, and it returns.
+pub fn outlive_majority(
+    terminal: &Terminal,
+    name: &str,
+    write: impl FnOnce() -> Result<String>,
+) -> Result<()> {
+    terminal.run(&format!(
+        "kubectl scale statefulset {name} --replicas 2
+        kubectl wait pod/{name}-2 --for delete --timeout 2m"
+    ))?;
+    write()?;
+    terminal.run(&format!(
+        "kubectl delete pvc member-{name}-0 member-{name}-1 --wait=false
+        kubectl delete pod {name}-0 {name}-1
+        kubectl scale statefulset {name} --replicas 3"
+    ))?;
+    let survivor = format!("pod {name}-2");
+    let kubectl = &terminal.cluster.kubectl;
+    let phase = kubectl.wait_field(&survivor, "{.status.phase}", |it| it == "Running");
+    phase.map(drop)
 }
 
 /// `restore.file` may still be set. Neither it nor an upgrade starts a cluster.
@@ -169,7 +207,7 @@ pub fn miss_survivor(terminal: &Terminal) -> Result<()> {
     let continue_alone = "kubectl exec shop-etcd-3 -c mainstay -- mainstay pod continue-alone";
     terminal.expect_refusal(continue_alone, "no answer from shop-etcd-4")?;
     terminal.run(&format!(
-        "{continue_alone} --without shop-etcd-4
+        "{continue_alone} --without shop-etcd-4 --ignore-backups
         kubectl delete pvc member-shop-etcd-4
         kubectl scale statefulset shop-etcd --replicas 5
         kubectl rollout status statefulset shop-etcd"

@@ -129,8 +129,13 @@ pub fn with_chart(site: &Site) -> Result<()> {
     let file = log.lines().last().context("no backup")?;
     chart.put(KEY, LATER)?;
 
-    let [_, restore] = section("chart.md", "Restore from a volume")?;
-    terminal.run(&format!("BACKUP={file}\n{restore}"))?;
+    let [trial, restore] = section("chart.md", "Restore from a volume")?;
+    let (trial, nodes) = (trial.trim_end(), site.node_selector());
+    terminal.run(&format!(
+        "BACKUP={file}
+        {trial} --set persistence.storageClass={LOCAL_CLASS} --set-json 'nodeSelector={nodes}'
+        {restore}"
+    ))?;
     chart.wait_members()?;
     chart.wait_value(KEY, SAVED)
 }

@@ -34,6 +34,8 @@ pub struct Config {
     pub volume: PathBuf,
     /// The directory or the URL of the scheduled backups.
     pub backups: Option<PathBuf>,
+    /// Whether backups or an archive may exist. `None` if the chart does not tell.
+    pub has_backups: Option<bool>,
     /// Whether the restore, if there is one, reads backups that no other release uses.
     #[serde(default)]
     pub owns_backups: bool,

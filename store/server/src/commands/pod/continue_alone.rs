@@ -5,18 +5,19 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use futures::future::join_all;
+use mainstay_intent::newest::{LogEnd, Survivor};
 use mainstay_intent::{Intent, Mode};
 use mainstay_proto::peer::{LogId, MembersResponse};
 use mainstay_raft::Dialler;
 use tokio::time::timeout;
 
-use super::Waiting;
 use super::config::{Config, Member};
 use super::setup_port::is_empty;
 use super::volume::Volume;
+use super::{Waiting, newest};
 
 const WAIT_MAX: Duration = Duration::from_secs(40);
 
@@ -25,9 +26,16 @@ pub struct Arguments {
     /// Continues although this member does not answer. Writes that only it has are lost. Can be repeated.
     #[arg(long, value_name = "NAME")]
     without: Vec<String>,
+    /// The output of `pod files newest`. Required if the release has backups.
+    #[arg(long, value_name = "JSON")]
+    newest_backup: Option<String>,
+    /// Continues although a backup may be newer.
+    #[arg(long)]
+    ignore_backups: bool,
 }
 
-pub async fn run(config: &Config, Arguments { without }: &Arguments) -> Result<()> {
+pub async fn run(config: &Config, arguments: &Arguments) -> Result<()> {
+    let without = &arguments.without;
     let (own, dialler) = (config.own_member()?, config.dialler()?);
     wait_for_answers(config, &dialler, without).await;
     let known = own.cluster(&dialler).await?;
@@ -64,6 +72,10 @@ pub async fn run(config: &Config, Arguments { without }: &Arguments) -> Result<(
         bail!("{name} has newer data; run this command there");
     }
     check_given_up(&silent, without)?;
+    if !arguments.ignore_backups {
+        let report = arguments.newest_backup.as_deref();
+        newest::check(config, report, survivor(own, &known)?)?;
+    }
     let volume = Volume(&config.volume);
     volume.write_intent(&Intent {
         mode: Mode::ForceNew,
@@ -78,6 +90,22 @@ pub async fn run(config: &Config, Arguments { without }: &Arguments) -> Result<(
         println!("{name} joins after you delete its claim and its pod");
     }
     Ok(())
+}
+
+fn survivor<'a>(own: &'a Member, known: &MembersResponse) -> Result<Survivor<'a>> {
+    let mut rows = known.members.iter();
+    let row = rows.find(|row| row.peer_urls.contains(&own.peer_url));
+    let row = row.with_context(|| format!("{} is not a member of its cluster", own.name))?;
+    Ok(Survivor {
+        name: &own.name,
+        id: row.id,
+        cluster: known.cluster,
+        log: known.last_log.map(log_end),
+    })
+}
+
+fn log_end(LogId { term, index }: LogId) -> LogEnd {
+    LogEnd { term, index }
 }
 
 /// A name server can keep the address of a deleted pod for 30 s.
@@ -103,9 +131,8 @@ async fn wait_for_answers(config: &Config, dialler: &Dialler, without: &[String]
 /// Compares as an election does. The newest log has each acknowledged write that any of the logs has, even if no member
 /// has learnt that it was committed.
 fn has_newer_log(one: &MembersResponse, other: &MembersResponse) -> bool {
-    let order = |id: LogId| (id.term, id.index);
     match one.last_log.zip(other.last_log) {
-        Some((one, other)) => order(one) > order(other),
+        Some((one, other)) => log_end(one) > log_end(other),
         None => one.applied_index > other.applied_index,
     }
 }

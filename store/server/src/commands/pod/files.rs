@@ -8,6 +8,7 @@ use clap::Subcommand;
 
 use super::backup_key;
 use super::config::Config;
+use super::newest::Report;
 use super::shelf::{Saved, Shelf};
 
 /// A forgotten pod must not keep the volume from the backups for long.
@@ -19,6 +20,8 @@ pub enum Action {
     Wait,
     /// Prints the name of each backup, and its size in bytes.
     List,
+    /// Prints how far the backups reach, for `continue-alone`.
+    Newest,
     /// Writes a backup to the standard output.
     Get {
         /// As `list` prints it.
@@ -47,12 +50,9 @@ async fn find(shelf: &Shelf, name: &str) -> Result<Saved> {
 }
 
 pub async fn run(config: &Config, action: &Action) -> Result<()> {
-    let shelf = Shelf::open(
-        config
-            .backups
-            .as_deref()
-            .context("the release has no backups")?,
-    )?;
+    let folder = config.backups.as_deref();
+    let folder = folder.context("the release has no backups")?;
+    let shelf = Shelf::open(folder)?;
     let mut out = io::stdout();
     match action {
         Action::Wait => tokio::time::sleep(LIFETIME).await,
@@ -60,6 +60,10 @@ pub async fn run(config: &Config, action: &Action) -> Result<()> {
             for saved in shelf.list().await? {
                 writeln!(out, "{} {}", saved.name.escape_debug(), saved.bytes)?;
             }
+        }
+        Action::Newest => {
+            let report = Report::read(config, folder).await?;
+            writeln!(out, "{}", serde_json::to_string(&report)?)?;
         }
         Action::Get { name } => {
             ensure!(
