@@ -8,21 +8,22 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Pod as ApiPod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Client, ResourceExt};
-use mainstay_operator_api::condition::ConditionType;
+use mainstay_operator_api::condition::{ConditionType, Reason};
 use mainstay_operator_api::owner::{owns, takes_over};
 use mainstay_operator_api::{FINALIZER, MainstayCluster, annotation, quantity};
 use mainstay_operator_member::maintenance::Status;
 use mainstay_operator_member::{Credentials, Member as Connection};
 use mainstay_operator_plan::observed::{
     Alarm, AlarmKind, Cluster, DataIdentity, Disk, Leaf, LogEnd, Member, MemberStatus, MemberView,
-    Members, Observed, Plane, Probe, RestoreView, Standby, Workload,
+    Members, Observed, Plane, Probe, Problem, RestoreView, Standby, Workload,
 };
 use mainstay_operator_plan::step::Part;
 
 use crate::members::{self, MemberPod, MemberResponses};
 use crate::objects::{self, ObjectSelector, Objects};
 use crate::{
-    Error, auth, certificates, persistent_volumes, pods, problems, record, restore, survey, volumes,
+    Error, auth, certificates, persistent_volumes, placement, pods, problems, record, restore,
+    survey, volumes,
 };
 
 /// The finalizer of Kubernetes for a foreground deletion.
@@ -142,7 +143,12 @@ pub async fn observe(source: &Source<'_>) -> Result<Observation, Error> {
     let (auth, password) = auth::read(auth, &objects, record.as_ref(), &members, &responses).await;
     let pods = pods::read(source.client, &objects.pods).await;
     let problems = problems::find(source, &objects, &pods).await;
-    let problems = record_problem.into_iter().chain(problems).collect();
+    let backup_problem = unreachable_backup(source, &objects).await;
+    let problems = record_problem
+        .into_iter()
+        .chain(backup_problem)
+        .chain(problems)
+        .collect();
     let leader = leader(&responses);
     let stored = record.as_ref().map(|stored| &stored.record);
     let restore = match mainstay_operator_plan::needs_backup(stored, cluster.annotations()) {
@@ -185,6 +191,13 @@ pub async fn observe(source: &Source<'_>) -> Result<Observation, Error> {
         connections,
         leader,
     })
+}
+
+/// Only the first member restores a backup, and only then does its pod have a second claim.
+async fn unreachable_backup(source: &Source<'_>, objects: &Objects) -> Option<Problem> {
+    let message = placement::backup_obstacle(source.client, objects.pods.get(&0)?).await?;
+    let reason = Reason::Unschedulable;
+    Some(Problem { reason, message })
 }
 
 /// The Secrets with certificates and with the password of `root`.

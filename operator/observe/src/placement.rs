@@ -28,17 +28,40 @@ pub async fn lost_node(client: &Client, pod: &Pod) -> Option<String> {
 
 /// Why a pod that does not start cannot get one of its volumes. `None` if no volume is known to be the cause.
 pub async fn volume_obstacle(client: &Client, pod: &Pod) -> Option<String> {
-    if !is_pending(pod) || !is_past(pod.creation_timestamp()?.0, USUAL_START) {
+    if !is_late_to_start(pod) {
         return None;
     }
-    for claim in claims(pod) {
+    match first_obstacle(client, pod, claims(pod).collect()).await {
+        None => volume_event(client, pod).await,
+        obstacle => obstacle,
+    }
+}
+
+/// Why a member's pod cannot get the volume with the backup that it restores. The planner explains the member's own volume.
+pub(crate) async fn backup_obstacle(client: &Client, pod: &Pod) -> Option<String> {
+    let own = format!("data-{}", pod.name_any());
+    let others = claims(pod).filter(|claim| *claim != own && is_late_to_start(pod));
+    let obstacle = first_obstacle(client, pod, others.collect()).await?;
+    Some(format!(
+        "pod {} cannot read its backup: {obstacle}",
+        pod.name_any()
+    ))
+}
+
+fn is_late_to_start(pod: &Pod) -> bool {
+    let created = pod.creation_timestamp();
+    is_pending(pod) && created.is_some_and(|time| is_past(time.0, USUAL_START))
+}
+
+async fn first_obstacle(client: &Client, pod: &Pod, claims: Vec<&str>) -> Option<String> {
+    for claim in claims {
         if let Some(obstacle) = claim_obstacle(client, pod, claim).await {
             return Some(format!(
                 "the volume of PersistentVolumeClaim {claim} {obstacle}"
             ));
         }
     }
-    volume_event(client, pod).await
+    None
 }
 
 /// Whether only one node at a time can use the volume of the claim.

@@ -247,19 +247,23 @@ pub(crate) fn explain(view: &ClusterView<'_>, ordinal: u32) -> Option<String> {
     })
 }
 
-/// A sentence to append. Empty unless a formed cluster waits for its pods: the other states have their own advice.
+/// A sentence to append. Empty unless a restore or a formed cluster waits for its pods: the other states have their own advice.
 fn advice_without_quorum(view: &ClusterView<'_>) -> String {
-    if !matches!(quorum::state(view), Quorum::PodsDown(_)) {
-        return String::new();
-    }
     let Cluster {
         namespace, name, ..
     } = &view.observed.cluster;
+    let restore = format!("kubectl mainstay -n {namespace} restore {name} --replace-data");
+    if view.record().is_some_and(|it| it.restoring().is_some()) {
+        return format!(". If the volume cannot come back, restore a backup again with {restore}");
+    }
+    if !matches!(quorum::state(view), Quorum::PodsDown(_)) {
+        return String::new();
+    }
     match view.observed.probes.values().any(|probe| probe.id != 0) {
         true => format!(
             ". If a majority cannot come back: kubectl mainstay -n {namespace} recover {name}"
         ),
-        false => ". If no member can come back, restore a backup".to_owned(),
+        false => format!(". If no member can come back, restore a backup with {restore}"),
     }
 }
 

@@ -134,3 +134,16 @@ async fn a_waiting_pod_names_the_node_that_keeps_its_volume() {
         assert_eq!(obstacle(Some(node), phase, claim).await, None, "{claim}");
     }
 }
+
+#[tokio::test]
+async fn a_restoring_pod_names_the_node_of_its_backup() {
+    let client = api_server(objects);
+    let obstacle = async |phase, claim| {
+        let pod = from_value(pod("db-0", None, phase, claim)).unwrap();
+        backup_obstacle(&client, &pod).await
+    };
+    let found = obstacle("Pending", "zone-b").await.unwrap();
+    assert!(found.contains("only be used on node cut"), "{found}");
+    assert_eq!(obstacle("Running", "zone-b").await, None);
+    assert_eq!(obstacle("Pending", "free").await, None);
+}

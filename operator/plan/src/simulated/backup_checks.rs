@@ -32,7 +32,10 @@ impl World {
             (Some(backup), _) if self.missing_backups.contains(backup) => {
                 Outcome::Failed("there is no such file".to_owned())
             }
-            (Some(_), _) => Outcome::Verified,
+            (Some(_), _) => self
+                .site
+                .backup_obstacle()
+                .map_or(Outcome::Verified, Outcome::Hindered),
             (None, Ok(found)) => Outcome::Found(found.clone()),
             (None, Err(why)) => Outcome::Hindered(why.clone()),
         };

@@ -7,7 +7,7 @@
 
 use std::ops::Range;
 
-use mainstay_operator_api::annotation;
+use mainstay_operator_api::annotation::{self, replace_data_of};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::{RngSeed, TestRunner};
@@ -24,7 +24,9 @@ const NODES: [NodeName; 9] = ["a1", "b1", "c1", "a2", "b2", "c2", "a3", "b3", "c
 /// Enough for several replacements that wait for each other and for their limit.
 const REPAIR_SECONDS: i64 = 3 * 3600;
 /// A message with one of these names a step for a person.
-const ADVICE: [&str; 5] = [
+const ADVICE: [&str; 7] = [
+    "bring the node back",
+    "restore a backup",
     "kubectl ",
     "add a node",
     "Add a node",
@@ -37,6 +39,7 @@ enum Work {
     Rollout,
     /// A Job mounts the volume with the backups.
     Backup,
+    Restore,
     Scale(u32),
 }
 
@@ -82,7 +85,7 @@ fn case() -> impl Strategy<Value = Case> {
     use Work::*;
     use prop::sample::select;
     let storage = || select(&[Storage::Local, Storage::Zonal]);
-    let work = select(&[Rollout, Rollout, Backup, Scale(3), Scale(5)]);
+    let work = select(&[Rollout, Rollout, Backup, Restore, Scale(3), Scale(5)]);
     let event = select(&[
         Off,
         Off,
@@ -135,12 +138,17 @@ impl World {
                 self.annotate(annotation::RESTART, &text);
             }
             Work::Backup => {
-                if let Some(claim) = &mut self.site.backups {
-                    let mut nodes = self.site.nodes.iter();
-                    let node =
-                        nodes.find(|(name, node)| node.is_open() && claim.disk.place.matches(name));
-                    claim.used_on = claim.used_on.or(node.map(|(name, _)| *name));
+                if let Some(mut claim) = self.site.backups.clone() {
+                    claim.used_on = claim.used_on.or(self.site.reader_of(&claim.disk));
+                    self.site.backups = Some(claim);
                 }
+            }
+            Work::Restore => {
+                self.restore_from("nightly");
+                self.may_replace_data = true;
+                let id = self.status.as_ref().and_then(|it| it.cluster_id.as_deref());
+                let request = replace_data_of(&self.cluster.uid, self.cluster.generation, id);
+                self.annotate(annotation::REPLACE_DATA, &request);
             }
             Work::Scale(replicas) => {
                 self.spec.replicas = replicas;
@@ -183,6 +191,16 @@ impl World {
             idle = if plan.step.is_some() { 0 } else { idle + 1 };
             self.now = self.later(if idle > 10 { (idle - 10).min(100) } else { 0 });
             self.tick();
+            self.end_lost_user_of_backups();
+        }
+    }
+
+    /// A drain evicts the archiver or the Job of a backup, and the operator ends them on a lost node.
+    fn end_lost_user_of_backups(&mut self) {
+        if let Some(claim) = &mut self.site.backups {
+            claim
+                .used_on
+                .take_if(|node| !self.site.nodes[*node].is_open());
         }
     }
 
@@ -190,7 +208,7 @@ impl World {
         self.condition("Ready") == "True Reconciled"
     }
 
-    /// Whether only a person can go on: the quorum is lost, a member runs without its kubelet, or nodes are missing.
+    /// Whether only a person can go on: the quorum is lost, a member runs without its kubelet, or nodes or backups are missing.
     fn may_need_person(&self) -> bool {
         let open = self
             .site
@@ -203,6 +221,7 @@ impl World {
         !self.has_quorum()
             || pods.any(|pod| pod.running && pod.silent)
             || open < members.max(self.spec.replicas as usize)
+            || self.message("Degraded").contains("the backup cannot be verified")
             // A request for a restore is void if the spec changes before the restore begins.
             || self.condition("Degraded") == "True RestoreRefused"
     }
@@ -220,7 +239,8 @@ impl World {
     }
 }
 
-fn run(case: &Case) -> Result<(), String> {
+/// Returns whether the cluster has become ready without a person.
+fn run(case: &Case) -> Result<bool, String> {
     let mut world = cluster_on(case.replicas, case.storage, &NODES[..case.nodes]);
     if let Some((storage, has_archiver)) = case.backups {
         world.keep_backups_on(storage, NODES[case.nodes - 1], has_archiver);
@@ -241,33 +261,37 @@ fn run(case: &Case) -> Result<(), String> {
     )?;
     world.check_outcome(world.is_ready() || is_advised, "the status names no step")?;
 
+    let is_ready_alone = world.is_ready();
     for node in NODES {
         world.switch_on(node);
         world.uncordon(node);
         world.heal_zone(zone_of(node));
     }
-    if world.condition("Degraded") == "True RestoreRefused" {
-        world.cluster.annotations.remove(annotation::REPLACE_DATA);
-    }
-    world.operate(REPAIR_SECONDS, u8::MAX);
     if world
         .message("Degraded")
-        .contains("mainstay -n default recover")
+        .contains("the data is not replaced")
     {
+        world.cluster.annotations.remove(annotation::REPLACE_DATA);
+    }
+    // The backups may have been on a wiped disk.
+    world.site.backups = None;
+    world.operate(REPAIR_SECONDS, u8::MAX);
+    let message = world.message("Degraded");
+    let has_survivor = world.pods.values().any(|pod| pod.running);
+    let advises = |text: &str| !world.is_ready() && message.contains(text);
+    if has_survivor && (advises("mainstay -n default recover") || advises("recover-quorum")) {
         let number = world.record().map_or(0, |record| record.recoveries);
         world.annotate(annotation::RECOVER_QUORUM, &number.to_string());
-        world.operate(REPAIR_SECONDS, u8::MAX);
+    } else if advises("restore a backup") || advises("Restore a backup") {
+        world.begin_work(Work::Restore);
     }
-    let is_lost = world.volumes.values().all(|volume| volume.data.is_none())
-        && world.message("Degraded").contains("restore a backup");
-    world.check_outcome(world.is_ready() || is_lost, "all nodes are back")?;
-    world.check_outcome(
-        is_lost || world.retained_volumes().is_empty(),
-        "a volume has leaked",
-    )
+    world.operate(REPAIR_SECONDS, u8::MAX);
+    world.check_outcome(world.is_ready(), "the advice has not helped")?;
+    world.check_outcome(world.retained_volumes().is_empty(), "a volume has leaked")?;
+    Ok(is_ready_alone)
 }
 
-fn run_seed(seed: u64) -> Result<(), String> {
+fn run_seed(seed: u64) -> Result<bool, String> {
     let mut runner = TestRunner::new(ProptestConfig {
         rng_seed: RngSeed::Fixed(seed),
         ..ProptestConfig::default()
@@ -284,7 +308,14 @@ fn each_history_ends_ready_or_names_a_step_for_a_person() {
             .expect("NODE_SEEDS is a range such as 0..1000");
         first.parse().unwrap()..end.parse().unwrap()
     });
-    let failures = Vec::from_iter(seeds.filter_map(|seed| run_seed(seed).err()));
+    let outcomes = Vec::from_iter(seeds.map(run_seed));
+    let count = |is_ready| outcomes.iter().filter(|it| **it == Ok(is_ready)).count();
+    println!(
+        "{} seeds end Ready, {} name a step for a person",
+        count(true),
+        count(false)
+    );
+    let failures = Vec::from_iter(outcomes.into_iter().filter_map(Result::err));
     assert!(
         failures.is_empty(),
         "{} seeds fail:\n{}",

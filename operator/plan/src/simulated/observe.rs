@@ -182,7 +182,17 @@ impl World {
         .into_iter();
         let present = problems.filter(|(is_present, _)| *is_present);
         let present = present.map(|(_, problem)| problem);
-        present.chain(self.foreign_objects()).collect()
+        let mut pods = self.pods.values();
+        let waits_for_backup = pods.any(|pod| !pod.running && self.site.backups_of(pod).is_some());
+        let obstacle = self.site.backup_obstacle().filter(|_| waits_for_backup);
+        let obstacle = obstacle.map(|message| Problem {
+            reason: Reason::Unschedulable,
+            message,
+        });
+        present
+            .chain(obstacle)
+            .chain(self.foreign_objects())
+            .collect()
     }
 
     fn members(&self) -> MemberView {

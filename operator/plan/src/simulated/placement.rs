@@ -75,6 +75,28 @@ impl Site {
         }
     }
 
+    /// A node on which a new pod can read the backups.
+    pub fn reader_of(&self, disk: &SimDisk) -> Option<NodeName> {
+        let can_read = |name: &NodeName| {
+            let can_get_disk = match disk.place {
+                Place::Node { .. } => self.can_mount(disk, name),
+                Place::Zone(_) => self.next_attachment(disk, &[*name]) == Some(*name),
+            };
+            self.nodes[name].is_open()
+                && self.reports(name)
+                && disk.place.matches(name)
+                && can_get_disk
+        };
+        self.nodes.keys().copied().find(can_read)
+    }
+
+    /// What the operator reports if a pod cannot get the volume with the backups.
+    pub fn backup_obstacle(&self) -> Option<String> {
+        let disk = &self.backups.as_ref()?.disk;
+        let why = "no node can use the volume with the backups: bring the node back";
+        self.reader_of(disk).is_none().then(|| why.to_owned())
+    }
+
     /// The volume with the backups, if this pod mounts it.
     pub fn backups_of(&self, pod: &SimPod) -> Option<&SimDisk> {
         let claim = self.backups.as_ref();
