@@ -27,19 +27,19 @@ use crate::operator::{Programs, times};
 /// The name is also that of the story's namespace.
 type Story = (&'static str, fn(&Site) -> Result<()>);
 
-/// These hit the operator, and measure time. They run first, while the cluster has only three workers.
-const ALONE: [Story; 2] = [
+/// These measure time. The first two also hit the operator, and need a cluster of only three workers.
+const ALONE: [Story; 3] = [
     ("power-loss", outages::lose_power),
     ("zone-cut", outages::cut_zone),
+    ("kubelet-stops", outages::stop_kubelet),
 ];
 
 /// These mostly wait, and each harms only workers of its own. The longest start first.
-const SIDE_BY_SIDE: [Story; 10] = [
+const SIDE_BY_SIDE: [Story; 9] = [
     ("backup-node-dies", backups::lose_node),
     ("upgrade-local-three", drains::replace_nodes),
     ("same-name-empty-disk", drains::return_empty),
     ("drain-zonal", drains::reboot_nodes),
-    ("kubelet-stops", outages::stop_kubelet),
     ("restore-replace-other-zone", restores::replace_zonal),
     ("restore-replace-other-node", restores::replace_local),
     ("restore-beside-archiver", restores::beside_archiver),
