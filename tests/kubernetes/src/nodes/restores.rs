@@ -91,7 +91,7 @@ pub fn beside_archiver(site: &Site) -> Result<()> {
     site.add_claim(CLAIM, ZONAL_CLASS, A1)?;
     db.put(KEY, SAVED)?;
     let spec = json!({
-        "cluster": "db", "schedule": "@yearly", "destination": on_volume("db"), "continuous": {"retention": "7d"},
+        "cluster": "db", "schedule": "@weekly", "destination": on_volume("db"), "continuous": {"retention": "7d"},
     });
     let schedule = custom_resource("MainstayBackupSchedule", "nightly", &spec);
     site.kubectl.apply(&[schedule])?;
