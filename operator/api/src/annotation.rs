@@ -29,7 +29,7 @@ pub const RECOVER_QUORUM: &str = "mainstay.dev/recover-quorum";
 /// value is [`replace_data_of`].
 pub const REPLACE_DATA: &str = "mainstay.dev/replace-data";
 /// Lets a cluster start, or recover from a survivor, although its backups may have newer data. The value is
-/// [`ignore_backups_of`] or [`ALWAYS`].
+/// [`ignore_backups_at_start`], [`ignore_backups_in_recovery`] or [`ALWAYS`].
 pub const IGNORE_BACKUPS: &str = "mainstay.dev/ignore-backups";
 /// The value of [`IGNORE_BACKUPS`] that also holds for later recoveries, and for a manifest that is applied again.
 pub const ALWAYS: &str = "always";
@@ -71,9 +71,14 @@ pub fn move_leader_to(member: &str, now: Timestamp) -> String {
     format!("{member}/{now}")
 }
 
-/// The value of [`IGNORE_BACKUPS`] for the first data of one resource, or for one of its recoveries.
-pub fn ignore_backups_of(uid: &str, recovery: Option<u32>) -> String {
-    recovery.map_or_else(|| uid.to_owned(), |number| format!("{uid}/{number}"))
+/// The value of [`IGNORE_BACKUPS`] for the first data of one resource, as one version of its spec describes it.
+pub fn ignore_backups_at_start(uid: &str, generation: i64) -> String {
+    format!("{uid}/spec-{generation}")
+}
+
+/// The value of [`IGNORE_BACKUPS`] for one recovery of one resource.
+pub fn ignore_backups_in_recovery(uid: &str, number: u32) -> String {
+    format!("{uid}/recovery-{number}")
 }
 
 /// The value of [`REPLACE_DATA`]. It names one resource, one version of its spec, and the data that is replaced. So it has no

@@ -11,6 +11,8 @@ use crate::name_schema::NameSchema;
 /// To restore a backup, a volume needs the size of the backup multiplied by this factor: space for the file, for the restored
 /// data, and for what the member writes meanwhile.
 pub const RESTORE_FACTOR: u64 = 3;
+/// A storage class with this provisioner creates no volumes: an administrator must create them.
+pub const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
 /// What happens to data that is no longer used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -5,7 +5,7 @@
 //! Only events show that. Events can be missing, so they never prove a problem with a volume: they only rule it out.
 
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::{Event, Pod};
+use k8s_openapi::api::core::v1::{ContainerState, Event, Pod};
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
 
@@ -28,10 +28,12 @@ pub async fn mounting_since(client: &Client, pod: &Pod) -> Option<Timestamp> {
     let condition =
         conditions.find(|it| it.type_ == "PodReadyToStartContainers" && it.status == "False");
     let since = condition?.last_transition_time.as_ref()?.0;
-    let mut containers = status.container_statuses.iter().flatten();
-    let reason = containers.find_map(|it| it.state.as_ref()?.waiting.as_ref()?.reason.as_deref());
-    let is_creating = matches!(reason, Some("ContainerCreating" | "PodInitializing"));
-    if !is_creating || Timestamp::now().duration_since(since) < USUAL_WAIT {
+    let containers = status.container_statuses.iter().flatten();
+    let mut states = containers.flat_map(|container| &container.state);
+    let has_ended = matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"))
+        || pod.metadata.deletion_timestamp.is_some();
+    if has_ended || !states.any(awaits_start) || Timestamp::now().duration_since(since) < USUAL_WAIT
+    {
         return None;
     }
     let api: Api<Event> = Api::namespaced(client.clone(), &pod.namespace().unwrap_or_default());
@@ -45,6 +47,12 @@ pub async fn mounting_since(client: &Client, pod: &Pod) -> Option<Timestamp> {
         time.is_none_or(|time| since.duration_since(time.0) <= EVENT_LEAD)
     });
     (!recent.any(shows_other_cause)).then_some(since)
+}
+
+/// After a reboot, the kubelet reports the container from before as terminated, until it can start another.
+fn awaits_start(state: &ContainerState) -> bool {
+    let reason = state.waiting.as_ref().and_then(|it| it.reason.as_deref());
+    state.terminated.is_some() || matches!(reason, Some("ContainerCreating" | "PodInitializing"))
 }
 
 fn shows_other_cause(event: &Event) -> bool {

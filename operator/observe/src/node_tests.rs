@@ -9,7 +9,7 @@ use mainstay_operator_plan::observed::{Availability, Reclaim, Volume};
 use serde_json::{Value, json};
 
 use crate::fake_api::api_server;
-use crate::{mounts, nodes, persistent_volumes, pods, volumes};
+use crate::{mounts, nodes, persistent_volumes, places, pods, volumes};
 
 /// This node exists but does not report to Kubernetes.
 const SILENT: &str = "silent";
@@ -126,11 +126,40 @@ async fn events_can_only_rule_out_that_a_pod_waits_for_its_volume() {
         let condition = json!({
             "type": "PodReadyToStartContainers", "status": has_sandbox, "lastTransitionTime": "2021-01-01T00:00:00Z",
         });
-        let container = json!({"state": {"waiting": {"reason": "ContainerCreating"}}});
-        let status = json!({"conditions": [condition], "containerStatuses": [container]});
-        let pod = json!({"metadata": {"uid": uid, "namespace": "prod"}, "status": status});
-        let since = mounts::mounting_since(&client, &serde_json::from_value(pod).unwrap()).await;
-        assert_eq!(since.is_some(), waits, "{uid}");
+        for (state, may_wait) in [
+            (json!({"waiting": {"reason": "ContainerCreating"}}), true),
+            (
+                json!({"terminated": {"reason": "Unknown", "exitCode": 255}}),
+                true,
+            ),
+            (json!({"waiting": {"reason": "CrashLoopBackOff"}}), false),
+        ] {
+            let status =
+                json!({"conditions": [condition], "containerStatuses": [{"state": state}]});
+            let pod = json!({"metadata": {"uid": uid, "namespace": "prod"}, "status": status});
+            let pod = serde_json::from_value(pod).unwrap();
+            let since = mounts::mounting_since(&client, &pod).await;
+            assert_eq!(since.is_some(), waits && may_wait, "{uid}: {state}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_zone_is_open_only_through_a_node_that_the_spec_allows() {
+    let client = api_server(|_, query| {
+        let ready = json!({"status": {"conditions": [{"type": "Ready", "status": "True"}]}});
+        let nodes = [ready].into_iter().filter(|_| !query.contains("databases"));
+        Some(json!({"metadata": {}, "items": Vec::from_iter(nodes)}))
+    });
+    let volume = find(&format!("/api/v1/persistentvolumes/{ZONE}"), "");
+    let volume = serde_json::from_value(volume.unwrap()).unwrap();
+    for (pool, nodes) in [
+        ("general", Availability::Open),
+        ("databases", Availability::Closed),
+    ] {
+        let scheduling = serde_json::from_value(json!({"nodeSelector": {"pool": pool}})).unwrap();
+        let place = places::of_volume(&client, &volume, &scheduling).await;
+        assert_eq!(place.unwrap().nodes, nodes);
     }
 }
 

@@ -5,11 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{PersistentVolume as ApiVolume, PersistentVolumeClaim};
+use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
 use mainstay_operator_act::reclaim_policy::Change;
 use mainstay_operator_api::MainstayCluster;
 use mainstay_operator_api::annotation::RETAINED_LABEL;
+use mainstay_operator_api::storage::NO_PROVISIONER;
 use mainstay_operator_plan::observed::{
     Availability, PersistentVolume, Pod, Reclaim, RetainedVolume, Volume,
 };
@@ -39,9 +41,8 @@ pub async fn read(
     let mut lacks_node = false;
     for (ordinal, volume) in volumes {
         let pod = pods.get(ordinal);
-        let name = claims
-            .get(ordinal)
-            .and_then(|it| it.spec.as_ref()?.volume_name.as_deref());
+        let claim = claims.get(ordinal).and_then(|it| it.spec.as_ref());
+        let name = claim.and_then(|claim| claim.volume_name.as_deref());
         let Some(name) = name.filter(|_| pod.is_none_or(may_be_stranded)) else {
             continue;
         };
@@ -54,12 +55,17 @@ pub async fn read(
         let since = pod.and_then(|pod| pod.unready_since);
         let is_late =
             since.is_some_and(|since| Timestamp::now().duration_since(since) > RESTART_TIME);
+        lacks_node |= is_late;
         // Without the list, the operator would never find the volume again.
         if backing.reclaim == Reclaim::Deleted
             && (is_late || volume.node_gone)
             && (retained.is_none() || is_retention_refused(client, cluster, &backing).await)
         {
             backing.reclaim = Reclaim::AlwaysDeleted;
+        }
+        if is_late {
+            let class = claim.and_then(|claim| claim.storage_class_name.as_deref());
+            backing.has_successor = has_volume_left(client, cluster, class).await != Some(false);
         }
         volume.backing = Some(backing);
     }
@@ -99,8 +105,38 @@ async fn backing(
             Some("Delete") => Reclaim::Deleted,
             Some(_) => Reclaim::AlwaysDeleted,
         },
-        place: places::of_volume(client, &volume, &cluster.spec.scheduling.tolerations).await,
+        place: places::of_volume(client, &volume, &cluster.spec.scheduling).await,
+        has_successor: true,
     })
+}
+
+/// Whether the class creates volumes, or has an unused one that a member could reach. `None` if that cannot be read.
+async fn has_volume_left(
+    client: &Client,
+    cluster: &MainstayCluster,
+    class: Option<&str>,
+) -> Option<bool> {
+    let log = |error: &kube::Error| tracing::debug!(class, %error, "cannot read a storage class");
+    let name = class.filter(|name| !name.is_empty())?;
+    let found = Api::<StorageClass>::all(client.clone()).get_opt(name).await;
+    let found = found.inspect_err(log).ok()?;
+    if found.is_some_and(|class| class.provisioner != NO_PROVISIONER) {
+        return Some(true);
+    }
+    let all = ListParams::default().match_any();
+    let volumes = Api::<ApiVolume>::all(client.clone()).list(&all).await;
+    for volume in volumes.inspect_err(log).ok()? {
+        let is_unused = volume.spec.as_ref().is_some_and(|spec| {
+            spec.claim_ref.is_none() && spec.storage_class_name.as_deref() == class
+        });
+        if is_unused {
+            let place = places::of_volume(client, &volume, &cluster.spec.scheduling).await;
+            if place.is_none_or(|place| place.nodes == Availability::Open) {
+                return Some(true);
+            }
+        }
+    }
+    Some(false)
 }
 
 async fn is_retention_refused(

@@ -22,7 +22,7 @@ const ENOUGH_NODES: usize = 10;
 pub async fn of_volume(
     client: &Client,
     volume: &PersistentVolume,
-    tolerations: &[Toleration],
+    scheduling: &SchedulingSpec,
 ) -> Option<Place> {
     let affinity = volume.spec.as_ref()?.node_affinity.as_ref()?;
     let terms = affinity.required.as_ref()?.node_selector_terms.iter();
@@ -30,7 +30,7 @@ pub async fn of_volume(
     let mut best = None;
     for rule in &rules {
         let selector = selector(rule)?;
-        best = best.max(Some(scan(client, &selector, tolerations, 1).await?.best));
+        best = best.max(Some(best_node(client, &selector, scheduling).await?));
     }
     let names = rules.iter().flat_map(|rule| rule.values.iter().flatten());
     Some(Place {
@@ -40,20 +40,48 @@ pub async fn of_volume(
     })
 }
 
-/// Some nodes on which the spec lets a member run. Empty if the nodes cannot be read.
-pub async fn open_nodes(client: &Client, scheduling: &SchedulingSpec) -> BTreeSet<String> {
+/// A node on which the spec lets no member run counts as closed, if there is no other.
+async fn best_node(
+    client: &Client,
+    selector: &str,
+    scheduling: &SchedulingSpec,
+) -> Option<Availability> {
+    let mut best = Availability::Missing;
+    let tolerations = &scheduling.tolerations;
+    for allowed in allowed_nodes(scheduling) {
+        let both = [vec![selector.to_owned()], allowed].concat().join(",");
+        best = best.max(scan(client, &both, tolerations, 1).await?.best);
+    }
+    if best == Availability::Missing {
+        let of_all = scan(client, selector, tolerations, 1).await?.best;
+        return Some(of_all.min(Availability::Closed));
+    }
+    Some(best)
+}
+
+/// The label selectors of the spec. A member may run on a node that matches all selectors of one list.
+fn allowed_nodes(scheduling: &SchedulingSpec) -> Vec<Vec<String>> {
     let affinity = scheduling.affinity.as_ref();
     let affinity = affinity.and_then(|affinity| affinity.node_affinity.clone());
     let required = affinity.and_then(|it| it.required_during_scheduling_ignored_during_execution);
     let any_node = NodeSelector {
         node_selector_terms: vec![NodeSelectorTerm::default()],
     };
-    let mut open = BTreeSet::new();
-    for term in required.unwrap_or(any_node).node_selector_terms {
+    let terms = required.unwrap_or(any_node).node_selector_terms;
+    let selectors = terms.iter().map(|term| {
         let labels = scheduling.node_selector.iter();
         let labels = labels.map(|(key, value)| format!("{key}={value}"));
         let rules = term.match_expressions.iter().flatten().filter_map(selector);
-        let selector = Vec::from_iter(labels.chain(rules)).join(",");
+        labels.chain(rules).collect()
+    });
+    selectors.collect()
+}
+
+/// Some nodes on which the spec lets a member run. Empty if the nodes cannot be read.
+pub async fn open_nodes(client: &Client, scheduling: &SchedulingSpec) -> BTreeSet<String> {
+    let mut open = BTreeSet::new();
+    for allowed in allowed_nodes(scheduling) {
+        let selector = allowed.join(",");
         let found = scan(client, &selector, &scheduling.tolerations, ENOUGH_NODES).await;
         open.extend(found.into_iter().flat_map(|found| found.open));
     }

@@ -1,10 +1,9 @@
 //! Finds the backup that a new cluster restores. Also checks that the restore has all the objects that it needs.
 
-use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
 use kube::{Api, Client, ResourceExt};
 use mainstay_operator_api::MainstayCluster;
-use mainstay_operator_api::archive::{ArchiveSource, path as archive_path};
+use mainstay_operator_api::archive::ArchiveSource;
 use mainstay_operator_api::backup::{BackupPhase, Credentials, Destination, MainstayBackup};
 use mainstay_operator_api::bootstrap::{RestoreSource, SnapshotRef};
 use mainstay_operator_plan::observed::{Backup, RestoreView};
@@ -18,7 +17,7 @@ pub(crate) async fn read(client: &Client, cluster: &MainstayCluster) -> RestoreV
         return RestoreView::None;
     };
     let namespace = cluster.namespace().unwrap_or_default();
-    match find(client, &namespace, &cluster.name_any(), source).await {
+    match find(client, &namespace, source).await {
         Ok(backup) => RestoreView::Ready(backup),
         Err(reason) => RestoreView::Missing(reason),
     }
@@ -28,35 +27,25 @@ pub(crate) async fn read(client: &Client, cluster: &MainstayCluster) -> RestoreV
 struct Found {
     snapshot: SnapshotRef,
     revision: Option<i64>,
-    /// See [`Backup::own_time`].
-    own_time: Option<Timestamp>,
+    bytes: Option<i64>,
 }
 
 /// The location in the result is a [`SnapshotRef`] as JSON. The error says what is missing and what to do.
-async fn find(
-    client: &Client,
-    namespace: &str,
-    cluster: &str,
-    source: &RestoreSource,
-) -> Result<Backup, String> {
+async fn find(client: &Client, namespace: &str, source: &RestoreSource) -> Result<Backup, String> {
     let found = match (&source.from, &source.archive) {
-        (from, Some(target)) => {
-            let snapshot = archive::find(client, namespace, from.as_ref(), target).await?;
-            let is_own = snapshot.path.ends_with(&archive_path(namespace, cluster));
-            Found {
-                snapshot,
-                revision: None,
-                own_time: time_of(target).filter(|_| is_own),
-            }
-        }
+        (from, Some(target)) => Found {
+            snapshot: archive::find(client, namespace, from.as_ref(), target).await?,
+            revision: None,
+            bytes: None,
+        },
         (Some(from), None) => Found {
             snapshot: from.clone(),
             revision: None,
-            own_time: None,
+            bytes: None,
         },
         (None, None) => {
             let name = source.backup.as_deref().unwrap_or_default();
-            snapshot_of_backup(client, namespace, cluster, name).await?
+            snapshot_of_backup(client, namespace, name).await?
         }
     };
     let claim = check_destination(client, namespace, &found.snapshot.at).await?;
@@ -64,31 +53,21 @@ async fn find(
         for_one_node: claim.as_ref().is_some_and(placement::is_for_one_node),
         ..found.snapshot
     };
-    let file = snapshot.path.rsplit('/').next().map(str::to_owned);
+    let is_whole = snapshot.archive.as_ref().is_none_or(is_newest_state);
     Ok(Backup {
         location: serde_json::to_string(&snapshot).map_err(|error| error.to_string())?,
         revision: found.revision,
-        file: file.filter(|_| snapshot.archive.is_none()),
-        own_time: found.own_time,
+        address: is_whole.then(|| snapshot.at.address(&snapshot.path)),
+        bytes: found.bytes.map(i64::unsigned_abs),
         on_volume: claim.is_some(),
     })
 }
 
-/// `None` if only the archive knows the time of the target.
-fn time_of(target: &ArchiveSource) -> Option<Timestamp> {
-    match (&target.time, target.revision, &target.timeline) {
-        (Some(time), ..) => time.parse().ok(),
-        (None, None, None) => Some(Timestamp::now()),
-        _ => None,
-    }
+fn is_newest_state(target: &ArchiveSource) -> bool {
+    target.time.is_none() && target.revision.is_none() && target.timeline.is_none()
 }
 
-async fn snapshot_of_backup(
-    client: &Client,
-    namespace: &str,
-    cluster: &str,
-    name: &str,
-) -> Result<Found, String> {
+async fn snapshot_of_backup(client: &Client, namespace: &str, name: &str) -> Result<Found, String> {
     let api: Api<MainstayBackup> = Api::namespaced(client.clone(), namespace);
     let backup = match api.get_opt(name).await {
         Ok(Some(backup)) => backup,
@@ -97,7 +76,6 @@ async fn snapshot_of_backup(
     };
     let at = backup.destination_with_key();
     let status = backup.status.unwrap_or_default();
-    let finished_at = status.finished_at.map(|time| time.0);
     match (status.phase, status.path) {
         (Some(BackupPhase::Complete), Some(path)) => Ok(Found {
             snapshot: SnapshotRef {
@@ -107,7 +85,7 @@ async fn snapshot_of_backup(
                 for_one_node: false,
             },
             revision: status.revision,
-            own_time: finished_at.filter(|_| backup.spec.cluster == cluster),
+            bytes: status.bytes,
         }),
         (Some(BackupPhase::Failed), _) => Err(format!(
             "MainstayBackup {name} failed and has no snapshot: set another backup in spec.bootstrap.restoreFrom"

@@ -20,6 +20,8 @@ pub struct Answer {
     /// The names of its Jobs. They change with the destinations, and then the check begins again.
     pub jobs: Vec<String>,
     pub outcome: Outcome,
+    /// What a search has found so far. It stays when the resources that named its destination go.
+    pub found: Vec<NewestBackup>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -27,11 +29,10 @@ pub enum Outcome {
     Running,
     /// Says what keeps the check from its result. The controller keeps trying.
     Hindered(String),
-    /// A restore of the backup has succeeded.
-    Verified,
+    /// A restore of the backup has succeeded, or all destinations were searched.
+    Done,
     /// A restore of the backup has failed. It is not tried again: data must not be replaced at an unexpected time.
     Failed(String),
-    Found(Vec<NewestBackup>),
 }
 
 impl Outcome {
@@ -57,14 +58,21 @@ pub(crate) fn wanted(view: &ClusterView<'_>) -> Option<BackupCheck> {
     restore_request::check_of_backup(view).or_else(|| own_backups::search(view))
 }
 
+fn answer(view: &ClusterView<'_>, check: &BackupCheck) -> Option<Answer> {
+    Answer::to(check, view.observed.cluster.annotations.get(BACKUP_CHECK))
+}
+
 /// A pod often waits for a moment, and Git applies objects one after the other. So an early obstacle does not count.
 pub(crate) fn outcome(view: &ClusterView<'_>, check: &BackupCheck) -> Outcome {
-    let annotation = view.observed.cluster.annotations.get(BACKUP_CHECK);
-    let Some(answer) = Answer::to(check, annotation) else {
+    let Some(answer) = answer(view, check) else {
         return Outcome::Running;
     };
     match answer.outcome {
         Outcome::Hindered(_) if view.time_since(answer.since) < SCHEDULING_TIME => Outcome::Running,
         outcome => outcome,
     }
+}
+
+pub(crate) fn found(view: &ClusterView<'_>, check: &BackupCheck) -> Vec<NewestBackup> {
+    answer(view, check).map_or_else(Vec::new, |answer| answer.found)
 }

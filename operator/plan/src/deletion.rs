@@ -24,10 +24,6 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     if !view.observed.cluster.finalizer {
         return activity_for("nothing is left to delete").wait();
     }
-    if let Some(volume) = view.observed.retained_volumes.first() {
-        return activity_for("releasing the volume of a replaced member")
-            .with(retained_volumes::release(volume));
-    }
     if keeps_objects(view) {
         return activity_for("the pods and volumes stay").with(Step::RemoveFinalizer);
     }
@@ -50,6 +46,12 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     }
     let deletes_volumes =
         view.observed.spec.storage.when_deleted == Retention::Delete && may_delete_volumes(view);
+    if let Some(volume) = view.observed.retained_volumes.first()
+        && deletes_volumes
+    {
+        return activity_for("releasing the volume of a replaced member")
+            .with(retained_volumes::release(volume));
+    }
     if deletes_volumes && our_volumes(view).next().is_some() {
         if !view.observed.pods.is_empty() {
             let text = "the pods are stopping; then the volumes are deleted";

@@ -346,10 +346,10 @@ pub struct Backup {
     pub location: String,
     /// The newest revision in the backup, if it is known.
     pub revision: Option<i64>,
-    /// The name of its file. `None` for an archive.
-    pub file: Option<String>,
-    /// The time of its state, if that is known and a cluster with this name has made the backup.
-    pub own_time: Option<Timestamp>,
+    /// How a search for backups would name it. `None` for an earlier state of an archive.
+    pub address: Option<String>,
+    /// The size of its file, if that is known.
+    pub bytes: Option<u64>,
     /// Whether the pod that restores it must mount a volume with it.
     pub on_volume: bool,
 }

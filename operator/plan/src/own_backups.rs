@@ -3,9 +3,10 @@
 //! Its own backups are those that a cluster with this name and namespace has stored in the destinations of its
 //! MainstayBackups and schedules. They are searched before the cluster gets its first data, and before a recovery.
 
-use mainstay_intent::newest::{NewestBackup, Survivor};
-use mainstay_intent::revision_of_clock;
-use mainstay_operator_api::annotation::{ALWAYS, IGNORE_BACKUPS, ignore_backups_of};
+use mainstay_intent::newest::{BackupSource, LogEnd, NewestBackup, Survivor};
+use mainstay_operator_api::annotation::{
+    ALWAYS, BACKUP_CHECK, IGNORE_BACKUPS, ignore_backups_at_start, ignore_backups_in_recovery,
+};
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::status::{BackupCheck, Phase};
 
@@ -14,23 +15,36 @@ use crate::decision::{Decision, activity};
 use crate::observed::{Backup, Probe, RestoreView};
 use crate::record::RecoveryPhase;
 use crate::view::ClusterView;
-use crate::{adoption, bootstrap};
+use crate::{adoption, bootstrap, restore, restore_request};
 
-/// The search that the planner needs now. Its id is also the value with which a person agrees.
+/// The search that the planner needs now.
 pub(crate) fn search(view: &ClusterView<'_>) -> Option<BackupCheck> {
     let cluster = &view.observed.cluster;
-    let recovery = view.record().and_then(|record| {
-        let recovery = record.recovery.as_ref()?;
-        (recovery.phase == RecoveryPhase::Fencing).then_some(record.recoveries)
-    });
-    let is_needed = recovery.is_some() || awaits_first_data(view);
-    let id = ignore_backups_of(&cluster.uid, recovery);
-    let consent = cluster.annotations.get(IGNORE_BACKUPS);
-    let has_consent = consent.is_some_and(|text| *text == id || text == ALWAYS);
-    (is_needed && !has_consent).then(|| BackupCheck {
+    let id = match recovery_number(view) {
+        Some(_) => consent(view),
+        None => awaits_first_data(view).then(|| cluster.uid.clone())?,
+    };
+    let given = cluster.annotations.get(IGNORE_BACKUPS);
+    let has_consent = given.is_some_and(|text| *text == consent(view) || text == ALWAYS);
+    (!has_consent).then(|| BackupCheck {
         id,
         ..BackupCheck::default()
     })
+}
+
+/// The value of [`IGNORE_BACKUPS`] with which a person agrees to what the cluster is about to do.
+fn consent(view: &ClusterView<'_>) -> String {
+    let cluster = &view.observed.cluster;
+    match recovery_number(view) {
+        Some(number) => ignore_backups_in_recovery(&cluster.uid, number),
+        None => ignore_backups_at_start(&cluster.uid, cluster.generation),
+    }
+}
+
+/// `None` unless a recovery is choosing its survivor.
+fn recovery_number(view: &ClusterView<'_>) -> Option<u32> {
+    let record = view.record()?;
+    (record.recovery.as_ref()?.phase == RecoveryPhase::Fencing).then_some(record.recoveries)
 }
 
 fn awaits_first_data(view: &ClusterView<'_>) -> bool {
@@ -38,21 +52,18 @@ fn awaits_first_data(view: &ClusterView<'_>) -> bool {
         && !view.observed.spec.hibernated
         && !adoption::is_requested(view)
         && bootstrap::obstacle(view).is_none();
-    is_new || adoption::has_only_empty_volumes(view)
+    is_new || adoption::has_only_empty_volumes(view) || restore::corrected_source(view).is_some()
 }
 
 /// `None` if the cluster may start empty, or with the backup in its spec.
 pub(crate) fn guard_first_data(view: &ClusterView<'_>) -> Option<Decision> {
     let name = &view.observed.cluster.name;
     let why_refused = |found: &[NewestBackup]| match &view.observed.restore {
-        RestoreView::Ready(source) => {
-            let later = found.iter().find(|own| supersedes(own, source))?;
-            Some(format!(
-                "the backup {} of {name} may be newer than the backup in spec.bootstrap.restoreFrom, so nothing is restored. \
-                 Name the newest backup there",
-                later.name
-            ))
-        }
+        RestoreView::Ready(source) => Some(format!(
+            "the backup {} of {name} may be newer than the backup in spec.bootstrap.restoreFrom, so nothing is restored. \
+             Name the newest backup there",
+            newer_than(source, found)?.name
+        )),
         RestoreView::None | RestoreView::Missing(_) => Some(format!(
             "{name} has backups, such as {}, so it does not start empty. Name one in spec.bootstrap.restoreFrom",
             found.first()?.name
@@ -61,13 +72,26 @@ pub(crate) fn guard_first_data(view: &ClusterView<'_>) -> Option<Decision> {
     guard(view, Phase::Pending, Reason::Bootstrapping, why_refused)
 }
 
-/// `restoreFrom` can stay in Git long after its restore. A cluster that was restored after the time of `source` shows that by
-/// its revision. Later backups of the cluster that made `source` do not count: a person can choose among these.
-fn supersedes(own: &NewestBackup, source: &Backup) -> bool {
-    match (&own.state, source.own_time) {
-        (Ok(state), Some(time)) if state.revision < revision_of_clock(time.into()) => false,
-        _ => source.file.as_ref() != Some(&own.name),
-    }
+/// `restoreFrom` can stay in Git for years, and no person looks at it when Git applies it again. So it passes only if it names
+/// one of the newest backups, and no other reaches further. Revisions rise also from one cluster to its successor.
+fn newer_than<'a>(source: &Backup, found: &'a [NewestBackup]) -> Option<&'a NewestBackup> {
+    const ANY_POSITION: LogEnd = LogEnd {
+        term: u64::MAX,
+        index: u64::MAX,
+    };
+    let is_source = |it: &&NewestBackup| source.address.as_ref() == Some(&it.name);
+    let states = found.iter().filter(is_source).flat_map(|it| &it.state);
+    let reach = states.map(|state| match state.source {
+        // The position of an archive is that of its last write, while the log also grows without writes.
+        BackupSource::Cluster(_) => (state.revision, Some(ANY_POSITION)),
+        BackupSource::Members(_) => (state.revision, state.log),
+    });
+    let reach = reach.max();
+    let mut others = found.iter().filter(|it| !is_source(it));
+    others.find(|other| match &other.state {
+        Ok(state) => Some((state.revision, state.log)) > reach,
+        Err(_) => true,
+    })
 }
 
 /// `None` if the recovery may continue from the member at `ordinal`, which has answered with `probe`.
@@ -100,21 +124,30 @@ fn guard(
     why_refused: impl FnOnce(&[NewestBackup]) -> Option<String>,
 ) -> Option<Decision> {
     let (check, cluster) = (search(view)?, &view.observed.cluster);
-    let (refusal, why) = match backup_check::outcome(view, &check) {
-        Outcome::Running | Outcome::Verified => {
+    // The status has room for one check.
+    if let Some(waiting) = restore_request::waiting(view) {
+        return waiting.wait();
+    }
+    let found = why_refused(&backup_check::found(view, &check));
+    let (refusal, why) = match (found, backup_check::outcome(view, &check)) {
+        (Some(why), _) => (
+            Reason::BackupsFound,
+            format!("{why}. To search again, remove the annotation {BACKUP_CHECK}"),
+        ),
+        (None, Outcome::Done) => return None,
+        (None, Outcome::Running) => {
             return activity(phase, reason, "looking for backups of this cluster").wait();
         }
-        Outcome::Hindered(why) | Outcome::Failed(why) => (
+        (None, Outcome::Hindered(why) | Outcome::Failed(why)) => (
             Reason::BackupsUnreadable,
-            format!(
-                "the backups of this cluster may have newer data, but cannot be read: {why}. Correct that"
-            ),
+            format!("the backups of this cluster may have newer data, but cannot be read: {why}"),
         ),
-        Outcome::Found(found) => (Reason::BackupsFound, why_refused(&found)?),
     };
     let message = format!(
-        "{why}, or continue without the backups' data: kubectl -n {} annotate msc {} --overwrite {IGNORE_BACKUPS}={}",
-        cluster.namespace, cluster.name, check.id
+        "{why}. To continue without the backups' data: kubectl -n {} annotate msc {} --overwrite {IGNORE_BACKUPS}={}",
+        cluster.namespace,
+        cluster.name,
+        consent(view)
     );
     activity(phase, refusal, message).stalled(refusal).wait()
 }

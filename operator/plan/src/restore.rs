@@ -14,7 +14,7 @@ use crate::observed::{Backup, Probe, RestoreView};
 use crate::record::{Bootstrap, Record};
 use crate::step::Step;
 use crate::view::{ClusterView, STALL_TIMEOUT};
-use crate::{standby, volume_copies};
+use crate::{own_backups, standby, volume_copies};
 
 /// How long the scheduler may look for a node that has both the first member's volume and the backup.
 const PLACEMENT_TIME: Duration = Duration::from_secs(60);
@@ -75,8 +75,8 @@ fn has_failed(view: &ClusterView<'_>) -> bool {
     }) || view.observed.probes.values().any(Probe::cannot_restore)
 }
 
-/// After a failure, continues with the backup that the spec names now. A backup that replaces data needs a new request instead.
-pub(crate) fn correct_source(view: &ClusterView<'_>) -> Option<Decision> {
+/// The backup that the spec names now, if another one has failed. A backup that replaces data needs a new request instead.
+pub(crate) fn corrected_source<'a>(view: &ClusterView<'a>) -> Option<&'a Backup> {
     let record = view.record().filter(|record| record.cluster_id.is_none())?;
     let RestoreView::Ready(backup) = &view.observed.restore else {
         return None;
@@ -87,8 +87,13 @@ pub(crate) fn correct_source(view: &ClusterView<'_>) -> Option<Decision> {
         .is_some_and(|old| !old.volumes.is_empty());
     let is_same = record.restoring()? == backup.location
         && record.bootstrap.standby == standby::is_requested(view);
-    if is_same || replaces_data || !has_failed(view) {
-        return None;
+    (!is_same && !replaces_data && has_failed(view)).then_some(backup)
+}
+
+pub(crate) fn correct_source(view: &ClusterView<'_>) -> Option<Decision> {
+    let backup = corrected_source(view)?;
+    if let Some(refusal) = own_backups::guard_first_data(view) {
+        return Some(refusal);
     }
     let step = view.update_record(|record| {
         record.bootstrap = bootstrap(view, backup);

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use mainstay_operator_api::annotation::{BACKUP_CHECK, REPLACE_DATA, replace_data_of};
 use mainstay_operator_api::condition::Reason;
+use mainstay_operator_api::quantity::Bytes;
 use mainstay_operator_api::status::BackupCheck;
 
 use crate::backup_check::{self, Outcome};
@@ -78,10 +79,26 @@ fn check<'a>(view: &ClusterView<'a>, request: &str) -> Result<&'a Backup, (Reaso
         );
     }
     match &observed.restore {
-        RestoreView::Ready(backup) => Ok(backup),
+        RestoreView::Ready(backup) => {
+            why_too_large(view, backup).map_or(Ok(backup), |why| refused(&why))
+        }
         RestoreView::Missing(why) => Err((Reason::BackupMissing, why.clone())),
         RestoreView::None => refused("spec.bootstrap.restoreFrom names no backup"),
     }
+}
+
+/// The Job that verifies the backup has space of its own. The first member keeps the file and its content on one volume.
+fn why_too_large(view: &ClusterView<'_>, backup: &Backup) -> Option<String> {
+    const COPIES: u64 = 2;
+    let needed = backup.bytes?.saturating_mul(COPIES);
+    let spec = &view.observed.spec;
+    let available = volume::desired_size(spec, view.record()).max(spec.storage.max_bytes());
+    (needed > available).then(|| {
+        format!(
+            "the restore needs volumes of at least {}. Raise storage.size, and request it again",
+            Bytes(needed)
+        )
+    })
 }
 
 /// The check that must succeed before members stop, or before old data is deleted.
@@ -112,12 +129,18 @@ fn requested_record(view: &ClusterView<'_>, request: &str) -> Option<Record> {
     Some(record)
 }
 
-/// What the replacement waits for. `None` if the backup is verified, or if nothing is requested.
+/// What a request waits for before the members stop.
+pub(crate) fn waiting(view: &ClusterView<'_>) -> Option<Activity> {
+    check_of_backup(view)?;
+    wait_for_check(view).or_else(|| wait_for_nodes(view))
+}
+
+/// `None` if the backup is verified, or if nothing is requested.
 fn wait_for_check(view: &ClusterView<'_>) -> Option<Activity> {
     let why = match backup_check::outcome(view, &check_of_backup(view)?) {
         _ if planted(Fault::ReplaceUnchecked) => return None,
-        Outcome::Verified => return None,
-        Outcome::Running | Outcome::Found(_) => {
+        Outcome::Done => return None,
+        Outcome::Running => {
             return Some(restoring(
                 "a Job verifies the backup; no data has been deleted",
             ));
@@ -138,7 +161,7 @@ pub(crate) fn refusal(view: &ClusterView<'_>) -> Option<(Reason, String)> {
     if let Err(refusal) = check(view, request(view)?) {
         return Some(refusal);
     }
-    let waiting = wait_for_check(view).or_else(|| wait_for_nodes(view))?;
+    let waiting = waiting(view)?;
     waiting.stalled.then_some((waiting.reason, waiting.message))
 }
 
@@ -169,7 +192,7 @@ fn wait_for_nodes(view: &ClusterView<'_>) -> Option<Activity> {
 
 pub(crate) fn begin(view: &ClusterView<'_>) -> Option<Decision> {
     let mut record = requested_record(view, request(view)?)?;
-    if let Some(waiting) = wait_for_check(view).or_else(|| wait_for_nodes(view)) {
+    if let Some(waiting) = waiting(view) {
         // Without a record, the next rule would form a cluster.
         return view.record().is_none().then(|| waiting.wait())?;
     }

@@ -3,7 +3,7 @@
 //! Kubernetes waits for ever in these cases. The node may come back with the data, so the operator waits too, but only for
 //! `recovery.replaceAfterSeconds`. Then `failure.rs` replaces the member, and `retained_volumes.rs` keeps its old volume.
 //!
-//! The wait is shorter if a node was drained and its local disk is then gone, as in an upgrade of the nodes. The record has the
+//! The wait is shorter if a local disk is gone with its node, or after a drain, as in an upgrade of the nodes. The record has the
 //! drained members for this purpose. A pod that lacks CPU or pulls its image is not stranded: a new volume would not help.
 
 use std::time::Duration;
@@ -157,10 +157,16 @@ pub(crate) fn replace_after(view: &ClusterView<'_>) -> Duration {
 
 fn time_limit(view: &ClusterView<'_>, ordinal: u32, cause: Cause<'_>) -> Duration {
     let is_local = place(view, ordinal).is_some_and(|place| place.is_local);
+    let is_drained = was_drained(view, ordinal);
     match cause {
-        _ if !was_drained(view, ordinal) => replace_after(view),
         // Without a free node, the new member would share a node, although the successor of the deleted node is about to join.
-        Cause::NodeDeleted(_) if has_free_node(view) => Duration::ZERO,
+        // The operator can miss a quick drain, so it is enough that the old volume stays.
+        Cause::NodeDeleted(_)
+            if has_free_node(view) && (is_drained || can_keep_volume(view, ordinal)) =>
+        {
+            Duration::ZERO
+        }
+        _ if !is_drained => replace_after(view),
         Cause::CannotMount(_) if is_local => replace_after(view).min(LOCAL_MOUNT_TIME),
         _ => replace_after(view),
     }
@@ -185,22 +191,34 @@ fn why_not_automatic(
     if matches!(cause, Cause::NodeDeleted(_)) {
         return None;
     }
-    let backing = view.volume(ordinal).and_then(|it| it.backing.as_ref());
-    let can_keep = backing.is_some_and(|backing| backing.reclaim != Reclaim::AlwaysDeleted);
     let member = view.member_records().get(&ordinal).copied();
-    let is_voter = member.is_some_and(|member| member.is_voter());
-    if is_voter && !can_keep {
+    if !member.is_some_and(|member| member.is_voter()) {
+        return None;
+    }
+    if !can_keep_volume(view, ordinal) {
         return Some(
             "keeping its old volume needs permission to get, list and patch PersistentVolumes",
         );
     }
-    match cause {
-        Cause::NoOpenNode(place) if place.nodes == Availability::Closed => {
-            let helps = has_free_node(view) || blocks_drain(view, place);
-            (!helps).then_some("no node is free for a new member, so add a node")
+    // A node that may come back with the data is given up only if a new member has a place.
+    let has_node = match cause {
+        Cause::SilentNode(_) | Cause::PodStays(_) => has_free_node(view),
+        Cause::NoOpenNode(place) if place.nodes != Availability::Missing => {
+            has_free_node(view) || blocks_drain(view, place)
         }
-        _ => None,
+        _ => return None,
+    };
+    let backing = view.volume(ordinal)?.backing.as_ref()?;
+    match has_node {
+        false => Some("no node is free for a new member, so add a node"),
+        true => (!backing.has_successor)
+            .then_some("its storage class has no volume for a new member, so add one"),
     }
+}
+
+fn can_keep_volume(view: &ClusterView<'_>, ordinal: u32) -> bool {
+    let backing = view.volume(ordinal).and_then(|it| it.backing.as_ref());
+    backing.is_some_and(|backing| backing.reclaim != Reclaim::AlwaysDeleted)
 }
 
 /// Whether a node could take a new member, and has none yet.
@@ -221,7 +239,9 @@ fn blocks_drain(view: &ClusterView<'_>, place: &Place) -> bool {
         .pods
         .values()
         .flat_map(|pod| [&pod.node, &pod.zone]);
-    !view.observed.open_nodes.is_empty() && names.any(|name| name.as_ref() == Some(&place.name))
+    place.nodes == Availability::Closed
+        && !view.observed.open_nodes.is_empty()
+        && names.any(|name| name.as_ref() == Some(&place.name))
 }
 
 /// Why the member is stranded, what a person can do, and what the operator will do.

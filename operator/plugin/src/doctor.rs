@@ -16,7 +16,7 @@ use anyhow::Result;
 use kube::ResourceExt;
 use mainstay_cli::{Exit, Output};
 use mainstay_doctor::Finding;
-use mainstay_operator_api::condition::ConditionType;
+use mainstay_operator_api::condition::{ConditionType, Reason};
 use mainstay_operator_api::{MainstayCluster, MainstayClusterStatus};
 use mainstay_operator_plan::observed::Observed;
 use mainstay_operator_plan::step::Plan;
@@ -113,8 +113,12 @@ impl Diagnosis {
 fn diagnose_from_plan(observed: &Observed, plan: &Plan) -> Diagnosis {
     let findings = mainstay_operator_plan::findings(observed).into_iter();
     let mut problems: Vec<_> = findings
-        .map(|finding| (finding.reason.to_string(), finding.message))
+        .map(|finding| {
+            let message = as_operator_says(observed, finding.reason, &finding.message);
+            (finding.reason.to_string(), message.to_owned())
+        })
         .collect();
+    problems.dedup();
     // The condition `Degraded` joins the messages of all findings, and has the reason of the first one.
     let is_new = |known: &[(String, String)], (reason, message): &(String, String)| {
         !known
@@ -143,6 +147,18 @@ fn diagnose_from_plan(observed: &Observed, plan: &Plan) -> Diagnosis {
             env!("CARGO_PKG_VERSION")
         ),
     }
+}
+
+/// What happens to a member that is down depends on the operator's permissions for nodes and volumes, not on the user's.
+fn as_operator_says<'a>(observed: &'a Observed, reason: Reason, message: &'a str) -> &'a str {
+    let status = observed.status.as_ref();
+    let reported = status.and_then(|status| condition(status, ConditionType::Degraded));
+    let member = message.split_inclusive(':').next().unwrap_or(message);
+    let is_about_member = matches!(reason, Reason::MemberUnavailable | Reason::VolumeLost);
+    reported
+        .filter(|it| is_about_member && it.reason == reason.to_string())
+        .filter(|it| it.message.contains(member))
+        .map_or(message, |it| &it.message)
 }
 
 fn diagnose_from_status(cluster: &MainstayCluster, why: &str) -> Diagnosis {

@@ -204,20 +204,23 @@ impl Destination {
         self.storage() == other.storage()
     }
 
-    /// Whether both name the same files, with any credentials and keys.
-    pub fn is_same_folder(&self, other: &Destination) -> bool {
-        self.shares_storage_with(other) && self.folder() == other.folder()
-    }
-
-    fn folder(&self) -> &str {
-        let folders = [
-            self.volume.as_ref().map(|volume| &volume.path),
-            self.s3.as_ref().map(|s3| &s3.prefix),
-            self.gcs.as_ref().map(|gcs| &gcs.prefix),
-            self.azure.as_ref().map(|azure| &azure.prefix),
-        ];
-        let folder = folders.into_iter().flatten().flatten().next();
-        folder.map_or("", |folder| folder.trim_matches('/'))
+    /// Names a file or folder for people. It is the same for all spellings of its path, and with any credentials and keys.
+    pub fn address(&self, name: &str) -> String {
+        let (scheme, folder) = match self {
+            Destination { s3: Some(s3), .. } => ("s3", &s3.prefix),
+            Destination { gcs: Some(gcs), .. } => ("gs", &gcs.prefix),
+            Destination {
+                azure: Some(azure), ..
+            } => ("az", &azure.prefix),
+            Destination { volume, .. } => ("pvc", volume.as_ref().map_or(&None, |it| &it.path)),
+        };
+        let [names @ .., endpoint] = self.storage();
+        let host = endpoint.map(|url| url.split_once("://").map_or(url, |(_, host)| host));
+        let paths = host.into_iter().chain(names.into_iter().flatten());
+        let paths = paths.chain(folder.as_deref()).chain([name]);
+        let parts = paths.flat_map(|path| path.split('/'));
+        let parts = Vec::from_iter(parts.filter(|part| !matches!(*part, "" | ".")));
+        format!("{scheme}://{}", parts.join("/"))
     }
 
     fn storage(&self) -> [Option<&str>; 6] {

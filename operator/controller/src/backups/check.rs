@@ -11,6 +11,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::batch::v1::Job;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt};
+use mainstay_intent::newest::NewestBackup;
 use mainstay_operator_act::labels::INSTANCE;
 use mainstay_operator_api::MainstayCluster;
 use mainstay_operator_api::annotation::BACKUP_CHECK;
@@ -55,6 +56,7 @@ pub async fn reconcile(context: &Context, name: &ObjectName) -> Result<Option<Du
     let tasks = task::list(context, cluster, &check).await?;
     let jobs = Vec::from_iter(tasks.iter().map(|task| task.job_name(cluster)));
     let earlier = Answer::to(&check, cluster.annotations().get(BACKUP_CHECK));
+    let found = earlier.clone().map(|earlier| earlier.found);
     let Some(earlier) = earlier.filter(|earlier| earlier.jobs == jobs) else {
         checker.delete_jobs().await?;
         let answer = Answer {
@@ -62,6 +64,7 @@ pub async fn reconcile(context: &Context, name: &ObjectName) -> Result<Option<Du
             since: Timestamp::now(),
             jobs,
             outcome: Outcome::Running,
+            found: found.unwrap_or_default(),
         };
         checker.write(Some(&answer)).await?;
         return Ok(Some(POLL_WITHOUT_JOBS));
@@ -70,11 +73,14 @@ pub async fn reconcile(context: &Context, name: &ObjectName) -> Result<Option<Du
         checker.delete_jobs().await?;
         return Ok(Some(POLL_RESULT));
     }
-    let outcome = match tasks.as_slice() {
-        [task] if check.backup.is_some() => checker.verify(task).await?,
-        _ => checker.search(&tasks, &earlier).await?,
+    let answer = match tasks.as_slice() {
+        [task] if check.backup.is_some() => Answer {
+            outcome: checker.verify(task).await?,
+            ..earlier
+        },
+        _ => checker.search(&tasks, earlier).await?,
     };
-    checker.write(Some(&Answer { outcome, ..earlier })).await?;
+    checker.write(Some(&answer)).await?;
     Ok(Some(match tasks.is_empty() {
         true => POLL_WITHOUT_JOBS,
         false => POLL_JOBS,
@@ -159,19 +165,27 @@ impl<'a> Checker<'a> {
         match progress::follow_agent(self.context, self.namespace, job).await? {
             Progress::Running(None) => Ok(Outcome::Running),
             Progress::Running(stuck) => self.start(task, stuck).await,
-            Progress::Complete(()) => Ok(Outcome::Verified),
+            Progress::Complete(()) => Ok(Outcome::Done),
             Progress::Failed(failure) => Ok(Outcome::Failed(failure.reason)),
         }
     }
 
-    async fn search_destination(&self, task: &Task) -> Result<Outcome, Error> {
+    /// Adds what it finds to `all`.
+    async fn search_destination(
+        &self,
+        task: &Task,
+        all: &mut Vec<NewestBackup>,
+    ) -> Result<Outcome, Error> {
         let Some(job) = self.job_of(task) else {
             return self.start(task, None).await;
         };
         match progress::follow_report(self.context, self.namespace, job).await? {
             Progress::Running(None) => Ok(Outcome::Running),
             Progress::Running(stuck) => self.start(task, stuck).await,
-            Progress::Complete((found, _)) => Ok(Outcome::Found(found)),
+            Progress::Complete((found, _)) => {
+                task.record(found, all);
+                Ok(Outcome::Done)
+            }
             Progress::Failed(failure) => {
                 let created = job.creation_timestamp();
                 if created.is_some_and(|it| Timestamp::now().duration_since(it.0) > RETRY_AGE) {
@@ -182,22 +196,23 @@ impl<'a> Checker<'a> {
         }
     }
 
-    async fn search(&self, tasks: &[Task], earlier: &Answer) -> Result<Outcome, Error> {
-        let mut is_running = Timestamp::now().duration_since(earlier.since) < SETTLING_TIME;
-        let (mut all, mut obstacle) = (Vec::new(), None);
+    async fn search(&self, tasks: &[Task], mut answer: Answer) -> Result<Answer, Error> {
+        let mut is_running = Timestamp::now().duration_since(answer.since) < SETTLING_TIME;
+        let mut obstacle = None;
         for task in tasks {
-            match self.search_destination(task).await? {
-                Outcome::Found(found) => all.extend(found),
-                Outcome::Hindered(why) => _ = obstacle.get_or_insert(why),
-                Outcome::Running | Outcome::Verified | Outcome::Failed(_) => is_running = true,
+            match self.search_destination(task, &mut answer.found).await? {
+                Outcome::Done => {}
+                Outcome::Running => is_running = true,
+                Outcome::Hindered(why) | Outcome::Failed(why) => _ = obstacle.get_or_insert(why),
             }
         }
-        Ok(match obstacle {
+        let outcome = match obstacle {
             Some(why) => Outcome::Hindered(why),
             // An obstacle stays in the status while the search is repeated.
-            None if is_running => earlier.outcome.clone(),
-            None => Outcome::Found(all),
-        })
+            None if is_running => answer.outcome,
+            None => Outcome::Done,
+        };
+        Ok(Answer { outcome, ..answer })
     }
 }
 

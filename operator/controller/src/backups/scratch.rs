@@ -13,14 +13,12 @@ use k8s_openapi::api::storage::v1::StorageClass;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::{Api, Client};
 use mainstay_operator_api::MainstayClusterSpec;
-use mainstay_operator_api::storage::RESTORE_FACTOR;
+use mainstay_operator_api::storage::{NO_PROVISIONER, RESTORE_FACTOR};
 
 /// The smallest volume, in bytes. An empty store also needs space.
 const MIN_BYTES: u64 = 1 << 30;
 /// The largest volume on the disk of a node, in bytes.
 const ON_NODE_BYTES_MAX: u64 = 8 << 30;
-/// A storage class with this provisioner creates no volumes: an administrator must create them.
-const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
 /// Where the volume is.
 enum Place {

@@ -9,6 +9,8 @@ pub struct PersistentVolume {
     pub reclaim: Reclaim,
     /// `None` if every node can mount it, or if the nodes cannot be read.
     pub place: Option<Place>,
+    /// False if its storage class is known to have no other volume for a new member.
+    pub has_successor: bool,
 }
 
 /// What happens to a PersistentVolume when its claim is deleted.

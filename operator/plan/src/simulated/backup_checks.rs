@@ -35,12 +35,15 @@ impl World {
             (Some(_), _) => self
                 .site
                 .backup_obstacle()
-                .map_or(Outcome::Verified, Outcome::Hindered),
-            (None, Ok(found)) => Outcome::Found(found.clone()),
+                .map_or(Outcome::Done, Outcome::Hindered),
+            (None, Ok(_)) => Outcome::Done,
             (None, Err(why)) => Outcome::Hindered(why.clone()),
         };
+        let has_searched = check.backup.is_none() && outcome == Outcome::Done;
+        let found = self.own_backups.clone().ok().filter(|_| has_searched);
         let answer = Answer {
             check,
+            found: found.unwrap_or_default(),
             since: earlier.map_or(self.now, |earlier| earlier.since),
             jobs: Vec::new(),
             outcome,

@@ -74,6 +74,8 @@ pub struct Site {
     pub cut_zones: BTreeSet<Zone>,
     /// The storage class of the members.
     pub storage: Storage,
+    /// Whether the storage class has a fixed set of disks, and all are taken.
+    pub has_no_spare_disk: bool,
     /// Whether the spec requires a separate node for each member. By default the members only prefer that.
     pub requires_own_node: bool,
     /// The volume with the backups. `None` if they are in a bucket.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use mainstay_operator_api::annotation::REPLACE_MEMBER;
+use mainstay_operator_api::storage::Retention;
 
 use crate::Step;
 use crate::observed::{self, Availability, Observed, PersistentVolume, Reclaim, RetainedVolume};
@@ -39,6 +40,7 @@ impl World {
             name: disk.name.clone(),
             version: disk.is_retained.to_string(),
             reclaim,
+            has_successor: !self.site.has_no_spare_disk,
             place: Some(observed::Place {
                 name,
                 is_local,
@@ -117,7 +119,9 @@ impl World {
             .find(|(_, disk)| disk.name == name)?;
         let mut list = self.raft.iter().flat_map(|raft| &raft.list);
         let has_voter = list.any(|it| !it.learner && self.ordinal(it) == Some(*ordinal));
-        let is_needed = self.record()?.members.contains_key(ordinal) && !self.cluster.deleting;
+        let is_deleted =
+            self.cluster.deleting && self.spec.storage.when_deleted == Retention::Delete;
+        let is_needed = self.record()?.members.contains_key(ordinal) && !is_deleted;
         (is_needed && !has_voter)
             .then(|| format!("the old volume at {ordinal} is deleted before its successor votes"))
     }

@@ -343,8 +343,8 @@ impl World {
         self.restore = RestoreView::Ready(Backup {
             location: location.to_owned(),
             revision: Some(BACKUP_REVISION),
-            file: Some(location.to_owned()),
-            own_time: Some(self.now),
+            address: Some(location.to_owned()),
+            bytes: None,
             on_volume: self.site.backups.is_some(),
         });
         self.cluster.generation += 1;

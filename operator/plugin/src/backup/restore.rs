@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
 use kube::api::{Api, ListParams};
 use mainstay_operator_act::labels;
-use mainstay_operator_api::annotation::{IGNORE_BACKUPS, ignore_backups_of};
+use mainstay_operator_api::annotation::{IGNORE_BACKUPS, ignore_backups_at_start};
 use mainstay_operator_api::backup::BackupPhase;
 use mainstay_operator_api::bootstrap::{BootstrapSpec, RestoreSource};
 use mainstay_operator_api::quantity::{self, Bytes};
@@ -150,8 +150,9 @@ pub async fn restore(target: &Target, arguments: &Restore) -> Result<()> {
 
 /// A person has just chosen this backup, so it is restored although the cluster may have newer ones.
 async fn confirm_choice(target: &Target, name: &str) -> Result<()> {
+    const FIRST_GENERATION: i64 = 1;
     let uid = target.cluster(name).await?.uid().unwrap_or_default();
-    let annotations = json!({IGNORE_BACKUPS: ignore_backups_of(&uid, None)});
+    let annotations = json!({IGNORE_BACKUPS: ignore_backups_at_start(&uid, FIRST_GENERATION)});
     request::patch(
         target,
         name,

@@ -178,3 +178,29 @@ fn the_volumes_of_deleted_claims_are_kept_before_the_protection_ends() {
         assert!(position("kubectl patch pv") < position(r#""deletionProtection":false"#));
     }
 }
+
+#[test]
+fn the_fate_of_a_member_is_told_as_the_operator_sees_it() {
+    const REPORTED: &str = "db-0: node a1 does not answer. The operator replaces the member";
+    let degraded = condition("Degraded", "True", "MemberUnavailable", REPORTED);
+    let observed = Observed {
+        status: cluster(json!({"conditions": [degraded]})).status,
+        ..new_cluster()
+    };
+    for (reason, own, is_replaced) in [
+        (
+            Reason::MemberUnavailable,
+            "db-0: its pod is not ready",
+            true,
+        ),
+        (
+            Reason::MemberUnavailable,
+            "db-1: its pod is not ready",
+            false,
+        ),
+        (Reason::VolumeFull, "db-0: its volume is full", false),
+    ] {
+        let told = as_operator_says(&observed, reason, own);
+        assert_eq!(told, if is_replaced { REPORTED } else { own });
+    }
+}

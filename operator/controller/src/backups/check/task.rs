@@ -3,6 +3,7 @@
 use k8s_openapi::api::batch::v1::Job;
 use kube::ResourceExt;
 use kube::api::ListParams;
+use mainstay_intent::newest::NewestBackup;
 use mainstay_operator_act::render;
 use mainstay_operator_api::backup::{BackupPhase, BackupPodTemplate, Destination};
 use mainstay_operator_api::bootstrap::SnapshotRef;
@@ -125,9 +126,11 @@ fn searches(cluster: &MainstayCluster, check: &BackupCheck, users: Vec<User>) ->
     let mut tasks = Vec::<Task>::new();
     for user in users.into_iter().filter(|user| user.cluster == name) {
         let mut known = tasks.iter_mut();
-        // Earlier credentials and keys of the same folder may be gone.
-        match known.find(|task| task.destination.is_same_folder(&user.destination)) {
+        match known.find(|task| task.destination.address("") == user.destination.address("")) {
             Some(task) => {
+                // Earlier credentials may be gone. But a backup can have a key that its schedule does not name.
+                let key = user.destination.encryption_key_secret.as_ref();
+                task.destination = task.destination.or_key(key);
                 task.args.extend(user.flag);
                 task.bytes = task.bytes.max(user.bytes);
             }
@@ -161,6 +164,16 @@ impl Task {
             None => job::NEWEST,
         };
         format!("{kind}-{}", hex::encode(&hash[..HASH_BYTES]))
+    }
+
+    /// Adds the report of the Job to `all`, with whole addresses. It replaces what was known under these addresses.
+    pub fn record(&self, mut report: Vec<NewestBackup>, all: &mut Vec<NewestBackup>) {
+        for backup in &mut report {
+            backup.name = self.destination.address(&backup.name);
+        }
+        all.retain(|known| report.iter().all(|backup| backup.name != known.name));
+        all.extend(report);
+        all.sort_by(|one, other| one.name.cmp(&other.name));
     }
 
     pub fn job_name(&self, cluster: &MainstayCluster) -> String {

@@ -84,6 +84,11 @@ impl Namespace {
         self.reconcile().await
     }
 
+    fn found(&self) -> Vec<String> {
+        let answer: Answer = serde_json::from_str(self.answer.as_ref().unwrap()).unwrap();
+        answer.found.into_iter().map(|it| it.name).collect()
+    }
+
     fn end_jobs(&mut self, exit_code: i32, message: &str) {
         let state = json!({"terminated": {"exitCode": exit_code, "message": message}});
         let agent = json!({"name": "agent", "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": state});
@@ -125,16 +130,17 @@ async fn each_folder_of_the_cluster_is_searched_once() {
         "{first}"
     );
     namespace.end_jobs(0, r#"[{"name": "a.db", "state": {"Err": "damaged"}}]"#);
-    let outcome = namespace.reconcile().await;
-    assert!(
-        matches!(&outcome, Some(Outcome::Found(it)) if it.len() == 2),
-        "{outcome:?}"
-    );
-    assert_eq!(namespace.reconcile().await, outcome);
+    for _ in 0..2 {
+        assert_eq!(namespace.reconcile().await, Some(Outcome::Done));
+    }
     assert_eq!(namespace.jobs.len(), 0);
-    // Without destinations, nothing is found.
+    assert_eq!(namespace.found(), ["pvc://a/x/a.db", "pvc://a/y/a.db"]);
+    // What was found stays known when its schedule goes, and beside a destination that cannot be read.
     (namespace.schedules, namespace.backups) = Default::default();
-    assert_eq!(namespace.start().await, Some(Outcome::Found(Vec::new())));
+    assert_eq!(namespace.start().await, Some(Outcome::Done));
+    namespace.backups = vec![user("old", "db", volume("absent", "x"), None)];
+    namespace.start().await;
+    assert_eq!(namespace.found(), ["pvc://a/x/a.db", "pvc://a/y/a.db"]);
     namespace.check = Value::Null;
     assert_eq!(namespace.reconcile().await, None);
 }
@@ -156,10 +162,7 @@ async fn a_destination_that_cannot_be_read_is_never_taken_for_empty() {
         }
     }
     namespace.end_jobs(0, "[]");
-    assert_eq!(
-        namespace.reconcile().await,
-        Some(Outcome::Found(Vec::new()))
-    );
+    assert_eq!(namespace.reconcile().await, Some(Outcome::Done));
 }
 
 #[tokio::test]
@@ -167,7 +170,7 @@ async fn a_backup_is_verified_once_with_the_release_that_will_restore_it() {
     let archive = json!({"revision": 7, "encryptionKeySecret": null});
     let backup = json!({"at": volume("a", "x"), "path": "archives/n/db", "archive": archive});
     let failed = Outcome::Failed("agent ended with exit code 1: damaged".to_owned());
-    for (exit_code, expected) in [(0, Outcome::Verified), (1, failed)] {
+    for (exit_code, expected) in [(0, Outcome::Done), (1, failed)] {
         let mut namespace = Namespace {
             check: json!({"id": "u/1", "backup": backup.to_string(), "version": "7.8.9"}),
             ..Namespace::default()

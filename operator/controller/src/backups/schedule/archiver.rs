@@ -25,6 +25,7 @@ use super::super::error::Error;
 use super::super::job;
 use super::super::pod::{Access, AgentPod};
 use crate::reconciler::context::Context;
+use crate::reconciler::watches::list_readable;
 pub use report::{Report, State};
 
 /// The time between two questions to a running archiver, and to one that has a problem.
@@ -121,7 +122,11 @@ impl Archiver<'_> {
         let must_stay = has_unsaved_writes
             || (matches!(state, State::Unknown(_)) && !report::is_long_unknown(self.schedule));
         let archived = found.as_ref().and_then(deployment::cluster_uid);
-        match report::cluster_to_archive(spec, cluster.as_ref(), archived) {
+        let wanted = match self.why_unprotected().await? {
+            Some(why) => Err(State::Waiting(why)),
+            None => report::cluster_to_archive(spec, cluster.as_ref(), archived),
+        };
+        match wanted {
             // A new pod has neither the memory nor the scratch space of this one.
             Ok(_) if status.holds_last_writes => Ok(Some(state)),
             Ok(cluster) if must_stay && archived != cluster.uid().as_deref() => Ok(Some(state)),
@@ -135,6 +140,32 @@ impl Archiver<'_> {
             Err(_) if must_stay && !spec.suspend => Ok(Some(state)),
             Err(reason) => self.stop(found.as_ref()).await.map(|()| Some(reason)),
         }
+    }
+
+    /// An archive must not lie unencrypted in a destination that has a key. It cannot borrow the key, as a backup does,
+    /// because it outlives the schedule that names it.
+    async fn why_unprotected(&self) -> Result<Option<String>, Error> {
+        let (own, all) = (&self.schedule.spec, ListParams::default());
+        if own.destination_with_key().encryption_key_secret.is_some() {
+            return Ok(None);
+        }
+        let api = self
+            .context
+            .api::<MainstayBackupSchedule>(Some(&self.namespace));
+        let schedules = list_readable(&api, &all).await;
+        let schedules = schedules.map_err(Error::api("the schedules cannot be read"))?;
+        let with_key = schedules.iter().find(|other| {
+            let destination = &other.spec.destination;
+            other.spec.cluster == own.cluster
+                && destination.encryption_key_secret.is_some()
+                && destination.shares_storage_with(&own.destination)
+        });
+        Ok(with_key.map(|other| {
+            format!(
+                "MainstayBackupSchedule {} encrypts this volume or bucket: set destination.encryptionKeySecret here too",
+                other.name_any()
+            )
+        }))
     }
 
     /// Creates or changes the Deployment. Returns a state if something is missing.

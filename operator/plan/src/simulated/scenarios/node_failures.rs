@@ -139,10 +139,9 @@ fn the_old_volume_stays_until_the_successor_votes() {
 
 #[test]
 fn the_old_volume_does_not_leak() {
-    let changes: [fn(&mut World); 4] = [
+    let changes: [fn(&mut World); 3] = [
         |world| world.spec.replicas = 1,
         |world| world.stored_record = None,
-        |world| world.cluster.deleting = true,
         |world| {
             world.spec.storage.when_deleted = Retention::Delete;
             world.cluster.deleting = true;
@@ -158,14 +157,53 @@ fn the_old_volume_does_not_leak() {
 }
 
 #[test]
+fn the_old_volume_outlives_a_cluster_that_keeps_its_volumes() {
+    let mut world = with_old_volume();
+    world.cluster.deleting = true;
+    world.settle();
+    assert_eq!(world.retained_volumes().len(), 1);
+}
+
+#[test]
+fn a_member_waits_for_its_node_while_a_successor_would_have_no_place() {
+    for (nodes, has_no_spare_disk, advice) in [(3, false, "add a node"), (4, true, "no volume")] {
+        for is_drained in [false, true] {
+            let mut world = cluster_on(3, Storage::Local, &NODES[..nodes]);
+            world.site.has_no_spare_disk = has_no_spare_disk;
+            if is_drained {
+                world.drain_node("a1");
+                world.run_for(900);
+            }
+            world.switch_off("a1");
+            world.run_for(1500);
+            assert_says(&world, advice);
+            world.switch_on("a1");
+            world.uncordon("a1");
+            assert_becomes_ready(&mut world);
+            assert_eq!(incarnations(&world), [1, 1, 1]);
+        }
+    }
+}
+
+#[test]
 fn a_successor_without_a_node_names_the_old_volume() {
-    let mut world = cluster_on(3, Storage::Local, &NODES[..3]);
-    world.site.requires_own_node = true;
+    let mut world = cluster_on(3, Storage::Local, &NODES[..4]);
     world.switch_off("a1");
+    world.unschedulable.insert(0);
     world.run_for(1500);
-    assert_says(&world, "Add a node for it. Its old PersistentVolume stays");
-    world.switch_on("a1");
+    assert_says(&world, "Its old PersistentVolume stays");
+    world.unschedulable.clear();
     assert_becomes_ready(&mut world);
+}
+
+#[test]
+fn a_drain_that_the_operator_has_missed_costs_no_wait() {
+    let mut world = cluster_on(3, Storage::Local, &NODES[..4]);
+    world.pods.remove(&0);
+    world.wipe("a1");
+    world.delete_node("a1");
+    world.run_for(90);
+    assert_ready(&world);
 }
 
 #[test]

@@ -1,13 +1,11 @@
 //! A cluster whose backups may be newer than the data with which it would start or recover.
 
 use mainstay_intent::newest::{BackupSource, BackupState, LogEnd, NewestBackup};
-use mainstay_intent::revision_of_clock;
-use mainstay_operator_api::annotation::{ALWAYS, IGNORE_BACKUPS, RECOVER_QUORUM};
+use mainstay_operator_api::annotation::{ALWAYS, IGNORE_BACKUPS, RECOVER_QUORUM, REPLACE_DATA};
 use mainstay_operator_api::recovery::Repair;
 
 use super::assert_becomes_ready;
-use crate::observed::RestoreView;
-use crate::simulated::people::Object;
+use crate::simulated::people::{MISSING_BACKUP, Object};
 use crate::simulated::world::{BACKUP_REVISION, World};
 
 const YEAR: i64 = 365 * 24 * 3600;
@@ -79,33 +77,55 @@ fn a_refused_cluster_restores_the_backup_that_a_person_names() {
     world.own_backups = Ok(backup(BackupSource::Cluster(1), BACKUP_REVISION + 9, 9));
     world.settle();
     assert_eq!(world.condition("Stalled"), "True BackupsFound");
-    // Not the newest one, but of the same cluster.
-    world.restore_from("nightly");
+    world.restore_from(HOURLY);
     assert_becomes_ready(&mut world);
 }
 
 #[test]
-fn a_restore_that_was_left_in_git_does_not_replace_later_backups() {
-    let mut world = new_cluster();
-    world.restore_from("nightly");
-    world.now = world.later(YEAR);
-    let of_restored_cluster = revision_of_clock(world.now.into());
-    world.own_backups = Ok(backup(BackupSource::Cluster(1), of_restored_cluster, 9));
-    agree(&mut world.clone(), "BackupsFound");
-
-    // A file of unknown origin, as after a migration from etcd.
-    world.own_backups = Ok(backup(BackupSource::Cluster(1), 9, 9));
-    for (file, is_refused) in [("etcd.db", true), (HOURLY, false)] {
-        let mut world = world.clone();
-        world.restore_from(file);
-        if let RestoreView::Ready(source) = &mut world.restore {
-            source.own_time = None;
-        }
+fn a_restore_that_was_left_in_git_passes_only_if_nothing_is_newer() {
+    const ARCHIVE: &str = "archives/db";
+    let file = backup(BackupSource::Members(vec![1]), 20, 30);
+    let archive = |revision, index| {
+        let mut found = backup(BackupSource::Cluster(1), revision, index);
+        found[0].name = ARCHIVE.to_owned();
+        found
+    };
+    for (beside_file, source, is_refused) in [
+        (vec![], HOURLY, false),
+        (vec![], "older.db", true),
+        (vec![], "the archive of another site", true),
+        (archive(20, 25), HOURLY, false),
+        (archive(20, 25), ARCHIVE, false),
+        (archive(21, 31), HOURLY, true),
+        (archive(21, 31), ARCHIVE, false),
+        // Only another store has changed.
+        (archive(20, 31), HOURLY, true),
+        // The archiver had stopped.
+        (archive(19, 25), ARCHIVE, true),
+    ] {
+        let mut world = new_cluster();
+        world.own_backups = Ok([file.clone(), beside_file].concat());
+        world.restore_from(source);
         match is_refused {
             true => agree(&mut world, "BackupsFound"),
             false => assert_becomes_ready(&mut world),
         }
     }
+}
+
+#[test]
+fn consent_for_one_backup_covers_no_other_that_git_puts_in_its_place() {
+    let mut world = new_cluster();
+    world.own_backups = Ok(backup(BackupSource::Cluster(1), 9, 9));
+    world.restore_from(MISSING_BACKUP);
+    world.settle();
+    let message = world.message("Stalled");
+    let (_, value) = message.split_once(&format!("{IGNORE_BACKUPS}=")).unwrap();
+    world.annotate(IGNORE_BACKUPS, value);
+    world.run_for(120);
+    assert_eq!(world.record().unwrap().restoring(), Some(MISSING_BACKUP));
+    world.restore_from("older.db");
+    agree(&mut world, "BackupsFound");
 }
 
 /// Only `db-2` has its volume. The newest backup has `ahead` more entries than that member.
@@ -154,4 +174,16 @@ fn the_backup_is_restored_instead_of_a_refused_survivor() {
     assert_becomes_ready(&mut world);
     let restored = world.record().unwrap().bootstrap.restore.as_deref();
     assert_eq!(restored, Some(HOURLY));
+}
+
+#[test]
+fn a_recovery_names_the_failed_restore_that_it_waits_for() {
+    let mut world = lost_majority(0);
+    world.replace_data(MISSING_BACKUP);
+    world.annotate(RECOVER_QUORUM, "0");
+    world.run_for(120);
+    assert_eq!(world.condition("Stalled"), "True RestoreFailed");
+    assert!(world.message("Stalled").contains(REPLACE_DATA));
+    world.cluster.annotations.remove(REPLACE_DATA);
+    assert_becomes_ready(&mut world);
 }

@@ -3,6 +3,7 @@
 use mainstay_operator_api::annotation::{BACKUP_CHECK, REPLACE_DATA};
 
 use super::{assert_becomes_ready, assert_ready, assert_steps};
+use crate::observed::RestoreView;
 use crate::record::OldDataPhase;
 use crate::simulated::people::{MISSING_BACKUP, Object};
 use crate::simulated::world::{BACKUP_REVISION, World};
@@ -94,6 +95,20 @@ fn a_backup_that_cannot_be_fetched_costs_no_data() {
         world.cluster.annotations.remove(REPLACE_DATA);
         assert_becomes_ready(&mut world);
         assert_eq!((volumes(&world), world.clusters_formed), (old, 1));
+    }
+}
+
+#[test]
+fn no_member_stops_for_a_backup_that_its_volume_cannot_hold() {
+    for (percent, clusters_formed) in [(50, 2), (51, 1)] {
+        let mut world = running(3);
+        world.replace_data("nightly");
+        if let RestoreView::Ready(backup) = &mut world.restore {
+            backup.bytes = Some(world.spec.storage.bytes() / 100 * percent);
+        }
+        world.settle();
+        assert_eq!(world.condition("Available"), "True QuorumServes");
+        assert_eq!(world.clusters_formed, clusters_formed);
     }
 }
 

@@ -9,12 +9,22 @@ const LONG_AGO: &str = "2020-01-01T00:00:00Z";
 
 /// The message of the condition `Archiving` and the changes, if the pod is on a node with this readiness.
 async fn reconcile_with(ready: &'static str, claim: Value) -> (String, Vec<String>) {
+    reconcile_beside(ready, claim, Vec::new()).await
+}
+
+/// `schedules` are the others in the namespace.
+async fn reconcile_beside(
+    ready: &'static str,
+    claim: Value,
+    schedules: Vec<Value>,
+) -> (String, Vec<String>) {
     let (client, requests) = fake_api::client(move |_, uri| {
         let condition = |kind, status| json!({"type": kind, "status": status, "reason": "", "message": "", "lastTransitionTime": LONG_AGO});
         let owner = json!({"apiVersion": "v1", "kind": "K", "name": "nightly", "uid": "s", "controller": true});
         let pod =
             json!({"metadata": {"name": "old"}, "spec": {"nodeName": "n1", "containers": []}});
         match uri.path() {
+            path if path.ends_with("/mainstaybackupschedules") => fake_api::list(schedules.clone()),
             path if path.ends_with("/pods") => fake_api::list(vec![pod]),
             path if path.contains("/pods/") => (200, pod),
             path if path.contains("/nodes/") => (
@@ -23,7 +33,7 @@ async fn reconcile_with(ready: &'static str, claim: Value) -> (String, Vec<Strin
             ),
             path if path.contains("/deployments/") => (
                 200,
-                json!({"metadata": {"ownerReferences": [owner]}, "apiVersion": "apps/v1", "kind": "Deployment"}),
+                json!({"metadata": {"name": "archiver", "ownerReferences": [owner]}, "apiVersion": "apps/v1", "kind": "Deployment"}),
             ),
             path if path.contains("/mainstayclusters/") => (
                 200,
@@ -68,5 +78,17 @@ async fn nothing_is_stored_in_the_volume_of_a_member() {
             "{message}"
         );
         assert_eq!(changes.is_empty(), is_refused, "{changes:?}");
+    }
+}
+
+#[tokio::test]
+async fn no_plain_archive_is_written_beside_the_encrypted_backups_of_its_cluster() {
+    for (cluster, claim, is_refused) in [("db", "c", true), ("db", "d", false), ("x", "c", false)] {
+        let destination =
+            json!({"volume": {"claimName": claim}, "encryptionKeySecret": {"name": "k"}});
+        let spec = json!({"cluster": cluster, "schedule": "@daily", "destination": destination});
+        let other = json!({"metadata": {"name": "secret"}, "spec": spec});
+        let (message, _) = reconcile_beside("True", json!({"name": "c"}), vec![other]).await;
+        assert_eq!(message.contains("secret encrypts"), is_refused, "{message}");
     }
 }
