@@ -217,7 +217,9 @@ fn is_of_member(claim: &PersistentVolumeClaim) -> bool {
     let instance = claim.labels().get(INSTANCE);
     instance.is_some_and(|cluster| {
         let mut wanted = labels::of(cluster).into_iter();
-        claim.name_any().starts_with(&format!("data-{cluster}-"))
+        let name = claim.name_any();
+        let ordinal = name.strip_prefix(&format!("data-{cluster}-"));
+        ordinal.is_some_and(|ordinal| ordinal.parse::<u32>().is_ok())
             && wanted.all(|(key, value)| claim.labels().get(&key) == Some(&value))
     })
 }

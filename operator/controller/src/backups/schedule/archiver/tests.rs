@@ -69,7 +69,7 @@ async fn an_archiver_on_a_lost_node_is_reported_and_replaced() {
 #[tokio::test]
 async fn nothing_is_stored_in_the_volume_of_a_member() {
     let labels = mainstay_operator_act::labels::of("db");
-    for (name, is_refused) in [("data-db-1", true), ("db-backups", false)] {
+    for (name, is_refused) in [("data-db-1", true), ("data-db-backups", false)] {
         let (message, changes) =
             reconcile_with("True", json!({"name": name, "labels": labels})).await;
         assert_eq!(
