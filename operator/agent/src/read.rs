@@ -50,7 +50,9 @@ pub async fn read_back(
 ) -> Result<StoredSnapshot> {
     destination.get(name, file).await?;
     let decrypted = encryption::decrypt(file, key).await;
-    decrypted.with_context(|| format!("cannot decrypt {name}"))?;
+    decrypted.with_context(|| {
+        format!("cannot decrypt {name} (restoreFrom.from can name a file with another key)")
+    })?;
     let verified = verify_snapshot(file).await;
     verified.with_context(|| format!("{name} is not a valid snapshot"))
 }

@@ -27,6 +27,8 @@ pub async fn read(client: &Client, pods: &BTreeMap<u32, ApiPod>) -> BTreeMap<u32
             pod.node_gone = state == NodeState::Gone;
             pod.silent_node = (state == NodeState::Silent).then(|| node.to_owned());
             pod.mounting_since = mounts::mounting_since(client, api_pod).await;
+            // The exit code is from before the node's reboot.
+            pod.has_failed &= pod.mounting_since.is_none();
         }
         observed_pods.insert(*ordinal, pod);
     }

@@ -3,7 +3,7 @@
 //! Its own backups are those that a cluster with this name and namespace has stored in the destinations of its
 //! MainstayBackups and schedules. They are searched before the cluster gets its first data, and before a recovery.
 
-use mainstay_intent::newest::{BackupSource, LogEnd, NewestBackup, Survivor};
+use mainstay_intent::newest::{NewestBackup, Survivor};
 use mainstay_operator_api::annotation::{
     ALWAYS, BACKUP_CHECK, IGNORE_BACKUPS, ignore_backups_at_start, ignore_backups_in_recovery,
 };
@@ -58,16 +58,21 @@ fn awaits_first_data(view: &ClusterView<'_>) -> bool {
 /// `None` if the cluster may start empty, or with the backup in its spec.
 pub(crate) fn guard_first_data(view: &ClusterView<'_>) -> Option<Decision> {
     let name = &view.observed.cluster.name;
-    let why_refused = |found: &[NewestBackup]| match &view.observed.restore {
-        RestoreView::Ready(source) => Some(format!(
-            "the backup {} of {name} may be newer than the backup in spec.bootstrap.restoreFrom, so nothing is restored. \
-             Name the newest backup there",
-            newer_than(source, found)?.name
-        )),
-        RestoreView::None | RestoreView::Missing(_) => Some(format!(
-            "{name} has backups, such as {}, so it does not start empty. Name one in spec.bootstrap.restoreFrom",
-            found.first()?.name
-        )),
+    let why_refused = |found: &[NewestBackup]| {
+        let why = match &view.observed.restore {
+            RestoreView::Ready(source) => format!(
+                "the backup {} may be newer than the one in spec.bootstrap.restoreFrom",
+                newer_than(source, found)?.name
+            ),
+            RestoreView::None | RestoreView::Missing(_) => format!(
+                "{name} has backups, such as {}, so it does not start empty",
+                found.first()?.name
+            ),
+        };
+        Some(format!(
+            "{why}. Name the newest backup in spec.bootstrap.restoreFrom, or {}",
+            restore_advice(view)
+        ))
     };
     guard(view, Phase::Pending, Reason::Bootstrapping, why_refused)
 }
@@ -75,18 +80,9 @@ pub(crate) fn guard_first_data(view: &ClusterView<'_>) -> Option<Decision> {
 /// `restoreFrom` can stay in Git for years, and no person looks at it when Git applies it again. So it passes only if it names
 /// one of the newest backups, and no other reaches further. Revisions rise also from one cluster to its successor.
 fn newer_than<'a>(source: &Backup, found: &'a [NewestBackup]) -> Option<&'a NewestBackup> {
-    const ANY_POSITION: LogEnd = LogEnd {
-        term: u64::MAX,
-        index: u64::MAX,
-    };
     let is_source = |it: &&NewestBackup| source.address.as_ref() == Some(&it.name);
     let states = found.iter().filter(is_source).flat_map(|it| &it.state);
-    let reach = states.map(|state| match state.source {
-        // The position of an archive is that of its last write, while the log also grows without writes.
-        BackupSource::Cluster(_) => (state.revision, Some(ANY_POSITION)),
-        BackupSource::Members(_) => (state.revision, state.log),
-    });
-    let reach = reach.max();
+    let reach = states.map(|state| (state.revision, state.log)).max();
     let mut others = found.iter().filter(|it| !is_source(it));
     others.find(|other| match &other.state {
         Ok(state) => Some((state.revision, state.log)) > reach,
@@ -109,11 +105,19 @@ pub(crate) fn guard_survivor(
     };
     guard(view, Phase::Recovering, Reason::Recovering, |found| {
         Some(format!(
-            "{}. Restore it with kubectl mainstay restore {} --replace-data",
+            "{}. Instead, {}",
             survivor.why_older(found)?,
-            cluster.name
+            restore_advice(view)
         ))
     })
+}
+
+fn restore_advice(view: &ClusterView<'_>) -> String {
+    let cluster = &view.observed.cluster;
+    format!(
+        "run kubectl mainstay -n {} restore {} --replace-data, with --backup NAME or --archive SCHEDULE",
+        cluster.namespace, cluster.name
+    )
 }
 
 /// `why_refused` gets the newest backups. `phase` and `reason` are shown while the search runs.

@@ -77,6 +77,9 @@ fn a_refused_cluster_restores_the_backup_that_a_person_names() {
     world.own_backups = Ok(backup(BackupSource::Cluster(1), BACKUP_REVISION + 9, 9));
     world.settle();
     assert_eq!(world.condition("Stalled"), "True BackupsFound");
+    let mut with_plugin = world.clone();
+    with_plugin.replace_data("older.db");
+    assert_becomes_ready(&mut with_plugin);
     world.restore_from(HOURLY);
     assert_becomes_ready(&mut world);
 }
@@ -95,13 +98,14 @@ fn a_restore_that_was_left_in_git_passes_only_if_nothing_is_newer() {
         (vec![], "older.db", true),
         (vec![], "the archive of another site", true),
         (archive(20, 25), HOURLY, false),
-        (archive(20, 25), ARCHIVE, false),
+        (archive(20, 30), ARCHIVE, false),
         (archive(21, 31), HOURLY, true),
         (archive(21, 31), ARCHIVE, false),
         // Only another store has changed.
         (archive(20, 31), HOURLY, true),
         // The archiver had stopped.
         (archive(19, 25), ARCHIVE, true),
+        (archive(20, 25), ARCHIVE, true),
     ] {
         let mut world = new_cluster();
         world.own_backups = Ok([file.clone(), beside_file].concat());
