@@ -63,7 +63,7 @@ pub async fn read(
         {
             backing.reclaim = Reclaim::AlwaysDeleted;
         }
-        if is_late {
+        if is_late || volume.node_gone {
             let class = claim.and_then(|claim| claim.storage_class_name.as_deref());
             backing.has_successor = has_volume_left(client, cluster, class).await != Some(false);
         }

@@ -354,6 +354,9 @@ pub(crate) fn why_unavailable(view: &ClusterView<'_>, ordinal: u32) -> String {
     if pod.deleting {
         return "its pod is stopping".to_owned();
     }
+    if let Some(advice) = stranded::lack_of_room(view, ordinal) {
+        return advice;
+    }
     if let Some(reason) = &pod.waiting {
         return format!("its pod waits: {reason}");
     }

@@ -59,14 +59,16 @@ fn awaits_first_data(view: &ClusterView<'_>) -> bool {
 pub(crate) fn guard_first_data(view: &ClusterView<'_>) -> Option<Decision> {
     let name = &view.observed.cluster.name;
     let why_refused = |found: &[NewestBackup]| {
-        let why = match &view.observed.restore {
-            RestoreView::Ready(source) => format!(
-                "the backup {} may be newer than the one in spec.bootstrap.restoreFrom",
-                newer_than(source, found)?.name
-            ),
-            RestoreView::None | RestoreView::Missing(_) => format!(
-                "{name} has backups, such as {}, so it does not start empty",
-                found.first()?.name
+        let (source, problem) = match &view.observed.restore {
+            RestoreView::Ready(source) => (Some(source), "restores no older backup"),
+            RestoreView::None | RestoreView::Missing(_) => (None, "does not start empty"),
+        };
+        let newest = newer_than(source, found)?;
+        let why = match &newest.state {
+            Ok(_) => format!("{name} {problem} beside its backup {}", newest.name),
+            Err(error) => format!(
+                "{name} {problem} beside its backup {}, which cannot be read: {error}",
+                newest.name
             ),
         };
         Some(format!(
@@ -79,15 +81,13 @@ pub(crate) fn guard_first_data(view: &ClusterView<'_>) -> Option<Decision> {
 
 /// `restoreFrom` can stay in Git for years, and no person looks at it when Git applies it again. So it passes only if it names
 /// one of the newest backups, and no other reaches further. Revisions rise also from one cluster to its successor.
-fn newer_than<'a>(source: &Backup, found: &'a [NewestBackup]) -> Option<&'a NewestBackup> {
-    let is_source = |it: &&NewestBackup| source.address.as_ref() == Some(&it.name);
-    let states = found.iter().filter(is_source).flat_map(|it| &it.state);
-    let reach = states.map(|state| (state.revision, state.log)).max();
-    let mut others = found.iter().filter(|it| !is_source(it));
-    others.find(|other| match &other.state {
-        Ok(state) => Some((state.revision, state.log)) > reach,
-        Err(_) => true,
-    })
+fn newer_than<'a>(source: Option<&Backup>, found: &'a [NewestBackup]) -> Option<&'a NewestBackup> {
+    let address = source.and_then(|source| source.address.as_ref());
+    let (named, others): (Vec<_>, Vec<_>) = found.iter().partition(|it| Some(&it.name) == address);
+    let reach = named.iter().filter_map(|it| it.reach()).max();
+    let newer = others.into_iter();
+    let newer = newer.filter(|other| other.state.is_err() || other.reach() > reach);
+    newer.max_by_key(|other| other.reach())
 }
 
 /// `None` if the recovery may continue from the member at `ordinal`, which has answered with `probe`.

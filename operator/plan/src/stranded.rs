@@ -162,7 +162,8 @@ fn time_limit(view: &ClusterView<'_>, ordinal: u32, cause: Cause<'_>) -> Duratio
         // Without a free node, the new member would share a node, although the successor of the deleted node is about to join.
         // The operator can miss a quick drain, so it is enough that the old volume stays.
         Cause::NodeDeleted(_)
-            if has_free_node(view) && (is_drained || can_keep_volume(view, ordinal)) =>
+            if why_no_place(view, ordinal, has_free_node(view)).is_none()
+                && (is_drained || can_keep_volume(view, ordinal)) =>
         {
             Duration::ZERO
         }
@@ -208,6 +209,11 @@ fn why_not_automatic(
         }
         _ => return None,
     };
+    why_no_place(view, ordinal, has_node)
+}
+
+/// `None` if a new member would get a node and a volume.
+fn why_no_place(view: &ClusterView<'_>, ordinal: u32, has_node: bool) -> Option<&'static str> {
     let backing = view.volume(ordinal)?.backing.as_ref()?;
     match has_node {
         false => Some("no node is free for a new member, so add a node"),
@@ -285,6 +291,20 @@ fn advice_without_quorum(view: &ClusterView<'_>) -> String {
         ),
         false => format!(". If no member can come back, restore a backup with {restore}"),
     }
+}
+
+/// Advice for a pod that the nodes beside its volume are open for, but that fits on none of them.
+pub(crate) fn lack_of_room(view: &ClusterView<'_>, ordinal: u32) -> Option<String> {
+    view.pod(ordinal).filter(|pod| pod.is_unschedulable())?;
+    let Place { name, is_local, .. } = place(view, ordinal)?;
+    let advice = match is_local {
+        true => format!("on node {name}, where its pod does not fit. Make room there"),
+        false => format!("in zone {name}, where its pod fits on no node. Add a node there"),
+    };
+    Some(format!(
+        "its volume is {advice}{}",
+        replace_advice(view, ordinal)
+    ))
 }
 
 /// A sentence to append, with the command that replaces the member. Empty if the operator would not carry it out.

@@ -156,7 +156,7 @@ fn as_operator_says<'a>(observed: &'a Observed, reason: Reason, message: &'a str
     let member = message.split_inclusive(':').next().unwrap_or(message);
     let is_about_member = matches!(reason, Reason::MemberUnavailable | Reason::VolumeLost);
     reported
-        .filter(|it| is_about_member && it.reason == reason.to_string())
+        .filter(|it| is_about_member && it.status == "True")
         .filter(|it| it.message.contains(member))
         .map_or(message, |it| &it.message)
 }

@@ -182,7 +182,7 @@ fn the_volumes_of_deleted_claims_are_kept_before_the_protection_ends() {
 #[test]
 fn the_fate_of_a_member_is_told_as_the_operator_sees_it() {
     const REPORTED: &str = "db-0: node a1 does not answer. The operator replaces the member";
-    let degraded = condition("Degraded", "True", "MemberUnavailable", REPORTED);
+    let degraded = condition("Degraded", "True", "Unschedulable", REPORTED);
     let observed = Observed {
         status: cluster(json!({"conditions": [degraded]})).status,
         ..new_cluster()

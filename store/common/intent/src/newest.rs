@@ -20,6 +20,14 @@ pub struct NewestBackup {
     pub state: Result<BackupState, String>,
 }
 
+impl NewestBackup {
+    /// Orders backups by their age, also those of a cluster and its successor. `None` if it cannot be read.
+    pub fn reach(&self) -> Option<(i64, Option<LogEnd>)> {
+        let state = self.state.as_ref().ok()?;
+        Some((state.revision, state.log))
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupState {
     pub source: BackupSource,
@@ -47,9 +55,11 @@ pub struct Survivor<'a> {
 }
 
 impl Survivor<'_> {
-    /// Names a backup that may have writes that this member lacks.
+    /// Names the backup that reaches furthest, of those that may have writes that this member lacks.
     pub fn why_older(&self, backups: &[NewestBackup]) -> Option<String> {
-        backups.iter().find_map(|backup| self.compare(backup))
+        let refusals = backups.iter();
+        let refusals = refusals.filter_map(|it| Some((it.reach(), self.compare(it)?)));
+        refusals.max().map(|(_, why)| why)
     }
 
     fn compare(&self, NewestBackup { name, state }: &NewestBackup) -> Option<String> {
@@ -100,6 +110,23 @@ mod tests {
             state: Ok(state),
         };
         survivor(log).why_older(&[backup]).is_some()
+    }
+
+    #[test]
+    fn a_damaged_backup_does_not_hide_a_newer_one() {
+        let backup = |name: &str, state| NewestBackup {
+            name: name.to_owned(),
+            state,
+        };
+        let state = BackupState {
+            source: BackupSource::Members(vec![survivor(None).id]),
+            revision: 1,
+            log: end(9, 9),
+        };
+        let damaged = backup("damaged.db", Err("checksum".to_owned()));
+        let backups = [damaged.clone(), backup("good.db", Ok(state)), damaged];
+        let why = survivor(end(1, 1)).why_older(&backups).unwrap();
+        assert!(why.contains("good.db"), "{why}");
     }
 
     fn survivor(log: Option<LogEnd>) -> Survivor<'static> {

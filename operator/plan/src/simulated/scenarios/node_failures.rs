@@ -127,6 +127,7 @@ fn a_slow_image_and_a_lack_of_cpu_cost_no_volume() {
     world.unschedulable.insert(1);
     world.pods.remove(&1);
     assert_eq!(world.run_for(1500), Vec::<String>::new());
+    assert_says(&world, "node b1, where its pod does not fit");
 }
 
 #[test]
@@ -204,6 +205,18 @@ fn a_drain_that_the_operator_has_missed_costs_no_wait() {
     world.delete_node("a1");
     world.run_for(90);
     assert_ready(&world);
+}
+
+#[test]
+fn a_deleted_node_has_time_to_register_again_if_no_disk_is_spare() {
+    let mut world = cluster_on(3, Storage::Local, &NODES[..4]);
+    world.site.has_no_spare_disk = true;
+    world.switch_off("a1");
+    world.delete_node("a1");
+    world.run_for(GRACE);
+    world.switch_on("a1");
+    assert_becomes_ready(&mut world);
+    assert_eq!(incarnations(&world), [1, 1, 1]);
 }
 
 #[test]
