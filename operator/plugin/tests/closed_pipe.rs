@@ -8,8 +8,9 @@ use std::sync::mpsc::{Sender, channel};
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-/// Answers one request, and sends its first line to `log`. The cluster `db` and a complete backup exist.
-fn answer(mut stream: &TcpStream, log: &Sender<String>) -> Result<()> {
+/// Answers one request, and sends its first line to `log`. The cluster `db` and a complete backup exist, and `copy` does once
+/// something was created.
+fn answer(mut stream: &TcpStream, log: &Sender<String>, has_copy: &mut bool) -> Result<()> {
     let mut reader = BufReader::new(stream);
     let lines = reader.by_ref().lines().map_while(Result::ok);
     let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
@@ -21,7 +22,8 @@ fn answer(mut stream: &TcpStream, log: &Sender<String>) -> Result<()> {
         &mut io::sink(),
     )?;
     let request = head.first().cloned().unwrap_or_default();
-    let (code, body) = if request.contains("/mainstayclusters/copy") {
+    *has_copy |= request.starts_with("POST");
+    let (code, body) = if request.contains("/mainstayclusters/copy") && !*has_copy {
         (404, json!({"code": 404, "reason": "NotFound"}))
     } else {
         let spec = json!({"cluster": "db", "destination": {}});
@@ -51,9 +53,14 @@ fn a_command_finishes_its_work_although_nobody_reads_its_output() -> Result<()> 
     });
     std::fs::write(&kubeconfig, config.to_string())?;
     let (log, requests) = channel();
-    std::thread::spawn(move || listener.incoming().try_for_each(|it| answer(&it?, &log)));
+    let mut has_copy = false;
+    std::thread::spawn(move || {
+        listener
+            .incoming()
+            .try_for_each(|it| answer(&it?, &log, &mut has_copy))
+    });
     for (line, method) in [
-        ("restore copy --backup first", "POST"),
+        ("restore copy --backup first", "PATCH"),
         ("backup db --claim backups", "POST"),
         ("backup db --claim backups --dry-run", "GET"),
         ("pause db", "PATCH"),

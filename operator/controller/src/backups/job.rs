@@ -130,8 +130,26 @@ pub fn verify(
     args: Vec<String>,
     verifier: Verifier,
 ) -> Rendered {
-    let agent = pod.agent("fetch", args)?;
-    job(cluster, task, pod, None, restore_pod(agent, verifier))
+    let mut work = restore_pod(pod.agent("fetch", args)?, verifier);
+    // The first member must fit beside the volume with the backup, and only the scheduler can tell.
+    if pod.destination.volume.is_some() {
+        for container in &mut work.spec.containers {
+            container.resources = requests_of_member(cluster);
+        }
+    }
+    job(cluster, task, pod, None, work)
+}
+
+/// Kubernetes takes a limit for a request that is left out.
+fn requests_of_member(cluster: &MainstayCluster) -> Option<ResourceRequirements> {
+    let member = cluster.spec.resources.clone()?;
+    let mut requests = member.limits.unwrap_or_default();
+    requests.extend(member.requests.unwrap_or_default());
+    requests.retain(|name, _| name == "cpu" || name == "memory");
+    Some(ResourceRequirements {
+        requests: Some(requests).filter(|requests| !requests.is_empty()),
+        ..ResourceRequirements::default()
+    })
 }
 
 /// The job that reports the newest backups of the cluster in one destination.

@@ -33,7 +33,7 @@ fn serve(namespace: Namespace) -> (Context, Requests) {
         match uri.path().rsplit('/').next().unwrap() {
             "db" => (
                 200,
-                json!({"metadata": metadata, "spec": {}, "status": {"backupCheck": it.check}}),
+                json!({"metadata": metadata, "spec": {"resources": {"requests": {"cpu": "12"}}}, "status": {"backupCheck": it.check}}),
             ),
             "mainstaybackupschedules" => fake_api::list(it.schedules),
             "mainstaybackups" => fake_api::list(it.backups),
@@ -177,7 +177,7 @@ async fn a_backup_is_verified_once_with_the_release_that_will_restore_it() {
         };
         namespace.start().await;
         let job = namespace.jobs[0].to_string();
-        for part in [":7.8.9", r#""--archive","--revision=7""#] {
+        for part in [":7.8.9", r#""cpu":"12""#, r#""--archive","--revision=7""#] {
             assert!(job.contains(part), "{job}");
         }
         namespace.end_jobs(exit_code, "damaged");
