@@ -60,15 +60,15 @@ impl Cause<'_> {
                 nodes,
             }) => match (is_local, nodes) {
                 (true, Availability::Closed) => format!(
-                    "its volume is on node {name}, which is cordoned or tainted. To keep the data, run kubectl uncordon \
-                     {name}, or remove the taint"
+                    "its volume is on node {name}, which is cordoned, tainted or excluded by spec.scheduling. To keep the data, run kubectl uncordon \
+                     {name}, remove the taint, or correct the spec"
                 ),
                 (true, _) => format!(
                     "its volume is on node {name}, which is down. Start the node. If it is off permanently: kubectl \
                      delete node {name}"
                 ),
                 (false, _) => format!(
-                    "its volume is in zone {name}, where no node takes pods. Start, uncordon or add a node there"
+                    "its volume is in zone {name}, where no node takes pods. Start, uncordon or add a node there that spec.scheduling allows"
                 ),
             },
             Cause::SilentNode(node) => silent_node_advice(node),
