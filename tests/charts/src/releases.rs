@@ -69,6 +69,9 @@ pub fn check(server: &Kubernetes, release: usize) -> Result<()> {
         store_removed_status(server)?;
     }
     helm("upgrade", &server.helm.chart)?;
+    // These clusters have no data yet, and no Job runs here that could search their destinations.
+    let consent = "mainstay.dev/ignore-backups=always";
+    server.kubectl(&["annotate", "msc", "--all", "-n", SAMPLES, consent])?;
     Operator::during(server, &[], |operator| {
         let probe = [samples::cluster("new", json!({"commonLabels": {"a": "b"}}))];
         operator.wait("the API server uses the new CRDs", || {
