@@ -85,6 +85,16 @@ pub const STORIES: &[Story] = &[
         ],
     },
     Story {
+        name: "examples: an encrypted backup",
+        scene: Kind::Member,
+        steps: &[
+            Run("cp $FROZEN/encrypted-backup.db encrypted.db"),
+            Run("echo 'the key of all frozen archives, which is no secret' >key"),
+            Examples("snapshot decrypt"),
+            Run("mainstay snapshot status backup.db"),
+        ],
+    },
+    Story {
         name: "examples: archive",
         scene: Kind::Member,
         steps: &[

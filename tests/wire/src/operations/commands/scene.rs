@@ -8,6 +8,7 @@ use mainstay_harness::background::Background;
 use mainstay_harness::command::{CommandOutput, remove_etcd_variables};
 use mainstay_harness::ports::free_port;
 use tokio::process::Command;
+use xtask::paths;
 
 use crate::operations::stores::hosting::{self, Hosting};
 use crate::support::cluster::{Cluster, Plan};
@@ -69,8 +70,10 @@ impl Scene {
         let url = cluster.members[0].client_url();
         let free_url = || free_port().map(|port| format!("http://127.0.0.1:{port}"));
         let (spare, peer) = (free_url()?, free_url()?);
+        let frozen = paths::checkout()?.join("tests/chaos/data");
         let mut prelude = format!(
             "unset \"${{!MAINSTAY_@}}\"; PATH={programs:?}:$PATH URL={url} SPARE_URL={spare} FOLDER=unsaved\n\
+             FROZEN={frozen:?}\n\
              export ETCDCTL_ENDPOINTS={}\n",
             cluster.endpoints()
         );
