@@ -188,7 +188,7 @@ reasons! {
     PodsRefused,
     /// The backup to restore from is missing or not complete.
     BackupMissing,
-    /// The cluster's own backups may be newer than the data with which it would start or recover.
+    /// The cluster's own backups may be newer than the data with which it starts or recovers.
     BackupsFound,
     /// The cluster's own backups cannot be read, so it neither starts nor recovers.
     BackupsUnreadable,

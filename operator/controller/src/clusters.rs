@@ -11,7 +11,7 @@ mod upgrade_lock;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -22,6 +22,7 @@ use kube::{Resource, ResourceExt};
 use mainstay_operator_act::tls::{issued_secrets, leaf_secret};
 use mainstay_operator_api::MainstayCluster;
 use mainstay_operator_plan::observed::Leaf;
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::reconciler::metrics::{KindLabel, ObjectName};
@@ -51,9 +52,11 @@ pub async fn run(
     let scope = namespace.as_deref();
     // The metadata of an object is enough to find its cluster.
     let watch_config = || watches::metadata_config().labels(&labels::selector());
-    let settings = Config::default()
-        .concurrency(concurrency)
-        .debounce(DEBOUNCE);
+    let settings = Config::default().debounce(DEBOUNCE);
+    // kube's own limit takes waiting objects in the order of their hashes, so the same cluster would always lose.
+    let slots = Arc::new(Semaphore::new(concurrency.into()));
+    let slots_to_close = slots.clone();
+    let stop = stop.map(move |()| slots_to_close.close());
     let clusters = watches::controller(context.shared.api::<GuardedCluster>(scope));
     let cache = clusters.store();
     clusters
@@ -102,7 +105,11 @@ pub async fn run(
             move |secret: PartialObjectMeta<Secret>| referencing(&cache, &secret, uses_secret),
         )
         .graceful_shutdown_on(stop)
-        .run(run_reconcile, error_policy, context.clone())
+        .run(
+            |object, context| reconcile_in_turn(slots.clone(), object, context),
+            error_policy,
+            context.clone(),
+        )
         .for_each(|outcome| {
             match outcome {
                 Ok((object, _)) => tracing::debug!(object = object.name, "reconciled"),
@@ -134,6 +141,18 @@ fn uses_secret(cluster: &MainstayCluster, secret: &str) -> bool {
     let mut certificates = issued.chain(leaf_secrets);
     let root = spec.auth.as_ref().map(|auth| &auth.root_secret.name);
     root.is_some_and(|root| root == secret) || certificates.any(|name| name == secret)
+}
+
+/// Clusters get the slots in the order of their arrival. Those that wait when the operator stops are not reconciled.
+async fn reconcile_in_turn(
+    slots: Arc<Semaphore>,
+    object: Arc<GuardedCluster>,
+    context: Arc<ClusterContext>,
+) -> Result<Action, Error> {
+    match slots.acquire().await {
+        Ok(_slot) => run_reconcile(object, context).await,
+        Err(_closed) => Ok(Action::await_change()),
+    }
 }
 
 async fn run_reconcile(

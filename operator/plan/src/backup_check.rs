@@ -55,10 +55,12 @@ pub(crate) fn wanted(view: &ClusterView<'_>) -> Option<BackupCheck> {
     if view.observed.spec.paused || deletion::is_in_progress(view) {
         return None;
     }
-    restore_request::check_of_backup(view).or_else(|| own_backups::search(view))
+    restore_request::check_of_backup(view)
+        .or_else(|| own_backups::search(view))
+        .or_else(|| own_backups::late_search(view))
 }
 
-fn answer(view: &ClusterView<'_>, check: &BackupCheck) -> Option<Answer> {
+pub(crate) fn answer(view: &ClusterView<'_>, check: &BackupCheck) -> Option<Answer> {
     Answer::to(check, view.observed.cluster.annotations.get(BACKUP_CHECK))
 }
 

@@ -8,8 +8,8 @@ use crate::observed::{Alarm, AlarmKind, Observed, PodPhase};
 use crate::record::MemberPhase;
 use crate::view::ClusterView;
 use crate::{
-    alarm, deletion, failure, maintenance_window, older_member, progress, quota, restore_request,
-    restore_space, stranded, version, volume, volume_growth,
+    alarm, deletion, failure, maintenance_window, older_member, own_backups, progress, quota,
+    restore_request, restore_space, stranded, version, volume, volume_growth,
 };
 
 /// A problem that needs attention.
@@ -40,6 +40,7 @@ pub(crate) fn all(view: &ClusterView<'_>) -> Vec<Finding> {
     let problems = view.observed.problems.iter();
     findings.extend(problems.map(|problem| finding(problem.reason, problem.message.as_str())));
     findings.extend(restore_request::refusal(view).map(|(reason, why)| finding(reason, why)));
+    findings.extend(own_backups::found_late(view).map(|why| finding(Reason::BackupsFound, why)));
     findings.extend(damaged_snapshot(view));
     findings.extend(small_volume_for_restore(view));
     findings.extend(full_store(view));

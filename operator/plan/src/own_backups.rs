@@ -3,7 +3,9 @@
 //! Its own backups are those that a cluster with this name and namespace has stored in the destinations of its
 //! MainstayBackups and schedules. They are searched before the cluster gets its first data, and before a recovery.
 
-use mainstay_intent::newest::{NewestBackup, Survivor};
+use std::time::Duration;
+
+use mainstay_intent::newest::{BackupSource, NewestBackup, Survivor};
 use mainstay_operator_api::annotation::{
     ALWAYS, BACKUP_CHECK, IGNORE_BACKUPS, ignore_backups_at_start, ignore_backups_in_recovery,
 };
@@ -13,9 +15,12 @@ use mainstay_operator_api::status::{BackupCheck, Phase};
 use crate::backup_check::{self, Outcome};
 use crate::decision::{Decision, activity};
 use crate::observed::{Backup, Probe, RestoreView};
-use crate::record::RecoveryPhase;
+use crate::record::{Record, RecoveryPhase, parse_id};
 use crate::view::ClusterView;
 use crate::{adoption, bootstrap, restore, restore_request};
+
+/// Argo CD and Flux can apply a schedule only after its cluster is ready. They get this much time.
+const LATE_DESTINATION_TIME: Duration = Duration::from_secs(60 * 60);
 
 /// The search that the planner needs now.
 pub(crate) fn search(view: &ClusterView<'_>) -> Option<BackupCheck> {
@@ -24,12 +29,63 @@ pub(crate) fn search(view: &ClusterView<'_>) -> Option<BackupCheck> {
         Some(_) => consent(view),
         None => awaits_first_data(view).then(|| cluster.uid.clone())?,
     };
-    let given = cluster.annotations.get(IGNORE_BACKUPS);
+    search_unless_consent(view, id)
+}
+
+fn search_unless_consent(view: &ClusterView<'_>, id: String) -> Option<BackupCheck> {
+    let given = view.observed.cluster.annotations.get(IGNORE_BACKUPS);
     let has_consent = given.is_some_and(|text| *text == consent(view) || text == ALWAYS);
     (!has_consent).then(|| BackupCheck {
         id,
         ..BackupCheck::default()
     })
+}
+
+/// The first search of a cluster that has started empty. It goes on until it has had a destination, and stays while it
+/// shows a backup of a former cluster.
+pub(crate) fn late_search(view: &ClusterView<'_>) -> Option<BackupCheck> {
+    let record = view.record()?;
+    let is_young = view.time_since(record.started_empty_at()?) < LATE_DESTINATION_TIME;
+    let check = search_unless_consent(view, view.observed.cluster.uid.clone())?;
+    let answer = backup_check::answer(view, &check)?;
+    let has_searched = !answer.jobs.is_empty() && !answer.outcome.is_open();
+    let goes_on = is_young && !has_searched;
+    (goes_on || of_former_cluster(record, &answer.found).is_some()).then_some(check)
+}
+
+fn of_former_cluster<'a>(record: &Record, found: &'a [NewestBackup]) -> Option<&'a NewestBackup> {
+    let cluster = parse_id(record.cluster_id.as_deref())?;
+    let members = Vec::from_iter(record.members.values().filter_map(|member| member.id()));
+    let is_former = |backup: &&NewestBackup| {
+        backup.state.as_ref().is_ok_and(|it| match &it.source {
+            BackupSource::Cluster(id) => *id != cluster,
+            BackupSource::Members(ids) => !ids.iter().any(|id| members.contains(id)),
+        })
+    };
+    found.iter().filter(is_former).max_by_key(|it| it.reach())
+}
+
+/// The members go on serving: their clients may have written since the start.
+pub(crate) fn found_late(view: &ClusterView<'_>) -> Option<String> {
+    let found = backup_check::found(view, &late_search(view)?);
+    let backup = of_former_cluster(view.record()?, &found)?;
+    Some(format!(
+        "{} has started empty before its backup {} was known. To get that data back, {}. {}",
+        view.observed.cluster.name,
+        backup.name,
+        restore_advice(view),
+        consent_advice(view)
+    ))
+}
+
+fn consent_advice(view: &ClusterView<'_>) -> String {
+    let cluster = &view.observed.cluster;
+    format!(
+        "To continue without the backups' data: kubectl -n {} annotate msc {} --overwrite {IGNORE_BACKUPS}={}",
+        cluster.namespace,
+        cluster.name,
+        consent(view)
+    )
 }
 
 /// The value of [`IGNORE_BACKUPS`] with which a person agrees to what the cluster is about to do.
@@ -127,7 +183,7 @@ fn guard(
     reason: Reason,
     why_refused: impl FnOnce(&[NewestBackup]) -> Option<String>,
 ) -> Option<Decision> {
-    let (check, cluster) = (search(view)?, &view.observed.cluster);
+    let check = search(view)?;
     // The status has room for one check.
     if let Some(waiting) = restore_request::waiting(view) {
         return waiting.wait();
@@ -147,11 +203,6 @@ fn guard(
             format!("the backups of this cluster may have newer data, but cannot be read: {why}"),
         ),
     };
-    let message = format!(
-        "{why}. To continue without the backups' data: kubectl -n {} annotate msc {} --overwrite {IGNORE_BACKUPS}={}",
-        cluster.namespace,
-        cluster.name,
-        consent(view)
-    );
+    let message = format!("{why}. {}", consent_advice(view));
     activity(phase, refusal, message).stalled(refusal).wait()
 }

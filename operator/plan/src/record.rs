@@ -479,7 +479,7 @@ impl MemberRecord {
 }
 
 /// Parses a hexadecimal id.
-fn parse_id(text: Option<&str>) -> Option<u64> {
+pub(crate) fn parse_id(text: Option<&str>) -> Option<u64> {
     u64::from_str_radix(text?, 16).ok()
 }
 

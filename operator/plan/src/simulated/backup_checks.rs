@@ -18,6 +18,19 @@ impl World {
         panic!("{}", self.message("Reconciling"));
     }
 
+    /// A search that still stands begins again, with a Job for the new destination.
+    pub fn add_destination(&mut self) {
+        let Some(text) = self.cluster.annotations.get(BACKUP_CHECK) else {
+            return;
+        };
+        let answer = Answer {
+            jobs: vec!["newest".to_owned()],
+            outcome: Outcome::Running,
+            ..serde_json::from_str(text).unwrap()
+        };
+        self.annotate(BACKUP_CHECK, &serde_json::to_string(&answer).unwrap());
+    }
+
     pub fn answer_backup_check(&mut self) {
         let Some(check) = self.status.as_ref().and_then(|it| it.backup_check.clone()) else {
             self.cluster.annotations.remove(BACKUP_CHECK);
@@ -44,8 +57,8 @@ impl World {
         let answer = Answer {
             check,
             found: found.unwrap_or_default(),
-            since: earlier.map_or(self.now, |earlier| earlier.since),
-            jobs: Vec::new(),
+            since: earlier.as_ref().map_or(self.now, |earlier| earlier.since),
+            jobs: earlier.map_or_else(Vec::new, |earlier| earlier.jobs),
             outcome,
         };
         self.annotate(BACKUP_CHECK, &serde_json::to_string(&answer).unwrap());

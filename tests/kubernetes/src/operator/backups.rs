@@ -90,6 +90,10 @@ const CASES: &[(&str, Case<BackupTest>)] = &[
         lost_cluster::create_again_empty,
     ),
     (
+        "a schedule that comes late shows the backups of a former cluster",
+        lost_cluster::apply_schedule_late,
+    ),
+    (
         "a backup that is applied again keeps its file",
         lost_cluster::apply_backup_again,
     ),

@@ -60,6 +60,56 @@ fn no_cluster_starts_empty_beside_its_backups() {
     }
 }
 
+/// A cluster has started empty. After `seconds`, its first destination appears, with a backup from `source`.
+fn find_late(seconds: i64, source: impl Fn(&World) -> BackupSource) -> World {
+    let mut world = new_cluster();
+    assert_becomes_ready(&mut world);
+    world.now = world.later(seconds);
+    world.settle();
+    world.own_backups = Ok(backup(source(&world), 9, 9));
+    world.add_destination();
+    world.run_for(60);
+    world
+}
+
+#[test]
+fn a_former_backup_that_is_found_after_the_start_waits_for_a_person() {
+    for former in [
+        BackupSource::Cluster(u64::MAX),
+        BackupSource::Members(vec![u64::MAX]),
+    ] {
+        let mut world = find_late(600, |_| former.clone());
+        world.now = world.later(YEAR / 12);
+        world.settle();
+        assert_eq!(world.condition("Ready"), "False BackupsFound");
+        assert!(world.has_quorum());
+        let mut restored = world.clone();
+        restored.replace_data(HOURLY);
+        assert_becomes_ready(&mut restored);
+        let message = world.message("Degraded");
+        let (_, value) = message.split_once(&format!("{IGNORE_BACKUPS}=")).unwrap();
+        world.annotate(IGNORE_BACKUPS, value);
+        assert_becomes_ready(&mut world);
+    }
+}
+
+#[test]
+fn the_late_search_ends_with_own_backups_and_after_an_hour() {
+    let archive = |world: &World| BackupSource::Cluster(world.raft.as_ref().unwrap().cluster);
+    let file = |world: &World| {
+        BackupSource::Members(vec![world.record().unwrap().members[&1].id().unwrap()])
+    };
+    let former = |_: &World| BackupSource::Cluster(u64::MAX);
+    for mut world in [
+        find_late(60, archive),
+        find_late(60, file),
+        find_late(3700, former),
+    ] {
+        assert_becomes_ready(&mut world);
+        assert_eq!(world.status.unwrap().backup_check, None);
+    }
+}
+
 #[test]
 fn backups_do_not_stop_a_cluster_that_has_data_or_lasting_consent() {
     let mut world = new_cluster();

@@ -108,6 +108,23 @@ pub fn create_again_empty(parent: &BackupTest) -> Result<()> {
     delete(&test)
 }
 
+/// The schedule is in a later sync wave than its cluster, and nothing else names the destination.
+pub fn apply_schedule_late(parent: &BackupTest) -> Result<()> {
+    let test = create(parent, "late-schedule")?;
+    let (cluster, kubectl) = (&test.cluster, &test.cluster.kubectl);
+    let status = back_up(cluster, "former", on_volume(FOLDER), "Retain")?;
+    let file = status["path"].as_str().context("no path")?;
+    kubectl.run("delete mbk former --cascade=foreground")?;
+    cluster.delete()?;
+    cluster.apply_and_wait(1, &json!({}))?;
+    let spec = json!({"cluster": "db", "schedule": "0 0 29 2 *", "destination": on_volume(FOLDER)});
+    kubectl.apply(&[custom_resource("MainstayBackupSchedule", "nightly", &spec)])?;
+    cluster.wait_condition("Ready", "BackupsFound", &[file, "has started empty"])?;
+    cluster.annotate("ignore-backups", "always")?;
+    cluster.wait_ready(1)?;
+    delete(&test)
+}
+
 /// The backup comes back without status and annotations: first while its cluster waits for it, then beside a cluster with
 /// other data. At last it comes back with its annotations.
 pub fn apply_backup_again(parent: &BackupTest) -> Result<()> {
