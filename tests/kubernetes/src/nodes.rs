@@ -48,7 +48,7 @@ const SIDE_BY_SIDE: [Story; 9] = [
 ];
 
 /// With more stories at a time, two cores would be too busy for the members' heartbeats.
-const STORIES_AT_ONCE: usize = 3;
+const STORIES_AT_ONCE: usize = 4;
 
 /// Runs the tests on a new cluster and stops it afterwards. Returns true if all cases passed. `only` is for [`stage::run`].
 pub fn run(options: &Options, programs: &Programs, only: &[String]) -> Result<bool> {
