@@ -19,6 +19,7 @@ fn main() {
         eprintln!("mainstay: {error:#}");
         std::process::exit(2);
     }
+    process::refuse_huge_pages();
     process::fit_heap(flags::memory_limit::of_this_process());
     if let Some(exit) = commands::run_if_requested() {
         std::process::exit(exit.code());
