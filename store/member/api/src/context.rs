@@ -22,14 +22,13 @@ use mainstay_raft::{ReadError, Refusal, WriteError};
 use tonic::Status;
 
 pub use self::division::{CacheSizes, Observed};
-pub use self::reads::Payer;
 pub use self::response_memory::{Attempt, Reserved, ResponseLimits, ResponseMemory};
 pub use self::select::STORE_HEADER;
 pub use self::shared::{ContextParts, Feature, Shared};
 pub use self::turns::OpenCall;
+use crate::admission::Share;
 use crate::audit::AuditedWrite;
 use crate::error::Error;
-use crate::fairness::Share;
 use crate::header;
 use crate::logins::Logins;
 use crate::metadata::RequestMetadata;
@@ -139,7 +138,10 @@ impl Context {
     /// Verifies the credentials of a request and returns its user.
     pub async fn identify(&self, metadata: &RequestMetadata) -> Result<Caller, Error> {
         let deadline = self.deadline();
-        self.logins.identify(&metadata.credentials, deadline).await
+        Ok(self
+            .logins
+            .identify(&metadata.credentials, deadline)
+            .await?)
     }
 
     /// Checks whether the user of a request can read. After reading, call
@@ -156,7 +158,7 @@ impl Context {
         let identified = self
             .logins
             .identify_with_registry(credentials, self.deadline());
-        let (caller, registry) = identified.await?;
+        let (caller, registry) = identified.await.map_err(Error::from)?;
         let check = PermissionCheck {
             registry: &registry,
             caller: &caller,
@@ -218,8 +220,8 @@ impl Context {
             return Err(Error::RequestTooLarge.into());
         }
         metadata.add_event("Send raft proposal");
-        if let Some(share) = &self.share {
-            return Box::pin(self.propose_in_turn(share, &metadata.writes, caller, body)).await;
+        if let Some(turns) = self.turns() {
+            return Box::pin(self.propose_in_turn(turns, &metadata.writes, caller, body)).await;
         }
         let body = match mainstay_apply::may_write_much(&body) {
             true => Box::pin(self.check_txn_fits(body)).await?,

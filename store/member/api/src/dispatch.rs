@@ -32,9 +32,9 @@ use crate::services::{
     archive, auth, cluster, downgrade, election, health, kv, lease, lock, maintenance, migration,
     reflection, snapshot, stores, usage, watch,
 };
-use crate::shorten::shorten;
 use crate::wire::budget::ConnectionState;
 use crate::wire::grpc::{self, Body, Encoding, IncomingBody};
+use crate::wire::shorten::shorten;
 use grpc_request::GrpcRequest;
 
 /// Whether a request is gRPC. As in etcd, only HTTP/2 requests count as gRPC. Otherwise a web page could

@@ -1,24 +1,24 @@
 //! All errors that a client can receive, with their gRPC code and the exact text of etcd.
 //!
-//! Clients compare these texts, so they must not change. This table is the only place for them.
+//! Clients compare these texts, so they must not change. Only the wire layer has a few more.
 //! Other crates have their own error types, and `error/translate.rs` converts them.
 
 mod translate;
 
-use mainstay_proto::error_code;
-use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
+
+use crate::wire::error::{self as wire_error, WireError};
 
 macro_rules! errors {
     (
-        etcd { $($name:ident => $code:ident, $text:literal;)* }
-        own { $($own:ident => $own_code:ident, $own_text:literal;)* }
+        etcd { $($name:ident => $code:ident, $text:expr;)* }
+        own { $($own:ident => $own_code:ident, $own_text:expr;)* }
     ) => {
         /// An error of etcd's API.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Error {
-            $(#[doc = $text] $name,)*
-            $(#[doc = $own_text] $own,)*
+            $($name,)*
+            $($own,)*
         }
 
         impl Error {
@@ -30,7 +30,7 @@ macro_rules! errors {
                 match self { $(Error::$name => Code::$code,)* $(Error::$own => Code::$own_code,)* }
             }
 
-            /// The [code](error_code) of our own errors is their name, so that must not change.
+            /// The [code](mainstay_proto::error_code) of our own errors is their name, so that must not change.
             fn own_code(self) -> Option<&'static str> {
                 match self { $(Error::$own => Some(stringify!($own)),)* _ => None }
             }
@@ -49,7 +49,7 @@ errors! {
         KeyNotFound => InvalidArgument, "etcdserver: key not found";
         ValueProvided => InvalidArgument, "etcdserver: value is provided";
         LeaseProvided => InvalidArgument, "etcdserver: lease is provided";
-        TooManyOps => InvalidArgument, "etcdserver: too many operations in txn request";
+        TooManyOps => InvalidArgument, WireError::NestedTooDeep.text();
         DuplicateKey => InvalidArgument, "etcdserver: duplicate key given in txn request";
         InvalidClientApiVersion => InvalidArgument, "etcdserver: invalid client api version";
         InvalidSortOption => InvalidArgument, "etcdserver: invalid sort option";
@@ -115,7 +115,7 @@ errors! {
         Corrupt => DataLoss, "etcdserver: corrupt cluster";
         WatchCanceled => Cancelled, "etcdserver: watch canceled";
         // These errors come from Go's package `context`, so they have no prefix.
-        DeadlineExceeded => DeadlineExceeded, "context deadline exceeded";
+        DeadlineExceeded => DeadlineExceeded, WireError::DeadlineExceeded.text();
         ContextCanceled => Cancelled, "context canceled";
         TimeoutLeaderTransfer => Unknown,
             "etcdserver: request timed out, leader transfer took too long";
@@ -148,9 +148,7 @@ errors! {
             "mainstay: no quorum has confirmed that this member has the newest data; ask another member, or accept older data with `mainstay snapshot save --without-quorum`";
         // Not in etcd, which waits for the client for ever.
         BackupStalled => Aborted, "mainstay: the client has stopped reading the backup";
-        RequestStalled => DeadlineExceeded, "mainstay: the request was not completed in time";
         // Not in etcd, which runs out of memory.
-        RequestMemoryExceeded => ResourceExhausted, "mainstay: requests use too much memory";
         ResponseTooLarge => ResourceExhausted, "mainstay: the response is too large; ask for fewer keys at a time";
         // These follow a write that may have been applied; see `outcome.rs`.
         OutcomeUnknown => Unknown, "mainstay: the call has failed, but its write may have been applied";
@@ -199,20 +197,14 @@ errors! {
         DamagedBackup => InvalidArgument, "mainstay: the leases, users or alarms of the backup are damaged";
         NoSpaceForBackup => ResourceExhausted, "mainstay: the disk of this member has no space for the backup";
         // Not in etcd: a failure or a bug of this member. The log has the cause.
-        Internal => Internal, "mainstay: internal error, see the log of this member";
+        Internal => Internal, WireError::Internal.text();
     }
 }
 
 impl Error {
     /// This error with a text that has its details.
     pub fn with_text(self, text: impl Into<String>) -> Status {
-        let mut status = Status::new(self.code(), text);
-        if let Some(code) = self.own_code() {
-            status
-                .metadata_mut()
-                .insert(error_code::KEY, MetadataValue::from_static(code));
-        }
-        status
+        wire_error::status(self.code(), self.own_code(), text)
     }
 }
 
@@ -230,29 +222,10 @@ impl std::fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
-/// The names of the 17 gRPC codes in Go, by number: the values of the label `grpc_code`.
-pub const CODE_NAMES: [&str; 17] = [
-    "OK",
-    "Canceled",
-    "Unknown",
-    "InvalidArgument",
-    "DeadlineExceeded",
-    "NotFound",
-    "AlreadyExists",
-    "PermissionDenied",
-    "ResourceExhausted",
-    "FailedPrecondition",
-    "Aborted",
-    "OutOfRange",
-    "Unimplemented",
-    "Internal",
-    "Unavailable",
-    "DataLoss",
-    "Unauthenticated",
-];
-
 #[cfg(test)]
 mod tests {
+    use mainstay_proto::error_code;
+
     use super::*;
 
     #[test]

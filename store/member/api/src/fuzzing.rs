@@ -7,9 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::io::AsyncRead;
 
-use crate::gateway::object_splitter::ObjectSplitter;
-use crate::metrics::RefusalCounters;
+use crate::admission::RefusalCounters;
 use crate::wire::budget::{Budget, ConnectionState};
+use crate::wire::json::object_splitter::ObjectSplitter;
 use crate::wire::socket::Socket;
 
 /// The socket of an authenticated client, as hyper reads it.

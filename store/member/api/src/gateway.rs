@@ -1,18 +1,12 @@
 //! The JSON gateway: the RPCs of etcd as POST requests below `/v3/`, for clients without gRPC.
 //!
 //! The gateway implements no RPC. It only translates messages and calls the RPCs. `call.rs` makes the
-//! call, `json.rs` converts messages, and `errors.rs` formats errors. Paths, names and HTTP status
+//! call, and the wire layer converts messages and errors. Paths, names and HTTP status
 //! codes are those of etcd.
 
 mod call;
-mod errors;
-mod headers;
 mod input;
-mod json;
-mod meter;
-pub mod object_splitter;
 mod output;
-mod response_reader;
 mod routes;
 mod websocket;
 
@@ -26,6 +20,7 @@ use tonic::{Code, Status};
 use crate::context::Context;
 use crate::wire::budget::ConnectionState;
 use crate::wire::grpc::{Body, Disconnected, IncomingBody};
+use crate::wire::json::errors;
 use call::{GatewayCall, GatewayResponse, ObjectStream};
 use input::TextStream;
 use output::Part;
@@ -157,7 +152,7 @@ mod tests {
     #[tokio::test]
     async fn errors_of_rpcs_differ_from_errors_of_the_gateway() {
         let rpc_response = crate::wire::grpc::error_response(&Status::not_found("x"));
-        let mut messages = response_reader::ResponseReader::new(rpc_response);
+        let mut messages = crate::wire::grpc::ResponseReader::new(rpc_response);
         let error = messages.begin_message().await.unwrap_err();
         assert!(is_from_rpc(&error));
         assert!(!is_from_rpc(&Status::not_found("x")));

@@ -4,9 +4,7 @@
 pub mod health;
 pub mod member;
 pub mod metrics;
-pub mod page_cache;
 pub mod readyz;
-mod redirect;
 mod serving;
 mod vars;
 mod version;
@@ -18,10 +16,10 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 
 use crate::context::Context;
 use crate::gateway::{self, UpgradeTask};
-use crate::http_access;
 use crate::logins::credentials::CertificateName;
 use crate::wire::budget::{ConnectionState, names};
 use crate::wire::grpc::{Body, IncomingBody, text};
+use crate::wire::http::{access, redirect};
 
 /// The listener that received a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +48,7 @@ const CERTIFICATE_IGNORED: &str = "CommonName of client sending a request agains
 const OTHER_SITE: &str =
     "Pages of this origin cannot use this member: the origin is not in --cors.\n";
 
-/// Answers a request by its path, if the rules of `http_access.rs` allow it.
+/// Answers a request by its path, if the rules of [`access`] allow it.
 pub async fn respond<B: IncomingBody>(
     context: &Arc<Context>,
     connection: &Arc<ConnectionState>,
@@ -85,7 +83,7 @@ pub async fn respond<B: IncomingBody>(
             route(context, connection, request, listener, upgrade_task).await
         };
     if let Some(origin) = origin {
-        http_access::allow_origin(response.headers_mut(), origin);
+        access::allow_origin(response.headers_mut(), origin);
     }
     response
 }

@@ -8,19 +8,17 @@
 //! Read `dispatch.rs` next, then `services/kv.rs` and `error.rs`. The intended differences from
 //! etcd are in `docs/reference/differences-from-etcd.md`.
 
+mod admission;
 mod audit;
 mod check;
 mod context;
 mod dispatch;
 mod error;
-mod fairness;
 #[doc(hidden)]
 pub mod fuzzing;
 mod gateway;
-mod gauge;
 mod header;
 mod http;
-mod http_access;
 mod index_limit;
 mod limits;
 mod load;
@@ -32,11 +30,11 @@ mod outcome;
 pub mod rights;
 mod serve;
 mod services;
-mod shorten;
 mod spans;
 mod store_limits;
 mod wire;
 
+pub use admission::RefusalCounters;
 pub use audit::{AuditLog, AuditPart};
 pub use context::{
     CLUSTER_VERSION, CacheSizes, Context, ContextParts, Feature, Observed, SERVER_VERSION,
@@ -44,11 +42,10 @@ pub use context::{
 };
 pub use error::Error;
 pub use http::{Listener, Protocols, member::InactiveMember};
-pub use http_access::{AllowList, HttpAccess, web_origin};
 pub use index_limit::enforce_index_limit;
 pub use limits::Limits;
 pub use logins::{Jwt, JwtError, LoginSettings, PasswordAlgorithm, SIGN_METHODS, TokenKind};
-pub use metrics::{RefusalCounters, StorageMetrics};
+pub use metrics::StorageMetrics;
 pub use not_ready::{NotReady, Start, serve_not_ready};
 pub use serve::{Api, ConnectionEnd, ConnectionInfo};
 pub use services::maintenance::alarm_name;
@@ -57,3 +54,4 @@ pub use services::watch::reasons as watch_reasons;
 pub use spans::Spans;
 pub use store_limits::log_store_limits;
 pub use wire::grpc::Body;
+pub use wire::http::access::{AllowList, HttpAccess, web_origin};

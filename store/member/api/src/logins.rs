@@ -9,9 +9,11 @@
 //! in responses are not overwritten.
 
 pub mod credentials;
+mod error;
 mod hashing_queues;
 mod jwt;
 mod leaky_buckets;
+pub mod limits;
 mod password_cost;
 mod passwords;
 mod refusals;
@@ -31,11 +33,11 @@ use sha2::{Digest, Sha256};
 use tokio::time::{Instant, timeout_at};
 use zeroize::Zeroizing;
 
+pub use error::Error;
 pub use jwt::{Jwt, JwtError, SIGN_METHODS};
 pub use passwords::PasswordAlgorithm;
 
-use crate::error::Error;
-use crate::limits::USER_NAME_BYTES;
+use crate::logins::limits::USER_NAME_BYTES;
 use credentials::Credentials;
 use jwt::Audience;
 use passwords::Passwords;

@@ -4,7 +4,7 @@ use opentelemetry::KeyValue;
 
 use crate::logins::credentials::Credentials;
 use crate::outcome::CallWrites;
-use crate::spans::ActiveSpan;
+use crate::wire::grpc::ActiveSpan;
 
 /// The metadata of a request that its handler needs.
 #[derive(Clone, Debug, Default)]

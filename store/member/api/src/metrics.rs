@@ -7,7 +7,6 @@
 mod applied;
 mod clients;
 mod health_checks;
-mod refusals;
 mod registry;
 mod storage;
 mod text;
@@ -22,7 +21,6 @@ use applied::{ApplyMetrics, CompactionMetrics, InstallMetrics};
 use clients::ClientVersions;
 use health_checks::CheckCounters;
 pub use health_checks::{CHECKS, Check, CheckTest};
-pub use refusals::RefusalCounters;
 pub use registry::{Buckets, Histogram, Registry};
 pub use storage::StorageMetrics;
 pub use text::MetricsText;

@@ -19,8 +19,8 @@ use crate::dispatch;
 use crate::error::Error;
 use crate::http::member::{self, InactiveMember};
 use crate::http::{health, metrics, readyz};
-use crate::limits::{HEADER_LIST_BYTES, HTTP1_BUFFER_BYTES};
 use crate::wire::grpc::{self, Body, text};
+use crate::wire::limits::{HEADER_LIST_BYTES, HTTP1_BUFFER_BYTES};
 
 /// Says why a process is not a member. Also describes the inactive member in its data directory, if there is one.
 #[derive(Clone)]

@@ -11,8 +11,7 @@ use ::http::{Extensions, Request, Response, StatusCode, Version};
 use futures::FutureExt;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::server::conn::auto::Builder;
+use hyper_util::rt::TokioIo;
 use mainstay_transport::{RemoteAddress, Slot, host_network};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::sleep;
@@ -23,15 +22,13 @@ use crate::context::Context;
 use crate::dispatch::{self, header_bytes};
 use crate::gateway::UpgradeTask;
 use crate::http::{self, Listener, Protocols};
-use crate::limits::{
-    DEPARTURE_TIME, ERROR_RESETS, HEADER_LIST_BYTES, HTTP1_BUFFER_BYTES, PENDING_RESETS,
-    SEND_BUFFER_BYTES,
-};
+use crate::limits::DEPARTURE_TIME;
 use crate::logins::credentials::{CertificateName, ClientAddress};
 use crate::outcome::CallWrites;
 use crate::spans::LocalAddress;
-use crate::wire::budget::{ActiveRequest, ConnectionExecutor, ConnectionState, CpuLimiter, names};
+use crate::wire::budget::{ActiveRequest, ConnectionExecutor, ConnectionState, CpuLimiter};
 use crate::wire::grpc::{self, Body, RequestBody};
+use crate::wire::http::{builder, limit_of_hyper};
 use crate::wire::socket::Socket;
 use crate::wire::write_buffer::{Switch, WriteBuffer};
 
@@ -216,13 +213,10 @@ impl Api {
                 response
             })
         });
-        let io = Socket::new(
-            io,
-            connection.clone(),
-            self.context.limits.keepalive_min_time,
-        );
-        let io = TokioIo::new(io.with_stream_limits(&self.context.limits));
-        let builder = builder(&self.context, &connection, executor.clone());
+        let settings = self.context.limits.of_connections();
+        let io = Socket::new(io, connection.clone(), settings.keepalive_min_time);
+        let io = TokioIo::new(io.with_stream_limits(settings.concurrent_streams));
+        let builder = builder(&settings, &connection, executor.clone());
         let mut http_connection = pin!(builder.serve_connection_with_upgrades(io, service));
         let mut stop = pin!(stop);
         let mut is_stopping = false;
@@ -258,16 +252,6 @@ impl Api {
             }
         }
     }
-}
-
-/// The name of the limit, if hyper has closed the connection because of one of its own limits.
-fn limit_of_hyper(error: &(dyn std::error::Error + 'static)) -> Option<&'static str> {
-    if error.downcast_ref::<hyper::Error>()?.is_parse_too_large() {
-        return Some(names::HEADER_BYTES);
-    }
-    let error = error.source()?.downcast_ref::<h2::Error>()?;
-    let is_limit = error.is_library() && error.reason() == Some(h2::Reason::ENHANCE_YOUR_CALM);
-    is_limit.then_some(names::HTTP2_LIBRARY)
 }
 
 async fn respond(
@@ -340,36 +324,3 @@ async fn http_response(
 #[derive(Debug, thiserror::Error)]
 #[error("this URL only serves gRPC")]
 struct GrpcOnly;
-
-fn builder(
-    context: &Context,
-    connection: &ConnectionState,
-    executor: ConnectionExecutor,
-) -> Builder<ConnectionExecutor> {
-    let limits = &context.limits;
-    let mut builder = Builder::new(executor);
-    builder
-        .http1()
-        .timer(TokioTimer::new())
-        // hyper's timeout for reading headers would also close idle connections. `socket.rs` has a
-        // time limit for request heads instead.
-        .header_read_timeout(None)
-        .max_buf_size(HTTP1_BUFFER_BYTES);
-    let (of_stream, of_connection) = connection.windows;
-    let interval = Some(limits.keepalive_interval).filter(|interval| !interval.is_zero());
-    builder
-        .http2()
-        .timer(TokioTimer::new())
-        .initial_stream_window_size(of_stream as u32)
-        .initial_connection_window_size(of_connection as u32)
-        .max_concurrent_streams(Some(limits.concurrent_streams).filter(|max| *max < u32::MAX))
-        .max_send_buf_size(SEND_BUFFER_BYTES)
-        .max_header_list_size(HEADER_LIST_BYTES)
-        .max_pending_accept_reset_streams(PENDING_RESETS)
-        .max_local_error_reset_streams(ERROR_RESETS)
-        .keep_alive_interval(interval)
-        .keep_alive_timeout(limits.keepalive_timeout)
-        // grpc-go sends no `date` header either. hyper would have to format the date again every second.
-        .auto_date_header(false);
-    builder
-}

@@ -8,17 +8,13 @@
 mod requests;
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 
 use http::{Extensions, HeaderMap, HeaderName};
 use opentelemetry::propagation::{Extractor, TextMapPropagator};
-use opentelemetry::trace::{
-    SpanKind, Status as SpanStatus, TraceContextExt, Tracer, TracerProvider,
-};
+use opentelemetry::trace::{SpanKind, TracerProvider};
 use opentelemetry::{Context, KeyValue};
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider};
-use tonic::{Code, Status};
 
 pub use requests::{
     compact, delete_range, lease, lease_grant, put, range, range_stream, txn, watch,
@@ -26,30 +22,10 @@ pub use requests::{
 
 use crate::limits::TRACE_HEADER_BYTES;
 use crate::rights::Rpc;
+use crate::wire::grpc::ActiveSpan;
 
 /// The instrumentation scope of all spans.
 const SCOPE: &str = "mainstay";
-
-/// The names of gRPC codes in the semantic conventions, by number.
-const CODES: [&str; 17] = [
-    "OK",
-    "CANCELLED",
-    "UNKNOWN",
-    "INVALID_ARGUMENT",
-    "DEADLINE_EXCEEDED",
-    "NOT_FOUND",
-    "ALREADY_EXISTS",
-    "PERMISSION_DENIED",
-    "RESOURCE_EXHAUSTED",
-    "FAILED_PRECONDITION",
-    "ABORTED",
-    "OUT_OF_RANGE",
-    "UNIMPLEMENTED",
-    "INTERNAL",
-    "UNAVAILABLE",
-    "DATA_LOSS",
-    "UNAUTHENTICATED",
-];
 
 /// The local address of a connection. It is added to requests only if calls are traced.
 #[derive(Clone, Copy, Debug)]
@@ -93,72 +69,6 @@ impl Spans {
     }
 }
 
-/// A span that is not finished. Clones share it. It ends at the latest when the last clone is
-/// dropped.
-#[derive(Clone, Debug)]
-pub struct ActiveSpan(Arc<Inner>);
-
-#[derive(Debug)]
-struct Inner {
-    tracer: SdkTracer,
-    context: Context,
-}
-
-impl ActiveSpan {
-    fn start(
-        tracer: &SdkTracer,
-        parent: &Context,
-        name: impl Into<std::borrow::Cow<'static, str>>,
-        kind: SpanKind,
-        attributes: Vec<KeyValue>,
-    ) -> Option<ActiveSpan> {
-        let builder = tracer
-            .span_builder(name)
-            .with_kind(kind)
-            .with_attributes(attributes);
-        let context = parent.with_span(tracer.build_with_context(builder, parent));
-        context.span().is_recording().then(|| {
-            ActiveSpan(Arc::new(Inner {
-                tracer: tracer.clone(),
-                context,
-            }))
-        })
-    }
-
-    /// Starts a child span.
-    pub fn start_child(&self, name: &'static str, attributes: Vec<KeyValue>) -> Option<ActiveSpan> {
-        let Inner { tracer, context } = &*self.0;
-        ActiveSpan::start(tracer, context, name, SpanKind::Internal, attributes)
-    }
-
-    /// Adds an event.
-    pub fn add_event(&self, name: &'static str) {
-        self.0.context.span().add_event(name, Vec::new());
-    }
-
-    /// Ends the span of a call. Only server errors mark the span as failed.
-    pub fn end(&self, status: &Status) {
-        let span = self.0.context.span();
-        let code = CODES.get(status.code() as usize).copied();
-        span.set_attribute(KeyValue::new(
-            "rpc.response.status_code",
-            code.unwrap_or("UNKNOWN"),
-        ));
-        if matches!(
-            status.code(),
-            Code::Unknown
-                | Code::DeadlineExceeded
-                | Code::Unimplemented
-                | Code::Internal
-                | Code::Unavailable
-                | Code::DataLoss
-        ) {
-            span.set_status(SpanStatus::error(status.message().to_owned()));
-        }
-        span.end();
-    }
-}
-
 /// Gives the propagator access to the headers. Long headers are ignored, because the export queue
 /// limits only the number of spans, not their size.
 struct TraceHeaders<'a>(&'a HeaderMap);
@@ -176,10 +86,14 @@ impl Extractor for TraceHeaders<'_> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use opentelemetry::Value;
+    use opentelemetry::trace::Status as SpanStatus;
     use opentelemetry_sdk::error::OTelSdkResult;
     use opentelemetry_sdk::trace::{Sampler, SpanData, SpanExporter};
     use parking_lot::Mutex;
+    use tonic::{Code, Status};
 
     use super::*;
     use crate::rights;

@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use mainstay_apply::{Tenant, limit};
 use mainstay_proto::etcdserverpb::{AlarmMember, AlarmType};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
+use crate::admission::StoreLimit;
+use crate::admission::limits::STREAM_BYTES;
 use crate::context::Context;
 use crate::error::Error;
 
@@ -15,56 +17,15 @@ use crate::error::Error;
 const REFUSAL_TIME: Duration = Duration::from_secs(60);
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum StoreLimit {
-    Quota,
-    Corrupt,
-    ClusterFull,
-    ClusterCorrupt,
-    Memory,
-    Watchers,
-    UnsentEvents,
-    UnsentResponses,
-    Connections,
-    Streams,
-    CostlyPassword,
-    Rate,
-    OpenCalls,
-    Work,
-    ResponseSize,
-}
-
-impl StoreLimit {
-    pub fn name(self) -> &'static str {
-        match self {
-            StoreLimit::Quota => "NOSPACE",
-            StoreLimit::Corrupt => "CORRUPT",
-            StoreLimit::ClusterFull => "CLUSTER-FULL",
-            StoreLimit::ClusterCorrupt => "CLUSTER-CORRUPT",
-            StoreLimit::Memory => "OVER-MEMORY",
-            StoreLimit::Watchers => "MAX-WATCHERS",
-            StoreLimit::UnsentEvents => "UNSENT-EVENTS",
-            StoreLimit::UnsentResponses => "UNSENT-RESPONSES",
-            StoreLimit::Connections => "MANY-CONNECTIONS",
-            StoreLimit::Streams => "MANY-STREAMS",
-            StoreLimit::CostlyPassword => "COSTLY-PASSWORD",
-            StoreLimit::Rate => "OVER-RATE",
-            StoreLimit::OpenCalls => "MAX-CALLS",
-            StoreLimit::Work => "COSTLY-REQUEST",
-            StoreLimit::ResponseSize => "LARGE-RESPONSE",
-        }
-    }
-
-    /// For the limits that only their refusals show.
-    fn of_error(error: Error) -> Option<StoreLimit> {
-        match error {
-            Error::TooManyRequests | Error::ResponseTooLate => Some(StoreLimit::Rate),
-            Error::TooManyCalls => Some(StoreLimit::OpenCalls),
-            Error::TooMuchWork | Error::ResponseTooCostly => Some(StoreLimit::Work),
-            Error::StoreMemoryExceeded => Some(StoreLimit::Memory),
-            Error::ResponseTooLarge | Error::ResponseLost => Some(StoreLimit::ResponseSize),
-            _ => None,
-        }
+/// For the limits that only their refusals show.
+fn limit_of_error(error: Error) -> Option<StoreLimit> {
+    match error {
+        Error::TooManyRequests | Error::ResponseTooLate => Some(StoreLimit::Rate),
+        Error::TooManyCalls => Some(StoreLimit::OpenCalls),
+        Error::TooMuchWork | Error::ResponseTooCostly => Some(StoreLimit::Work),
+        Error::StoreMemoryExceeded => Some(StoreLimit::Memory),
+        Error::ResponseTooLarge | Error::ResponseLost => Some(StoreLimit::ResponseSize),
+        _ => None,
     }
 }
 
@@ -126,7 +87,7 @@ impl ReachedLimits<'_> {
         if let Some(budget) = self.context.budget_of(tenant.id) {
             let has_many_streams = budget.streams.bytes() + tenant.hub.watch_bytes()
                 > budget.memory().limit() / 64
-                && !budget.streams.grant().try_keep(crate::limits::STREAM_BYTES);
+                && !budget.streams.grant().try_keep(STREAM_BYTES);
             limits.extend(reached([
                 (StoreLimit::Streams, has_many_streams),
                 (
@@ -167,11 +128,8 @@ fn reached(
 impl Context {
     /// Call this for each error that a limit has caused.
     pub fn record_refusal(&self, error: Error) {
-        if let Some((share, limit)) = self.share.as_ref().zip(StoreLimit::of_error(error)) {
-            share
-                .refusals
-                .lock()
-                .insert(limit, (Instant::now(), self.tenant.settings()));
+        if let Some((turns, limit)) = self.turns().zip(limit_of_error(error)) {
+            turns.record_refusal(limit);
         }
     }
 }

@@ -5,6 +5,12 @@
 //! `write_buffer` joins the writes of a connection.
 
 pub mod budget;
+pub mod error;
 pub mod grpc;
+pub mod http;
+pub mod json;
+pub mod limits;
+pub mod shorten;
 pub mod socket;
+pub mod websocket;
 pub mod write_buffer;

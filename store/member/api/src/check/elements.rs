@@ -4,6 +4,7 @@
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
 use crate::error::Error;
+use crate::wire::grpc::ElementCounter;
 
 /// The elements of a message below this size are not counted: such a message is small even after decoding.
 const COUNTED_FROM_BYTES: usize = 1024;
@@ -28,6 +29,19 @@ pub enum CountMode {
 }
 
 impl CountMode {
+    pub fn counter(self) -> ElementCounter {
+        match self {
+            CountMode::Fields => ElementCounter {
+                count: |message, _| Ok(CountMode::Fields.count(message)?),
+                list_max: usize::MAX,
+            },
+            CountMode::TxnOperations(list_max) => ElementCounter {
+                count: |message, ops_max| Ok(CountMode::TxnOperations(ops_max).count(message)?),
+                list_max,
+            },
+        }
+    }
+
     /// Counts the elements of an encoded message. Ignores invalid encodings: the decoder reports
     /// them.
     pub fn count(self, message: &[u8]) -> Result<usize, Error> {

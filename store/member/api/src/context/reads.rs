@@ -11,18 +11,9 @@ use tonic::Status;
 
 use super::Context;
 use super::response_memory::{Attempt, Reserved, ResponseLimits};
+use crate::admission::limits::STORE_LATE_READ_TIME;
+use crate::admission::{Payer, Turns};
 use crate::error::Error;
-use crate::limits::{STORE_LATE_READ_TIME, WORK_PER_SECOND_OF_CPU};
-
-/// The bucket of a store that pays for a scan.
-#[derive(Clone, Copy, PartialEq)]
-pub enum Payer {
-    Work,
-    /// The same bucket, but the scan waits while it is in debt.
-    WorkAfterDebt,
-    Renewals,
-    LittleReads,
-}
 
 impl Context {
     /// Runs a large read on a scan thread. Waits if the store is in debt, or has its share of the threads.
@@ -38,12 +29,7 @@ impl Context {
         loop {
             let permit = self.pools.scans.take(self.budget.owner, 1).await;
             // The scans that were ahead in the queue may have caused a debt.
-            if payer != Payer::WorkAfterDebt
-                || !self
-                    .share
-                    .as_ref()
-                    .is_some_and(|share| self.is_in_debt(share))
-            {
+            if payer != Payer::WorkAfterDebt || !self.turns().is_some_and(Turns::is_in_debt) {
                 return permit;
             }
             drop(permit);
@@ -70,18 +56,12 @@ impl Context {
             threads
                 .run(move || {
                     let (_permit, _in_store) = (permit, context.budget.span.enter());
-                    let Some(share) = &context.share else {
+                    let Some(turns) = context.turns() else {
                         return read(&context.store());
                     };
                     let began = cpu_time();
                     let result = read(&context.store());
-                    let work =
-                        cpu_time().saturating_sub(began).as_secs_f64() * WORK_PER_SECOND_OF_CPU;
-                    match payer {
-                        Payer::Work | Payer::WorkAfterDebt => share.work.charge(work as usize),
-                        Payer::LittleReads => share.little_work.charge(work as usize),
-                        Payer::Renewals => share.renewal_work.charge(work as usize),
-                    }
+                    turns.charge_scan(payer, cpu_time().saturating_sub(began));
                     result
                 })
                 .await
@@ -108,12 +88,12 @@ impl Context {
         T: Send + 'static,
         F: Fn(&Store, &dyn ReadMemory) -> Result<T, Status> + Send + Sync + 'static,
     {
-        let Some(share) = self.share.as_ref().filter(|_| is_little) else {
+        let Some(turns) = self.turns().filter(|_| is_little) else {
             return self
                 .read_in_attempts(Payer::WorkAfterDebt, &self.response_limits, None, read)
                 .await;
         };
-        self.wait_for_little_work(share).await;
+        turns.wait_for_little_work().await;
         self.read_in_attempts(Payer::LittleReads, &self.response_limits, None, read)
             .await
     }

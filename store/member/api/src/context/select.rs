@@ -10,8 +10,8 @@ use tonic::Status;
 
 use super::shared::{StoreParts, event_bytes};
 use super::{Context, ResponseLimits};
+use crate::admission::Share;
 use crate::error::Error;
-use crate::fairness::Share;
 use crate::logins::credentials::Credentials;
 use crate::metadata::RequestMetadata;
 use crate::rights::{Rpc, Scope};

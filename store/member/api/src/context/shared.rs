@@ -16,23 +16,24 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::{Observed, STORAGE_VERSION};
-use crate::audit::AuditLog;
-use crate::fairness::Share;
-use crate::http::member::feed::MemberFeed;
-use crate::http::page_cache::PageCache;
-use crate::http_access::HttpAccess;
-use crate::limits::{
-    CONCURRENT_BACKUPS, LEASE_CALLS, Limits, SCAN_THREADS_MAX, SCAN_THREADS_MIN, STORE_LEASE_CALLS,
-    STORE_WRITE_PERMITS, WRITE_PERMITS,
+use crate::admission::RefusalCounters;
+use crate::admission::Share;
+use crate::admission::limits::{
+    LEASE_CALLS, STORE_LEASE_CALLS, STORE_WRITE_PERMITS, WRITE_PERMITS,
 };
+use crate::audit::AuditLog;
+use crate::http::member::feed::MemberFeed;
+use crate::limits::{CONCURRENT_BACKUPS, Limits, SCAN_THREADS_MAX, SCAN_THREADS_MIN};
 use crate::load::{Meter, SAMPLES_MAX};
 use crate::logins::{LoginSettings, Logins};
-use crate::metrics::{RefusalCounters, ServiceMetrics, StorageMetrics};
+use crate::metrics::{ServiceMetrics, StorageMetrics};
 use crate::rights;
 use crate::services::archive::Readers;
 use crate::spans::Spans;
 use crate::wire::budget::{Budget, EventBytes};
 use crate::wire::grpc::CallMetrics;
+use crate::wire::http::access::HttpAccess;
+use crate::wire::http::page_cache::PageCache;
 
 /// The default quota, as in etcd.
 const QUOTA_BYTES: i64 = 2 << 30;

@@ -20,10 +20,11 @@ use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use super::Context;
-use super::reads::Payer;
+use crate::admission::limits::{
+    STORE_ALLOWANCE_MIN, STORE_WRITE_PERMIT_BYTES, STORE_WRITE_PERMITS,
+};
+use crate::admission::{Payer, Turns};
 use crate::error::Error;
-use crate::fairness::Share;
-use crate::limits::{STORE_ALLOWANCE_MIN, STORE_WRITE_PERMIT_BYTES, STORE_WRITE_PERMITS};
 use crate::outcome::CallWrites;
 
 /// With more costly steps, a write is estimated only after the earlier writes are applied, because these could add keys.
@@ -70,13 +71,13 @@ impl Context {
 
     pub(super) async fn propose_in_turn(
         &self,
-        share: &Share,
+        turns: Turns<'_>,
         writes: &CallWrites,
         caller: Caller,
         body: Body,
     ) -> Result<Outcome, Status> {
         let (body, deadline) = (Arc::new(body), self.deadline());
-        let permit = self.admit_write(share, &caller, &body, deadline).await?;
+        let permit = self.admit_write(turns, &caller, &body, deadline).await?;
         self.check_memory(&body)?;
         let (node, store, body) = (
             self.node.clone(),
@@ -96,7 +97,7 @@ impl Context {
 
     async fn admit_write(
         &self,
-        share: &Share,
+        turns: Turns<'_>,
         caller: &Caller,
         body: &Arc<Body>,
         deadline: Instant,
@@ -104,20 +105,24 @@ impl Context {
         let owner = self.budget.owner;
         if matches!(**body, Body::Compact(_)) {
             // A compaction frees space, so it waits only for the previous one.
-            return Ok(self
-                .until(share, deadline, self.pools.compactions.take(owner, 1))
-                .await?);
+            let turn = self.pools.compactions.take(owner, 1);
+            return Ok(turns.until(deadline, turn).await.map_err(Error::from)?);
         }
         if matches!(**body, Body::Put(_) | Body::Txn(_)) && self.is_removal_behind() {
-            let _waiting = self.count_waiting(share, body.encoded_len())?;
-            self.until(share, deadline, self.wait_for_removal()).await?;
+            let _waiting = turns
+                .count_waiting(body.encoded_len())
+                .map_err(Error::from)?;
+            turns
+                .until(deadline, self.wait_for_removal())
+                .await
+                .map_err(Error::from)?;
         }
         let checks_leases = self.logins.registry().check_root(caller).is_err();
         let (shape, bytes) = (Shape::of(body, checks_leases), body.encoded_len());
         let of_text =
             1 + work::of_writes(shape.steps as u64, bytes as u64) / STORE_WRITE_PERMIT_BYTES;
         let class = Class::of(body, shape, &self.tenant);
-        let is_in_debt = self.is_in_debt(share);
+        let is_in_debt = turns.is_in_debt();
         let mut count = match (class, is_in_debt) {
             (Class::Exclusive, _) | (_, true) => STORE_WRITE_PERMITS,
             _ => permits(of_text),
@@ -127,10 +132,10 @@ impl Context {
         {
             return Ok(permit);
         }
-        let _waiting = self.count_waiting(share, bytes)?;
+        let _waiting = turns.count_waiting(bytes).map_err(Error::from)?;
         loop {
-            let turn = self.take_writes(share, count, class);
-            let mut permit = self.until(share, deadline, turn).await?;
+            let turn = self.take_writes(turns, count, class);
+            let mut permit = turns.until(deadline, turn).await.map_err(Error::from)?;
             if shape.costly_steps == 0 {
                 return Ok(permit);
             }
@@ -146,7 +151,7 @@ impl Context {
         }
     }
 
-    async fn take_writes(&self, share: &Share, count: usize, class: Class) -> Permit {
+    async fn take_writes(&self, turns: Turns<'_>, count: usize, class: Class) -> Permit {
         let take = || self.pools.writes.take(self.budget.owner, count);
         loop {
             if class != Class::Plain {
@@ -157,7 +162,7 @@ impl Context {
             }
             let permit = take().await;
             // The writes that were ahead in the queue may have caused a debt.
-            if class == Class::Plain || !self.is_in_debt(share) {
+            if class == Class::Plain || !turns.is_in_debt() {
                 return permit;
             }
         }

@@ -16,10 +16,10 @@ use tonic::{Code, Status};
 
 use super::admit;
 use super::request_log::{LoggedRequest, UnaryCall, log_refusal};
+use crate::admission::limits::WAITING_CALL_BYTES;
 use crate::check::CountMode;
 use crate::context::{Context, OpenCall, Reserved};
 use crate::error::Error;
-use crate::limits::{HEADER_BYTES, UNAUTHENTICATED_MESSAGE_BYTES, WAITING_CALL_BYTES};
 use crate::load::OpenStream;
 use crate::logins::credentials::Credentials;
 use crate::metadata::RequestMetadata;
@@ -31,6 +31,7 @@ use crate::wire::grpc::{
     self, Body, Call, Encoding, IncomingBody, MessageReader, MessageStream, Piece, Reply,
     RequestLimits, RequestSize,
 };
+use crate::wire::limits::{HEADER_BYTES, UNAUTHENTICATED_MESSAGE_BYTES};
 
 pub struct GrpcRequest<B> {
     pub context: Arc<Context>,
@@ -233,7 +234,7 @@ impl<B: IncomingBody> GrpcRequest<B> {
             }
             _ => limits.message_bytes(),
         };
-        RequestLimits::new(self.connection.clone(), bytes_max, count_mode)
+        RequestLimits::new(self.connection.clone(), bytes_max, count_mode.counter())
     }
 
     /// Handles a unary call. The handler does not check permissions: the entry in `rights.rs` is

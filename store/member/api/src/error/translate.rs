@@ -6,6 +6,8 @@ use mainstay_raft::{
 };
 
 use super::Error;
+use crate::admission::Refusal as TurnRefusal;
+use crate::logins::Error as LoginError;
 
 impl From<mainstay_mvcc::Error> for Error {
     fn from(error: mainstay_mvcc::Error) -> Error {
@@ -90,6 +92,34 @@ impl From<mainstay_auth::Error> for Error {
             Auth::Failed => Error::AuthFailed,
             Auth::OldRevision => Error::AuthOldRevision,
             Auth::Denied => Error::PermissionDenied,
+        }
+    }
+}
+
+impl From<LoginError> for Error {
+    fn from(error: LoginError) -> Error {
+        match error {
+            LoginError::Registry(error) => error.into(),
+            LoginError::AuthNotEnabled => Error::AuthNotEnabled,
+            LoginError::AuthFailed => Error::AuthFailed,
+            LoginError::InvalidAuthToken => Error::InvalidAuthToken,
+            LoginError::NoPasswordUser => Error::NoPasswordUser,
+            LoginError::PasswordTooLong => Error::PasswordTooLong,
+            LoginError::PasswordTooLongForBcrypt => Error::PasswordTooLongForBcrypt,
+            LoginError::PasswordTooCostly => Error::PasswordTooCostly,
+            LoginError::VerifyOnly => Error::VerifyOnly,
+            LoginError::TooManyRequests => Error::TooManyRequests,
+            LoginError::Stopped => Error::Stopped,
+            LoginError::Internal => Error::Internal,
+        }
+    }
+}
+
+impl From<TurnRefusal> for Error {
+    fn from(refusal: TurnRefusal) -> Error {
+        match refusal {
+            TurnRefusal::TooManyRequests => Error::TooManyRequests,
+            TurnRefusal::TooManyCalls => Error::TooManyCalls,
         }
     }
 }

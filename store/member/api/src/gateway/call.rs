@@ -16,9 +16,8 @@ use tokio::time::{Instant, sleep_until};
 use tonic::{Code, Status};
 
 use super::input::{InputError, JsonInput, TextStream};
-use super::json::{self, MessageTypes};
 use super::output::{JsonOutput, Part};
-use super::{headers, routes};
+use super::routes;
 use crate::context::Context;
 use crate::dispatch;
 use crate::error::Error;
@@ -28,6 +27,8 @@ use crate::outcome::CallWrites;
 use crate::rights::{Rpc, RpcKind};
 use crate::wire::budget::ConnectionState;
 use crate::wire::grpc::{Body, Disconnected, RequestBody};
+use crate::wire::json::headers;
+use crate::wire::json::{self, MessageTypes};
 
 /// The messages of a response as JSON, followed by an error if the call fails.
 pub type ObjectStream = Pin<Box<dyn Stream<Item = Result<Part, Status>> + Send>>;
@@ -63,7 +64,7 @@ impl GatewayCall {
             context: context.clone(),
             connection: connection.clone(),
             rpc,
-            types: MessageTypes::for_rpc(rpc)?,
+            types: MessageTypes::of_method(rpc.service, rpc.name)?,
             headers: HeaderMap::new(),
             client: Extensions::new(),
             writes: CallWrites::default(),

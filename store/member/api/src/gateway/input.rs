@@ -11,15 +11,15 @@ use http::{Extensions, HeaderMap};
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
-use super::object_splitter::ObjectSplitter;
 use crate::context::Context;
 use crate::dispatch;
 use crate::error::Error;
-use crate::limits::{STALLED_REQUEST_TIME, UNAUTHENTICATED_MESSAGE_BYTES};
 use crate::wire::budget::{
     ClientClass, ConnectionState, RequestGrant, RequestMemory, decoded_bytes, names,
 };
 use crate::wire::grpc::Disconnected;
+use crate::wire::json::object_splitter::ObjectSplitter;
+use crate::wire::limits::{STALLED_REQUEST_TIME, UNAUTHENTICATED_MESSAGE_BYTES};
 
 /// The body of a request in chunks, or an error if the client disconnects.
 pub type TextStream = Pin<Box<dyn Stream<Item = Result<Bytes, Disconnected>> + Send>>;

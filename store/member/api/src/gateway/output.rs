@@ -11,11 +11,11 @@ use prost_reflect::MessageDescriptor;
 use tokio::time::{Instant, timeout};
 use tonic::Status;
 
-use super::json::Writer;
-use super::response_reader::ResponseReader;
 use crate::context::{Context, Reserved};
 use crate::limits::INLINE_JSON_BYTES;
 use crate::wire::grpc::Body;
+use crate::wire::grpc::ResponseReader;
+use crate::wire::json::Writer;
 
 /// A part is in memory as protobuf, and about twice as long as JSON.
 const COPIES: usize = 3;

@@ -83,7 +83,7 @@ const ROUTES: &[(&str, Method)] = &[
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gateway::json::MessageTypes;
+    use crate::wire::json::MessageTypes;
 
     #[test]
     fn every_rpc_except_range_stream_has_a_path() {
@@ -99,7 +99,10 @@ mod tests {
         for (path, method) in ROUTES {
             let rpc = find(path).unwrap();
             assert_eq!(rpc.method, *method, "{path}");
-            assert!(MessageTypes::for_rpc(rpc).is_some(), "{path}");
+            assert!(
+                MessageTypes::of_method(rpc.service, rpc.name).is_some(),
+                "{path}"
+            );
         }
         assert!(find("kv/range/").is_none());
     }

@@ -29,14 +29,16 @@ use tokio_tungstenite::tungstenite::{
 use tonic::{Code, Status};
 
 use super::call::{GatewayCall, GatewayResponse};
-use super::meter::{Meter, MeteredIo};
+use super::error_response;
 use super::output::Part;
-use super::{error_response, errors};
 use crate::context::Context;
 use crate::dispatch;
-use crate::limits::{UNAUTHENTICATED_MESSAGE_BYTES, WEBSOCKET_BUFFER_BYTES, WEBSOCKET_FRAME_BYTES};
+use crate::limits::{WEBSOCKET_BUFFER_BYTES, WEBSOCKET_FRAME_BYTES};
 use crate::wire::budget::{ConnectionState, UnreadBytes, names};
 use crate::wire::grpc::Body;
+use crate::wire::json::errors;
+use crate::wire::limits::UNAUTHENTICATED_MESSAGE_BYTES;
+use crate::wire::websocket::{Meter, MeteredIo};
 
 /// The task that serves a websocket after the handshake. `None` if no client has asked for one.
 pub type UpgradeTask = Arc<Mutex<Option<Pin<Box<dyn Future<Output = ()> + Send>>>>>;
@@ -132,7 +134,7 @@ fn accept_key(headers: &HeaderMap) -> Result<HeaderValue, Status> {
     match (version, key) {
         (Some(version), Some(key)) if version.as_bytes() == VERSION => {
             HeaderValue::from_str(&derive_accept_key(key.as_bytes()))
-                .map_err(super::json::invalid_request)
+                .map_err(crate::wire::json::invalid_request)
         }
         _ => Err(Status::new(
             Code::InvalidArgument,

@@ -1,7 +1,12 @@
 //! Checks the page of limits against the code.
 
 use super::*;
+use crate::admission::limits::*;
+use crate::logins::limits::*;
 use crate::wire::budget::names;
+use crate::wire::limits::*;
+
+const MIB: usize = 1 << 20;
 
 fn assert_has(text: &str) {
     let page = include_str!("../../../../../docs/reference/limits.md").replace('\n', " ");
@@ -62,7 +67,7 @@ fn the_page_has_the_fixed_limits() {
         format!("{} for each call", size(WAITING_CALL_BYTES)),
         format!("`stalled_request` | {} s", STALLED_REQUEST_TIME.as_secs()),
         format!("`stalled_request_head` | {} s", REQUEST_HEAD_TIME.as_secs()),
-        format!("or {} unread", size(Limits::unread_bytes(&limits.memory))),
+        format!("or {} unread", size(unread_bytes(&limits.memory))),
         format!("read something within {} s", UNREAD_TIME.as_secs()),
         format!("of each stream within {} s", UNREAD_STREAM_TIME.as_secs()),
         format!("no more responses after {}", size(PAUSE_BYTES)),

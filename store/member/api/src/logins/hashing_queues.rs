@@ -10,8 +10,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::error::Error;
-use crate::limits::{HASHING_QUEUE_LENGTH, HASHING_QUEUES};
+use crate::logins::Error;
+use crate::logins::limits::{HASHING_QUEUE_LENGTH, HASHING_QUEUES};
 
 /// A group of queues that share the hashing threads.
 pub struct HashingQueues {

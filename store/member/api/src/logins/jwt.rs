@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use crate::error::Error;
+use crate::logins::Error;
 use keys::Keys;
 pub use signature::SIGN_METHODS;
 

@@ -13,8 +13,8 @@ use zeroize::Zeroizing;
 
 use super::hashing_queues::{HashingQueue, HashingQueues};
 use super::right_passwords::{Match, RightPasswords};
-use crate::error::Error;
-use crate::limits::{BCRYPT_BYTES, HASHING_NICENESS, HASHING_THREADS, PASSWORD_BYTES};
+use crate::logins::Error;
+use crate::logins::limits::{BCRYPT_BYTES, HASHING_NICENESS, HASHING_THREADS, PASSWORD_BYTES};
 
 const SALT_BYTES: usize = 16;
 /// The salt for unknown users. Their passwords are hashed too, so that the response takes as long

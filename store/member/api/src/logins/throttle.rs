@@ -19,7 +19,7 @@ use super::hashing_queues::{HashingQueue, HashingQueues};
 use super::leaky_buckets::{LeakyBuckets, WINDOW};
 use super::passwords;
 use super::wrong_passwords::{Guess, WrongPasswords};
-use crate::limits::{HASHING_QUEUES, THROTTLED_NETWORKS, THROTTLED_USERS, TRUSTED_USERS};
+use crate::logins::limits::{HASHING_QUEUES, THROTTLED_NETWORKS, THROTTLED_USERS, TRUSTED_USERS};
 
 /// The limit for the failures of all untrusted users of an address is the limit for one user, multiplied
 /// by this factor.

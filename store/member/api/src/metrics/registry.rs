@@ -72,16 +72,9 @@ impl Registry {
 }
 
 /// A histogram of durations in seconds.
-pub struct Histogram(pub(super) prometheus::Histogram);
+pub struct Histogram(pub prometheus::Histogram);
 
 impl Histogram {
-    /// Has the default buckets of Prometheus. The histogram is not registered. It gets its name when
-    /// the metrics page is written.
-    pub fn of_requests() -> Histogram {
-        let options = HistogramOpts::new("unnamed", "Durations of requests.");
-        Histogram(prometheus::Histogram::with_opts(options).expect("the name is valid"))
-    }
-
     pub fn observe(&self, took: Duration) {
         self.0.observe(took.as_secs_f64());
     }

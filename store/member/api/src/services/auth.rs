@@ -83,7 +83,8 @@ async fn read_registry(
     let (caller, registry) = context
         .logins
         .identify_with_registry(&metadata.credentials, context.deadline())
-        .await?;
+        .await
+        .map_err(Error::from)?;
     if registry.is_enabled() {
         let check = PermissionCheck {
             registry: &registry,
@@ -144,11 +145,12 @@ pub async fn authenticate(
         let verified = context
             .logins
             .verify(&name, &password, &metadata.credentials)
-            .await?;
+            .await
+            .map_err(Error::from)?;
         if let Some(token) = context.logins.sign_token(&name, &verified).await {
             return Ok(AuthenticateResponse {
                 header: Some(context.header()),
-                token: token?.to_string(),
+                token: token.map_err(Error::from)?.to_string(),
             });
         }
         // If users have changed since the password was verified, the loop verifies the password again.
@@ -165,7 +167,7 @@ async fn propose_token(
     name: &str,
     verified: VerifiedPassword,
 ) -> Result<Option<AuthenticateResponse>, Status> {
-    let new_token = NewToken::new()?;
+    let new_token = NewToken::new().map_err(Error::from)?;
     let body = Body::Authenticate(entry::Authenticate {
         name: name.to_owned(),
         token_hash: Bytes::copy_from_slice(&new_token.hash()),
@@ -192,5 +194,5 @@ async fn propose_token(
 
 /// Hashes a password for an entry.
 async fn hash_password(context: &Context, password: Zeroizing<Vec<u8>>) -> Result<Bytes, Error> {
-    context.logins.hash(password).await
+    Ok(context.logins.hash(password).await?)
 }

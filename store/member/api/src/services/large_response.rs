@@ -10,7 +10,8 @@ use mainstay_proto::v3electionpb::LeaderResponse;
 use prost::Message;
 use tonic::Status;
 
-use crate::context::{Context, Payer, Reserved};
+use crate::admission::Payer;
+use crate::context::{Context, Reserved};
 use crate::limits::{INLINE_COMPRESSED_BYTES, INLINE_RESPONSE_BYTES};
 use crate::wire::grpc::{self, Encoding};
 

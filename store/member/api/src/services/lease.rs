@@ -23,9 +23,10 @@ use tokio::time::{Instant, sleep_until};
 use tonic::{Code, Status};
 
 use super::{kv::wrong_outcome, leader};
-use crate::context::{Context, Payer, Permit, Reserved};
+use crate::admission::Payer;
+use crate::admission::limits::STORE_LEASE_CALLS;
+use crate::context::{Context, Permit, Reserved};
 use crate::error::Error;
-use crate::limits::STORE_LEASE_CALLS;
 use crate::metadata::RequestMetadata;
 use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
 use crate::{header, spans};

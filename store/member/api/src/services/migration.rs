@@ -21,7 +21,8 @@ use mainstay_snapshot::{Auth, Content};
 use tonic::Status;
 
 use super::{snapshot, stores};
-use crate::context::{Context, Payer};
+use crate::admission::Payer;
+use crate::context::Context;
 use crate::error::Error;
 use crate::header;
 use crate::metadata::RequestMetadata;

@@ -20,12 +20,12 @@ pub use self::restore::{
     cancel_abandoned_restores, cancel_interrupted_restores, cancel_refills, restore,
 };
 use super::{kv::wrong_outcome, maintenance::alarm_name, migration::followers};
-use crate::context::Context;
-use crate::error::Error;
-use crate::limits::{
+use crate::admission::limits::{
     STORE_BYTES_PER_SECOND, STORE_MEMORY_BYTES, STORE_QUOTA_BYTES, STORE_REQUESTS_PER_SECOND,
     STORE_WATCHERS,
 };
+use crate::context::Context;
+use crate::error::Error;
 use crate::metadata::RequestMetadata;
 use crate::store_limits::ReachedLimits;
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use mainstay_proto::error_code;
 use mainstay_proto::etcdserverpb::{WatchRequest, watch_request::RequestUnion};
-use mainstay_watch::{CancelReasons, StreamControl};
+use mainstay_watch::{CancelReasons, Frame, StreamControl};
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
@@ -51,7 +51,10 @@ pub async fn watch<B: IncomingBody>(
             let next = tokio::select! {
                 status = &mut requests => Err(status),
                 // The hub ends streams only when the member stops, or the store is deleted.
-                frame = stream.next() => frame.ok_or_else(|| Status::from(Error::Stopped)),
+                frame = stream.next() => match frame {
+                    Some(Frame { bytes, rest }) => Ok(Piece { bytes, rest }),
+                    None => Err(Status::from(Error::Stopped)),
+                },
             };
             let is_last = next.is_err();
             yield next;
@@ -142,6 +145,7 @@ pub fn final_status(status: Status) -> Status {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::wire::error::WireError;
 
     #[test]
     fn reasons_are_those_of_etcd() {
@@ -159,13 +163,17 @@ mod tests {
 
     #[test]
     fn the_code_of_a_passing_limit_lets_the_client_resume_whatever_the_text_says() {
+        const TEXT: &str = "in other words";
         for error in [
-            Error::RequestMemoryExceeded,
-            Error::RequestStalled,
-            Error::TooManyCalls,
+            WireError::RequestMemoryExceeded.with_text(TEXT),
+            WireError::RequestStalled.with_text(TEXT),
+            Error::TooManyCalls.with_text(TEXT),
         ] {
-            let status = final_status(error.with_text("in other words"));
-            assert_eq!(status.code(), Code::Unavailable, "{error:?}");
+            assert_eq!(
+                final_status(error.clone()).code(),
+                Code::Unavailable,
+                "{error:?}"
+            );
         }
         let too_long = final_status(Status::resource_exhausted(
             "mainstay: the request is larger",

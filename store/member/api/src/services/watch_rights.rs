@@ -17,9 +17,10 @@ use tokio::time::{Instant, timeout_at};
 use super::auth_monitor::AuthMonitor;
 use crate::context::Context;
 use crate::dispatch::request_log::log_denial;
-use crate::error::{CODE_NAMES, Error};
+use crate::error::Error;
 use crate::metadata::RequestMetadata;
 use crate::spans;
+use crate::wire::error::CODE_NAMES;
 
 /// The key of a watch is in its request, and in the hub.
 const KEY_COPIES: usize = 2;

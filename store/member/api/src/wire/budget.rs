@@ -33,9 +33,12 @@ pub use request_memory::{RequestGrant, RequestMemory, decoded_bytes};
 pub use stalled_streams::UnreadStream;
 pub use unread::{UnreadBytes, UnreadResponses};
 
-use crate::gauge::Gauge;
-use crate::limits::{CONCURRENT_DECOMPRESSIONS, Limits, UNAUTHENTICATED_BYTES, UPLOAD_BYTES};
-use crate::metrics::RefusalCounters;
+use crate::admission::Gauge;
+use crate::admission::RefusalCounters;
+use crate::wire::limits;
+use crate::wire::limits::{
+    CONCURRENT_DECOMPRESSIONS, DEFAULT_MEMORY_BYTES, UNAUTHENTICATED_BYTES, UPLOAD_BYTES,
+};
 use pool::Pool;
 use stalled_streams::Streams;
 use unauthenticated::{ConnectionHandle, UnauthenticatedConnections};
@@ -111,7 +114,7 @@ pub type EventBytes = Box<dyn Fn() -> usize + Send + Sync>;
 /// The memory that the connections of one store use together. All stores share the pools.
 pub struct Budget {
     pub owner: Owner,
-    /// See [`mainstay_apply::Tenant::span`].
+    /// See `Tenant::span`.
     pub span: Span,
     pub requests: Account,
     pub responses: Account,
@@ -140,7 +143,7 @@ impl Budget {
 
     /// With the default limits.
     pub fn new(refusals: RefusalCounters) -> Arc<Budget> {
-        Budget::of_host(refusals, &Limits::default().memory, Box::new(|| 0))
+        Budget::of_host(refusals, &Memory::new(DEFAULT_MEMORY_BYTES), Box::new(|| 0))
     }
 
     pub fn of_host(
@@ -216,7 +219,7 @@ pub enum ClientClass {
 /// The memory that one connection uses, and whether its client is authenticated.
 pub struct ConnectionState {
     budget: Arc<Budget>,
-    /// See [`Limits::windows`].
+    /// See [`limits::windows`].
     pub windows: (usize, usize),
     /// The requests that wait must not fill the window of their connection.
     authenticated_pool: Pool,
@@ -236,7 +239,7 @@ impl ConnectionState {
     }
 
     pub fn of_client(budget: Arc<Budget>, remote: RemoteAddress) -> Arc<ConnectionState> {
-        let windows = Limits::windows(budget.memory());
+        let windows = limits::windows(budget.memory());
         Arc::new(ConnectionState {
             grant: Mutex::new(budget.requests.grant()),
             budget,
@@ -434,7 +437,7 @@ impl Drop for Reservation {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::UNAUTHENTICATED_CONNECTION_BYTES;
+    use crate::wire::limits::UNAUTHENTICATED_CONNECTION_BYTES;
 
     fn used(connection: &ConnectionState, class: ClientClass) -> [usize; 2] {
         connection.used(class)

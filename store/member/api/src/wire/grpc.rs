@@ -16,6 +16,8 @@ mod piece;
 mod request;
 mod request_limits;
 mod response;
+mod response_reader;
+mod span;
 
 pub use body::{Body, MessageStream, trailers};
 pub use call::{Call, CallMetrics, MethodCounters, ReceivedCounter};
@@ -26,8 +28,10 @@ pub use headers::{duration, is_valid_content_type, resembles_grpc, timeout};
 pub use message::{MessageReader, RequestSize};
 pub use piece::{Piece, Reply};
 pub use request::{Disconnected, IncomingBody, RequestBody};
-pub use request_limits::RequestLimits;
+pub use request_limits::{ElementCounter, RequestLimits};
 pub use response::{error_response, http_error, stream_response, text, unary};
+pub use response_reader::ResponseReader;
+pub use span::ActiveSpan;
 
 /// Bytes before each message: 1 for the compression flag, 4 for the length.
 pub const PREFIX_BYTES: usize = 5;

@@ -29,6 +29,7 @@ use pending_bytes::PendingBytes;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 
 use crate::wire::budget::{ConnectionState, names};
+use crate::wire::limits::streams_in_memory;
 
 /// The length of the HTTP/2 preface.
 const PREFACE_BYTES: usize = 24;
@@ -89,9 +90,10 @@ impl<I> Socket<I> {
     }
 
     /// hyper enforces `--max-concurrent-streams`; the socket only logs it.
-    pub fn with_stream_limits(mut self, limits: &crate::Limits) -> Socket<I> {
-        self.frame_limits.streams_max = limits.concurrent_streams as usize;
-        self.frame_limits.streams_in_memory = limits.streams_in_memory();
+    pub fn with_stream_limits(mut self, concurrent_streams: u32) -> Socket<I> {
+        self.frame_limits.streams_max = concurrent_streams as usize;
+        self.frame_limits.streams_in_memory =
+            streams_in_memory(self.connection.budget().memory(), concurrent_streams);
         self
     }
 

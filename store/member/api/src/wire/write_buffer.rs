@@ -14,8 +14,8 @@ use std::task::{Context, Poll, ready};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::gauge::{Gauge, Held};
-use crate::limits::{WAITING_WRITE_BUFFERS, WRITE_BUFFER_BYTES};
+use crate::admission::{Gauge, Held};
+use crate::wire::limits::{WAITING_WRITE_BUFFERS, WRITE_BUFFER_BYTES};
 
 /// The first allocation. It is enough for a few short responses.
 const FIRST_BYTES: usize = 4 << 10;

@@ -5,7 +5,7 @@ use mainstay_transport::{ConnectionLimit, ConnectionLimiter};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::metrics::RefusalCounters;
+use crate::admission::RefusalCounters;
 
 /// The maximum number of streams. The operator needs one, and people may open a few more. Above the
 /// limit, one stream of the client address with the most streams is closed.

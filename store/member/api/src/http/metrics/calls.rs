@@ -4,9 +4,10 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::context::Context;
-use crate::error::CODE_NAMES;
+use crate::metrics::Histogram;
 use crate::metrics::MetricsText;
 use crate::rights::{RPCS, Rpc};
+use crate::wire::error::CODE_NAMES;
 use crate::wire::grpc::MethodCounters;
 
 pub fn write(context: &Context, text: &mut MetricsText) {
@@ -53,7 +54,7 @@ fn write_method(rpc: &Rpc, counters: &MethodCounters, text: &mut MetricsText) {
             "Histogram of response latency (seconds) of gRPC that had been application-level \
              handled by the server.",
         )
-        .buckets(&labels, seconds);
+        .buckets(&labels, &Histogram(seconds.clone()));
     }
 }
 

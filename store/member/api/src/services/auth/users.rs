@@ -56,12 +56,19 @@ pub async fn user_change_password(
             decoded.map_err(|_| Error::NoPasswordUser)?.into()
         }
         false => match context.permit(&metadata, |check| check.root()).await {
-            Ok(_) => context.logins.hash_for(&request.name, password).await?,
+            Ok(_) => context
+                .logins
+                .hash_for(&request.name, password)
+                .await
+                .map_err(Error::from)?,
             // Apply refuses the change, with etcd's error.
             Err(_) => hash_password(&context, password).await?,
         },
     };
-    context.logins.check_cost(&password_hash)?;
+    context
+        .logins
+        .check_cost(&password_hash)
+        .map_err(Error::from)?;
     let body = Body::UserChangePassword(UserChangePassword {
         name: request.name,
         password_hash,

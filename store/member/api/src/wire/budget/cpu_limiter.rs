@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 
 use super::ConnectionState;
 use super::fair_lock::{FairLock, Network};
-use crate::limits::{UNAUTHENTICATED_CPU_BURST, UNAUTHENTICATED_CPU_DIVISOR};
+use crate::wire::limits::{UNAUTHENTICATED_CPU_BURST, UNAUTHENTICATED_CPU_DIVISOR};
 
 /// The pause of a virtual machine can count as CPU time. Probes usually wait for a second.
 const DEBT_MAX: Duration = Duration::from_millis(500);
@@ -156,9 +156,9 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::limits::UNAUTHENTICATED_READ_BYTES;
-    use crate::metrics::RefusalCounters;
+    use crate::admission::RefusalCounters;
     use crate::wire::budget::Budget;
+    use crate::wire::limits::UNAUTHENTICATED_READ_BYTES;
     use crate::wire::socket::Socket;
 
     const STEP: Duration = Duration::from_millis(1);

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use tonic::Status;
 
-use crate::error::Error;
+use crate::wire::error::WireError;
 
 #[derive(Debug)]
 pub struct Pool {
@@ -68,6 +68,6 @@ pub struct LimitExceeded {
 
 impl From<LimitExceeded> for Status {
     fn from(exceeded: LimitExceeded) -> Status {
-        Error::RequestMemoryExceeded.with_text(exceeded.to_string())
+        WireError::RequestMemoryExceeded.with_text(exceeded.to_string())
     }
 }

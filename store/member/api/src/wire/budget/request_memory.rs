@@ -11,8 +11,9 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::{ClientClass, ConnectionState, LimitExceeded, Reservation};
-use crate::limits::{
-    ELEMENT_BYTES, UNAUTHENTICATED_MESSAGE_BYTES, UPLOAD_BYTES, UPLOAD_TIME, WAITING_CALL_BYTES,
+use crate::admission::limits::WAITING_CALL_BYTES;
+use crate::wire::limits::{
+    ELEMENT_BYTES, UNAUTHENTICATED_MESSAGE_BYTES, UPLOAD_BYTES, UPLOAD_TIME,
 };
 
 /// A long request is in memory as it has arrived, as a command, and on its way through the log.
@@ -245,9 +246,9 @@ pub fn decoded_bytes(message_bytes: usize, elements: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::UNAUTHENTICATED_CONNECTION_BYTES;
-    use crate::metrics::RefusalCounters;
+    use crate::admission::RefusalCounters;
     use crate::wire::budget::Budget;
+    use crate::wire::limits::UNAUTHENTICATED_CONNECTION_BYTES;
 
     const SHORT: usize = 1000;
     const LONG: usize = UNAUTHENTICATED_MESSAGE_BYTES + 1;

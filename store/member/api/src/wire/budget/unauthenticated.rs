@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 
 use super::pool::Pool;
 use super::{ClientClass, ConnectionState, Reservation, names};
-use crate::limits::{
+use crate::wire::limits::{
     UNAUTHENTICATED_CONNECTION_BYTES, UNAUTHENTICATED_READ_BYTES, UNREAD_CALL_BYTES,
 };
 
@@ -178,9 +178,9 @@ impl ConnectionState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::UNAUTHENTICATED_BYTES;
-    use crate::metrics::RefusalCounters;
+    use crate::admission::RefusalCounters;
     use crate::wire::budget::Budget;
+    use crate::wire::limits::UNAUTHENTICATED_BYTES;
 
     #[test]
     fn a_new_connection_closes_the_one_that_uses_most_memory() {

@@ -20,10 +20,12 @@ use tracing::Instrument;
 
 use super::stalled_streams::UnreadStream;
 use super::{Budget, ClientClass, ConnectionState, LimitExceeded, Reservation, names};
-use crate::gauge::Held;
-use crate::limits::{
-    Limits, MONITORED_BYTES, PAUSE_BYTES, PAUSE_BYTES_UNDER_PRESSURE, UNCOPIED_BYTES,
-    UNREAD_STREAM_TIME, UNREAD_TIME, WAITING_CALL_BYTES,
+use crate::admission::Held;
+use crate::admission::limits::WAITING_CALL_BYTES;
+use crate::wire::limits;
+use crate::wire::limits::{
+    MONITORED_BYTES, PAUSE_BYTES, PAUSE_BYTES_UNDER_PRESSURE, UNCOPIED_BYTES, UNREAD_STREAM_TIME,
+    UNREAD_TIME,
 };
 
 /// How often the task checks whether a client reads.
@@ -244,7 +246,7 @@ impl Budget {
 
     /// Whether the unread responses of this store exceed their limit.
     fn has_too_much_unread(&self) -> bool {
-        self.unread.load(Relaxed) > Limits::unread_bytes(self.memory())
+        self.unread.load(Relaxed) > limits::unread_bytes(self.memory())
     }
 }
 
@@ -255,7 +257,7 @@ mod tests {
     use futures::task::noop_waker;
 
     use super::*;
-    use crate::metrics::RefusalCounters;
+    use crate::admission::RefusalCounters;
 
     fn must_close(connection: &ConnectionState) -> bool {
         let waker = noop_waker();

@@ -12,9 +12,9 @@ use tokio::time::Sleep;
 use tonic::{Code, Status};
 
 use super::{Call, Chunk, Encoding, PREFIX_BYTES, Piece, compress, prefix};
-use crate::error::Error;
-use crate::limits::{COALESCE_BYTES, UNCOPIED_BYTES};
 use crate::wire::budget::{ActiveRequest, ConnectionState, Reservation, UnreadBytes, UnreadStream};
+use crate::wire::error::WireError;
+use crate::wire::limits::{COALESCE_BYTES, UNCOPIED_BYTES};
 
 /// Encoded messages without their prefixes, followed by an error if the call fails.
 pub type MessageStream<T = Bytes> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -290,7 +290,7 @@ impl StreamState {
                 && timeout.as_mut().poll(cx).is_ready()
             {
                 self.timeout = None;
-                self.end = Some(Error::DeadlineExceeded.into());
+                self.end = Some(WireError::DeadlineExceeded.into());
                 continue;
             }
             match self.source.as_mut().poll_next(cx) {

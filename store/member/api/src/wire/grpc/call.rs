@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 
+use prometheus::{Histogram, HistogramOpts};
 use tokio::time::Instant as Deadline;
 use tonic::{Code, Status};
 
-use crate::error::CODE_NAMES;
-use crate::metrics::Histogram;
-use crate::spans::ActiveSpan;
+use super::ActiveSpan;
+use crate::wire::error::CODE_NAMES;
 
 /// Counters of all methods, and of the bytes of all messages.
 pub struct CallMetrics {
@@ -38,7 +38,7 @@ pub struct MethodCounters {
 impl CallMetrics {
     pub fn new(method_count: usize, measures_durations: bool) -> Arc<CallMetrics> {
         let counters = |_| MethodCounters {
-            seconds: measures_durations.then(Histogram::of_requests),
+            seconds: measures_durations.then(unnamed_histogram),
             ..Default::default()
         };
         Arc::new(CallMetrics {
@@ -74,6 +74,12 @@ impl CallMetrics {
     pub fn method(&self, method: usize) -> Option<&MethodCounters> {
         self.methods.get(method)
     }
+}
+
+/// Has the default buckets of Prometheus. It gets its name when the metrics page is written.
+fn unnamed_histogram() -> Histogram {
+    let options = HistogramOpts::new("unnamed", "Durations of requests.");
+    Histogram::with_opts(options).expect("the name is valid")
 }
 
 /// A call that is running. If it is dropped before its end, the client has cancelled it or its
@@ -145,7 +151,7 @@ impl Call {
             counter.fetch_add(1, Relaxed);
         }
         if let (Some(started_at), Some(seconds)) = (self.started_at, &counters.seconds) {
-            seconds.observe(started_at.elapsed());
+            seconds.observe(started_at.elapsed().as_secs_f64());
         }
     }
 
@@ -207,7 +213,7 @@ mod tests {
         assert_eq!(counters.handled[Code::NotFound as usize].load(Relaxed), 1);
         assert_eq!(counters.handled[Code::Cancelled as usize].load(Relaxed), 1);
         assert_eq!(counters.handled[Code::Ok as usize].load(Relaxed), 0);
-        assert_eq!(counters.seconds.as_ref().unwrap().count(), 2);
+        assert_eq!(counters.seconds.as_ref().unwrap().get_sample_count(), 2);
         assert_eq!(calls.sent_bytes.load(Relaxed), 20);
     }
 }

@@ -7,7 +7,7 @@ use flate2::{Compression, bufread::GzDecoder, bufread::GzEncoder};
 use http::{HeaderMap, HeaderValue};
 use tonic::{Code, Status};
 
-use crate::shorten::shorten;
+use crate::wire::shorten::shorten;
 
 /// The value of the header `grpc-encoding`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::{HeaderMap, header::CONTENT_TYPE};
 use tonic::{Code, Status};
 
-use crate::shorten::shorten;
+use crate::wire::shorten::shorten;
 
 const GRPC: &[u8] = b"application/grpc";
 const TIMEOUT: &str = "grpc-timeout";

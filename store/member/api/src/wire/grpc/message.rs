@@ -15,9 +15,9 @@ use tokio::task::coop::consume_budget;
 use tonic::{Code, Status};
 
 use super::{PREFIX_BYTES, ReceivedCounter, RequestLimits, gzip::Encoding};
-use crate::error::Error;
-use crate::limits::{QUOTED_BYTES, UNAUTHENTICATED_MESSAGE_BYTES};
 use crate::wire::budget::{ClientClass, RequestMemory};
+use crate::wire::error::WireError;
+use crate::wire::limits::{QUOTED_BYTES, UNAUTHENTICATED_MESSAGE_BYTES};
 
 /// Reads the messages of one request body. Dropping a pending [`MessageReader::next`] loses no
 /// data.
@@ -421,7 +421,7 @@ fn decode<T: Message + Default>(bytes: Bytes) -> Result<T, Status> {
         // Only nested txns can reach the recursion limit of prost. Return the same error as for any txn
         // deeper than `TXN_DEPTH_MAX`.
         if text.ends_with(NESTED_TOO_DEEP) {
-            return Error::TooManyOps.into();
+            return WireError::NestedTooDeep.into();
         }
         Status::new(
             Code::Internal,

@@ -5,7 +5,18 @@ use bytes::Bytes;
 use super::MessageStream;
 
 /// An encoded message without its prefix, or a part of it.
-pub use mainstay_watch::Frame as Piece;
+#[derive(Debug)]
+pub struct Piece {
+    pub bytes: Bytes,
+    /// The bytes of the message that follow in later pieces.
+    pub rest: usize,
+}
+
+impl From<Bytes> for Piece {
+    fn from(bytes: Bytes) -> Piece {
+        Piece { bytes, rest: 0 }
+    }
+}
 
 /// The response to a unary call.
 pub enum Reply {

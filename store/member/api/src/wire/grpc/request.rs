@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-use crate::limits::{DISCARDED_REQUEST_BYTES, DISCARDED_REQUEST_TIME};
+use crate::wire::limits::{DISCARDED_REQUEST_BYTES, DISCARDED_REQUEST_TIME};
 
 /// A request body that the server can read.
 pub trait IncomingBody:

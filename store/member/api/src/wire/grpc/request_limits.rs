@@ -10,18 +10,26 @@ use tokio::time::{Instant, Sleep};
 use tonic::{Code, Status};
 
 use super::gzip;
-use crate::check::CountMode;
-use crate::limits::{STALLED_REQUEST_TIME, UNAUTHENTICATED_MESSAGE_BYTES};
 use crate::wire::budget::{ClientClass, ConnectionState, RequestMemory, decoded_bytes, names};
+use crate::wire::error::WireError;
+use crate::wire::limits::{STALLED_REQUEST_TIME, UNAUTHENTICATED_MESSAGE_BYTES};
 
 /// A message that is being decompressed outside the client thread.
 type Decompression = Pin<Box<dyn Future<Output = Result<Bytes, Status>> + Send>>;
+
+/// Counts the elements of an encoded message, so that their memory is known before it is decoded.
+#[derive(Clone, Copy)]
+pub struct ElementCounter {
+    /// Gets the message and `list_max`. Fails if a list is too long.
+    pub count: fn(&[u8], usize) -> Result<usize, Status>,
+    pub list_max: usize,
+}
 
 /// The limits of one request.
 pub struct RequestLimits {
     /// The maximum size of a message in bytes, compressed and decompressed.
     limit: usize,
-    count_mode: CountMode,
+    elements: ElementCounter,
     pub memory: RequestMemory,
     decompression: Option<Decompression>,
     timeout: Option<Pin<Box<Sleep>>>,
@@ -33,11 +41,11 @@ impl RequestLimits {
     pub fn new(
         connection: Arc<ConnectionState>,
         limit: usize,
-        count_mode: CountMode,
+        elements: ElementCounter,
     ) -> RequestLimits {
         RequestLimits {
             limit,
-            count_mode,
+            elements,
             memory: RequestMemory::new(connection, ClientClass::Authenticated, 0),
             decompression: None,
             timeout: None,
@@ -99,7 +107,7 @@ impl RequestLimits {
 
     /// The memory of a complete message after it is decoded. Fails if it has too many elements.
     pub fn decoded_bytes(&self, message: &[u8]) -> Result<usize, Status> {
-        let elements = self.count_mode.count(message)?;
+        let elements = (self.elements.count)(message, self.elements.list_max)?;
         Ok(decoded_bytes(message.len(), elements))
     }
 
@@ -166,6 +174,6 @@ impl RequestLimits {
         });
         std::task::ready!(timeout.as_mut().poll(cx));
         self.count_refusal(names::STALLED_REQUEST);
-        Poll::Ready(crate::error::Error::RequestStalled.into())
+        Poll::Ready(WireError::RequestStalled.into())
     }
 }

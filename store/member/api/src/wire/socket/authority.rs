@@ -16,7 +16,7 @@ use http::uri::Authority;
 use super::fields::{self, Field, Name};
 use super::frame_limits::TooMany;
 use super::frames::{FrameHeader, Frames, HEAD_BYTES, Kind};
-use crate::limits::{HEADER_FIELDS, HEADER_LIST_BYTES};
+use crate::wire::limits::{HEADER_FIELDS, HEADER_LIST_BYTES};
 
 /// An empty authority has no text to overwrite. So we overwrite the name of the header with this
 /// one, which has the same length and no meaning in a request.

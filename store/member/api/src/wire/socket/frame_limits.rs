@@ -9,8 +9,8 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use super::frames::{FrameHeader, Kind};
-use crate::limits::{HEADER_LIST_BYTES, STREAMS_MIN};
 use crate::wire::budget::names;
+use crate::wire::limits::{HEADER_LIST_BYTES, STREAMS_MIN};
 
 /// How many pings may come too early before the connection is closed (grpc-go: `maxPingStrikes`).
 const STRIKES_MAX: u32 = 2;
@@ -105,7 +105,7 @@ pub struct FrameLimits {
     pub is_authenticated: bool,
     /// `--max-concurrent-streams`.
     pub streams_max: usize,
-    /// See [`crate::Limits::streams_in_memory`].
+    /// See [`crate::wire::limits::streams_in_memory`].
     pub streams_in_memory: usize,
     /// The encoded size of the newest request headers.
     header_bytes: usize,

@@ -10,8 +10,8 @@ use std::task::{Context, Poll, ready};
 
 use tokio::time::{Instant, Sleep};
 
-use crate::limits::{HEAD_GROWTH, REQUEST_HEAD_TIME, SHORT_HEAD_BYTES};
 use crate::wire::budget::{ClientClass, ConnectionState, LimitExceeded, Reservation, names};
+use crate::wire::limits::{HEAD_GROWTH, REQUEST_HEAD_TIME, SHORT_HEAD_BYTES};
 
 #[derive(Default)]
 pub struct HeadTimer {

@@ -1,9 +1,9 @@
 use tokio::io::AsyncWriteExt as _;
 
 use super::*;
-use crate::limits::REQUEST_HEAD_TIME;
-use crate::metrics::RefusalCounters;
+use crate::admission::RefusalCounters;
 use crate::wire::budget::{ActiveRequest, Budget};
+use crate::wire::limits::REQUEST_HEAD_TIME;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const PING: &[u8] = b"\0\0\x08\x06\0\0\0\0\0pingpong";

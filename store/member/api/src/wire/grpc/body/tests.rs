@@ -95,7 +95,7 @@ async fn a_deadline_ends_a_stream_only_after_its_message() {
 
 #[tokio::test(start_paused = true)]
 async fn an_error_within_a_message_resets_the_stream() {
-    let mut body = begin_message(Err(Error::Stopped.into())).await;
+    let mut body = begin_message(Err(Status::unavailable("stopped"))).await;
     assert!(body.frame().await.unwrap().is_err());
     assert!(body.frame().await.is_none());
 }

@@ -10,15 +10,25 @@ use http_body_util::StreamBody;
 use mainstay_proto::etcdserverpb::{AuthenticateRequest, PutRequest, TxnRequest};
 
 use super::*;
-use crate::check::CountMode;
-use crate::limits::{STALLED_REQUEST_TIME, UNAUTHENTICATED_CONNECTION_BYTES, WAITING_CALL_BYTES};
-use crate::metrics::RefusalCounters;
+use crate::admission::RefusalCounters;
+use crate::admission::limits::WAITING_CALL_BYTES;
 use crate::wire::budget::{Budget, ConnectionState, Reservation};
-use crate::wire::grpc::{CallMetrics, encode};
+use crate::wire::grpc::{CallMetrics, ElementCounter, encode};
+use crate::wire::limits::{STALLED_REQUEST_TIME, UNAUTHENTICATED_CONNECTION_BYTES};
 
 const MEMORY_BYTES: usize = 128 << 20;
 /// The resident memory for calls that wait.
 const WAITING_BYTES: usize = MEMORY_BYTES / 16 * 6;
+
+const TOO_MANY: &str = "too many elements";
+const NO_ELEMENTS: ElementCounter = ElementCounter {
+    count: |_, _| Ok(0),
+    list_max: 0,
+};
+const TOO_MANY_ELEMENTS: ElementCounter = ElementCounter {
+    count: |_, _| Err(Status::invalid_argument(TOO_MANY)),
+    list_max: 0,
+};
 
 fn connection() -> Arc<ConnectionState> {
     let memory = mainstay_threads::memory::Memory::new(MEMORY_BYTES);
@@ -33,7 +43,7 @@ fn messages<B>(body: B, encoding: Encoding, limit: usize) -> MessageReader<B>
 where
     B: http_body::Body<Data = Bytes> + Unpin,
 {
-    let limits = RequestLimits::new(connection(), limit, CountMode::Fields);
+    let limits = RequestLimits::new(connection(), limit, NO_ELEMENTS);
     MessageReader::new(
         body,
         encoding,
@@ -187,7 +197,7 @@ fn bomb() -> Bytes {
 async fn long_messages_of_unauthenticated_clients_are_not_decompressed() {
     let refusals = RefusalCounters::default();
     let connection = ConnectionState::new(Budget::new(refusals.clone()));
-    let limits = RequestLimits::new(connection, 2_097_152, CountMode::TxnOperations(128));
+    let limits = RequestLimits::new(connection, 2_097_152, TOO_MANY_ELEMENTS);
     let received = CallMetrics::new(1, false).start(0).received_counter();
     let mut messages = MessageReader::new(body(vec![bomb()]), Encoding::Gzip, received, limits);
     assert!(messages.single_if_complete::<TxnRequest>().await.is_none());
@@ -208,7 +218,7 @@ async fn unauthenticated_clients_do_not_use_the_memory_of_others() {
     let length = u32::try_from(fields.len()).unwrap();
     let login = [&[0], &length.to_be_bytes()[..], &fields].concat();
     let connection = connection();
-    let limits = RequestLimits::new(connection.clone(), 2_097_152, CountMode::Fields);
+    let limits = RequestLimits::new(connection.clone(), 2_097_152, NO_ELEMENTS);
     let received = CallMetrics::new(1, false).start(0).received_counter();
     let body = body(vec![login.into()]);
     let mut messages = MessageReader::new(body, Encoding::Identity, received, limits);
@@ -227,11 +237,11 @@ async fn unauthenticated_clients_do_not_use_the_memory_of_others() {
 
 #[tokio::test]
 async fn operations_are_counted_before_they_are_decoded() {
-    let limits = RequestLimits::new(connection(), 2_097_152, CountMode::TxnOperations(128));
+    let limits = RequestLimits::new(connection(), 2_097_152, TOO_MANY_ELEMENTS);
     let received = CallMetrics::new(1, false).start(0).received_counter();
     let mut messages = MessageReader::new(body(vec![bomb()]), Encoding::Gzip, received, limits);
     let refusal = messages.single::<TxnRequest>().await.unwrap_err();
-    assert_eq!(refusal.message(), Error::TooManyOps.text());
+    assert_eq!(refusal.message(), TOO_MANY);
 }
 
 #[tokio::test]
@@ -243,7 +253,7 @@ async fn incomplete_requests_share_the_resident_memory() {
     let (mut readers, mut refusal) = (Vec::new(), None);
     while refusal.is_none() {
         let frames = offsets(0, SENT).map(|at| whole.slice(at..at + (1 << 14)));
-        let limits = RequestLimits::new(connection.clone(), 3 * SENT, CountMode::Fields);
+        let limits = RequestLimits::new(connection.clone(), 3 * SENT, NO_ELEMENTS);
         let received = CallMetrics::new(1, false).start(0).received_counter();
         let body = unfinished_body(frames.collect());
         let mut messages = MessageReader::new(body, Encoding::Identity, received, limits);

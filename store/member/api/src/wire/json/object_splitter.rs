@@ -7,7 +7,7 @@
 use bytes::{Bytes, BytesMut};
 use tonic::{Code, Status};
 
-use super::json::invalid_request;
+use super::invalid_request;
 
 /// The text that has arrived, and the state of the search.
 pub struct ObjectSplitter {

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::limits::QUOTED_BYTES;
+use crate::wire::limits::QUOTED_BYTES;
 
 /// Returns a short text unchanged. For a longer text, returns its first [`QUOTED_BYTES`] bytes,
 /// followed by its full length.

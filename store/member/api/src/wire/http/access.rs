@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
 use mainstay_transport::{Certificate, CertificateRole, HostUrl, Tls};
 
-use crate::shorten::shorten;
 use crate::wire::grpc::{Body, text};
+use crate::wire::shorten::shorten;
 
 const HTTP_PORT: u16 = 80;
 const HTTPS_PORT: u16 = 443;

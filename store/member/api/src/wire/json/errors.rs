@@ -47,7 +47,6 @@ pub fn line(status: &Status) -> Bytes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::Error;
 
     #[test]
     fn codes_are_mapped_as_in_grpc_gateway() {
@@ -65,7 +64,7 @@ mod tests {
 
     #[test]
     fn bodies_have_code_and_text() {
-        let empty_key = Status::from(Error::EmptyKey);
+        let empty_key = Status::invalid_argument("etcdserver: key is not provided");
         assert_eq!(
             body(&empty_key),
             r#"{"code":3,"message":"etcdserver: key is not provided"}"#

@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::{HeaderMap, HeaderName, HeaderValue, header::AUTHORIZATION, header::CONTENT_TYPE};
 use tonic::Status;
 
-use super::json::invalid_request;
+use super::invalid_request;
 use crate::wire::grpc;
 
 /// The prefix of headers that become metadata.

@@ -89,7 +89,7 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use super::*;
-    use crate::metrics::RefusalCounters;
+    use crate::admission::RefusalCounters;
     use crate::wire::budget::Budget;
 
     #[tokio::test]

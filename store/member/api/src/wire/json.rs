@@ -5,6 +5,9 @@
 //! in camelCase, numbers with or without quotes, standard or URL-safe base64 with or without padding,
 //! enums by name or number. Unknown fields are ignored.
 
+pub mod errors;
+pub mod headers;
+pub mod object_splitter;
 mod writer;
 
 use std::sync::LazyLock;
@@ -16,9 +19,8 @@ use prost_reflect::{DescriptorPool, DeserializeOptions, DynamicMessage, MessageD
 use tonic::{Code, Status};
 
 pub use self::writer::Writer;
-use crate::rights::Rpc;
-use crate::shorten::shorten;
 use crate::wire::grpc::PREFIX_BYTES;
+use crate::wire::shorten::shorten;
 
 /// The descriptors of the API. If they were invalid, the gateway would answer every path with
 /// "Not Found", and a test would fail.
@@ -37,9 +39,9 @@ pub struct MessageTypes {
 }
 
 impl MessageTypes {
-    pub fn for_rpc(rpc: &Rpc) -> Option<MessageTypes> {
-        let service = POOL.get_service_by_name(rpc.service)?;
-        let method = service.methods().find(|method| method.name() == rpc.name)?;
+    pub fn of_method(service: &str, name: &str) -> Option<MessageTypes> {
+        let service = POOL.get_service_by_name(service)?;
+        let method = service.methods().find(|method| method.name() == name)?;
         Some(MessageTypes {
             request: method.input(),
             response: method.output(),
@@ -80,10 +82,10 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::rights::find;
 
     fn message_types(path: &str) -> MessageTypes {
-        MessageTypes::for_rpc(find(path).unwrap()).unwrap()
+        let (service, name) = path[1..].split_once('/').unwrap();
+        MessageTypes::of_method(service, name).unwrap()
     }
 
     fn request<T: Message + Default>(path: &str, text: &str) -> Result<T, String> {

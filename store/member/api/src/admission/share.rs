@@ -1,9 +1,7 @@
 //! What one store is using on this member. The limits act before the log, because apply has no clock.
 //!
 //! Requests wait in the queues of their own store. Only a few writes of each store are in the queues of raft and apply, so
-//! the stores take turns there. The default store has no such limits. `context/turns.rs` applies them.
-
-mod bucket;
+//! the stores take turns there. The default store has no such limits. `turns.rs` applies them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,10 +11,10 @@ use mainstay_proto::admin::StoreSettings;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-pub use self::bucket::Bucket;
-use crate::gauge::Gauge;
-use crate::limits::STORE_REQUEST_BURST;
-use crate::store_limits::StoreLimit;
+use super::bucket::Bucket;
+use crate::admission::Gauge;
+use crate::admission::StoreLimit;
+use crate::admission::limits::STORE_REQUEST_BURST;
 
 #[derive(Default)]
 pub struct Share {
@@ -32,9 +30,9 @@ pub struct Share {
     pub event_work: Bucket,
     /// The streams that wait for `event_bytes`.
     pub waiting_streams: Gauge,
-    /// What apply and the scan threads have done for the store, in the unit of [`mainstay_mvcc::work`].
+    /// What apply and the scan threads have done for the store, in the unit of `mainstay_mvcc::work`.
     pub work: Bucket,
-    /// The part of [`mainstay_apply::Tenant::work`] that is in `work`.
+    /// The part of [`StoreState::applied_work`](super::StoreState::applied_work) that is in `work`.
     pub charged_apply_work: AtomicU64,
     /// Renewals wait only for each other.
     pub renewal_work: Bucket,

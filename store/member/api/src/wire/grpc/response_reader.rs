@@ -5,7 +5,7 @@ use http::{HeaderMap, Response};
 use http_body_util::BodyExt;
 use tonic::{Code, Status};
 
-use crate::error::Error;
+use crate::wire::error::WireError;
 use crate::wire::grpc::{Body, PREFIX_BYTES};
 
 /// Reads one response, and no further than its caller asks.
@@ -46,7 +46,7 @@ impl ResponseReader {
         let mut piece = BytesMut::with_capacity(length);
         while piece.len() < length {
             if !self.fill_buffer().await? {
-                return Err(Error::Internal.into());
+                return Err(WireError::Internal.into());
             }
             let missing = length - piece.len();
             piece.extend_from_slice(&self.buffer.split_to(missing.min(self.buffer.len())));
@@ -61,7 +61,7 @@ impl ResponseReader {
                 return std::mem::replace(end, Ok(())).map(|()| false);
             }
             match self.body.frame().await {
-                None => self.end = Some(Err(Error::Internal.into())),
+                None => self.end = Some(Err(WireError::Internal.into())),
                 Some(Err(status)) => self.end = Some(Err(status)),
                 Some(Ok(frame)) => match frame.into_data() {
                     Ok(mut chunk) => self.buffer = chunk.copy_to_bytes(chunk.remaining()),

@@ -1,0 +1,5 @@
+//! The memory of websockets.
+
+mod meter;
+
+pub use meter::{Meter, MeteredIo};
