@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    mainstay_wire::run()
+    mainstay_wire_tests::run()
 }

@@ -62,7 +62,7 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
     let cases = all().map(|script| {
         let name = script
             .name
-            .trim_start_matches("mainstay_wire::api::script::");
+            .trim_start_matches("mainstay_wire_tests::api::script::");
         case(name, async move |options| run_script(options, script).await)
     });
     cases.collect()

@@ -22,7 +22,7 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
             let past = Past::of(seed);
             println!("{past:?}");
             let replay =
-                || format!("replay with `cargo run -p mainstay-wire old-data --seed {seed}`");
+                || format!("replay with `cargo run -p mainstay-wire-tests old-data --seed {seed}`");
             past.run(options, seed).await.with_context(replay)
         })
     };

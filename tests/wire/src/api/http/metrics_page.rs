@@ -107,7 +107,7 @@ pub async fn check(options: &Options) -> Result<()> {
         let log = archiver.log_tail();
         format!("missing: {missing:?}; extend `cause_rare_metrics`. The archiver's log:\n{log}")
     })?;
-    let command = "cargo run --package mainstay-wire http::reference";
+    let command = "cargo run --package mainstay-wire-tests http::reference";
     check_page("docs/reference/metrics.md", &page, command)
 }
 
