@@ -26,13 +26,14 @@ pub use self::response_memory::{Attempt, Reserved, ResponseLimits, ResponseMemor
 pub use self::select::STORE_HEADER;
 pub use self::shared::{ContextParts, Feature, Shared};
 pub use self::turns::OpenCall;
-use crate::admission::Share;
+use mainstay_admission::Share;
+use mainstay_logins::Logins;
+use mainstay_wire::budget::{Budget, RequestGrant};
+
 use crate::audit::AuditedWrite;
 use crate::error::Error;
 use crate::header;
-use crate::logins::Logins;
 use crate::metadata::RequestMetadata;
-use crate::wire::budget::{Budget, RequestGrant};
 
 /// The etcd version that this server reports. Kubernetes uses it to decide which features to
 /// enable.

@@ -22,9 +22,13 @@ use tonic::{Code, Status};
 
 pub use grpc_request::{authenticate, header_bytes, waiting_call_bytes};
 
+use mainstay_logins::credentials::Credentials;
+use mainstay_wire::budget::ConnectionState;
+use mainstay_wire::grpc::{self, Body, Encoding, IncomingBody};
+use mainstay_wire::shorten::shorten;
+
 use crate::context::{Context, STORE_HEADER};
 use crate::error::Error;
-use crate::logins::credentials::Credentials;
 use crate::metadata::RequestMetadata;
 use crate::outcome::CallWrites;
 use crate::rights::{self, InStandby, Learner, Method, Rpc, RpcKind, Scope};
@@ -32,9 +36,6 @@ use crate::services::{
     archive, auth, cluster, downgrade, election, health, kv, lease, lock, maintenance, migration,
     reflection, snapshot, stores, usage, watch,
 };
-use crate::wire::budget::ConnectionState;
-use crate::wire::grpc::{self, Body, Encoding, IncomingBody};
-use crate::wire::shorten::shorten;
 use grpc_request::GrpcRequest;
 
 /// Whether a request is gRPC. As in etcd, only HTTP/2 requests count as gRPC. Otherwise a web page could

@@ -5,9 +5,8 @@
 
 mod translate;
 
+use mainstay_wire::error::{self as wire_error, WireError};
 use tonic::{Code, Status};
-
-use crate::wire::error::{self as wire_error, WireError};
 
 macro_rules! errors {
     (

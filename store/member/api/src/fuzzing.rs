@@ -5,12 +5,11 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use mainstay_admission::RefusalCounters;
+use mainstay_wire::budget::{Budget, ConnectionState};
+use mainstay_wire::json::object_splitter::ObjectSplitter;
+use mainstay_wire::socket::Socket;
 use tokio::io::AsyncRead;
-
-use crate::admission::RefusalCounters;
-use crate::wire::budget::{Budget, ConnectionState};
-use crate::wire::json::object_splitter::ObjectSplitter;
-use crate::wire::socket::Socket;
 
 /// The socket of an authenticated client, as hyper reads it.
 pub fn client_socket(received: &mut (dyn AsyncRead + Unpin)) -> Box<dyn AsyncRead + Unpin + '_> {
@@ -33,7 +32,7 @@ pub fn split_json(
     let mut split = || {
         for piece in text.chunks(piece_bytes) {
             splitter.push(piece);
-            while let Some(object) = splitter.next()? {
+            while let Some(object) = splitter.next_object()? {
                 objects.push((object, splitter.elements()));
             }
         }

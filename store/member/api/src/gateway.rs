@@ -15,12 +15,12 @@ use std::sync::Arc;
 use futures::{Stream, StreamExt, TryStreamExt};
 use http::{HeaderName, HeaderValue, Method, Request, Response, header};
 use http_body_util::BodyDataStream;
+use mainstay_wire::budget::ConnectionState;
+use mainstay_wire::grpc::{Body, Disconnected, IncomingBody};
+use mainstay_wire::json::errors;
 use tonic::{Code, Status};
 
 use crate::context::Context;
-use crate::wire::budget::ConnectionState;
-use crate::wire::grpc::{Body, Disconnected, IncomingBody};
-use crate::wire::json::errors;
 use call::{GatewayCall, GatewayResponse, ObjectStream};
 use input::TextStream;
 use output::Part;
@@ -151,8 +151,8 @@ mod tests {
 
     #[tokio::test]
     async fn errors_of_rpcs_differ_from_errors_of_the_gateway() {
-        let rpc_response = crate::wire::grpc::error_response(&Status::not_found("x"));
-        let mut messages = crate::wire::grpc::ResponseReader::new(rpc_response);
+        let rpc_response = mainstay_wire::grpc::error_response(&Status::not_found("x"));
+        let mut messages = mainstay_wire::grpc::ResponseReader::new(rpc_response);
         let error = messages.begin_message().await.unwrap_err();
         assert!(is_from_rpc(&error));
         assert!(!is_from_rpc(&Status::not_found("x")));

@@ -13,13 +13,13 @@ pub mod wrong_port;
 use std::sync::Arc;
 
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
+use mainstay_logins::credentials::CertificateName;
+use mainstay_wire::budget::{ConnectionState, names};
+use mainstay_wire::grpc::{Body, IncomingBody, text};
+use mainstay_wire::http::{access, redirect};
 
 use crate::context::Context;
 use crate::gateway::{self, UpgradeTask};
-use crate::logins::credentials::CertificateName;
-use crate::wire::budget::{ConnectionState, names};
-use crate::wire::grpc::{Body, IncomingBody, text};
-use crate::wire::http::{access, redirect};
 
 /// The listener that received a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

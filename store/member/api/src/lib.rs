@@ -8,7 +8,6 @@
 //! Read `dispatch.rs` next, then `services/kv.rs` and `error.rs`. The intended differences from
 //! etcd are in `docs/reference/differences-from-etcd.md`.
 
-mod admission;
 mod audit;
 mod check;
 mod context;
@@ -22,7 +21,6 @@ mod http;
 mod index_limit;
 mod limits;
 mod load;
-mod logins;
 mod metadata;
 mod metrics;
 mod not_ready;
@@ -32,9 +30,7 @@ mod serve;
 mod services;
 mod spans;
 mod store_limits;
-mod wire;
 
-pub use admission::RefusalCounters;
 pub use audit::{AuditLog, AuditPart};
 pub use context::{
     CLUSTER_VERSION, CacheSizes, Context, ContextParts, Feature, Observed, SERVER_VERSION,
@@ -44,7 +40,12 @@ pub use error::Error;
 pub use http::{Listener, Protocols, member::InactiveMember};
 pub use index_limit::enforce_index_limit;
 pub use limits::Limits;
-pub use logins::{Jwt, JwtError, LoginSettings, PasswordAlgorithm, SIGN_METHODS, TokenKind};
+pub use mainstay_admission::RefusalCounters;
+pub use mainstay_logins::{
+    Jwt, JwtError, LoginSettings, PasswordAlgorithm, SIGN_METHODS, TokenKind,
+};
+pub use mainstay_wire::grpc::Body;
+pub use mainstay_wire::http::access::{AllowList, HttpAccess, web_origin};
 pub use metrics::StorageMetrics;
 pub use not_ready::{NotReady, Start, serve_not_ready};
 pub use serve::{Api, ConnectionEnd, ConnectionInfo};
@@ -53,5 +54,3 @@ pub use services::stores::{cancel_abandoned_restores, cancel_interrupted_restore
 pub use services::watch::reasons as watch_reasons;
 pub use spans::Spans;
 pub use store_limits::log_store_limits;
-pub use wire::grpc::Body;
-pub use wire::http::access::{AllowList, HttpAccess, web_origin};

@@ -5,10 +5,9 @@ mod page;
 
 use std::time::Duration;
 
-use mainstay_threads::memory::Memory;
-
-use crate::wire::http::ConnectionSettings;
-use crate::wire::limits::{CONCURRENT_STREAMS, DEFAULT_MEMORY_BYTES};
+use mainstay_admission::memory::Memory;
+use mainstay_wire::http::ConnectionSettings;
+use mainstay_wire::limits::{CONCURRENT_STREAMS, DEFAULT_MEMORY_BYTES};
 
 /// A gRPC message can be this much larger than `--max-request-bytes` before the transport refuses
 /// it (etcd: `grpcOverheadBytes`).

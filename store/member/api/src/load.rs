@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
+use mainstay_logins::credentials::Credentials;
 use mainstay_proto::admin::{Load, TopRequest, TopResponse};
 use mainstay_proto::fields::{Wire, fields};
 use parking_lot::{Mutex, RwLock};
@@ -17,7 +18,6 @@ use tonic::Status;
 use self::table::{Caller, Table};
 use crate::context::Context;
 use crate::error::Error;
-use crate::logins::credentials::Credentials;
 use crate::rights::{Method, Rpc};
 
 const DEPTH_MAX: u32 = 16;

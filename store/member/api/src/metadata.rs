@@ -1,10 +1,10 @@
 //! The metadata of a request: its headers, its span and its writes.
 
+use mainstay_logins::credentials::Credentials;
+use mainstay_wire::grpc::ActiveSpan;
 use opentelemetry::KeyValue;
 
-use crate::logins::credentials::Credentials;
 use crate::outcome::CallWrites;
-use crate::wire::grpc::ActiveSpan;
 
 /// The metadata of a request that its handler needs.
 #[derive(Clone, Debug, Default)]

@@ -12,6 +12,8 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use mainstay_intent::reason::Cause;
 use mainstay_raft::OlderMembers;
+use mainstay_wire::grpc::{self, Body, text};
+use mainstay_wire::limits::{HEADER_LIST_BYTES, HTTP1_BUFFER_BYTES};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::context::Context;
@@ -19,8 +21,6 @@ use crate::dispatch;
 use crate::error::Error;
 use crate::http::member::{self, InactiveMember};
 use crate::http::{health, metrics, readyz};
-use crate::wire::grpc::{self, Body, text};
-use crate::wire::limits::{HEADER_LIST_BYTES, HTTP1_BUFFER_BYTES};
 
 /// Says why a process is not a member. Also describes the inactive member in its data directory, if there is one.
 #[derive(Clone)]

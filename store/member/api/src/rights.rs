@@ -6,7 +6,7 @@
 //! before the handler is called, and again at apply if the request becomes a log entry. The other
 //! permissions depend on the request, so the handler checks them.
 
-use crate::wire::shorten::shorten;
+use mainstay_wire::shorten::shorten;
 
 /// Whether each side sends one message or many.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,7 +12,13 @@ use futures::FutureExt;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use mainstay_logins::credentials::{CertificateName, ClientAddress};
 use mainstay_transport::{RemoteAddress, Slot, host_network};
+use mainstay_wire::budget::{ActiveRequest, ConnectionExecutor, ConnectionState, CpuLimiter};
+use mainstay_wire::grpc::{self, Body, RequestBody};
+use mainstay_wire::http::{builder, limit_of_hyper};
+use mainstay_wire::socket::Socket;
+use mainstay_wire::write_buffer::{Switch, WriteBuffer};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::sleep;
 use tracing::Instrument;
@@ -23,14 +29,8 @@ use crate::dispatch::{self, header_bytes};
 use crate::gateway::UpgradeTask;
 use crate::http::{self, Listener, Protocols};
 use crate::limits::DEPARTURE_TIME;
-use crate::logins::credentials::{CertificateName, ClientAddress};
 use crate::outcome::CallWrites;
 use crate::spans::LocalAddress;
-use crate::wire::budget::{ActiveRequest, ConnectionExecutor, ConnectionState, CpuLimiter};
-use crate::wire::grpc::{self, Body, RequestBody};
-use crate::wire::http::{builder, limit_of_hyper};
-use crate::wire::socket::Socket;
-use crate::wire::write_buffer::{Switch, WriteBuffer};
 
 /// The API of one member. Cloning is cheap.
 #[derive(Clone)]

@@ -20,9 +20,10 @@ pub use requests::{
     compact, delete_range, lease, lease_grant, put, range, range_stream, txn, watch,
 };
 
+use mainstay_wire::grpc::ActiveSpan;
+
 use crate::limits::TRACE_HEADER_BYTES;
 use crate::rights::Rpc;
-use crate::wire::grpc::ActiveSpan;
 
 /// The instrumentation scope of all spans.
 const SCOPE: &str = "mainstay";

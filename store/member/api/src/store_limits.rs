@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use mainstay_apply::{Tenant, limit};
+use mainstay_admission::limits::STREAM_BYTES;
+use mainstay_admission::{StoreLimit, limit};
+use mainstay_apply::Tenant;
 use mainstay_proto::etcdserverpb::{AlarmMember, AlarmType};
 use tokio::time::sleep;
 
-use crate::admission::StoreLimit;
-use crate::admission::limits::STREAM_BYTES;
 use crate::context::Context;
 use crate::error::Error;
 

@@ -77,7 +77,7 @@ pub use read::{is_read_only, read_txn};
 pub use rehearsal::rehearse;
 pub use request_counts::{Operation, RequestCount, RequestCounts};
 pub use response_reads::Incomplete;
-pub use settings::{DEFAULT_STORE_NAME, STORES_MAX, StoreRefusal, check_settings, limit};
+pub use settings::{DEFAULT_STORE_NAME, STORES_MAX, StoreRefusal, check_settings};
 pub use tenant::{Tenant, TenantOptions};
 pub use tenants::Tenants;
 pub use waiters::Waiters;

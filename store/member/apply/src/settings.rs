@@ -44,14 +44,6 @@ pub enum StoreRefusal {
     NoRefill,
 }
 
-/// A limit of the settings as a number.
-pub fn limit(setting: i64) -> usize {
-    usize::try_from(setting)
-        .ok()
-        .filter(|limit| *limit > 0)
-        .unwrap_or(usize::MAX)
-}
-
 /// Checks what does not depend on other stores. A name can be used as the name of a file.
 pub fn check_settings(settings: &StoreSettings) -> Result<(), StoreRefusal> {
     let is_label = |label: &str| {

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use mainstay_admission::{StoreState, limit};
 use mainstay_auth::Auth;
 use mainstay_lease::Leases;
 use mainstay_mvcc::{DEFAULT_STORE, Store, Writer};
@@ -22,7 +23,7 @@ use parking_lot::RwLock;
 use tokio::sync::watch;
 use tracing::Span;
 
-use crate::{Error, alarm::Alarms, settings::limit};
+use crate::{Error, alarm::Alarms};
 
 /// The hub of each store but the default store keeps this much of the recent events, and of the history.
 const RING_BYTES: usize = 512 << 10;
@@ -85,6 +86,16 @@ struct State {
     version: u64,
     settings: Arc<StoreSettings>,
     span: Span,
+}
+
+impl StoreState for Tenant {
+    fn settings(&self) -> Arc<StoreSettings> {
+        Tenant::settings(self)
+    }
+
+    fn applied_work(&self) -> u64 {
+        self.work()
+    }
 }
 
 impl Tenant {

@@ -67,7 +67,7 @@ pub struct Parts {
     pub applied_state: AppliedState,
     pub waiters: Waiters,
     /// The queues of entries follow its limit.
-    pub memory: mainstay_threads::memory::Memory,
+    pub memory: mainstay_admission::memory::Memory,
     pub peer_listeners: Vec<PeerListener>,
     /// Connects to the other members.
     pub dialler: Dialler,

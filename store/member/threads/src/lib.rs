@@ -10,14 +10,11 @@
 //!   thread.
 //! - [`tick`] lets the periodic tasks of a thread share their wake-ups.
 //!
-//! [`ClientThreads`] and [`TaskThread`] run async tasks. A [`Pool`] runs work that blocks. A [`FairPool`]
-//! divides threads or memory between the stores, and [`memory`] is the one budget of a member.
+//! [`ClientThreads`] and [`TaskThread`] run async tasks. A [`Pool`] runs work that blocks.
 
 mod clients;
-mod fair_pool;
 #[cfg(test)]
 mod interleavings;
-pub mod memory;
 mod own_task;
 mod pool;
 mod priority;
@@ -31,7 +28,6 @@ mod wake;
 mod work;
 
 pub use clients::{ClientThreads, ConnectionSpawner};
-pub use fair_pool::{FairPool, Owner, Permit, Rank};
 pub use own_task::run_in_own_task;
 pub use pool::Pool;
 pub use priority::use_normal_priority;

@@ -3,9 +3,9 @@
 use std::sync::Weak;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use mainstay_admission::memory::Grant;
 use mainstay_mvcc::Change;
 use mainstay_proto::mvccpb::KeyValue;
-use mainstay_threads::memory::Grant;
 use parking_lot::Mutex;
 use prost::{
     Message,

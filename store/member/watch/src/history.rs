@@ -11,11 +11,11 @@ use std::{
     },
 };
 
-use mainstay_mvcc::Store;
-use mainstay_threads::{
+use mainstay_admission::{
     Owner, Rank,
     memory::{Account, Grant, Loan, SHORT_BYTES},
 };
+use mainstay_mvcc::Store;
 
 use crate::{
     Options,

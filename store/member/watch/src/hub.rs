@@ -7,11 +7,11 @@ use std::{
     time::Duration,
 };
 
-use mainstay_mvcc::{Change, DEFAULT_STORE, KeyFilter, Store};
-use mainstay_threads::{
+use mainstay_admission::{
     Owner,
     memory::{Account, SHORT_BYTES},
 };
+use mainstay_mvcc::{Change, DEFAULT_STORE, KeyFilter, Store};
 
 use crate::{
     HeaderIds, Options, Stats, Stream, StreamControl, event,

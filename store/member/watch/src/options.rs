@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use mainstay_threads::{FairPool, memory::Memory};
+use mainstay_admission::{FairPool, memory::Memory};
 
 /// The memory of a read counts only after it, so only this many run at once.
 const READERS: usize = 8;

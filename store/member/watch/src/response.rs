@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use mainstay_admission::memory::{Grant, SHORT_BYTES};
 use mainstay_proto::etcdserverpb::{ResponseHeader, WatchResponse};
-use mainstay_threads::memory::{Grant, SHORT_BYTES};
 use prost::Message;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
@@ -299,7 +299,7 @@ fn count_fitting(events: &[Collected], mut size: usize, limit: usize) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use mainstay_threads::{Owner, memory::Account};
+    use mainstay_admission::{Owner, memory::Account};
 
     use super::*;
 

@@ -15,7 +15,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use mainstay_threads::memory::{Grant, Loan, SHORT_BYTES};
+use mainstay_admission::memory::{Grant, Loan, SHORT_BYTES};
 use tokio::{sync::mpsc, time::Instant};
 use tracing::error;
 

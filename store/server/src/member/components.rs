@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use anyhow::{Context as _, Result};
+use mainstay_admission::memory::Memory;
 use mainstay_apply::{AppliedState, Applier, ApplyOptions, TenantOptions, Waiters};
 use mainstay_mvcc::Store;
 use mainstay_raft::{
     Dialler, Identity, InitialCluster, LogCompactionLimits, PeerListener, Removal,
 };
-use mainstay_threads::memory::Memory;
 use mainstay_wal::Wal;
 use mainstay_watch::HeaderIds;
 

@@ -121,7 +121,7 @@ pub fn check_separate(settings: &Settings) -> Result<()> {
 }
 
 /// The limits of the API that flags can change.
-pub fn limits(settings: &Settings, memory: mainstay_threads::memory::Memory) -> Limits {
+pub fn limits(settings: &Settings, memory: mainstay_admission::memory::Memory) -> Limits {
     Limits {
         request_bytes: settings.max_request_bytes,
         memory,

@@ -54,20 +54,29 @@ const STORE_CRATES: &[(&str, &str)] = &[
     ("member/mvcc", "durable proto rocksdb"),
     ("member/lease", "mvcc proto"),
     ("member/auth", "mvcc proto"),
-    ("member/watch", "mvcc proto threads"),
-    ("member/apply", "mvcc lease auth watch proto threads"),
+    ("member/admission", "proto"),
+    ("member/wire", "admission proto threads transport"),
+    ("member/watch", "admission mvcc proto threads"),
+    (
+        "member/apply",
+        "admission mvcc lease auth watch proto threads",
+    ),
     ("member/snapshot", "apply bbolt mvcc lease auth proto"),
     (
         "member/raft",
-        "durable intent transport wal apply mvcc lease auth watch proto threads",
+        "admission durable intent transport wal apply mvcc lease auth watch proto threads",
+    ),
+    (
+        "member/logins",
+        "admission apply auth mvcc threads transport",
     ),
     (
         "member/api",
-        "raft snapshot intent transport apply mvcc lease auth watch proto threads",
+        "admission logins wire raft snapshot intent transport apply mvcc lease auth watch proto threads",
     ),
     (
         "server",
-        "api archive bucket cli client connect doctor durable values intent migrate raft snapshot transport wal apply mvcc lease auth watch proto threads",
+        "admission api archive bucket cli client connect doctor durable values intent migrate raft snapshot transport wal apply mvcc lease auth watch proto threads",
     ),
 ];
 
@@ -222,7 +231,16 @@ fn the_planner_depends_on_no_io_crate() -> Result<()> {
 
 #[test]
 fn state_machine_and_log_depend_on_no_network_crate() -> Result<()> {
-    let names = ["wal", "mvcc", "lease", "auth", "watch", "apply", "snapshot"];
+    let names = [
+        "admission",
+        "wal",
+        "mvcc",
+        "lease",
+        "auth",
+        "watch",
+        "apply",
+        "snapshot",
+    ];
     let network = ["tonic", "hyper", "http", "axum", "tower"];
     forbid("store/member", &names, &network)
 }

@@ -73,7 +73,7 @@ fn a_rule_about_a_missing_folder_fails() {
 }
 
 #[test]
-fn only_api_and_client_use_grpc_codes_and_error_texts() -> Result<()> {
+fn only_api_wire_and_client_use_grpc_codes_and_error_texts() -> Result<()> {
     let words = [
         "tonic::Code",
         " Code::",
@@ -81,25 +81,13 @@ fn only_api_and_client_use_grpc_codes_and_error_texts() -> Result<()> {
         "tonic::Status",
         "\"etcdserver: ",
     ];
-    let why = "only store/member/api and store/client may use gRPC codes and etcd's error texts";
+    let why = "only store/member/api, store/member/wire and store/client may use gRPC codes and etcd's error texts";
     forbid(
         &words,
         why,
         &["store", "operator"],
-        &["store/member/api", "store/client"],
+        &["store/member/api", "store/member/wire", "store/client"],
     )
-}
-
-#[test]
-fn the_wire_layer_uses_no_service() -> Result<()> {
-    let words = [
-        "crate::services",
-        "crate::context",
-        "crate::dispatch",
-        "mainstay_raft",
-    ];
-    let why = "the wire layer is below the services";
-    forbid(&words, why, &["store/member/api/src/wire"], &[])
 }
 
 #[test]
@@ -257,7 +245,7 @@ fn the_options_of_an_open_rocksdb_never_change() -> Result<()> {
 fn what_stores_share_is_a_fair_pool() -> Result<()> {
     let with_own_limit = [
         // Its queues are served in turn.
-        "store/member/api/src/logins/hashing_queues.rs",
+        "store/member/logins/src/hashing_queues.rs",
         // Only peers and the host use these.
         "store/member/raft/src/corruption/hasher.rs",
         "store/member/raft/src/handler/appends.rs",
@@ -269,12 +257,14 @@ fn what_stores_share_is_a_fair_pool() -> Result<()> {
     ];
     let crates = [
         "store/member/api/src",
+        "store/member/logins/src",
+        "store/member/wire/src",
         "store/member/raft/src",
         "store/member/watch/src",
     ];
     forbid(
         &["Semaphore::"],
-        "use mainstay_threads::FairPool",
+        "use mainstay_admission::FairPool",
         &crates,
         &with_own_limit,
     )

@@ -3,11 +3,11 @@
 use jiff::Timestamp;
 use mainstay_apply::describe::Text;
 use mainstay_apply::{EndedLease, Tenant};
+use mainstay_logins::credentials::Credentials;
 use serde::Serialize;
 use tonic::{Code, Status};
 
 use crate::context::Context;
-use crate::logins::credentials::Credentials;
 
 #[derive(Default, Serialize)]
 pub struct Line {

@@ -2,6 +2,7 @@
 
 use mainstay_apply::Outcome;
 use mainstay_auth::Caller;
+use mainstay_logins::credentials::Credentials;
 use mainstay_proto::entry::command::Body;
 use mainstay_proto::etcdserverpb::request_op::Request;
 use mainstay_proto::etcdserverpb::response_op::Response;
@@ -13,7 +14,6 @@ use tonic::Status;
 use super::AuditLog;
 use super::line::{Key, Line, escaped};
 use crate::context::Context;
-use crate::logins::credentials::Credentials;
 
 /// Dropping it before its end logs an unknown outcome.
 pub struct AuditedWrite<'a> {

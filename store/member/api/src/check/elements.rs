@@ -1,10 +1,10 @@
 //! Counts the elements of a message before it is decoded. An empty operation has 2 bytes in the
 //! encoded message and about 100 after decoding, so 2 MiB could become 100 MiB.
 
+use mainstay_wire::grpc::ElementCounter;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
 use crate::error::Error;
-use crate::wire::grpc::ElementCounter;
 
 /// The elements of a message below this size are not counted: such a message is small even after decoding.
 const COUNTED_FROM_BYTES: usize = 1024;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use mainstay_threads::memory::{Division, Usage};
+use mainstay_admission::memory::{Division, Usage};
+use mainstay_wire::budget::Budget;
 
 use super::{Context, Shared};
-use crate::wire::budget::Budget;
 
 /// RocksDB has up to this many write buffers.
 const WRITE_BUFFERS: usize = 4;
@@ -50,7 +50,7 @@ impl Context {
         self.limits.memory.reclaim();
     }
 
-    /// Call this once in each [`mainstay_threads::memory::INTERVAL`], on a thread that may block.
+    /// Call this once in each [`mainstay_admission::memory::INTERVAL`], on a thread that may block.
     pub fn divide_memory(&self, observed: Observed) -> Division {
         let (memory, sizes) = (&self.limits.memory, observed.sizes);
         let (tenants, store) = (self.applied_state.tenants(), self.store());

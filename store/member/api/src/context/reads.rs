@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
+use mainstay_admission::limits::STORE_LATE_READ_TIME;
+use mainstay_admission::memory::Grant;
+use mainstay_admission::{Payer, Permit, Turns};
 use mainstay_apply::Outcome;
 use mainstay_mvcc::{Store, work::ReadMemory};
-use mainstay_threads::memory::Grant;
-use mainstay_threads::{Permit, cpu_time, run_in_own_task};
+use mainstay_threads::{cpu_time, run_in_own_task};
 use tonic::Status;
 
 use super::Context;
 use super::response_memory::{Attempt, Reserved, ResponseLimits};
-use crate::admission::limits::STORE_LATE_READ_TIME;
-use crate::admission::{Payer, Turns};
 use crate::error::Error;
 
 impl Context {

@@ -4,14 +4,14 @@ use std::cell::{Cell, RefCell};
 use std::sync::Weak;
 
 use bytes::Bytes;
+use mainstay_admission::memory::{Account, Grant, SHORT_BYTES};
+use mainstay_admission::{Owner, Rank};
 use mainstay_mvcc::{Error as StoreError, ListFormat, Store, work::ReadMemory};
-use mainstay_threads::memory::{Account, Grant, SHORT_BYTES};
-use mainstay_threads::{Owner, Rank};
+use mainstay_wire::budget::RequestGrant;
 use tonic::Status;
 
 use crate::error::Error;
 use crate::limits::INLINE_RESPONSE_BYTES;
-use crate::wire::budget::RequestGrant;
 
 /// A response is in memory twice while it is encoded.
 const COPIES: usize = 2;
@@ -378,7 +378,7 @@ mod tests {
 
     #[test]
     fn unread_responses_delay_only_their_own_store() {
-        let memory = mainstay_threads::memory::Memory::new(240 * MIB);
+        let memory = mainstay_admission::memory::Memory::new(240 * MIB);
         let [a, b, host] = [Owner::Store(1), Owner::Store(2), Owner::Host]
             .map(|owner| ResponseLimits::new(Account::new(&memory, owner)));
         assert_eq!(

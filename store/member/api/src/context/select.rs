@@ -3,16 +3,15 @@
 use std::sync::Arc;
 
 use http::{Extensions, HeaderMap, HeaderName};
+use mainstay_admission::{Owner, Share};
 use mainstay_apply::{DEFAULT_STORE_NAME, FormerStore, Tenant, Tenants};
+use mainstay_logins::credentials::Credentials;
 use mainstay_mvcc::Format;
-use mainstay_threads::Owner;
 use tonic::Status;
 
 use super::shared::{StoreParts, event_bytes};
 use super::{Context, ResponseLimits};
-use crate::admission::Share;
 use crate::error::Error;
-use crate::logins::credentials::Credentials;
 use crate::metadata::RequestMetadata;
 use crate::rights::{Rpc, Scope};
 

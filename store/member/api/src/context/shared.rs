@@ -7,33 +7,32 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
+use mainstay_admission::limits::{
+    LEASE_CALLS, STORE_LEASE_CALLS, STORE_WRITE_PERMITS, WRITE_PERMITS,
+};
+use mainstay_admission::{FairPool, RefusalCounters, Share};
 use mainstay_apply::{AppliedState, Tenant};
+use mainstay_logins::{LoginSettings, Logins};
 use mainstay_raft::Node;
-use mainstay_threads::{ConnectionSpawner, FairPool, Pool, cores, names};
+use mainstay_threads::{ConnectionSpawner, Pool, cores, names};
 use mainstay_transport::Tls;
+use mainstay_wire::budget::{Budget, EventBytes};
+use mainstay_wire::grpc::CallMetrics;
+use mainstay_wire::http::access::HttpAccess;
+use mainstay_wire::http::page_cache::PageCache;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::{Observed, STORAGE_VERSION};
-use crate::admission::RefusalCounters;
-use crate::admission::Share;
-use crate::admission::limits::{
-    LEASE_CALLS, STORE_LEASE_CALLS, STORE_WRITE_PERMITS, WRITE_PERMITS,
-};
 use crate::audit::AuditLog;
 use crate::http::member::feed::MemberFeed;
 use crate::limits::{CONCURRENT_BACKUPS, Limits, SCAN_THREADS_MAX, SCAN_THREADS_MIN};
 use crate::load::{Meter, SAMPLES_MAX};
-use crate::logins::{LoginSettings, Logins};
 use crate::metrics::{ServiceMetrics, StorageMetrics};
 use crate::rights;
 use crate::services::archive::Readers;
 use crate::spans::Spans;
-use crate::wire::budget::{Budget, EventBytes};
-use crate::wire::grpc::CallMetrics;
-use crate::wire::http::access::HttpAccess;
-use crate::wire::http::page_cache::PageCache;
 
 /// The default quota, as in etcd.
 const QUOTA_BYTES: i64 = 2 << 30;

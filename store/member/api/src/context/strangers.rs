@@ -4,10 +4,10 @@
 //! unauthenticated clients, and it writes nothing to the log.
 
 use mainstay_auth::Caller;
+use mainstay_logins::credentials::Credentials;
 
 use super::{Context, Permit};
 use crate::error::Error;
-use crate::logins::credentials::Credentials;
 use crate::metadata::RequestMetadata;
 
 impl Context {

@@ -4,29 +4,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use futures::{FutureExt as _, StreamExt};
-use mainstay_apply::Tenant;
-use mainstay_proto::admin::StoreSettings;
-use mainstay_threads::{Permit, memory::Grant};
+use mainstay_admission::limits::{STREAM_BYTES, WAITING_CALL_BYTES};
+use mainstay_admission::{Held, Permit, Turns, memory::Grant};
+use mainstay_wire::grpc::{MessageStream, Piece};
 
 use super::Context;
-use crate::admission::limits::{STREAM_BYTES, WAITING_CALL_BYTES};
-use crate::admission::{Held, StoreState, Turns};
 use crate::error::Error;
 use crate::rights::{Method, Rpc, RpcKind};
-use crate::wire::grpc::{MessageStream, Piece};
 
 /// This much of a watch response passes in one turn. With a turn for each piece, all streams would finish last.
 const PREPAID_BYTES: usize = 2 << 20;
-
-impl StoreState for Tenant {
-    fn settings(&self) -> Arc<StoreSettings> {
-        Tenant::settings(self)
-    }
-
-    fn applied_work(&self) -> u64 {
-        self.work()
-    }
-}
 
 /// Counts a call or a watch of a store until it is dropped.
 #[derive(Default)]

@@ -9,21 +9,21 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use mainstay_apply::{Outcome, Shape, Tenant, limit};
+use mainstay_admission::limits::{
+    STORE_ALLOWANCE_MIN, STORE_WRITE_PERMIT_BYTES, STORE_WRITE_PERMITS,
+};
+use mainstay_admission::{Payer, Permit, Turns, limit};
+use mainstay_apply::{Outcome, Shape, Tenant};
 use mainstay_auth::{Caller, Registry};
 use mainstay_mvcc::work;
 use mainstay_proto::entry::command::Body;
 use mainstay_raft::WriteError;
-use mainstay_threads::{Permit, client_task};
+use mainstay_threads::client_task;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use super::Context;
-use crate::admission::limits::{
-    STORE_ALLOWANCE_MIN, STORE_WRITE_PERMIT_BYTES, STORE_WRITE_PERMITS,
-};
-use crate::admission::{Payer, Turns};
 use crate::error::Error;
 use crate::outcome::CallWrites;
 

@@ -9,29 +9,29 @@ use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt};
 use http::{Extensions, HeaderMap, Request, Response};
+use mainstay_admission::limits::WAITING_CALL_BYTES;
 use mainstay_auth::Caller;
+use mainstay_logins::credentials::Credentials;
 use mainstay_proto::admin::ReplayRequest;
+use mainstay_wire::budget::{ClientClass, ConnectionState, names};
+use mainstay_wire::grpc::{
+    self, Body, Call, Encoding, IncomingBody, MessageReader, MessageStream, Piece, Reply,
+    RequestLimits, RequestSize,
+};
+use mainstay_wire::limits::{HEADER_BYTES, UNAUTHENTICATED_MESSAGE_BYTES};
 use prost::Message;
 use tonic::{Code, Status};
 
 use super::admit;
 use super::request_log::{LoggedRequest, UnaryCall, log_refusal};
-use crate::admission::limits::WAITING_CALL_BYTES;
 use crate::check::CountMode;
 use crate::context::{Context, OpenCall, Reserved};
 use crate::error::Error;
 use crate::load::OpenStream;
-use crate::logins::credentials::Credentials;
 use crate::metadata::RequestMetadata;
 use crate::outcome::CallWrites;
 use crate::rights::{Method, Right, Rpc};
 use crate::services::{auth_monitor::AuthMonitor, large_response, watch};
-use crate::wire::budget::{ClientClass, ConnectionState, names};
-use crate::wire::grpc::{
-    self, Body, Call, Encoding, IncomingBody, MessageReader, MessageStream, Piece, Reply,
-    RequestLimits, RequestSize,
-};
-use crate::wire::limits::{HEADER_BYTES, UNAUTHENTICATED_MESSAGE_BYTES};
 
 pub struct GrpcRequest<B> {
     pub context: Arc<Context>,

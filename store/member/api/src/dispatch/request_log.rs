@@ -10,7 +10,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use mainstay_apply::describe::Text;
+use mainstay_logins::credentials::Credentials;
 use mainstay_proto::admin::Load;
+use mainstay_wire::budget::{log_limit, names};
+use mainstay_wire::grpc::Reply;
 use tonic::Status;
 use tracing::Level;
 
@@ -18,10 +21,7 @@ use crate::audit::Line;
 use crate::context::Context;
 use crate::error::Error;
 use crate::load;
-use crate::logins::credentials::Credentials;
 use crate::rights::{Method, Rpc};
-use crate::wire::budget::{log_limit, names};
-use crate::wire::grpc::Reply;
 use content::Content;
 
 /// The errors for a client that has no permission, or no valid credentials.

@@ -1,13 +1,13 @@
 //! Converts the errors of other crates to those that clients receive.
 
+use mainstay_admission::Refusal as TurnRefusal;
 use mainstay_apply::{ApplyError, StoreRefusal};
+use mainstay_logins::Error as LoginError;
 use mainstay_raft::{
     Doubt, LeaseError, MembershipRefusal, ReadError, Refusal, TransferError, WriteError,
 };
 
 use super::Error;
-use crate::admission::Refusal as TurnRefusal;
-use crate::logins::Error as LoginError;
 
 impl From<mainstay_mvcc::Error> for Error {
     fn from(error: mainstay_mvcc::Error) -> Error {

@@ -10,6 +10,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::Stream;
 use http::{Extensions, HeaderMap, Request, Response};
+use mainstay_logins::credentials::{CertificateName, ClientAddress, LoggedName};
+use mainstay_wire::budget::ConnectionState;
+use mainstay_wire::grpc::{Body, Disconnected, RequestBody};
+use mainstay_wire::json::headers;
+use mainstay_wire::json::{self, MessageTypes};
 use parking_lot::Mutex;
 use prost_reflect::MessageDescriptor;
 use tokio::time::{Instant, sleep_until};
@@ -22,13 +27,8 @@ use crate::context::Context;
 use crate::dispatch;
 use crate::error::Error;
 use crate::limits::INLINE_JSON_BYTES;
-use crate::logins::credentials::{CertificateName, ClientAddress, LoggedName};
 use crate::outcome::CallWrites;
 use crate::rights::{Rpc, RpcKind};
-use crate::wire::budget::ConnectionState;
-use crate::wire::grpc::{Body, Disconnected, RequestBody};
-use crate::wire::json::headers;
-use crate::wire::json::{self, MessageTypes};
 
 /// The messages of a response as JSON, followed by an error if the call fails.
 pub type ObjectStream = Pin<Box<dyn Stream<Item = Result<Part, Status>> + Send>>;

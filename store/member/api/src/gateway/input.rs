@@ -8,18 +8,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::{FutureExt, Stream, StreamExt};
 use http::{Extensions, HeaderMap};
+use mainstay_wire::budget::{
+    ClientClass, ConnectionState, RequestGrant, RequestMemory, decoded_bytes, names,
+};
+use mainstay_wire::grpc::Disconnected;
+use mainstay_wire::json::object_splitter::ObjectSplitter;
+use mainstay_wire::limits::{STALLED_REQUEST_TIME, UNAUTHENTICATED_MESSAGE_BYTES};
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use crate::context::Context;
 use crate::dispatch;
 use crate::error::Error;
-use crate::wire::budget::{
-    ClientClass, ConnectionState, RequestGrant, RequestMemory, decoded_bytes, names,
-};
-use crate::wire::grpc::Disconnected;
-use crate::wire::json::object_splitter::ObjectSplitter;
-use crate::wire::limits::{STALLED_REQUEST_TIME, UNAUTHENTICATED_MESSAGE_BYTES};
 
 /// The body of a request in chunks, or an error if the client disconnects.
 pub type TextStream = Pin<Box<dyn Stream<Item = Result<Bytes, Disconnected>> + Send>>;
@@ -107,7 +107,7 @@ impl JsonInput {
     /// object is no longer in use.
     pub async fn next(&mut self) -> Result<Option<Bytes>, InputError> {
         loop {
-            let object = self.splitter.next().inspect_err(|status| {
+            let object = self.splitter.next_object().inspect_err(|status| {
                 if status.code() == Code::ResourceExhausted {
                     let connection = self.memory.connection();
                     connection.count_refusal(names::MAX_REQUEST_BYTES);
@@ -129,7 +129,7 @@ impl JsonInput {
             }
             match self.next_chunk().await? {
                 Some(chunk) => {
-                    let bytes = self.splitter.len() + chunk.len();
+                    let bytes = self.splitter.buffered_bytes() + chunk.len();
                     if bytes > UNAUTHENTICATED_MESSAGE_BYTES {
                         self.count_incomplete(bytes).await?;
                     }
@@ -150,7 +150,8 @@ impl JsonInput {
             None => {
                 // Like in gRPC calls, the memory of a short request is counted only if the server
                 // must wait for the rest of it.
-                self.count_incomplete(self.splitter.len()).await?;
+                self.count_incomplete(self.splitter.buffered_bytes())
+                    .await?;
                 self.wait_for_chunk().await?
             }
         };
@@ -164,7 +165,7 @@ impl JsonInput {
             self.memory.poll_slow_upload(cx);
             self.text.poll_next_unpin(cx)
         });
-        if self.client_can_pause && self.splitter.len() == 0 {
+        if self.client_can_pause && self.splitter.buffered_bytes() == 0 {
             return Ok(next.await);
         }
         timeout(STALLED_REQUEST_TIME, next).await.map_err(|_| {

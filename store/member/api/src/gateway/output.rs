@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::Response;
-use mainstay_threads::{Rank, memory::Grant};
+use mainstay_admission::{Rank, memory::Grant};
+use mainstay_wire::grpc::Body;
+use mainstay_wire::grpc::ResponseReader;
+use mainstay_wire::json::Writer;
 use prost_reflect::MessageDescriptor;
 use tokio::time::{Instant, timeout};
 use tonic::Status;
 
 use crate::context::{Context, Reserved};
 use crate::limits::INLINE_JSON_BYTES;
-use crate::wire::grpc::Body;
-use crate::wire::grpc::ResponseReader;
-use crate::wire::json::Writer;
 
 /// A part is in memory as protobuf, and about twice as long as JSON.
 const COPIES: usize = 3;

@@ -82,8 +82,12 @@ const ROUTES: &[(&str, Method)] = &[
 
 #[cfg(test)]
 mod tests {
+    use mainstay_proto::etcdserverpb::{TxnRequest, request_op::Request};
+    use mainstay_wire::grpc::PREFIX_BYTES;
+    use mainstay_wire::json::{MessageTypes, to_message};
+    use prost::Message;
+
     use super::*;
-    use crate::wire::json::MessageTypes;
 
     #[test]
     fn every_rpc_except_range_stream_has_a_path() {
@@ -105,5 +109,21 @@ mod tests {
             );
         }
         assert!(find("kv/range/").is_none());
+    }
+
+    #[test]
+    fn a_txn_of_the_maximum_depth_is_read() {
+        let mut text = r#"{"success":[{"request_put":{"key":"YQ=="}}]}"#.to_owned();
+        for _ in 1..mainstay_apply::TXN_DEPTH_MAX {
+            text = format!(r#"{{"success":[{{"request_txn":{text}}}]}}"#);
+        }
+        let types = MessageTypes::of_method("etcdserverpb.KV", "Txn").unwrap();
+        let message = to_message(text.as_bytes(), types.request).unwrap();
+        let (mut txn, mut depth) = (TxnRequest::decode(&message[PREFIX_BYTES..]).unwrap(), 1);
+        while let Some(Request::RequestTxn(inner)) = txn.success.pop().and_then(|op| op.request) {
+            txn = inner;
+            depth += 1;
+        }
+        assert_eq!(depth, mainstay_apply::TXN_DEPTH_MAX);
     }
 }

@@ -12,6 +12,11 @@ use bytes::Bytes;
 use futures::{SinkExt, StreamExt};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 use hyper_util::rt::TokioIo;
+use mainstay_wire::budget::{ConnectionState, UnreadBytes, names};
+use mainstay_wire::grpc::Body;
+use mainstay_wire::json::errors;
+use mainstay_wire::limits::UNAUTHENTICATED_MESSAGE_BYTES;
+use mainstay_wire::websocket::{Meter, MeteredIo};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
@@ -34,11 +39,6 @@ use super::output::Part;
 use crate::context::Context;
 use crate::dispatch;
 use crate::limits::{WEBSOCKET_BUFFER_BYTES, WEBSOCKET_FRAME_BYTES};
-use crate::wire::budget::{ConnectionState, UnreadBytes, names};
-use crate::wire::grpc::Body;
-use crate::wire::json::errors;
-use crate::wire::limits::UNAUTHENTICATED_MESSAGE_BYTES;
-use crate::wire::websocket::{Meter, MeteredIo};
 
 /// The task that serves a websocket after the handshake. `None` if no client has asked for one.
 pub type UpgradeTask = Arc<Mutex<Option<Pin<Box<dyn Future<Output = ()> + Send>>>>>;
@@ -134,7 +134,7 @@ fn accept_key(headers: &HeaderMap) -> Result<HeaderValue, Status> {
     match (version, key) {
         (Some(version), Some(key)) if version.as_bytes() == VERSION => {
             HeaderValue::from_str(&derive_accept_key(key.as_bytes()))
-                .map_err(crate::wire::json::invalid_request)
+                .map_err(mainstay_wire::json::invalid_request)
         }
         _ => Err(Status::new(
             Code::InvalidArgument,

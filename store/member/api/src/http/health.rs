@@ -2,10 +2,10 @@
 
 use http::{Method, Response, StatusCode};
 use mainstay_proto::etcdserverpb::{AlarmMember, AlarmType};
+use mainstay_wire::grpc::{Body, text};
 
 use super::{query_values, readyz, refuse_unless_get};
 use crate::context::Context;
-use crate::wire::grpc::{Body, text};
 
 /// Fails if any member has an alarm, if there is no leader, or if a read fails. Alarms that are named
 /// in the query parameter `exclude` are ignored. With `serializable=true`, no leader is needed, and the

@@ -12,12 +12,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, Response, header};
+use mainstay_logins::credentials::ClientAddress;
+use mainstay_wire::grpc::Body;
 use serde_json::{Value, json};
 
 use super::{query_values, refuse_unless_get};
 use crate::context::Context;
-use crate::logins::credentials::ClientAddress;
-use crate::wire::grpc::Body;
 
 /// A member that has data in the data directory but is not running.
 #[derive(Clone, Debug)]

@@ -24,10 +24,10 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use bytes::Bytes;
 use flate2::{Compression, bufread::GzEncoder};
 use http::{HeaderMap, HeaderValue, Response, header};
+use mainstay_wire::grpc::Body;
 
 use crate::context::Context;
 use crate::metrics::MetricsText;
-use crate::wire::grpc::Body;
 
 const CONTENT_TYPE: HeaderValue =
     HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8; escaping=underscores");

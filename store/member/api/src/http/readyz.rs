@@ -3,12 +3,12 @@
 use http::{Method, Response, StatusCode};
 use mainstay_intent::reason::Cause;
 use mainstay_proto::etcdserverpb::{AlarmType, RangeRequest};
+use mainstay_wire::grpc::{Body, text};
 
 use super::{query_values, refuse_unless_get};
 use crate::context::Context;
 use crate::error::Error;
 use crate::metrics::{CHECKS, Check, CheckTest};
-use crate::wire::grpc::{Body, text};
 
 /// The checks that a path selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

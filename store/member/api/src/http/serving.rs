@@ -2,12 +2,12 @@
 
 use http::{Method, Request, Response, StatusCode};
 use mainstay_apply::DEFAULT_STORE_NAME;
+use mainstay_logins::credentials::CertificateName;
+use mainstay_wire::grpc::{Body, text};
 
 use super::may_be_former_tenant;
 use super::readyz::{self, CheckSelection};
 use crate::context::Context;
-use crate::logins::credentials::CertificateName;
-use crate::wire::grpc::{Body, text};
 
 pub const PATH: &str = "/serving";
 

@@ -1,11 +1,11 @@
 //! `/debug/vars`: the variables that Go's expvar shows for etcd, for tools that read them.
 
 use http::{HeaderValue, Method, Response, header};
+use mainstay_wire::grpc::Body;
 use serde_json::{Value, json};
 
 use super::{metrics::process, refuse_unless_get};
 use crate::context::Context;
-use crate::wire::grpc::Body;
 
 /// Flags with secret values. `--discovery-user` can contain a password after a colon.
 const SECRET_FLAGS: [&str; 2] = ["discovery-password", "discovery-user"];

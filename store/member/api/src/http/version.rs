@@ -1,10 +1,10 @@
 //! `/version`: the etcd version that this server reports, and the cluster version.
 
 use http::{HeaderValue, Method, Response, header};
+use mainstay_wire::grpc::Body;
 
 use super::refuse_unless_get;
 use crate::context::{Context, SERVER_VERSION};
-use crate::wire::grpc::Body;
 
 pub fn respond(context: &Context, method: &Method) -> Response<Body> {
     if let Some(refusal) = refuse_unless_get(method) {

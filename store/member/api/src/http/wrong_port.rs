@@ -3,12 +3,12 @@
 use std::net::SocketAddr;
 
 use http::{Request, Response, StatusCode, Version};
+use mainstay_logins::credentials::ClientAddress;
+use mainstay_wire::grpc::{self, Body};
 use tonic::Status;
 
 use crate::dispatch::is_grpc;
 use crate::http::{Listener, Protocols};
-use crate::logins::credentials::ClientAddress;
-use crate::wire::grpc::{self, Body};
 
 const METRICS_URL: &str = "this URL is one of --listen-metrics-urls and serves only metrics and \
     health checks: use a URL of --listen-client-urls";

@@ -1,10 +1,11 @@
 //! Checks the page of limits against the code.
 
+use mainstay_admission::limits::*;
+use mainstay_logins::limits::*;
+use mainstay_wire::budget::names;
+use mainstay_wire::limits::*;
+
 use super::*;
-use crate::admission::limits::*;
-use crate::logins::limits::*;
-use crate::wire::budget::names;
-use crate::wire::limits::*;
 
 const MIB: usize = 1 << 20;
 

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use mainstay_apply::limit;
+use mainstay_admission::limit;
 use mainstay_proto::admin::{
     ChangesRequest, ExportRequest, ProveRequest, ProveResponse, Stamp, StoreCursor,
 };
 use mainstay_proto::entry::command::Body;
 use mainstay_proto::etcdserverpb::AlarmType;
 use mainstay_snapshot::{Content, has_stamp};
+use mainstay_wire::grpc::{self, Encoding, IncomingBody, MessageReader, MessageStream};
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 use tonic::Status;
@@ -20,7 +21,6 @@ use super::snapshot;
 use crate::context::Context;
 use crate::error::Error;
 use crate::metadata::RequestMetadata;
-use crate::wire::grpc::{self, Encoding, IncomingBody, MessageReader, MessageStream};
 
 const CHANGES_BYTES_MAX: usize = 4 << 20;
 /// Compacted records wait this long for the next call of a reader.

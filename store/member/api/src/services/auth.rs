@@ -31,11 +31,12 @@ pub use users::{
     user_revoke_role,
 };
 
+use mainstay_logins::{self, NewToken, VerifiedPassword};
+
 use super::kv::wrong_outcome;
 use crate::context::Context;
 use crate::error::Error;
 use crate::header;
-use crate::logins::{self, NewToken, VerifiedPassword};
 use crate::metadata::RequestMetadata;
 
 /// The name of a user or a role is a key in a backup, which allows no longer ones.
@@ -138,7 +139,7 @@ pub async fn authenticate(
     metadata: RequestMetadata,
     mut request: AuthenticateRequest,
 ) -> Result<AuthenticateResponse, Status> {
-    let password = logins::take_password(&mut request.password);
+    let password = mainstay_logins::take_password(&mut request.password);
     let name = request.name;
     context.admin_barrier().await?;
     loop {

@@ -11,13 +11,13 @@ use std::sync::Arc;
 use futures::StreamExt;
 use mainstay_apply::PermissionCheck;
 use mainstay_auth::{Caller, Error as AuthError, Registry, User};
+use mainstay_wire::grpc::MessageStream;
 use tokio::sync::watch;
 use tonic::Status;
 
 use crate::context::Context;
 use crate::error::Error;
 use crate::metadata::RequestMetadata;
-use crate::wire::grpc::MessageStream;
 
 pub struct AuthMonitor {
     context: Arc<Context>,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use mainstay_wire::grpc::{IncomingBody, MessageReader, MessageStream};
 use prost::Message;
 use tonic::{Code, Status};
 use tonic_health::pb::{
@@ -15,7 +16,6 @@ use super::leader;
 use crate::context::Context;
 use crate::error::Error;
 use crate::metadata::RequestMetadata;
-use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
 
 pub async fn check(
     _: Arc<Context>,

@@ -15,11 +15,12 @@ use tonic::Status;
 
 use super::list::{self, List};
 pub use super::range_stream::range_stream;
+use mainstay_wire::grpc::{Encoding, Reply};
+
 use super::{large_response, range, read_txn};
 use crate::context::{Context, Reserved};
 use crate::error::Error;
 use crate::metadata::RequestMetadata;
-use crate::wire::grpc::{Encoding, Reply};
 use crate::{check, header, spans};
 
 /// The number of `DeleteRangeResponse.prev_kvs`.

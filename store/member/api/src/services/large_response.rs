@@ -1,19 +1,19 @@
 //! Encodes responses of any size: short ones on the client thread, long ones on a scan thread.
 
 use bytes::Bytes;
+use mainstay_admission::Payer;
 use mainstay_proto::etcdserverpb::{
     DeleteRangeResponse, LeaseLeasesResponse, LeaseTimeToLiveResponse, PutResponse, RangeResponse,
     TxnResponse, response_op::Response,
 };
 use mainstay_proto::mvccpb::KeyValue;
 use mainstay_proto::v3electionpb::LeaderResponse;
+use mainstay_wire::grpc::{self, Encoding};
 use prost::Message;
 use tonic::Status;
 
-use crate::admission::Payer;
 use crate::context::{Context, Reserved};
 use crate::limits::{INLINE_COMPRESSED_BYTES, INLINE_RESPONSE_BYTES};
-use crate::wire::grpc::{self, Encoding};
 
 /// The estimated size of a record in addition to its key and value.
 const RECORD_BYTES: usize = 32;

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use futures::StreamExt;
+use mainstay_wire::grpc::MessageStream;
 use tonic::Status;
 
 use crate::context::Context;
 use crate::error::Error;
 use crate::limits::LEADERLESS_ELECTION_TIMEOUTS;
 use crate::metadata::RequestMetadata;
-use crate::wire::grpc::MessageStream;
 
 /// Waits until there was no leader for three election timeouts in a row.
 pub async fn wait_until_lost(context: &Context) {

@@ -8,6 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::TryReadyChunksError;
 use futures::{FutureExt, StreamExt, TryStreamExt};
+use mainstay_admission::Payer;
+use mainstay_admission::limits::STORE_LEASE_CALLS;
 use mainstay_apply::{Outcome, PermissionCheck};
 use mainstay_auth::Access;
 use mainstay_proto::entry::{LeaseRevoke, command::Body};
@@ -17,18 +19,16 @@ use mainstay_proto::etcdserverpb::{
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use mainstay_raft::LeaseError;
+use mainstay_wire::grpc::{IncomingBody, MessageReader, MessageStream};
 use prost::Message;
 use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, sleep_until};
 use tonic::{Code, Status};
 
 use super::{kv::wrong_outcome, leader};
-use crate::admission::Payer;
-use crate::admission::limits::STORE_LEASE_CALLS;
 use crate::context::{Context, Permit, Reserved};
 use crate::error::Error;
 use crate::metadata::RequestMetadata;
-use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
 use crate::{header, spans};
 
 /// The memory and the work for one lease of a list.

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use mainstay_apply::limit;
+use mainstay_admission::{FairPool, Owner, Permit, limit, memory::Grant};
 use mainstay_mvcc::{Listing, work::ReadMemory};
-use mainstay_threads::{FairPool, Owner, Permit, client_task, memory::Grant};
+use mainstay_threads::client_task;
 use mainstay_watch::STALL_TIME;
+use mainstay_wire::budget::names;
+use mainstay_wire::grpc::{self, Encoding, PREFIX_BYTES, Piece, Reply};
 use parking_lot::Mutex;
 use tokio::{
     sync::{mpsc, watch},
@@ -19,8 +21,6 @@ use tonic::Status;
 
 use crate::context::{Context, Reserved, ResponseLimits};
 use crate::error::Error;
-use crate::wire::budget::names;
-use crate::wire::grpc::{self, Encoding, PREFIX_BYTES, Piece, Reply};
 
 /// The progress of a client shows in steps of this size.
 const STEP_BYTES: usize = 128 << 10;

@@ -6,7 +6,8 @@ mod members;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use mainstay_apply::{Quota, Tenant, limit};
+use mainstay_admission::{Payer, limit};
+use mainstay_apply::{Quota, Tenant};
 use mainstay_intent::revision_after_restore;
 use mainstay_mvcc::{Format, Store, work};
 use mainstay_proto::admin::{
@@ -18,16 +19,15 @@ use mainstay_proto::entry::{
     OpenRaised, RaiseAuthRevision, Replay, command::Body, store_change::Change,
 };
 use mainstay_snapshot::{Auth, Content};
+use mainstay_wire::grpc::{IncomingBody, MessageReader, MessageStream};
 use tonic::Status;
 
 use super::{snapshot, stores};
-use crate::admission::Payer;
 use crate::context::Context;
 use crate::error::Error;
 use crate::header;
 use crate::metadata::RequestMetadata;
 use crate::store_limits::ReachedLimits;
-use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
 
 /// A shorter replay always fits into the memory of apply.
 const COUNTED_REPLAY_BYTES: usize = 512 << 10;

@@ -4,6 +4,7 @@
 
 use mainstay_mvcc::{Store, work::ReadMemory};
 use mainstay_proto::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
+use mainstay_wire::grpc::{Encoding, Reply};
 use prost::Message;
 use tonic::Status;
 
@@ -13,7 +14,6 @@ use crate::context::{Attempt, Context, Reserved, ResponseMemory};
 use crate::error::Error;
 use crate::header;
 use crate::limits::INLINE_LIST_KEYS;
-use crate::wire::grpc::{Encoding, Reply};
 
 /// The number of `RangeResponse.kvs`.
 const KVS_FIELD: u32 = 2;

@@ -15,6 +15,7 @@ use mainstay_proto::etcdserverpb::{
     RangeRequest, RangeResponse, RangeStreamResponse, ResponseHeader,
 };
 use mainstay_proto::mvccpb::KeyValue;
+use mainstay_wire::grpc::{IncomingBody, MessageReader, MessageStream};
 use prost::Message;
 use tonic::Status;
 
@@ -24,7 +25,6 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::limits::{STREAM_CHUNK_FACTOR, STREAM_FIRST_CHUNK_KEYS};
 use crate::metadata::RequestMetadata;
-use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
 use crate::{check, header, spans};
 
 pub async fn range_stream<B: IncomingBody>(

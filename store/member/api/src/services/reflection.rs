@@ -9,8 +9,11 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body::Frame;
-use mainstay_threads::Owner;
+use mainstay_admission::Owner;
+use mainstay_logins::credentials::Credentials;
 use mainstay_transport::RemoteAddress;
+use mainstay_wire::budget::{log_limit, names};
+use mainstay_wire::grpc::{self, Body, IncomingBody};
 use parking_lot::Mutex;
 use tokio::sync::{OnceCell, oneshot};
 use tonic::body::Body as TonicBody;
@@ -20,10 +23,7 @@ use tower_service::Service;
 
 use crate::error::Error;
 use crate::limits::{CONCURRENT_REFLECTION_STREAMS, REFLECTION_REQUEST_BYTES};
-use crate::logins::credentials::Credentials;
 use crate::rights::Method;
-use crate::wire::budget::{log_limit, names};
-use crate::wire::grpc::{self, Body, IncomingBody};
 
 type ReflectionResponse =
     Pin<Box<dyn Future<Output = Result<Response<TonicBody>, Infallible>> + Send>>;
@@ -161,13 +161,13 @@ where
 #[cfg(test)]
 mod tests {
     use http_body_util::{BodyExt, Full};
+    use mainstay_wire::grpc::{Encoding, PREFIX_BYTES, encode};
     use tonic_reflection::pb::v1::{
         ServerReflectionRequest, ServerReflectionResponse,
         server_reflection_request::MessageRequest, server_reflection_response::MessageResponse,
     };
 
     use super::*;
-    use crate::wire::grpc::{Encoding, PREFIX_BYTES, encode};
 
     /// Requests the list of services, with a host name of this length.
     async fn ask(host_bytes: usize) -> Response<Body> {

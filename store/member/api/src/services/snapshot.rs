@@ -15,6 +15,7 @@ use mainstay_proto::etcdserverpb::SnapshotRequest;
 use mainstay_raft::ReadError;
 use mainstay_snapshot::{Cancel, Content, export_stream};
 use mainstay_threads::run_in_own_task;
+use mainstay_wire::grpc::{IncomingBody, MessageReader, MessageStream};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tonic::Status;
@@ -25,7 +26,6 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::limits::BACKUP_NOTICE_INTERVAL;
 use crate::metadata::RequestMetadata;
-use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
 
 /// Who confirms that a backup contains every write that was acknowledged before the call.
 #[derive(Clone, Copy, PartialEq, Eq)]

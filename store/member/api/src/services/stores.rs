@@ -19,11 +19,12 @@ use tonic::Status;
 pub use self::restore::{
     cancel_abandoned_restores, cancel_interrupted_restores, cancel_refills, restore,
 };
-use super::{kv::wrong_outcome, maintenance::alarm_name, migration::followers};
-use crate::admission::limits::{
+use mainstay_admission::limits::{
     STORE_BYTES_PER_SECOND, STORE_MEMORY_BYTES, STORE_QUOTA_BYTES, STORE_REQUESTS_PER_SECOND,
     STORE_WATCHERS,
 };
+
+use super::{kv::wrong_outcome, maintenance::alarm_name, migration::followers};
 use crate::context::Context;
 use crate::error::Error;
 use crate::metadata::RequestMetadata;

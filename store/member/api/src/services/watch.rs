@@ -10,6 +10,7 @@ use std::time::Duration;
 use mainstay_proto::error_code;
 use mainstay_proto::etcdserverpb::{WatchRequest, watch_request::RequestUnion};
 use mainstay_watch::{CancelReasons, Frame, StreamControl};
+use mainstay_wire::grpc::{IncomingBody, MessageReader, MessageStream, Piece};
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
@@ -18,7 +19,6 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::limits::WATCH_RESUME_TIME;
 use crate::metadata::RequestMetadata;
-use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream, Piece};
 
 /// The texts with which etcd refuses a new watch. They are defined in this crate, because the crate of
 /// the hub must not contain texts of etcd.
@@ -144,8 +144,9 @@ pub fn final_status(status: Status) -> Status {
 
 #[cfg(test)]
 mod tests {
+    use mainstay_wire::error::WireError;
+
     use super::*;
-    use crate::wire::error::WireError;
 
     #[test]
     fn reasons_are_those_of_etcd() {

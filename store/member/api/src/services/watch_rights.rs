@@ -12,6 +12,7 @@ use mainstay_apply::describe::{Keys, Text};
 use mainstay_auth::{Access, Caller, Registry};
 use mainstay_proto::etcdserverpb::{WatchCreateRequest, WatchRequest, watch_request::RequestUnion};
 use mainstay_watch::{StreamControl, StreamEnded};
+use mainstay_wire::error::CODE_NAMES;
 use tokio::time::{Instant, timeout_at};
 
 use super::auth_monitor::AuthMonitor;
@@ -20,7 +21,6 @@ use crate::dispatch::request_log::log_denial;
 use crate::error::Error;
 use crate::metadata::RequestMetadata;
 use crate::spans;
-use crate::wire::error::CODE_NAMES;
 
 /// The key of a watch is in its request, and in the hub.
 const KEY_COPIES: usize = 2;

@@ -25,7 +25,7 @@ pub struct Admission {
     pub health: Arc<Health>,
     pub applied_state: AppliedState,
     pub quota: Quota,
-    pub memory: mainstay_threads::memory::Memory,
+    pub memory: mainstay_admission::memory::Memory,
     /// The size above which `log_compaction` purges.
     pub log_bytes_max: Arc<AtomicU64>,
 }

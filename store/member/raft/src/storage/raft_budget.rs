@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use mainstay_threads::memory::Memory;
+use mainstay_admission::memory::Memory;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Maximum entries inside raft. etcd refuses requests if more than 5,000 entries are not applied.

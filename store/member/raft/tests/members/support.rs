@@ -321,7 +321,7 @@ async fn start(
         refused: Arc::default(),
     };
     let parts = Parts {
-        memory: mainstay_threads::memory::Memory::new(256 << 20),
+        memory: mainstay_admission::memory::Memory::new(256 << 20),
         wal,
         applied_state: applier.applied_state(),
         applier,

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use mainstay_threads::memory::SHORT_BYTES;
+use mainstay_admission::memory::SHORT_BYTES;
 
 use super::{Stream, memory};
 use crate::{group::Group, held::Held, history::Read, stats::add, watcher::LIVE};

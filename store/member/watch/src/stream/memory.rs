@@ -2,8 +2,8 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
+use mainstay_admission::memory::{Account, Grant, Loan, Rereadable, SHORT_BYTES};
 use mainstay_mvcc::Store;
-use mainstay_threads::memory::{Account, Grant, Loan, Rereadable, SHORT_BYTES};
 
 use super::Stream;
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use mainstay_threads::memory::{Grant, SHORT_BYTES};
+use mainstay_admission::memory::{Grant, SHORT_BYTES};
 
 use super::Stream;
 use crate::{

@@ -3,7 +3,7 @@
 
 use std::{collections::btree_map::Entry, sync::Arc};
 
-use mainstay_threads::memory::SHORT_BYTES;
+use mainstay_admission::memory::SHORT_BYTES;
 use tracing::error;
 
 use super::{Stream, memory};

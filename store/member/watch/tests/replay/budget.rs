@@ -3,9 +3,9 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
+use mainstay_admission::memory::{Account, Memory};
+use mainstay_admission::{Owner, Rank};
 use mainstay_proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
-use mainstay_threads::memory::{Account, Memory};
-use mainstay_threads::{Owner, Rank};
 use mainstay_watch::Frame;
 use prost::Message;
 use tokio::time::timeout;

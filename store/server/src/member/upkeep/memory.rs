@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use mainstay_admission::memory::INTERVAL;
 use mainstay_api::{Context, Observed};
-use mainstay_threads::{memory::INTERVAL, next_tick, process_cpu_time, tick};
+use mainstay_threads::{next_tick, process_cpu_time, tick};
 use mainstay_transport::ConnectionLimiter;
 use tokio::{task::spawn_blocking, time::Instant};
 

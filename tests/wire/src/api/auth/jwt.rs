@@ -10,8 +10,8 @@ use crate::operations::snapshot::Product;
 use crate::support::command;
 use crate::support::options::Options;
 
-const RSA: &str = include_str!("../../../../../store/member/api/testdata/rsa.pem");
-const RSA_PUBLIC: &str = include_str!("../../../../../store/member/api/testdata/rsa.pub.pem");
+const RSA: &str = include_str!("../../../../../store/member/logins/testdata/rsa.pem");
+const RSA_PUBLIC: &str = include_str!("../../../../../store/member/logins/testdata/rsa.pub.pem");
 
 /// Each server accepts tokens that the other signed, until users or roles change.
 pub async fn run(options: &Options) -> Result<()> {

@@ -1,11 +1,10 @@
 //! The state that all streams of `/member?watch=true` share.
 
 use bytes::Bytes;
+use mainstay_admission::RefusalCounters;
 use mainstay_transport::{ConnectionLimit, ConnectionLimiter};
 use parking_lot::Mutex;
 use tokio::sync::watch;
-
-use crate::admission::RefusalCounters;
 
 /// The maximum number of streams. The operator needs one, and people may open a few more. Above the
 /// limit, one stream of the client address with the most streams is closed.

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::Stream;
+use mainstay_logins::credentials::ClientAddress;
 use mainstay_transport::RemoteAddress;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::{describe, line};
 use crate::context::Context;
-use crate::logins::credentials::ClientAddress;
 
 /// How often the task checks whether the leader has stopped responding. Raft reports no change in that case.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);

@@ -3,12 +3,12 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use mainstay_wire::error::CODE_NAMES;
+use mainstay_wire::grpc::MethodCounters;
+
 use crate::context::Context;
-use crate::metrics::Histogram;
-use crate::metrics::MetricsText;
+use crate::metrics::{Histogram, MetricsText};
 use crate::rights::{RPCS, Rpc};
-use crate::wire::error::CODE_NAMES;
-use crate::wire::grpc::MethodCounters;
 
 pub fn write(context: &Context, text: &mut MetricsText) {
     for rpc in RPCS.iter() {

@@ -2,9 +2,10 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use mainstay_logins::Reason;
+
 use super::cumulative_buckets;
 use crate::context::Context;
-use crate::logins::Reason;
 use crate::metrics::MetricsText;
 
 pub fn write(context: &Context, text: &mut MetricsText) {

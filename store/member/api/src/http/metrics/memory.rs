@@ -1,11 +1,11 @@
 //! Where the memory of a member is.
 
+use mainstay_admission::memory::CONNECTION_BYTES;
 use mainstay_apply::{DEFAULT_STORE_NAME, Tenant};
-use mainstay_threads::memory::CONNECTION_BYTES;
+use mainstay_wire::budget::Budget;
 
 use crate::context::Context;
 use crate::metrics::MetricsText;
-use crate::wire::budget::Budget;
 
 pub fn write(context: &Context, text: &mut MetricsText) {
     let tenants = context.applied_state.tenants();

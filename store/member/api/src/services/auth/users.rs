@@ -18,7 +18,6 @@ use super::requests::{AuthUserAddRequest, AuthUserChangePasswordRequest};
 use super::{hash_password, propose_change, read_registry};
 use crate::context::Context;
 use crate::error::Error;
-use crate::logins;
 use crate::metadata::RequestMetadata;
 
 /// An empty password is valid. With the option `no_password`, the user gets no password at all.
@@ -27,7 +26,7 @@ pub async fn user_add(
     metadata: RequestMetadata,
     mut request: AuthUserAddRequest,
 ) -> Result<AuthUserAddResponse, Status> {
-    let password = logins::take_password(&mut request.password);
+    let password = mainstay_logins::take_password(&mut request.password);
     let no_password = request.options.is_some_and(|options| options.no_password);
     let password_hash = match no_password {
         true => Bytes::new(),
@@ -49,7 +48,7 @@ pub async fn user_change_password(
     metadata: RequestMetadata,
     mut request: AuthUserChangePasswordRequest,
 ) -> Result<AuthUserChangePasswordResponse, Status> {
-    let password = logins::take_password(&mut request.password);
+    let password = mainstay_logins::take_password(&mut request.password);
     let password_hash = match password.is_empty() {
         true => {
             let decoded = STANDARD.decode(&request.hashed_password);

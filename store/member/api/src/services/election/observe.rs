@@ -7,6 +7,7 @@ use futures::StreamExt;
 use mainstay_proto::etcdserverpb::ResponseHeader;
 use mainstay_proto::mvccpb::{KeyValue, event::EventType};
 use mainstay_proto::v3electionpb::{LeaderRequest, LeaderResponse};
+use mainstay_wire::grpc::{IncomingBody, MessageReader, MessageStream};
 use prost::Message;
 use tonic::Status;
 
@@ -17,7 +18,6 @@ use crate::services::auth_monitor::AuthMonitor;
 use crate::services::contest::{self, with_code_unknown};
 use crate::services::key_watch::KeyWatch;
 use crate::services::leader;
-use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
 
 /// Opens the stream. It ends when its client disconnects.
 pub async fn observe<B: IncomingBody>(

@@ -16,6 +16,7 @@ use mainstay_proto::entry::{
 };
 use mainstay_raft::{FileSystem, Node, Refusal, WriteError};
 use mainstay_snapshot::{ImportSummary, RowsOf};
+use mainstay_wire::grpc::{IncomingBody, MessageReader, MessageStream};
 use prost::Message;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
@@ -30,7 +31,6 @@ use crate::error::Error;
 use crate::limits::{RESTORE_CANCEL_TIME, RESTORE_FREE_BYTES};
 use crate::metadata::RequestMetadata;
 use crate::services::auth_monitor::AuthMonitor;
-use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
 
 /// A restore begins again when the leader is lost.
 const ATTEMPTS_MAX: u32 = 4;
