@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use mainstay_apply::EndedLease;
 use parking_lot::Mutex;
 
-pub(crate) use self::line::Line;
+pub(crate) use self::line::{Line, Scope};
 pub(crate) use self::write::AuditedWrite;
 
 const WAITING_BYTES_MAX: usize = 8 << 20;

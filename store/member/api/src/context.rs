@@ -30,7 +30,7 @@ use mainstay_admission::Share;
 use mainstay_logins::Logins;
 use mainstay_wire::budget::{Budget, RequestGrant};
 
-use crate::audit::AuditedWrite;
+use crate::audit::{AuditedWrite, Scope};
 use crate::error::Error;
 use crate::header;
 use crate::metadata::RequestMetadata;
@@ -106,6 +106,14 @@ impl Context {
         let mut context = self.clone();
         context.response_limits.request = Some(request);
         Arc::new(context)
+    }
+
+    pub(crate) fn audit_scope(&self) -> Scope<'_> {
+        Scope {
+            tenant: &self.tenant,
+            logins: &self.logins,
+            is_visit: self.is_visit,
+        }
     }
 
     /// The bytes that count for the quota, and the quota. For the default store, both are those of the whole cluster.
@@ -188,7 +196,15 @@ impl Context {
         encoded_bytes: usize,
     ) -> Result<Outcome, Status> {
         let caller = self.identify_writer(metadata).await?;
-        let audited = AuditedWrite::begin(self, &metadata.credentials, &caller, &body);
+        let audited = self.audit.as_deref().and_then(|log| {
+            AuditedWrite::begin(
+                log,
+                self.audit_scope(),
+                &metadata.credentials,
+                &caller,
+                &body,
+            )
+        });
         let result = self.propose_as(caller, metadata, body, encoded_bytes).await;
         if let Some(mut audited) = audited {
             audited.end(&result);

@@ -5,7 +5,6 @@
 //! future of every request would be as large as that of the largest handler.
 
 mod grpc_request;
-pub mod request_log;
 
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;

@@ -1,10 +1,6 @@
-//! Counts who loads this member, but only while a call of `Top` waits.
+//! Tells the meter about calls and streams, and answers `Top`.
 
-mod table;
-
-use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,68 +8,16 @@ use futures::FutureExt as _;
 use mainstay_logins::credentials::Credentials;
 use mainstay_proto::admin::{Load, TopRequest, TopResponse};
 use mainstay_proto::fields::{Wire, fields};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use tonic::Status;
 
-use self::table::{Caller, Table};
 use crate::context::Context;
 use crate::error::Error;
+use crate::meter::{Caller, NAME_BYTES_MAX, Running, Sample, Table};
 use crate::rights::{Method, Rpc};
 
 const DEPTH_MAX: u32 = 16;
 const SAMPLE_TIME_MAX: Duration = Duration::from_secs(60);
-const NAME_BYTES_MAX: usize = 256;
-/// Each has a table of up to 3 MiB.
-pub const SAMPLES_MAX: usize = 4;
-
-#[derive(Default)]
-pub struct Meter {
-    is_on: AtomicBool,
-    samples: RwLock<Vec<Arc<Sample>>>,
-    open_streams: Mutex<HashMap<Caller, u64>>,
-}
-
-struct Sample {
-    /// `None` for all stores.
-    store: Option<u64>,
-    table: Mutex<Table>,
-}
-
-impl Sample {
-    fn add(&self, caller: &Caller, key: &[u8], load: Load) {
-        if self.store.is_none_or(|store| store == caller.store) {
-            self.table.lock().add(caller, key, load);
-        }
-    }
-}
-
-/// Ends the counting, also if the client has left.
-struct Running<'a>(&'a Meter, Arc<Sample>);
-
-impl Drop for Running<'_> {
-    fn drop(&mut self) {
-        self.0
-            .change(|samples| samples.retain(|other| !Arc::ptr_eq(other, &self.1)));
-    }
-}
-
-impl Meter {
-    pub fn is_on(&self) -> bool {
-        self.is_on.load(Relaxed)
-    }
-
-    fn change(&self, change: impl FnOnce(&mut Vec<Arc<Sample>>)) {
-        let mut samples = self.samples.write();
-        change(&mut samples);
-        self.is_on.store(!samples.is_empty(), Relaxed);
-    }
-
-    fn add(&self, caller: &Caller, key: &[u8], load: Load) {
-        for sample in self.samples.read().iter() {
-            sample.add(caller, key, load);
-        }
-    }
-}
 
 fn caller(context: &Context, rpc: &Rpc, credentials: &Credentials) -> Caller {
     let mut user = context.logins.name_of(credentials).unwrap_or_default();

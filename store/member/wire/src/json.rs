@@ -207,9 +207,4 @@ mod tests {
             json!({"members": [{"ID": "1", "peerURLs": ["http://a:1"]}]})
         );
     }
-
-    fn long_request<T: Message + Default>(path: &str, text: &str) -> Result<T, Status> {
-        let message = to_message(text.as_bytes(), message_types(path).request)?;
-        Ok(T::decode(&message[PREFIX_BYTES..]).unwrap())
-    }
 }

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod dependencies;
+mod layers;
 mod links;
 mod readme;
 mod sources;

@@ -37,7 +37,7 @@ fn forbid(words: &[&str], why: &str, folders: &[&str], except: &[&str]) -> Resul
 /// Replaces each item that has `#[cfg(test)]` with empty lines, so that the other lines keep their numbers.
 ///
 /// Relies on rustfmt: the closing brace of such an item has no indentation.
-fn without_unit_tests(text: &str) -> String {
+pub fn without_unit_tests(text: &str) -> String {
     let mut code = String::new();
     let mut in_item = false;
     let mut in_block = false;

@@ -3,11 +3,10 @@
 use jiff::Timestamp;
 use mainstay_apply::describe::Text;
 use mainstay_apply::{EndedLease, Tenant};
+use mainstay_logins::Logins;
 use mainstay_logins::credentials::Credentials;
 use serde::Serialize;
 use tonic::{Code, Status};
-
-use crate::context::Context;
 
 #[derive(Default, Serialize)]
 pub struct Line {
@@ -59,6 +58,15 @@ pub fn escaped(bytes: impl AsRef<[u8]>) -> String {
     Text(bytes.as_ref()).to_string()
 }
 
+/// The store in which a client makes a call.
+#[derive(Clone, Copy)]
+pub struct Scope<'a> {
+    pub tenant: &'a Tenant,
+    pub logins: &'a Logins,
+    /// Whether root of the default store has chosen the store with a header.
+    pub is_visit: bool,
+}
+
 impl Line {
     fn of_store(tenant: &Tenant, method: &'static str, user: &str) -> Line {
         Line {
@@ -73,16 +81,16 @@ impl Line {
 
     /// `None` for a client that needs credentials and has none: anybody could fill the file.
     pub fn new(
-        context: &Context,
+        scope: Scope<'_>,
         credentials: &Credentials,
         user: Option<&str>,
         method: &'static str,
     ) -> Option<Line> {
         let user = user.or(credentials.connection_name()).unwrap_or_default();
-        (!user.is_empty() || !context.logins.registry().is_enabled()).then(|| Line {
-            by_host: context.is_visit,
+        (!user.is_empty() || !scope.logins.registry().is_enabled()).then(|| Line {
+            by_host: scope.is_visit,
             address: credentials.remote().to_string(),
-            ..Line::of_store(&context.tenant, method, user)
+            ..Line::of_store(scope.tenant, method, user)
         })
     }
 

@@ -12,8 +12,8 @@ use mainstay_proto::etcdserverpb::{
 use tonic::Status;
 
 use super::AuditLog;
+use super::Scope;
 use super::line::{Key, Line, escaped};
-use crate::context::Context;
 
 /// Dropping it before its end logs an unknown outcome.
 pub struct AuditedWrite<'a> {
@@ -27,12 +27,12 @@ pub struct AuditedWrite<'a> {
 impl<'a> AuditedWrite<'a> {
     /// `request_log.rs` logs the administrative requests.
     pub fn begin(
-        context: &'a Context,
+        log: &'a AuditLog,
+        scope: Scope<'_>,
         credentials: &Credentials,
         caller: &Caller,
         body: &Body,
     ) -> Option<Box<AuditedWrite<'a>>> {
-        let log = context.audit.as_deref()?;
         let (method, request) = match body {
             Body::Put(_) => ("Put", None),
             Body::DeleteRange(_) => ("DeleteRange", None),
@@ -47,7 +47,7 @@ impl<'a> AuditedWrite<'a> {
         };
         let line = Line {
             request,
-            ..Line::new(context, credentials, caller.name(), method)?
+            ..Line::new(scope, credentials, caller.name(), method)?
         };
         Some(Box::new(AuditedWrite {
             log,

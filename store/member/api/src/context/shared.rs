@@ -22,16 +22,16 @@ use mainstay_wire::http::access::HttpAccess;
 use mainstay_wire::http::page_cache::PageCache;
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep};
 
 use super::{Observed, STORAGE_VERSION};
 use crate::audit::AuditLog;
-use crate::http::member::feed::MemberFeed;
 use crate::limits::{CONCURRENT_BACKUPS, Limits, SCAN_THREADS_MAX, SCAN_THREADS_MIN};
-use crate::load::{Meter, SAMPLES_MAX};
+use crate::member_feed::MemberFeed;
+use crate::meter::{Meter, SAMPLES_MAX};
 use crate::metrics::{ServiceMetrics, StorageMetrics};
 use crate::rights;
-use crate::services::archive::Readers;
 use crate::spans::Spans;
 
 /// The default quota, as in etcd.
@@ -128,7 +128,8 @@ pub struct Shared {
     pub member_feed: MemberFeed,
     pub pools: Pools,
     pub(crate) meter: Meter,
-    pub(crate) archive_readers: Readers,
+    /// For each reader of the Archive service, the task that delays the removal of compacted records.
+    pub(crate) archive_readers: Mutex<HashMap<u64, AbortHandle>>,
     pub tls: Vec<Tls>,
     pub features: Vec<Feature>,
     pub calls: Arc<CallMetrics>,
@@ -180,7 +181,7 @@ impl Shared {
             pools,
             audit: parts.audit,
             meter: Meter::default(),
-            archive_readers: Readers::default(),
+            archive_readers: Mutex::default(),
             access: parts.access,
             spans: parts.spans,
             incarnation: parts.incarnation,

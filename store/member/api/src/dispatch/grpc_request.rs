@@ -23,13 +23,13 @@ use prost::Message;
 use tonic::{Code, Status};
 
 use super::admit;
-use super::request_log::{LoggedRequest, UnaryCall, log_refusal};
 use crate::check::CountMode;
 use crate::context::{Context, OpenCall, Reserved};
 use crate::error::Error;
 use crate::load::OpenStream;
 use crate::metadata::RequestMetadata;
 use crate::outcome::CallWrites;
+use crate::request_log::{LoggedRequest, UnaryCall, log_refusal};
 use crate::rights::{Method, Right, Rpc};
 use crate::services::{auth_monitor::AuthMonitor, large_response, watch};
 

@@ -5,7 +5,6 @@
 //! polling each member. The page shows no keys or values and changes nothing, so it is available at
 //! the metrics URLs too.
 
-pub mod feed;
 mod stream;
 
 use std::sync::Arc;

@@ -1,6 +1,5 @@
 //! The Archive service: the changes of all stores at one commit, backups of single stores, and the stamps that prove both.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -13,8 +12,6 @@ use mainstay_proto::entry::command::Body;
 use mainstay_proto::etcdserverpb::AlarmType;
 use mainstay_snapshot::{Content, has_stamp};
 use mainstay_wire::grpc::{self, Encoding, IncomingBody, MessageReader, MessageStream};
-use parking_lot::Mutex;
-use tokio::task::AbortHandle;
 use tonic::Status;
 
 use super::snapshot;
@@ -29,10 +26,6 @@ const REMOVAL_DELAY: Duration = Duration::from_secs(10);
 const CALLS_PER_REPEAT: u64 = 16;
 /// No records wait for further readers.
 const READERS_MAX: usize = 16;
-
-/// For each reader, the task that delays the removal of compacted records.
-#[derive(Default)]
-pub struct Readers(Mutex<HashMap<u64, AbortHandle>>);
 
 pub async fn changes(
     context: Arc<Context>,
@@ -75,7 +68,7 @@ fn delay_removal(context: &Context, request: &ChangesRequest) {
         Some((cursor.id, (cursor.revision, bytes_max)))
     };
     let revisions = cursors.filter_map(need).collect();
-    let mut tasks = context.archive_readers.0.lock();
+    let mut tasks = context.archive_readers.lock();
     tasks.retain(|_, task| !task.is_finished());
     if tasks.len() < READERS_MAX || tasks.contains_key(&request.reader) {
         let delay = context.store().delay_removal(revisions, Instant::now());

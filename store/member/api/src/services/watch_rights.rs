@@ -17,9 +17,9 @@ use tokio::time::{Instant, timeout_at};
 
 use super::auth_monitor::AuthMonitor;
 use crate::context::Context;
-use crate::dispatch::request_log::log_denial;
 use crate::error::Error;
 use crate::metadata::RequestMetadata;
+use crate::request_log::log_denial;
 use crate::spans;
 
 /// The key of a watch is in its request, and in the hub.

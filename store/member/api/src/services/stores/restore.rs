@@ -43,7 +43,7 @@ fn audit(context: &Context, metadata: &RequestMetadata, name: &str) {
     let user = context.logins.name_of(&metadata.credentials);
     if let Some(log) = &context.audit
         && let Some(line) = Line::new(
-            context,
+            context.audit_scope(),
             &metadata.credentials,
             user.as_deref(),
             "StoreRestore",

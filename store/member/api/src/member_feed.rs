@@ -12,11 +12,11 @@ const STREAMS_MAX: usize = 64;
 
 /// The open streams, and the line of JSON that they send. The line describes this member.
 pub struct MemberFeed {
-    pub(super) limiter: ConnectionLimiter,
+    pub limiter: ConnectionLimiter,
     /// The current line, or `None` when the member has stopped.
-    pub(super) latest_line: watch::Sender<Option<Bytes>>,
+    pub latest_line: watch::Sender<Option<Bytes>>,
     /// Whether the task that detects changes is running.
-    pub(super) running: Mutex<bool>,
+    pub running: Mutex<bool>,
 }
 
 impl MemberFeed {
@@ -35,7 +35,7 @@ impl MemberFeed {
     /// Returns true if the task must end, because the member has stopped or no stream is left. This
     /// function holds the lock of `running` while it decides. So a stream that opens at the same time
     /// either keeps the task running or starts a new task.
-    pub(super) fn stop_if_unused(&self, member_stopped: bool) -> bool {
+    pub fn stop_if_unused(&self, member_stopped: bool) -> bool {
         let mut running = self.running.lock();
         if member_stopped {
             self.latest_line.send_replace(None);

@@ -202,7 +202,12 @@ impl LoggedRequest<'_> {
             Method::StoreRestore => "StoreRestore",
             _ => self.rpc.name,
         };
-        let line = Line::new(self.context, &credentials, user.as_deref(), method)?;
+        let line = Line::new(
+            self.context.audit_scope(),
+            &credentials,
+            user.as_deref(),
+            method,
+        )?;
         Some(Box::new(Line {
             request: Some(self.content().to_string()),
             ..line
