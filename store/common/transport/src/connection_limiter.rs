@@ -100,6 +100,28 @@ impl ConnectionLimiter {
         self.0.state.lock().lower_max = Some(max);
     }
 
+    /// Closes up to this many active connections, by the rule for a limit that is exceeded.
+    pub fn close(&self, count: usize) {
+        let mut state = self.0.state.lock();
+        for _ in 0..count {
+            let max = state.active_count.saturating_sub(1);
+            self.close_one(&mut state, (None, None), max);
+        }
+    }
+
+    fn close_one(&self, state: &mut LimiterState, new: (Store, Network), max: usize) {
+        if let Some((store, network)) = state.choose_victim(new, max / 4)
+            && let Some(newest) = state.take_active(store, |of_store| of_store.take_newest(network))
+        {
+            let _ = newest.send(());
+            let limit = ConnectionLimit {
+                max,
+                ..self.0.active.clone()
+            };
+            self.report_eviction(&limit, "connections", network);
+        }
+    }
+
     /// Registers a new connection.
     pub fn admit(&self, from: RemoteAddress) -> (Slot, Eviction) {
         let network = network(from);
@@ -151,19 +173,8 @@ impl ConnectionLimiter {
             .insert(network, number, evict);
         state.active_count += 1;
         let max = self.0.active.max.min(state.lower_max.unwrap_or(usize::MAX));
-        if state.active_count > max
-            && let Some((store, network)) = state.choose_victim((store, network), max / 4)
-            && let Some(newest) = state.take_active(store, |of_store| of_store.take_newest(network))
-        {
-            let _ = newest.send(());
-            self.report_eviction(
-                &ConnectionLimit {
-                    max,
-                    ..self.0.active.clone()
-                },
-                "connections",
-                network,
-            );
+        if state.active_count > max {
+            self.close_one(&mut state, (store, network), max);
         }
     }
 
@@ -220,6 +231,12 @@ impl Slot {
         if self.store.set(store).is_ok() {
             self.limiter.activate(store, self.network, self.number);
         }
+    }
+
+    /// Until the next [`ConnectionLimiter::lower_max`], each connection that becomes active closes another one.
+    pub fn allow_no_more(&self) {
+        let mut state = self.limiter.0.state.lock();
+        state.lower_max = Some(state.active_count.max(1));
     }
 
     pub fn is_active(&self) -> bool {

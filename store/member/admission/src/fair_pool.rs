@@ -76,6 +76,11 @@ impl FairPool {
         })))
     }
 
+    /// What the additional stores together may use of a pool of this size.
+    pub fn part_of_stores(size: usize) -> usize {
+        (size - size.div_ceil(4)).max(1)
+    }
+
     pub fn size(&self) -> usize {
         self.0.lock().size
     }
@@ -188,7 +193,7 @@ impl State {
             return more <= free || (others == 0 && to == 1);
         }
         let of_stores = self.used - self.held_by(Owner::Host);
-        let part = (self.size - self.size.div_ceil(4)).max(1);
+        let part = FairPool::part_of_stores(self.size);
         let left = free.min(part.saturating_sub(of_stores)).checked_sub(more);
         left.is_some_and(|left| others <= left) && others + to <= self.store_max
     }

@@ -1,9 +1,14 @@
 //! The one memory budget of a member. `docs/internals/memory.md` explains it.
 //!
-//! Whatever a client makes the member hold is a [`Grant`] of an [`Account`]. [`Memory::divide`] decides how much there is to grant.
+//! Whatever a client makes the member hold is a [`Grant`] of an [`Account`]. [`Shares`] names the fractions of the limit,
+//! and `plan.rs` decides how much there is to grant.
 
+mod backlog;
 mod division;
 mod grant;
+mod lasting;
+mod plan;
+mod shares;
 #[cfg(test)]
 mod tests;
 mod watchdog;
@@ -15,8 +20,13 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-pub use self::division::{CONNECTION_BYTES, Division, Usage};
+pub use self::backlog::Backlog;
+pub use self::division::{CacheSizes, Counted, Observed};
+use self::division::{Division, Resident};
 pub use self::grant::{Account, Grant, Kind, SHORT_BYTES};
+pub use self::lasting::{BookedConnection, CONNECTION_BYTES};
+pub use self::plan::Plan;
+pub use self::shares::Shares;
 use self::watchdog::Watchdog;
 pub use self::watchdog::{Loan, Rereadable};
 use crate::{FairPool, Owner};
@@ -39,10 +49,13 @@ struct Inner {
     /// Only counts: the part of `aside` whose owners wait for a larger grant.
     growing: FairPool,
     division: Mutex<Division>,
-    /// These three repeat a part of `division`, for readers that must not take a lock.
+    resident: Resident,
+    /// These five repeat a part of `division`, for readers that must not take a lock.
     limit: AtomicUsize,
     cache_percent: AtomicUsize,
     transit: AtomicUsize,
+    clients: AtomicUsize,
+    backlog_max: AtomicUsize,
     /// The bytes of all grants of `queue` and `lane`.
     in_transit: AtomicUsize,
     watchdog: Watchdog,
@@ -60,14 +73,19 @@ impl Memory {
             limit: AtomicUsize::default(),
             cache_percent: 100.into(),
             transit: AtomicUsize::default(),
+            resident: Resident::default(),
+            clients: AtomicUsize::default(),
+            backlog_max: AtomicUsize::default(),
             in_transit: AtomicUsize::default(),
             watchdog: Watchdog::default(),
         }));
-        memory.divide(Usage {
-            limit,
-            ..Usage::default()
-        });
+        memory.divide_empty(limit);
         memory
+    }
+
+    /// For tests, and for tools without clients: more than any machine has.
+    pub fn unlimited() -> Memory {
+        Memory::new(1 << 46)
     }
 
     /// The limit of the member, or without one the memory of its machine.
@@ -75,23 +93,23 @@ impl Memory {
         self.0.limit.load(Relaxed)
     }
 
-    /// The part of [`Division::transit`] that is granted.
+    /// The part of [`Plan::transit`] that is granted.
     pub fn in_transit(&self) -> usize {
         self.0.in_transit.load(Relaxed)
     }
 
-    pub fn division(&self) -> Division {
-        *self.0.division.lock()
+    pub fn plan(&self) -> Plan {
+        self.0.division.lock().plan
+    }
+
+    #[inline]
+    pub fn shares(&self) -> Shares {
+        Shares::of(self.limit())
     }
 
     /// The present size of a cache that has `full` bytes while there is enough memory.
     pub fn cache_bytes(&self, full: usize) -> usize {
         full.saturating_mul(self.0.cache_percent.load(Relaxed)) / 100
-    }
-
-    /// The size of each queue of log entries. A slow disk (50 MB/s) writes the largest in less than the default election timeout.
-    pub fn log_queue_bytes(&self) -> usize {
-        (self.limit() / 64).clamp(4 << 20, 16 << 20)
     }
 
     /// Whether somebody waits for memory that this owner holds.
@@ -101,15 +119,8 @@ impl Memory {
     }
 }
 
-/// For tests and tools: more than any machine has.
-impl Default for Memory {
-    fn default() -> Memory {
-        Memory::new(1 << 46)
-    }
-}
-
 impl fmt::Debug for Memory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.division().fmt(f)
+        self.plan().fmt(f)
     }
 }

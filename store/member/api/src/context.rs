@@ -21,7 +21,6 @@ use mainstay_proto::{entry::command::Body, etcdserverpb::ResponseHeader};
 use mainstay_raft::{ReadError, Refusal, WriteError};
 use tonic::Status;
 
-pub use self::division::{CacheSizes, Observed};
 pub use self::response_memory::{Attempt, Reserved, ResponseLimits, ResponseMemory};
 pub use self::select::STORE_HEADER;
 pub use self::shared::{ContextParts, Feature, Shared};

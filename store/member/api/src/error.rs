@@ -201,6 +201,12 @@ errors! {
 }
 
 impl Error {
+    /// Whether the status is this error, with or without details.
+    pub fn is(self, status: &Status) -> bool {
+        let details = status.message().strip_prefix(self.text());
+        details.is_some_and(|details| details.is_empty() || details.starts_with(" ("))
+    }
+
     /// This error with a text that has its details.
     pub fn with_text(self, text: impl Into<String>) -> Status {
         wire_error::status(self.code(), self.own_code(), text)

@@ -36,8 +36,7 @@ mod store_limits;
 
 pub use audit::{AuditLog, AuditPart};
 pub use context::{
-    CLUSTER_VERSION, CacheSizes, Context, ContextParts, Feature, Observed, SERVER_VERSION,
-    STORAGE_VERSION,
+    CLUSTER_VERSION, Context, ContextParts, Feature, SERVER_VERSION, STORAGE_VERSION,
 };
 pub use error::Error;
 pub use http::{Listener, Protocols, member::InactiveMember};

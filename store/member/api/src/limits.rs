@@ -35,6 +35,8 @@ pub const INLINE_COMPRESSED_BYTES: usize = 64 * 1024;
 
 /// The maximum number of backups that are being sent. Others wait.
 pub const CONCURRENT_BACKUPS: usize = 4;
+/// Up to this limit, the memory is enough for half as many.
+pub const SMALL_MEMBER_BYTES: usize = 512 << 20;
 
 /// A chunk of a RangeStream ends with the record that takes it above this many times `--max-request-bytes`.
 pub const STREAM_CHUNK_FACTOR: usize = 8;
@@ -83,8 +85,11 @@ pub const INLINE_JSON_BYTES: usize = 16 * 1024;
 /// The read buffer of a websocket.
 pub const WEBSOCKET_BUFFER_BYTES: usize = 8 * 1024;
 
-/// A longer message of a websocket is sent in several frames.
-pub const WEBSOCKET_FRAME_BYTES: usize = 64 * 1024;
+/// A longer message of a websocket is sent in several frames. A websocket keeps the memory of its longest frame.
+pub const WEBSOCKET_FRAME_BYTES: usize = 16 * 1024;
+
+/// A new connection waits this long for memory that transit has. Probes usually wait for a second.
+pub const CONNECTION_ROOM_TIME: Duration = Duration::from_millis(500);
 
 /// The maximum number of values of `client-api-version` that get their own time series. Further
 /// values share one series with the label value `other`.

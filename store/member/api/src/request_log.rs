@@ -255,7 +255,7 @@ pub fn log_refusal(
         return;
     }
     // Locks and elections change the code of an error, so only the text is compared.
-    let is_status = |(error, _): &&(Error, &str)| status.message() == error.text();
+    let is_status = |(error, _): &&(Error, &str)| error.is(status);
     let request = Content(rpc.method, message);
     if let Some((error, _)) = DENIALS.iter().find(is_status) {
         log_denial(context, rpc.name, credentials, &request, *error);

@@ -28,7 +28,7 @@ use crate::context::Context;
 use crate::dispatch::{self, header_bytes};
 use crate::gateway::UpgradeTask;
 use crate::http::{self, Listener, Protocols};
-use crate::limits::DEPARTURE_TIME;
+use crate::limits::{CONNECTION_ROOM_TIME, DEPARTURE_TIME};
 use crate::outcome::CallWrites;
 use crate::spans::LocalAddress;
 
@@ -164,6 +164,18 @@ impl Api {
                 () = self.sent_away.until_due(&refused, &of_store, address) => {}
             }
         };
+        let memory = context.budget.memory();
+        if listener != Listener::Metrics {
+            memory.wait_for_room(CONNECTION_ROOM_TIME).await;
+        }
+        let booked = memory.book_connection();
+        if let Some(slot) = info
+            .slot
+            .as_ref()
+            .filter(|_| !booked.fits && listener != Listener::Metrics)
+        {
+            slot.allow_no_more();
+        }
         let _counted = context.budget.connections.hold(1, usize::MAX);
         let connection = ConnectionState::of_client(context.budget.clone(), info.remote);
         if info
@@ -188,8 +200,7 @@ impl Api {
         let upgrade_task = UpgradeTask::default();
         let (state, task) = (connection.clone(), upgrade_task.clone());
         let buffering = Switch::default();
-        let (write_buffer, io) =
-            WriteBuffer::new(io, buffering.clone(), &context.budget.waiting_buffers);
+        let (write_buffer, io) = WriteBuffer::new(io, buffering.clone(), &connection);
         let service = service_fn(move |mut request: Request<Incoming>| {
             let (context, connection, task) = (context.clone(), state.clone(), task.clone());
             refusals.note(&context, &request);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mainstay_admission::limits::STREAM_BYTES;
+use mainstay_admission::memory::CONNECTION_BYTES;
 use mainstay_admission::{StoreLimit, limit};
 use mainstay_apply::Tenant;
 use mainstay_proto::etcdserverpb::{AlarmMember, AlarmType};
@@ -86,7 +87,7 @@ impl ReachedLimits<'_> {
         limits.extend(reached(states));
         if let Some(budget) = self.context.budget_of(tenant.id) {
             let has_many_streams = budget.streams.bytes() + tenant.hub.watch_bytes()
-                > budget.memory().limit() / 64
+                > budget.memory().shares().many_streams()
                 && !budget.streams.grant().try_keep(STREAM_BYTES);
             limits.extend(reached([
                 (StoreLimit::Streams, has_many_streams),
@@ -101,7 +102,7 @@ impl ReachedLimits<'_> {
                             .context
                             .limits
                             .connections
-                            .min(budget.memory().division().connections_max)
+                            .min(budget.memory().plan().connections_max / CONNECTION_BYTES)
                             / 2,
                 ),
             ]));

@@ -25,8 +25,8 @@ pub const LONG_DELETE_KEYS: u64 = 250_000;
 /// The same for the other stores, which have less memory.
 const LONG_DELETE_KEYS_OF_STORES: u64 = 16_384;
 
-/// A shorter delete needs up to 2 KiB for each key, and may use an eighth of the memory.
-const MEMORY_PER_KEY: usize = 8 * 2048;
+/// A shorter delete needs up to 2 KiB for each key.
+const MEMORY_PER_KEY: usize = 2048;
 
 /// The keys that a command deletes: those of a range, or only those of a lease in it.
 struct Doomed<'a> {
@@ -47,7 +47,7 @@ impl Applier {
         let Payload::Command(command) = &entry.payload else {
             return None;
         };
-        let in_memory = self.tenant_options.hub.memory.limit() / MEMORY_PER_KEY;
+        let in_memory = self.tenant_options.hub.memory.shares().long_delete() / MEMORY_PER_KEY;
         let of_member = self.long_delete_keys.min(in_memory as u64);
         let keys_min = match command.store {
             DEFAULT_STORE => of_member,

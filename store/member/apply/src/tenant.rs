@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use mainstay_admission::memory::Memory;
 use mainstay_admission::{StoreState, limit};
 use mainstay_auth::Auth;
 use mainstay_lease::Leases;
@@ -47,6 +48,7 @@ impl Default for TenantOptions {
             hub: mainstay_watch::Options::new(
                 Arc::new(HeaderIds::default),
                 CancelReasons::default(),
+                Memory::unlimited(),
             ),
             leases: mainstay_lease::Options::new(Duration::from_secs(1), now.clone()),
             auth: mainstay_auth::Options {

@@ -30,10 +30,14 @@ use crate::{
 
 /// A stream collects at most this part of the spare memory.
 const SHARES: usize = 32;
-/// On a member with less memory, the caches of the default store are smaller than their options.
-const FULL_CACHES_FROM: usize = 512 << 20;
-/// The rings of all other stores have at most this part of the memory, and so do their caches.
-const STORE_CACHES_DIVISOR: usize = 12;
+
+#[derive(Clone, Copy)]
+pub(crate) enum Cache {
+    /// The recent events.
+    Ring,
+    /// Older events that were read from the store.
+    History,
+}
 
 /// [`Hub::release_idle`] releases the records of older revisions, because their streams have stopped.
 const HOLD_TIME: Duration = Duration::from_secs(10);
@@ -130,18 +134,14 @@ impl Hub {
 
     /// What [`Hub::recent_bytes`] can reach while the member has enough memory.
     pub fn full_recent_bytes(&self) -> usize {
-        let options = &self.0.options;
-        self.0.full_cache_bytes(options.ring_bytes_max)
-            + self.0.full_cache_bytes(options.history_bytes_max)
+        self.0.full_cache_bytes(Cache::Ring) + self.0.full_cache_bytes(Cache::History)
     }
 
     /// Call this after each division of the budget.
     pub fn trim_caches(&self) {
         let inner = &self.0;
         inner.fit_ring(&mut inner.ring.write());
-        inner
-            .history
-            .trim(inner.cache_bytes_max(inner.options.history_bytes_max), 0);
+        inner.history.trim(inner.cache_bytes_max(Cache::History), 0);
     }
 
     /// The memory of the events that watches can get without reading the store.
@@ -333,33 +333,33 @@ impl Inner {
         read(&self.ring.read())
     }
 
-    fn full_cache_bytes(&self, wanted: usize) -> usize {
-        let limit = self.options.memory.limit();
-        match self.history.events.owner() {
-            Owner::Host => wanted.saturating_mul(limit.min(FULL_CACHES_FROM)) / FULL_CACHES_FROM,
-            Owner::Store(_) => {
-                let hubs = self
-                    .history
-                    .shared
-                    .hubs
-                    .load(std::sync::atomic::Ordering::Relaxed);
-                wanted.min(limit / STORE_CACHES_DIVISOR / hubs)
-            }
-        }
+    fn full_cache_bytes(&self, cache: Cache) -> usize {
+        let shares = self.options.memory.shares();
+        let (wanted, of_host) = match cache {
+            Cache::Ring => (self.options.ring_bytes_max, shares.recent_events()),
+            Cache::History => (self.options.history_bytes_max, shares.older_events()),
+        };
+        let hubs = &self.history.shared.hubs;
+        wanted.min(match self.history.events.owner() {
+            Owner::Host => of_host,
+            Owner::Store(_) => shares.store_events() / hubs.load(Ordering::Relaxed),
+        })
     }
 
-    /// The present size of the ring or of the cache of older events.
-    pub(crate) fn cache_bytes_max(&self, wanted: usize) -> usize {
-        self.options
-            .memory
-            .cache_bytes(self.full_cache_bytes(wanted))
+    /// The present size of a cache.
+    pub(crate) fn cache_bytes_max(&self, cache: Cache) -> usize {
+        let memory = &self.options.memory;
+        memory.cache_bytes(self.full_cache_bytes(cache))
     }
 
     fn fit_ring(&self, ring: &mut Ring) {
         let memory = &self.options.memory;
-        ring.bytes_max = self.cache_bytes_max(self.options.ring_bytes_max);
-        ring.extra_bytes =
-            memory.cache_bytes(self.options.ring_extra_bytes.min(memory.limit() / 64));
+        let extra_bytes = self
+            .options
+            .ring_extra_bytes
+            .min(memory.shares().long_revision());
+        ring.bytes_max = self.cache_bytes_max(Cache::Ring);
+        ring.extra_bytes = memory.cache_bytes(extra_bytes);
         ring.trim();
     }
 

@@ -80,7 +80,11 @@ fn store(dir: PathBuf, last: i64) -> Store {
 }
 
 fn hub(stores: &Stores) -> Hub {
-    let options = Options::new(Arc::new(HeaderIds::default), CancelReasons::default());
+    let options = Options::new(
+        Arc::new(HeaderIds::default),
+        CancelReasons::default(),
+        mainstay_admission::memory::Memory::unlimited(),
+    );
     Hub::new(stores.empty.clone(), options)
 }
 

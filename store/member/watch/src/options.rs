@@ -6,7 +6,10 @@ use std::{
     time::Duration,
 };
 
-use mainstay_admission::{FairPool, memory::Memory};
+use mainstay_admission::{
+    FairPool,
+    memory::{Memory, SHORT_BYTES},
+};
 
 /// The memory of a read counts only after it, so only this many run at once.
 const READERS: usize = 8;
@@ -80,7 +83,7 @@ pub struct Options {
     /// Watches and unsent events take their memory from this budget, and the ring and the cache shrink with it.
     pub memory: Memory,
     pub shared: Arc<Shared>,
-    /// Small frames are slices of buffers of this size, which saves allocations.
+    /// Small frames are slices of buffers of this size, which saves allocations. A stream keeps one.
     pub buffer_bytes: usize,
     pub reasons: CancelReasons,
     pub header: HeaderSource,
@@ -91,19 +94,19 @@ pub struct Options {
 
 impl Options {
     /// The defaults.
-    pub fn new(header: HeaderSource, reasons: CancelReasons) -> Options {
+    pub fn new(header: HeaderSource, reasons: CancelReasons, memory: Memory) -> Options {
         Options {
             ring_bytes_max: RING_BYTES_MAX,
             ring_extra_bytes: 0,
             history_bytes_max: HISTORY_BYTES_MAX,
             progress_interval: PROGRESS_INTERVAL,
             fragment_bytes_max: FRAGMENT_BYTES_MAX,
-            memory: Memory::default(),
+            memory,
             shared: Arc::new(Shared {
                 readers: FairPool::new(READERS),
                 hubs: AtomicUsize::default(),
             }),
-            buffer_bytes: 32 << 10,
+            buffer_bytes: SHORT_BYTES,
             reasons,
             header,
             #[cfg(feature = "planted-faults")]
@@ -140,7 +143,11 @@ mod tests {
 
     #[test]
     fn the_interval_has_a_minimum_and_at_most_a_tenth_of_jitter() {
-        let mut options = Options::new(Arc::new(HeaderIds::default), CancelReasons::default());
+        let mut options = Options::new(
+            Arc::new(HeaderIds::default),
+            CancelReasons::default(),
+            Memory::unlimited(),
+        );
         let mut seen = std::collections::HashSet::new();
         for stream in 0..200 {
             let interval = options.interval(stream);

@@ -338,7 +338,11 @@ mod tests {
             raft_term: 4,
         };
         let mut frames = Vec::new();
-        let grant = Account::new(&Default::default(), Owner::Host).grant();
+        let grant = Account::new(
+            &mainstay_admission::memory::Memory::unlimited(),
+            Owner::Host,
+        )
+        .grant();
         while batch.sent < batch.events.len() {
             let (frame, _) = encoder.encode_events(ids, &mut batch, Cover::Grant(&grant));
             frames.push((
@@ -352,7 +356,11 @@ mod tests {
     fn encoder() -> Encoder {
         let options = Options {
             fragment_bytes_max: 1000,
-            ..Options::new(std::sync::Arc::new(HeaderIds::default), Default::default())
+            ..Options::new(
+                std::sync::Arc::new(HeaderIds::default),
+                Default::default(),
+                mainstay_admission::memory::Memory::unlimited(),
+            )
         };
         Encoder::new(&options)
     }

@@ -8,8 +8,10 @@
 //! A long request waits for its memory (`request_memory.rs`). Until then it is resident memory, and is refused if that is full.
 
 mod active_requests;
+mod backlog;
 mod cpu_limiter;
 mod fair_lock;
+pub mod names;
 mod pool;
 mod request_memory;
 mod stalled_streams;
@@ -20,13 +22,14 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use mainstay_admission::memory::{Account, Grant, Kind, Memory};
+use mainstay_admission::memory::{Account, Backlog, Grant, Kind, Memory};
 use mainstay_admission::{FairPool, Gauge, Owner, RefusalCounters};
 use mainstay_transport::RemoteAddress;
 use parking_lot::Mutex;
 use tracing::Span;
 
 pub use active_requests::{ActiveRequest, ActiveRequests};
+pub use backlog::{BacklogGate, BlockedSocket};
 pub use cpu_limiter::{ConnectionExecutor, CpuLimiter};
 pub use pool::LimitExceeded;
 pub use request_memory::{RequestGrant, RequestMemory, decoded_bytes};
@@ -34,56 +37,10 @@ pub use stalled_streams::UnreadStream;
 pub use unread::{UnreadBytes, UnreadResponses};
 
 use crate::limits;
-use crate::limits::{
-    CONCURRENT_DECOMPRESSIONS, DEFAULT_MEMORY_BYTES, UNAUTHENTICATED_BYTES, UPLOAD_BYTES,
-};
+use crate::limits::{CONCURRENT_DECOMPRESSIONS, DEFAULT_MEMORY_BYTES, UPLOAD_BYTES};
 use pool::Pool;
 use stalled_streams::Streams;
 use unauthenticated::{ConnectionHandle, UnauthenticatedConnections};
-
-/// The names of limits: the field `limit` in the log, and the label of `mainstay_refused_total`.
-pub mod names {
-    pub const REQUEST_BYTES: &str = "request_bytes";
-    pub const REQUEST_CONNECTION_BYTES: &str = "request_bytes_of_connection";
-    pub const UNAUTHENTICATED_BYTES: &str = "unauthenticated_bytes";
-    pub const UNAUTHENTICATED_CONNECTION_BYTES: &str = "unauthenticated_bytes_of_connection";
-    pub const UNAUTHENTICATED_MESSAGE: &str = "unauthenticated_message";
-    pub const OPEN_STREAMS: &str = "open_streams";
-    pub const STALLED_REQUEST: &str = "stalled_request";
-    pub const STALLED_HEAD: &str = "stalled_request_head";
-    pub const UNREAD_RESPONSES: &str = "unread_answers";
-    pub const UNREAD_STREAMS: &str = "unread_streams";
-    pub const STREAM_RESETS: &str = "stream_resets";
-    pub const CONTROL_FRAMES: &str = "control_frames";
-    pub const HEADER_FIELDS: &str = "header_fields";
-    pub const CROSS_SITE_WRITE: &str = "cross_site_write";
-
-    pub const MAX_REQUEST_BYTES: &str = "max-request-bytes";
-    pub const MAX_CONCURRENT_STREAMS: &str = "max-concurrent-streams";
-    pub const PING_RATE: &str = "grpc-keepalive-min-time";
-    pub const PING_TIMEOUT: &str = "grpc-keepalive-timeout";
-    pub const HEADER_BYTES: &str = "header_bytes";
-    pub const HTTP2_LIBRARY: &str = "http2_frames";
-    pub const REFLECTION_STREAMS: &str = "reflection_streams";
-
-    /// The metrics page shows these from the start, and the others from their first refusal.
-    pub const ALL: &[&str] = &[
-        REQUEST_BYTES,
-        REQUEST_CONNECTION_BYTES,
-        UNAUTHENTICATED_BYTES,
-        UNAUTHENTICATED_CONNECTION_BYTES,
-        UNAUTHENTICATED_MESSAGE,
-        OPEN_STREAMS,
-        STALLED_REQUEST,
-        STALLED_HEAD,
-        UNREAD_RESPONSES,
-        UNREAD_STREAMS,
-        STREAM_RESETS,
-        CONTROL_FRAMES,
-        HEADER_FIELDS,
-        CROSS_SITE_WRITE,
-    ];
-}
 
 /// Logs that a limit has refused a request or has closed a connection. `request` is the user, the
 /// method and the content of the request, if it was read.
@@ -117,6 +74,7 @@ pub struct Budget {
     pub requests: Account,
     pub responses: Account,
     pub streams: Account,
+    pub backlog: Backlog,
     unauthenticated_pool: Arc<Pool>,
     unauthenticated_connections: Arc<UnauthenticatedConnections>,
     /// The responses that the clients of this store have not read yet.
@@ -177,11 +135,12 @@ impl Budget {
             requests: Account::of_kind(memory, owner, Kind::Requests),
             responses: Account::of_kind(memory, owner, Kind::Responses),
             streams: Account::new(memory, owner),
+            backlog: Backlog::new(memory, owner),
             uploads: FairPool::new(UPLOAD_BYTES),
             upload_bytes_max: UPLOAD_BYTES.into(),
             unauthenticated_pool: Arc::new(Pool::new(
                 names::UNAUTHENTICATED_BYTES,
-                UNAUTHENTICATED_BYTES.min(memory.limit() / 16),
+                memory.shares().unauthenticated(),
             )),
             unauthenticated_connections: Arc::default(),
             unread: AtomicUsize::default(),
@@ -307,7 +266,7 @@ impl ConnectionState {
         self.count_refusal(names::REQUEST_BYTES);
         LimitExceeded {
             limit: names::REQUEST_BYTES,
-            limit_bytes: self.budget.memory().limit(),
+            limit_bytes: self.budget.memory().plan().clients_max,
         }
     }
 
@@ -492,7 +451,7 @@ mod tests {
         assert_eq!(exceeded.limit, names::UNAUTHENTICATED_BYTES);
         assert_eq!(
             reservations.len(),
-            UNAUTHENTICATED_BYTES / UNAUTHENTICATED_CONNECTION_BYTES
+            budget.memory().shares().unauthenticated() / UNAUTHENTICATED_CONNECTION_BYTES
         );
         let refusal_count = |name| refusals.counter(name).load(Relaxed);
         assert_eq!(refusal_count(names::UNAUTHENTICATED_BYTES), 1);

@@ -21,9 +21,6 @@ pub const WRITE_BUFFER_BYTES: usize = 63 * 1024;
 /// While this many buffers of a store wait for their clients, its other connections get none.
 pub const WAITING_WRITE_BUFFERS: usize = 128;
 
-/// The bounds for the HTTP/2 receive window of one stream.
-const STREAM_WINDOW_BYTES: (usize, usize) = (64 << 10, 2 * MIB);
-
 /// A request that is still incomplete after this time is slow.
 pub const UPLOAD_TIME: Duration = Duration::from_millis(500);
 
@@ -68,9 +65,8 @@ pub const HEADER_BYTES: usize = 100;
 /// The memory of one decoded operation, compare or other element of a request.
 pub const ELEMENT_BYTES: usize = 256;
 
-/// The maximum memory of the requests of unauthenticated clients: for one connection, and for all connections.
+/// The maximum memory of the requests of unauthenticated clients on one connection.
 pub const UNAUTHENTICATED_CONNECTION_BYTES: usize = 4 * MIB;
-pub const UNAUTHENTICATED_BYTES: usize = 32 * MIB;
 
 /// The memory of an unread response in addition to its text, as measured: the encoded headers and
 /// the state of the stream.
@@ -95,7 +91,7 @@ pub const CONCURRENT_DECOMPRESSIONS: usize = 2;
 
 /// If a request is answered before its end, up to this many bytes of the rest are read and
 /// discarded. This is what a client can send before it sees the response.
-pub const DISCARDED_REQUEST_BYTES: usize = STREAM_WINDOW_BYTES.1;
+pub const DISCARDED_REQUEST_BYTES: usize = 2 * MIB;
 
 /// The time limit for reading the rest of a request that was answered before its end.
 pub const DISCARDED_REQUEST_TIME: Duration = Duration::from_secs(1);
@@ -125,25 +121,33 @@ pub const PAUSE_BYTES_UNDER_PRESSURE: usize = MIB / 4;
 pub const UNREAD_TIME: Duration = Duration::from_secs(20);
 pub const UNREAD_STREAM_TIME: Duration = Duration::from_secs(60);
 
+/// A socket that takes no more holds its unsent bytes (`UNSENT_BYTES` in `transport`, and one more packet), and TLS up to 64 KiB.
+pub const BLOCKED_SOCKET_BYTES: usize = (64 + 16 + 64) << 10;
+
+/// While the backlog is full, a client must read something within this time, and of each stream within the longer one.
+pub const BACKLOG_TIME: Duration = Duration::from_secs(3);
+pub const BACKLOG_STREAM_TIME: Duration = Duration::from_secs(10);
+
 /// The memory limit in tests and tools.
 pub const DEFAULT_MEMORY_BYTES: usize = 3072 * MIB;
 
 /// Above these unread bytes of one store, its clients must read.
 pub fn unread_bytes(memory: &Memory) -> usize {
-    (memory.limit() / 8).min(256 * MIB)
+    memory.shares().unread()
 }
 
 /// The receive windows of a stream and of a connection. Flow control keeps the rest of a waiting request at its client.
 pub fn windows(memory: &Memory) -> (usize, usize) {
-    let (least, most) = STREAM_WINDOW_BYTES;
-    let limit = memory.limit();
-    ((limit / 4096).clamp(least, most), limit.min(1024 * MIB))
+    let shares = memory.shares();
+    (shares.stream_window(), shares.connection_window())
 }
 
 /// An authenticated connection with more streams is closed. A limit from the flag needs no second one.
 pub fn streams_in_memory(memory: &Memory, concurrent_streams: u32) -> usize {
     match concurrent_streams {
-        CONCURRENT_STREAMS => (memory.limit() / 6 / STREAM_BYTES).max(STREAMS_MIN),
+        CONCURRENT_STREAMS => {
+            (memory.shares().connection_streams() / STREAM_BYTES).max(STREAMS_MIN)
+        }
         _ => usize::MAX,
     }
 }

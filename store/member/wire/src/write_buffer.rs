@@ -15,6 +15,7 @@ use mainstay_admission::{Gauge, Held};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use crate::budget::{BlockedSocket, ConnectionState};
 use crate::limits::{WAITING_WRITE_BUFFERS, WRITE_BUFFER_BYTES};
 
 /// The first allocation. It is enough for a few short responses.
@@ -35,9 +36,9 @@ impl Switch {
 }
 
 struct State<I> {
-    /// The buffers of the store that wait for their clients. At the limit, its other connections write straight to their
-    /// sockets. So clients that do not read cost little memory.
-    all_waiting: Gauge,
+    connection: Arc<ConnectionState>,
+    blocked: Option<BlockedSocket>,
+    has_waiting_write: bool,
     /// Set while the bytes outlast a turn of the connection.
     waiting: Option<Held>,
     io: I,
@@ -58,9 +59,15 @@ pub struct BufferedIo<I>(Arc<Mutex<State<I>>>);
 pub struct WriteBuffer<I>(Arc<Mutex<State<I>>>);
 
 impl<I: AsyncWrite + Unpin> WriteBuffer<I> {
-    pub fn new(io: I, switch: Switch, all: &Gauge) -> (WriteBuffer<I>, BufferedIo<I>) {
+    pub fn new(
+        io: I,
+        switch: Switch,
+        connection: &Arc<ConnectionState>,
+    ) -> (WriteBuffer<I>, BufferedIo<I>) {
         let state = Arc::new(Mutex::new(State {
-            all_waiting: all.clone(),
+            connection: connection.clone(),
+            blocked: None,
+            has_waiting_write: false,
             waiting: None,
             io,
             switch,
@@ -106,19 +113,65 @@ impl<I: AsyncWrite + Unpin> WriteBuffer<I> {
 }
 
 impl<I: AsyncWrite + Unpin> State<I> {
+    /// The buffers of the store that wait for their clients. At the limit, its other connections write straight to their
+    /// sockets. So clients that do not read cost little memory.
+    fn all_waiting(&self) -> &Gauge {
+        &self.connection.budget().waiting_buffers
+    }
+
+    /// Books the socket while it takes no more.
+    fn record_wait<T>(
+        &mut self,
+        cx: &Context<'_>,
+        polled: Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        if polled.is_ready() {
+            self.blocked = None;
+        } else if self.blocked.is_none() {
+            let buffered = if self.is_buffering() {
+                WRITE_BUFFER_BYTES
+            } else {
+                0
+            };
+            self.blocked = BlockedSocket::new(&self.connection, buffered);
+            self.connection.check(cx)?;
+        }
+        polled
+    }
+
+    fn record_write(
+        &mut self,
+        cx: &Context<'_>,
+        write: Poll<io::Result<usize>>,
+    ) -> Poll<io::Result<usize>> {
+        self.has_waiting_write = write.is_pending();
+        self.record_wait(cx, write)
+    }
+
+    fn poll_flush_socket(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let flushed = Pin::new(&mut self.io).poll_flush(cx);
+        match flushed {
+            // A socket without TLS has nothing to flush, also while it is full.
+            Poll::Ready(_) if self.has_waiting_write => flushed,
+            _ => self.record_wait(cx, flushed),
+        }
+    }
+
     fn count_as_waiting(&mut self) {
         if self.waiting.is_none() {
-            self.waiting = self.all_waiting.hold(1, usize::MAX);
+            self.waiting = self.all_waiting().hold(1, usize::MAX);
         }
     }
 
     fn is_buffering(&self) -> bool {
-        self.needs_flush || (self.switch.is_on() && self.all_waiting.get() < WAITING_WRITE_BUFFERS)
+        self.needs_flush
+            || (self.switch.is_on() && self.all_waiting().get() < WAITING_WRITE_BUFFERS)
     }
 
     fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while let Some(rest @ [_, ..]) = self.bytes.get(self.sent..) {
-            match ready!(Pin::new(&mut self.io).poll_write(cx, rest))? {
+            let write = Pin::new(&mut self.io).poll_write(cx, rest);
+            match ready!(self.record_write(cx, write))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 written => self.sent += written,
             }
@@ -132,7 +185,7 @@ impl<I: AsyncWrite + Unpin> State<I> {
         if self.needs_flush {
             ready!(self.poll_send(cx))?;
             self.bytes = Vec::new();
-            ready!(Pin::new(&mut self.io).poll_flush(cx))?;
+            ready!(self.poll_flush_socket(cx))?;
             (self.needs_flush, self.waiting) = (false, None);
         }
         Poll::Ready(Ok(()))
@@ -180,7 +233,8 @@ impl<I: AsyncWrite + Unpin> AsyncWrite for BufferedIo<I> {
     ) -> Poll<io::Result<usize>> {
         let mut state = self.0.lock();
         if !state.is_buffering() {
-            return Pin::new(&mut state.io).poll_write_vectored(cx, pieces);
+            let write = Pin::new(&mut state.io).poll_write_vectored(cx, pieces);
+            return state.record_write(cx, write);
         }
         if state.bytes.len() == WRITE_BUFFER_BYTES && state.poll_send(cx)?.is_pending() {
             // The limits on unread responses measure a client's progress by the bytes that are accepted here.
@@ -201,7 +255,7 @@ impl<I: AsyncWrite + Unpin> AsyncWrite for BufferedIo<I> {
         let mut state = self.0.lock();
         match state.needs_flush {
             true => Poll::Ready(Ok(())),
-            false => Pin::new(&mut state.io).poll_flush(cx),
+            false => state.poll_flush_socket(cx),
         }
     }
 

@@ -3,7 +3,7 @@
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
-use mainstay_api::CacheSizes;
+use mainstay_admission::memory::{CacheSizes, Shares};
 use mainstay_mvcc::{BlockCache, Options};
 use mainstay_threads::ClientThreads;
 
@@ -14,8 +14,6 @@ use super::values::Values;
 const MIB: u64 = 1 << 20;
 /// No machine has more memory, so a larger value is a mistake.
 const BYTES_MAX: u64 = 1 << 46;
-/// The page cache has the blocks too, so a miss usually costs only their decompression.
-const BLOCK_CACHE_BYTES: u64 = 8 * MIB;
 /// A container without a CPU limit sees all cores of its node. More client threads than this would only wait for apply.
 const CLIENT_THREADS_MAX: usize = 16;
 /// Each client thread has its own buffers, so there is at most one for this much memory.
@@ -70,32 +68,31 @@ impl MemoryFlags {
         self.limit().unwrap_or(self.machine) as usize
     }
 
+    pub fn shares(&self) -> Shares {
+        Shares::of(self.usable_bytes())
+    }
+
     pub fn sizes(&self) -> CacheSizes {
-        let usable = self.usable_bytes() as u64;
+        let shares = self.shares();
         let cache = match (self.cache, self.limit()) {
-            (Some(given), _) => given.min(usable / 2),
-            (None, Some(limit)) => (limit / 8).max(8 * MIB),
-            // The member may share its machine with other programs.
-            (None, None) => (usable / 16).max(mainstay_mvcc::CACHE_BYTES as u64),
+            (Some(given), _) => shares.store_cache_max().min(given as usize),
+            (None, Some(_)) => shares.store_cache(),
+            (None, None) => shares.store_cache_unlimited(),
         };
-        let blocks = BLOCK_CACHE_BYTES.clamp(cache / 256, cache / 2);
+        let blocks = Shares::block_cache(cache);
         let write_buffer = self
             .write_buffer
-            .unwrap_or(mainstay_mvcc::WRITE_BUFFER_BYTES as u64);
+            .map_or(mainstay_mvcc::WRITE_BUFFER_BYTES, |given| given as usize);
         CacheSizes {
-            records: (cache - blocks) as usize,
-            blocks: blocks as usize,
-            write_buffer: write_buffer.min(buffer_share(usable)) as usize,
+            records: cache - blocks,
+            blocks,
+            write_buffer: write_buffer.min(shares.write_buffer()),
             index_max: match self.index {
-                0 => self.limit().map(|limit| limit / 2),
+                0 => self.limit().map(|_| shares.index_max(blocks) as u64),
                 given => u64::try_from(given).ok(),
             },
         }
     }
-}
-
-fn buffer_share(limit: u64) -> u64 {
-    (limit / 32).max(2 * MIB)
 }
 
 /// For restores, imports and other work on a store that serves no clients.
@@ -104,7 +101,9 @@ pub fn offline_store(dir: impl Into<PathBuf>) -> Options {
 }
 
 fn fitted(options: Options, limit: Option<u64>) -> Options {
-    let share = limit.map_or(usize::MAX, |limit| buffer_share(limit) as usize);
+    let share = limit.map_or(usize::MAX, |limit| {
+        Shares::of(limit as usize).write_buffer()
+    });
     Options {
         cache: BlockCache::new(mainstay_mvcc::CACHE_BYTES.min(share)),
         record_cache_bytes: options.record_cache_bytes.min(share),
@@ -158,18 +157,18 @@ mod tests {
             )
         };
         assert_eq!(mebibytes(&[], None), ([1024, 32], None));
-        assert_eq!(mebibytes(&[], Some(256)), ([32, 8], Some(128)));
+        assert_eq!(mebibytes(&[], Some(256)), ([32, 8], Some(112)));
         assert_eq!(mebibytes(&[], Some(8192)), ([1024, 32], Some(4096)));
         assert_eq!(
             mebibytes(&[("memory-bytes", 256)], Some(8192)),
-            ([32, 8], Some(128))
+            ([32, 8], Some(112))
         );
         let above = [
             ("memory-bytes", 8192),
             ("cache-bytes", 512),
             ("write-buffer-bytes", 64),
         ];
-        assert_eq!(mebibytes(&above, Some(256)), ([128, 8], Some(128)));
+        assert_eq!(mebibytes(&above, Some(256)), ([128, 8], Some(112)));
         let flags = [
             ("cache-bytes", 9),
             ("write-buffer-bytes", 3),

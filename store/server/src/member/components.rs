@@ -130,7 +130,7 @@ fn store_options(settings: &Settings, dir: &DataDir) -> mainstay_mvcc::Options {
         // Blocks serve the history, and the neighbours of a record that was read.
         cache: mainstay_mvcc::BlockCache::new(sizes.blocks),
         record_cache_bytes: sizes.records,
-        doubled_index_bytes_max: settings.memory.usable_bytes() as u64 / 8,
+        doubled_index_bytes_max: settings.memory.shares().second_index() as u64,
         write_buffer_bytes: sizes.write_buffer,
         background_threads: (mainstay_threads::cores() / 2).clamp(STORE_THREADS.0, STORE_THREADS.1),
         open_files_max: crate::process::open_files::OpenFiles::of_this_process().store,
@@ -222,8 +222,7 @@ fn hub_options(
         member_id: identity.member,
         raft_term: term.load(std::sync::atomic::Ordering::Relaxed),
     });
-    let mut options = mainstay_watch::Options::new(header, mainstay_api::watch_reasons());
-    options.memory = memory;
+    let mut options = mainstay_watch::Options::new(header, mainstay_api::watch_reasons(), memory);
     options.ring_extra_bytes = 3 * options.ring_bytes_max;
     options.progress_interval = settings.watch_progress_interval;
     options.fragment_bytes_max = settings.max_request_bytes + (512 << 10);

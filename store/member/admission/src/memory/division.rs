@@ -1,112 +1,169 @@
-//! The formula that divides the limit.
+//! Reads the counters for the [`plan`], and resizes the pools as it says.
 
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use super::Memory;
+use super::plan::{Held, Plan, Usage, plan};
+use super::shares::{LOG_QUEUES, Shares};
 
-/// The memory of a connection with TLS and without a stream, as measured.
-pub const CONNECTION_BYTES: usize = 40 << 10;
-
-/// A burst causes this much memory that nobody counts, sooner than the next division can measure it.
-const UNEXPLAINED_UNDER_LOAD: usize = 32 << 20;
-
-/// A cache never shrinks below this share of its full size.
-const CACHE_PERCENT_MIN: usize = 25;
 /// Caches grow back slowly, so that a load that comes in waves does not fill and empty them each time.
 const CACHE_PERCENT_STEP: usize = 2;
+/// Unexplained memory counts as lasting at this rate: the whole limit would need this many intervals.
+const LASTING_INTERVALS: usize = 256;
 
-/// What the member uses apart from its grants. All numbers but `connections` are bytes.
+/// What the server finds out about its process, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Usage {
+pub struct Observed {
     pub limit: usize,
     /// The anonymous memory of the process, and that of its sockets.
     pub measured: usize,
-    pub index: usize,
-    pub connections: usize,
-    /// What RocksDB uses now, and what it and the queues of the log can use.
-    pub database: usize,
-    pub fixed: usize,
-    /// What the caches use now, and their full size.
-    pub caches: usize,
-    pub full_caches: usize,
+    pub sizes: CacheSizes,
 }
 
-/// The first six numbers add up to the limit, unless the caches and the memory in transit are at their minimum.
+/// What the flags and the limit allow, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Division {
-    /// For the kernel, the program and the errors of estimates.
-    pub margin: usize,
-    pub fixed: usize,
-    /// The index, connections, streams, watches and calls that wait.
-    pub resident: usize,
-    /// What is measured but not counted, or what a burst would make of it.
-    pub unexplained: usize,
+pub struct CacheSizes {
+    pub records: usize,
+    pub blocks: usize,
+    pub write_buffer: usize,
+    /// Above this memory of the index of keys, the member raises NOSPACE.
+    pub index_max: Option<u64>,
+}
+
+/// What the stores use now, in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Counted {
+    pub index: usize,
+    pub write_buffers: usize,
+    pub blocks: usize,
+    pub tables: usize,
+    /// The records and events in the caches, and the full size of the caches of events.
     pub caches: usize,
-    pub transit: usize,
-    /// The most memory of one response.
-    pub grant_max: usize,
-    pub connections_max: usize,
+    pub full_event_caches: usize,
+}
+
+/// The last plan, and what it was made from.
+#[derive(Default)]
+pub(super) struct Division {
+    usage: Usage,
+    full_caches: usize,
+    pub plan: Plan,
+}
+
+/// The resident memory of clients, by its use.
+#[derive(Default)]
+pub(super) struct Resident {
+    pub connections: AtomicUsize,
+    pub kept: AtomicUsize,
+    pub aside: AtomicUsize,
+    pub backlog: AtomicUsize,
 }
 
 impl Memory {
-    /// Resizes the pools, and sets the result of [`Memory::cache_bytes`].
-    pub fn divide(&self, usage: Usage) -> Division {
-        let (inner, limit) = (&*self.0, usage.limit);
-        let (kept, aside) = (inner.kept.used(), inner.aside.used());
-        let in_transit = inner.in_transit.load(Relaxed);
-        let of_connections = usage.connections * CONNECTION_BYTES;
-        let resident = usage.index + of_connections + kept + aside;
-        let counted = usage.database + usage.caches + resident + in_transit;
-        let under_load = UNEXPLAINED_UNDER_LOAD.min(limit / 8);
-        let unexplained = usage.measured.saturating_sub(counted).max(under_load);
-        let margin = limit / 10;
-        let left = limit.saturating_sub(margin + usage.fixed + resident + unexplained);
-
-        // A final refusal depends only on memory that lasts.
-        let lane = limit / 16;
-        let lasting = usage.index + usage.index / 2 + of_connections + kept;
-        let grant_max = (limit / 3 * 2).saturating_sub(lasting).max(2 * lane);
-        // The next waiter gets room, however large it is, unless waiting calls have that memory. A store can use three quarters of a pool.
-        let has_room = |next: &usize| aside <= 3 * lane || next + aside <= grant_max;
-        let next = inner.queue.next_amount().filter(has_room).unwrap_or(0);
-        let transit_min = 2 * lane + next + (next / 3).min(lane);
-        let for_caches = left.saturating_sub(transit_min + in_transit + in_transit / 2);
-        let percent = (for_caches.saturating_mul(100) / usage.full_caches.max(1))
-            .min(inner.cache_percent.load(Relaxed) + CACHE_PERCENT_STEP)
-            .clamp(CACHE_PERCENT_MIN, 100);
-        let caches = usage.full_caches.saturating_mul(percent) / 100;
-        let transit = left.saturating_sub(caches).max(transit_min);
-
-        let for_clients = (limit / 16 * 9).saturating_sub(usage.index).max(2 * lane);
-        // What lasts leaves an eighth to calls. Connections leave some room for streams, and the other way round.
-        let for_lasting = for_clients / 8 * 7;
-        let for_connections = for_lasting.saturating_sub(kept.max(lane / 2)).max(lane / 2);
-        let for_kept = for_lasting.saturating_sub(of_connections).max(lane / 2);
-        // Calls get more than three lanes only if that memory is not in transit already.
-        let unused = (left + aside)
-            .saturating_sub(in_transit)
-            .clamp(3 * lane, 6 * lane);
-        let for_aside = for_clients
-            .saturating_sub(of_connections + kept)
-            .min(unused);
-        let division = Division {
-            margin,
-            fixed: usage.fixed,
-            resident,
+    /// Call this once in each [`INTERVAL`](super::INTERVAL). Then resize the caches and the write buffers, and close
+    /// connections for [`Plan::excess`].
+    pub fn divide(&self, observed: Observed, counted: Counted) -> Plan {
+        let (
+            Observed {
+                limit,
+                measured,
+                sizes,
+            },
+            held,
+        ) = (observed, self.held());
+        let shares = Shares::of(limit);
+        let database = counted.write_buffers + counted.blocks + counted.tables;
+        let clients = held.connections + held.kept + held.aside + held.backlog + self.in_transit();
+        let unexplained =
+            measured.saturating_sub(database + counted.index + counted.caches + clients);
+        let percent = (self.0.cache_percent.load(Relaxed) + CACHE_PERCENT_STEP).min(100);
+        let mut division = self.0.division.lock();
+        let risen = division.usage.lasting_unexplained + limit / LASTING_INTERVALS;
+        division.full_caches = sizes.records + counted.full_event_caches;
+        division.usage = Usage {
+            limit,
+            index: counted.index,
+            fixed: counted.blocks.max(sizes.blocks)
+                + counted.tables
+                + LOG_QUEUES * shares.log_queue(),
+            write_buffers: counted.write_buffers,
+            write_buffer_max: sizes.write_buffer,
+            caches_max: division.full_caches * percent / 100,
             unexplained,
-            caches,
-            transit,
-            grant_max,
-            connections_max: for_connections / CONNECTION_BYTES,
+            lasting_unexplained: unexplained.min(risen),
         };
-        *inner.division.lock() = division;
+        let next = plan(&division.usage, &held);
+        self.carry_out(&mut division, next);
+        // The sockets of stalled clients can fill before any write waits. Only the measurement shows that.
+        let in_margin = measured.saturating_sub(limit - shares.margin());
+        let closable = (held.connections + held.kept).saturating_sub(shares.clients_min());
+        Plan {
+            excess: next.excess.max(in_margin.min(closable)),
+            ..next
+        }
+    }
+
+    /// The first plan, for a member that uses nothing yet.
+    pub(super) fn divide_empty(&self, limit: usize) {
+        let mut division = self.0.division.lock();
+        division.usage.limit = limit;
+        let first = plan(&division.usage, &Held::default());
+        self.carry_out(&mut division, first);
+    }
+
+    /// Whether the clients may hold more resident memory. `add` adds it. If the present plan has no room, a new plan takes
+    /// it from idle transit and from the caches.
+    pub(super) fn has_room(&self, add: impl Fn(&mut Held)) -> bool {
+        let (mut wanted, shares) = (self.resident(), self.shares());
+        let before = wanted.clients(shares);
+        add(&mut wanted);
+        if wanted.clients(shares) <= before.max(self.0.clients.load(Relaxed)) {
+            return true;
+        }
+        let mut division = self.0.division.lock();
+        let mut wanted = self.held();
+        add(&mut wanted);
+        let next = plan(&division.usage, &wanted);
+        let fits = wanted.clients(shares) <= next.clients;
+        if fits {
+            self.carry_out(&mut division, next);
+        }
+        fits
+    }
+
+    /// Takes no lock.
+    fn resident(&self) -> Held {
+        let resident = &self.0.resident;
+        Held {
+            connections: resident.connections.load(Relaxed),
+            kept: resident.kept.load(Relaxed),
+            aside: resident.aside.load(Relaxed),
+            backlog: resident.backlog.load(Relaxed),
+            ..Held::default()
+        }
+    }
+
+    fn held(&self) -> Held {
+        Held {
+            queue: self.0.queue.used(),
+            waiter: self.0.queue.next_amount().unwrap_or(0),
+            ..self.resident()
+        }
+    }
+
+    fn carry_out(&self, division: &mut Division, plan: Plan) {
+        let (inner, limit) = (&*self.0, division.usage.limit);
+        let lane = Shares::of(limit).lane();
+        let percent = (plan.caches * 100).checked_div(division.full_caches);
+        division.plan = plan;
         inner.limit.store(limit, Relaxed);
-        inner.cache_percent.store(percent, Relaxed);
-        inner.transit.store(transit, Relaxed);
-        inner.kept.resize(for_kept);
-        inner.aside.resize(for_aside.max(for_clients / 8));
+        inner.cache_percent.store(percent.unwrap_or(100), Relaxed);
+        inner.transit.store(plan.transit, Relaxed);
+        inner.clients.store(plan.clients, Relaxed);
+        inner.backlog_max.store(plan.backlog_max, Relaxed);
+        inner.kept.resize(plan.kept_max);
+        inner.aside.resize(plan.aside_max);
         inner.lane.resize(lane);
-        inner.queue.resize(transit - lane);
-        division
+        inner.queue.resize(plan.transit - lane);
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::Memory;
-use crate::{Owner, Permit, Rank};
+use crate::{FairPool, Owner, Permit, Rank};
 
 /// This much needs no grant: it is a part of the memory of its call or stream.
 pub const SHORT_BYTES: usize = 8 << 10;
@@ -91,9 +91,13 @@ impl Account {
 
     /// The most that one grant may ask for.
     pub fn grant_max(&self) -> usize {
+        let memory = self.memory();
+        let of_member = memory.plan().grant_max;
         match self.owner() {
-            Owner::Host => self.memory().division().grant_max,
-            Owner::Store(_) => self.memory().limit() / 8,
+            Owner::Host => of_member,
+            Owner::Store(_) => {
+                FairPool::part_of_stores(of_member).min(memory.shares().store_grant_max())
+            }
         }
     }
 
@@ -177,12 +181,15 @@ impl Grant {
     }
 
     /// Like [`Grant::try_resize`], but it waits. Meanwhile the grant is `kept` bytes of resident memory.
+    ///
+    /// [`Account::grant_max`] can fall during the wait. A caller that can give up must look at it again.
     pub async fn wait_for(&mut self, bytes: usize, rank: Rank, kept: usize) {
         if self.try_resize(bytes) {
             return;
         }
         let (memory, owner) = (self.account.memory().clone(), self.account.owner());
-        let mut queued = pin!(memory.0.queue.enqueue(owner, bytes, rank));
+        let mut asked = bytes.min(self.account.grant_max());
+        let mut queued = pin!(memory.0.queue.enqueue(owner, asked, rank));
         let [mut aside, mut growing] =
             [&memory.0.aside, &memory.0.growing].map(|pool| pool.empty_permit(owner));
         growing.overdraw(kept);
@@ -190,7 +197,13 @@ impl Grant {
         self.replace(Place::Aside, aside);
         while !self.try_lane(bytes) {
             if let Ok(permit) = timeout(LANE_INTERVAL, &mut queued).await {
-                return self.replace(Place::Queue, permit);
+                self.replace(Place::Queue, permit);
+                return self.overdraw(bytes);
+            }
+            // Otherwise it would wait for ever, and all others behind it.
+            if asked > self.account.grant_max() {
+                asked = self.account.grant_max();
+                queued.set(memory.0.queue.enqueue(owner, asked, Rank::First));
             }
         }
     }
@@ -229,6 +242,16 @@ impl Grant {
     }
 
     fn try_in(&mut self, place: Place, bytes: usize, reserve: usize) -> bool {
+        let more = bytes.saturating_sub(if place == self.place { self.bytes } else { 0 });
+        let memory = self.account.memory();
+        let has_room = match place {
+            Place::Queue | Place::Lane => true,
+            Place::Kept => memory.has_room(|held| held.kept += more),
+            Place::Aside => memory.has_room(|held| held.aside += more),
+        };
+        if !has_room {
+            return false;
+        }
         if place == self.place {
             let fits = self.permit.try_grow(bytes, reserve);
             self.count(place, self.permit.amount());
@@ -260,13 +283,19 @@ impl Grant {
                 sum.fetch_add(to.wrapping_sub(from), Relaxed);
             }
         };
-        let in_transit = |place: Place, bytes: usize| bytes * usize::from(place.is_transit());
+        let inner = &*self.account.memory().0;
+        let sum_of = |place| match place {
+            Place::Queue | Place::Lane => &inner.in_transit,
+            Place::Kept => &inner.resident.kept,
+            Place::Aside => &inner.resident.aside,
+        };
         change(&self.account.0.bytes, self.bytes, bytes);
-        change(
-            &self.account.memory().0.in_transit,
-            in_transit(self.place, self.bytes),
-            in_transit(place, bytes),
-        );
+        if place == self.place {
+            change(sum_of(place), self.bytes, bytes);
+        } else {
+            change(sum_of(place), 0, bytes);
+            change(sum_of(self.place), self.bytes, 0);
+        }
         (self.place, self.bytes) = (place, bytes);
     }
 }

@@ -6,16 +6,31 @@ use crate::Rank;
 
 const MIB: usize = 1 << 20;
 
-const IDLE: Usage = Usage {
-    limit: 256 * MIB,
-    measured: 30 * MIB,
-    index: 10 * MIB,
-    connections: 10,
-    database: 5 * MIB,
-    fixed: 50 * MIB,
-    caches: 0,
-    full_caches: 50 * MIB,
-};
+const LIMIT: usize = 256 * MIB;
+
+fn divide_at(memory: &Memory, measured: usize, index: usize) -> Plan {
+    let sizes = CacheSizes {
+        records: 24 * MIB,
+        blocks: 8 * MIB,
+        write_buffer: 8 * MIB,
+        index_max: None,
+    };
+    let observed = Observed {
+        limit: LIMIT,
+        measured,
+        sizes,
+    };
+    let counted = Counted {
+        index,
+        full_event_caches: 24 * MIB,
+        ..Counted::default()
+    };
+    memory.divide(observed, counted)
+}
+
+fn divide(memory: &Memory) -> Plan {
+    divide_at(memory, 30 * MIB, 10 * MIB)
+}
 
 fn poll<T>(future: Pin<&mut impl Future<Output = T>>) -> Option<T> {
     match future.poll(&mut Context::from_waker(Waker::noop())) {
@@ -25,8 +40,8 @@ fn poll<T>(future: Pin<&mut impl Future<Output = T>>) -> Option<T> {
 }
 
 fn start() -> (Memory, Account) {
-    let memory = Memory::new(IDLE.limit);
-    memory.divide(IDLE);
+    let memory = Memory::new(LIMIT);
+    divide(&memory);
     let account = Account::new(&memory, Owner::Host);
     (memory, account)
 }
@@ -40,46 +55,92 @@ fn fill(account: &Account, take: impl Fn(&mut Grant) -> bool) -> Vec<Grant> {
 }
 
 #[test]
-fn the_parts_add_up_at_any_limit_and_follow_the_measured_memory() {
+fn a_burst_gets_no_more_at_its_start_than_under_steady_load() {
     let (memory, _) = start();
-    for (limit, measured) in [(256, 30), (256, 100), (8192, 30), (200, 30)] {
-        let it = memory.divide(Usage {
-            limit: limit * MIB,
-            measured: measured * MIB,
-            ..IDLE
-        });
-        let sum = it.margin + it.fixed + it.resident + it.unexplained + it.caches + it.transit;
-        assert_eq!(sum, limit * MIB, "{it:?}");
-        assert!(it.unexplained + it.resident + IDLE.database >= measured * MIB);
-    }
+    let transit_at = |measured: usize| divide_at(&memory, measured * MIB, 0).transit;
+    assert_eq!(transit_at(5), transit_at(30));
+    assert!(transit_at(60) < transit_at(30));
 }
 
 #[test]
-fn a_burst_gets_no_more_at_its_start_than_under_steady_load() {
+fn only_unexplained_memory_that_lasts_causes_refusals() {
+    let (memory, account) = start();
+    let before = account.grant_max();
+    assert_eq!(divide_at(&memory, 110 * MIB, 10 * MIB).grant_max, before);
+    (0..100).for_each(|_| _ = divide_at(&memory, 110 * MIB, 10 * MIB));
+    assert!(account.grant_max() < before / 2);
+    assert_eq!(divide(&memory).grant_max, before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiter_that_no_longer_fits_does_not_wait_for_ever() {
+    let (memory, account) = start();
+    let mut large = pin!(account.take(account.grant_max(), Rank::First));
+    assert!(poll(large.as_mut()).is_none());
+    divide_at(&memory, 0, 80 * MIB);
+    assert!(tokio::time::timeout(INTERVAL, &mut large).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_waits_for_the_memory_that_transit_has_borrowed() {
+    let (memory, account) = start();
+    let mut large = pin!(account.take(account.grant_max(), Rank::First));
+    assert!(poll(large.as_mut()).is_none());
+    divide(&memory);
+    let large = large.await;
+    let streams = fill(&account, |grant| grant.try_keep(20_000));
+    assert!(account.bytes() < LIMIT / 8 * 5 && streams.len() > 200);
+    assert!(!memory.book_connection().fits);
+    let mut room = pin!(memory.wait_for_room(Duration::from_secs(60)));
+    assert!(tokio::time::timeout(INTERVAL, &mut room).await.is_err());
+    drop(large);
+    assert!(tokio::time::timeout(INTERVAL, &mut room).await.is_ok());
+    assert!(account.grant().try_keep(MIB) && memory.book_connection().fits);
+}
+
+#[test]
+fn connections_close_when_the_index_or_their_sockets_take_their_memory() {
     let (memory, _) = start();
-    let spare_at = |measured: usize| {
-        let it = memory.divide(Usage {
-            measured: measured * MIB,
-            ..IDLE
-        });
-        it.caches + it.transit
-    };
-    assert_eq!(spare_at(16), spare_at(46));
-    assert_eq!(spare_at(60) - spare_at(70), 10 * MIB);
+    let _connections = Vec::from_iter((0..2000).map(|_| memory.book_connection()));
+    assert_eq!(divide_at(&memory, 200 * MIB, 10 * MIB).excess, 0);
+    assert!(divide_at(&memory, 0, 60 * MIB).excess > 10 * MIB);
+    assert!(divide_at(&memory, 245 * MIB, 10 * MIB).excess > 10 * MIB);
+}
+
+#[test]
+fn the_backlog_of_a_store_leaves_room_for_others() {
+    let (memory, _) = start();
+    let [a, b, host] =
+        [Owner::Store(1), Owner::Store(2), Owner::Host].map(|it| Backlog::new(&memory, it));
+    while !a.is_full() {
+        a.add(100_000);
+    }
+    assert!(!b.is_full() && !host.is_full());
+    while !host.is_full() {
+        host.add(100_000);
+    }
+    assert!(b.is_full() && a.bytes() + host.bytes() < LIMIT / 4);
+    assert!(
+        Account::new(&memory, Owner::Host)
+            .grant()
+            .try_set_aside(8 * MIB)
+    );
+    a.remove(a.bytes());
+    assert!(!a.is_full());
 }
 
 #[test]
 fn caches_shrink_before_the_memory_in_transit_is_used_up_and_grow_back() {
     let (memory, account) = start();
     assert_eq!(memory.cache_bytes(100), 100);
-    let before = memory.division().transit;
+    let before = memory.plan().transit;
     let mut grant = account.grant();
     assert!(grant.try_resize(before / 4 * 3));
-    assert!(memory.divide(IDLE).transit > before);
+    assert!(divide(&memory).transit > before);
     assert!(memory.cache_bytes(100) < 50);
     drop(grant);
     for _ in 0..40 {
-        memory.divide(IDLE);
+        divide(&memory);
     }
     assert_eq!(memory.cache_bytes(100), 100);
 }
@@ -92,7 +153,7 @@ async fn a_large_waiter_gets_room_and_stops_no_small_one() {
     assert!(poll(large.as_mut()).is_none());
     assert!(account.grant().try_resize(100_000));
     drop(slow);
-    memory.divide(IDLE);
+    divide(&memory);
     assert!(poll(large).is_some());
     assert_eq!(account.bytes(), 0);
 }
@@ -142,7 +203,7 @@ fn streams_and_the_largest_response_do_not_depend_on_the_calls_that_wait() {
     let (memory, account) = start();
     let before = account.grant_max();
     let _waiting = fill(&account, |grant| grant.try_set_aside(MIB));
-    assert_eq!(memory.divide(IDLE).grant_max, before);
+    assert_eq!(divide(&memory).grant_max, before);
     assert!(account.grant().try_keep(MIB));
 }
 
@@ -153,9 +214,11 @@ fn what_stays_for_ever_leaves_room_for_calls_and_for_other_stores() {
     let _of_a = fill(&a, |grant| grant.try_keep(20_000));
     assert!(a.grant().try_set_aside(MIB) && b.grant().try_keep(20_000));
     let _of_host = fill(&host, |grant| grant.try_keep(20_000));
-    let division = memory.divide(IDLE);
+    let division = divide(&memory);
     assert!(host.grant().try_set_aside(MIB));
-    assert!(division.resident < IDLE.limit / 16 * 9 && division.connections_max > 200);
+    assert!(
+        division.resident <= LIMIT / 16 * 9 && division.connections_max > 100 * CONNECTION_BYTES
+    );
 }
 
 #[tokio::test]

@@ -2,34 +2,10 @@
 
 use std::sync::Arc;
 
-use mainstay_admission::memory::{Division, Usage};
+use mainstay_admission::memory::{Counted, Observed, Plan};
 use mainstay_wire::budget::Budget;
 
 use super::{Context, Shared};
-
-/// RocksDB has up to this many write buffers.
-const WRITE_BUFFERS: usize = 4;
-/// Entries wait on their way from the leader, in raft, and before apply.
-const LOG_QUEUES: usize = 3;
-
-/// What the server finds out about its process.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Observed {
-    /// See [`Usage`].
-    pub limit: usize,
-    pub measured: usize,
-    pub sizes: CacheSizes,
-}
-
-/// What the flags and the limit allow, in bytes.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct CacheSizes {
-    pub records: usize,
-    pub blocks: usize,
-    pub write_buffer: usize,
-    /// Above this memory of the index of keys, the member raises NOSPACE.
-    pub index_max: Option<u64>,
-}
 
 impl Shared {
     pub fn observed(&self) -> Observed {
@@ -51,31 +27,29 @@ impl Context {
     }
 
     /// Call this once in each [`mainstay_admission::memory::INTERVAL`], on a thread that may block.
-    pub fn divide_memory(&self, observed: Observed) -> Division {
-        let (memory, sizes) = (&self.limits.memory, observed.sizes);
+    pub fn divide_memory(&self, observed: Observed) -> Plan {
+        let memory = &self.limits.memory;
         let (tenants, store) = (self.applied_state.tenants(), self.store());
         let hubs = || tenants.all().map(|tenant| &tenant.hub);
         let [write_buffers, blocks, tables] =
             store.database_memory().map(|(_, bytes)| bytes as usize);
-        let budgets = self.budgets();
-        let division = memory.divide(Usage {
-            limit: observed.limit,
-            measured: observed.measured,
+        let events: usize = hubs().map(|hub| hub.recent_bytes()).sum();
+        let counted = Counted {
             index: tenants.index_bytes() as usize,
-            connections: budgets.iter().map(|budget| budget.connections.get()).sum(),
-            database: write_buffers + blocks + tables,
-            fixed: write_buffers.max(WRITE_BUFFERS * sizes.write_buffer)
-                + blocks.max(sizes.blocks)
-                + tables
-                + LOG_QUEUES * memory.log_queue_bytes(),
-            caches: store.record_cache_bytes() as usize
-                + hubs().map(|hub| hub.recent_bytes()).sum::<usize>(),
-            full_caches: sizes.records + hubs().map(|hub| hub.full_recent_bytes()).sum::<usize>(),
-        });
+            write_buffers,
+            blocks,
+            tables,
+            caches: store.record_cache_bytes() as usize + events,
+            full_event_caches: hubs().map(|hub| hub.full_recent_bytes()).sum(),
+        };
+        let plan = memory.divide(observed, counted);
         *self.observed.lock() = observed;
-        store.resize_memory(memory.cache_bytes(sizes.records), sizes.write_buffer);
+        store.resize_memory(
+            memory.cache_bytes(observed.sizes.records),
+            plan.write_buffer,
+        );
         hubs().for_each(|hub| hub.trim_caches());
         memory.reclaim();
-        division
+        plan
     }
 }

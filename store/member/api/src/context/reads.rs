@@ -159,10 +159,10 @@ impl Context {
             result = read => result,
             () = self.wait_until_compactions_queue() => Err(Error::ResponseTooLate.into()),
         };
-        result.map_err(|status| match status.message() {
-            text if text == Error::ResponseTooLarge.text() => Error::ResponseLost.into(),
-            text if text == Error::TooMuchWork.text() => Error::ResponseTooCostly.into(),
-            _ => status,
+        result.map_err(|status| match status {
+            status if Error::ResponseTooLarge.is(&status) => Error::ResponseLost.into(),
+            status if Error::TooMuchWork.is(&status) => Error::ResponseTooCostly.into(),
+            status => status,
         })
     }
 

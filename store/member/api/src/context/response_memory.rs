@@ -15,12 +15,14 @@ use crate::limits::INLINE_RESPONSE_BYTES;
 
 /// A response is in memory twice while it is encoded.
 const COPIES: usize = 2;
-/// Up to this memory, a response needs no grant. On a large member, the default store has up to eight times as much.
+/// Up to this memory, a response needs no grant. The default store has `Shares::free_response`.
 const FREE_BYTES: usize = 32 << 10;
 /// A piece of a long list has this part of the memory that is left, so many slow readers fit.
 const SPARE_DIVISOR: usize = 32;
 /// Each part costs a read of the whole record.
 const PARTS_OF_RECORD_MAX: usize = 32;
+/// A line is in memory about three times, and the lines of three readers must fit.
+const LINE_COPIES: usize = 10;
 const PIECE_BYTES_MAX: usize = 2 << 20;
 /// The ranges of a store's request may read this many allowances in addition to four times the store.
 const READ_ALLOWANCES: usize = 16;
@@ -55,7 +57,7 @@ impl ResponseLimits {
 
     fn free_bytes(&self) -> usize {
         match self.account.owner() {
-            Owner::Host => (self.account.memory().limit() / 6144).clamp(FREE_BYTES, 8 * FREE_BYTES),
+            Owner::Host => self.account.memory().shares().free_response(),
             Owner::Store(_) => FREE_BYTES,
         }
     }
@@ -73,7 +75,9 @@ impl ResponseLimits {
 
     /// The longest message of a stream that the gateway converts at once.
     pub fn whole_bytes_max(&self) -> usize {
-        self.bytes_max().min(self.account.memory().limit() / 3) / 10
+        self.bytes_max()
+            .min(self.account.memory().shares().json_line())
+            / LINE_COPIES
     }
 
     pub fn list_format(&self, field: u32) -> ListFormat {
@@ -127,6 +131,7 @@ impl ResponseLimits {
     }
 
     /// Waits for a little more than an attempt has needed. Takes twice as much if it can, so that few attempts are enough.
+    /// Gives back what is no longer allowed after the wait.
     pub async fn wait_for(&self, bytes: usize) -> Grant {
         let least = bytes.saturating_add(bytes / 8).min(self.bytes_max());
         let mut permit = self.take(least).await;
@@ -167,6 +172,8 @@ pub struct ResponseMemory<'a> {
 #[derive(Clone, Copy)]
 enum Shortage {
     PoolIsBusy(usize),
+    /// Has the largest response that fits.
+    TooLarge(usize),
     Final(Error),
 }
 
@@ -197,6 +204,10 @@ impl ResponseMemory<'_> {
         let bytes = self.taken.get() * COPIES;
         match self.shortage.get() {
             Some(Shortage::PoolIsBusy(bytes)) => Attempt::Needs(bytes),
+            Some(Shortage::TooLarge(bytes_max)) => {
+                let text = format!("{} ({bytes_max} bytes fit)", Error::ResponseTooLarge);
+                Attempt::Done(Err(Error::ResponseTooLarge.with_text(text)))
+            }
             Some(Shortage::Final(error)) => Attempt::Done(Err(error.into())),
             None => {
                 let mut permit = self.permit.into_inner();
@@ -232,9 +243,16 @@ impl ResponseMemory<'_> {
         if needed <= self.covered.get() {
             return Ok(());
         }
-        let (bytes_max, limit) = (limits.bytes_max(), limits.account.memory().limit());
-        if needed > bytes_max + if limits.is_after_write { limit / 24 } else { 0 } {
-            return Err(Shortage::Final(Error::ResponseTooLarge));
+        let (bytes_max, shares) = (limits.bytes_max(), limits.account.memory().shares());
+        if needed
+            > bytes_max
+                + if limits.is_after_write {
+                    shares.late_response()
+                } else {
+                    0
+                }
+        {
+            return Err(Shortage::TooLarge(bytes_max / COPIES));
         }
         if self.takes_only_spare
             && self.taken.get() > (4 * limits.spare_bytes()).max(INLINE_RESPONSE_BYTES)
@@ -383,7 +401,11 @@ mod tests {
             .map(|owner| ResponseLimits::new(Account::new(&memory, owner)));
         assert_eq!(
             sent(read(&a, 16 * MIB)),
-            Err(Error::ResponseTooLarge.to_string())
+            Err(format!(
+                "{} ({} bytes fit)",
+                Error::ResponseTooLarge,
+                15 * MIB
+            ))
         );
         let unread = Vec::from_iter(std::iter::from_fn(|| sent(read(&a, 5 * MIB)).ok()));
         assert_eq!(a.account.bytes(), unread.len() * 5 * MIB);

@@ -10,6 +10,7 @@ use std::time::Duration;
 use mainstay_admission::limits::{
     LEASE_CALLS, STORE_LEASE_CALLS, STORE_WRITE_PERMITS, WRITE_PERMITS,
 };
+use mainstay_admission::memory::Observed;
 use mainstay_admission::{FairPool, RefusalCounters, Share};
 use mainstay_apply::{AppliedState, Tenant};
 use mainstay_logins::{LoginSettings, Logins};
@@ -25,7 +26,7 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep};
 
-use super::{Observed, STORAGE_VERSION};
+use super::STORAGE_VERSION;
 use crate::audit::AuditLog;
 use crate::limits::{CONCURRENT_BACKUPS, Limits, SCAN_THREADS_MAX, SCAN_THREADS_MIN};
 use crate::member_feed::MemberFeed;

@@ -31,7 +31,7 @@ impl Context {
     /// Leaves the long requests at their clients that would be refused for the rate or the memory of the store.
     pub fn limit_uploads(&self) {
         let of_store = self.turns().map_or(usize::MAX, Turns::upload_bytes_max);
-        let bytes = of_store.min(self.limits.memory.limit() / 16);
+        let bytes = of_store.min(self.limits.memory.shares().uploads());
         self.budget.upload_bytes_max.store(bytes.max(1), Relaxed);
     }
 
@@ -104,6 +104,12 @@ impl Context {
                 yield message;
             }
         })
+    }
+
+    /// Call this before a stream or a watch begins.
+    pub async fn wait_for_room(&self) {
+        let limits = &self.limits;
+        limits.memory.wait_for_room(limits.request_timeout()).await;
     }
 
     /// `bytes` is the memory of the call. One that can last for ever also counts for the member.

@@ -30,7 +30,7 @@ use crate::load::OpenStream;
 use crate::metadata::RequestMetadata;
 use crate::outcome::CallWrites;
 use crate::request_log::{LoggedRequest, UnaryCall, log_refusal};
-use crate::rights::{Method, Right, Rpc};
+use crate::rights::{Method, Right, Rpc, RpcKind};
 use crate::services::{auth_monitor::AuthMonitor, large_response, watch};
 
 pub struct GrpcRequest<B> {
@@ -60,6 +60,9 @@ async fn admit_and_authorize(
         &parts.extensions,
         writes.clone(),
     )?;
+    if rpc.kind != RpcKind::Unary {
+        Box::pin(context.wait_for_room()).await;
+    }
     let open_call = context.open_call(rpc, || {
         waiting_call_bytes(&parts.headers) + request_bytes.min(UNAUTHENTICATED_MESSAGE_BYTES)
     })?;

@@ -5,14 +5,16 @@
 //! serves the websocket. This file stores that task in an [`UpgradeTask`], and `serve.rs` runs it.
 
 use std::future::Future;
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::ready;
 
 use bytes::Bytes;
 use futures::{SinkExt, StreamExt};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 use hyper_util::rt::TokioIo;
-use mainstay_wire::budget::{ConnectionState, UnreadBytes, names};
+use mainstay_wire::budget::{BacklogGate, ConnectionState, UnreadBytes, names};
 use mainstay_wire::grpc::Body;
 use mainstay_wire::json::errors;
 use mainstay_wire::limits::UNAUTHENTICATED_MESSAGE_BYTES;
@@ -38,6 +40,7 @@ use super::error_response;
 use super::output::Part;
 use crate::context::Context;
 use crate::dispatch;
+use crate::error::Error;
 use crate::limits::{WEBSOCKET_BUFFER_BYTES, WEBSOCKET_FRAME_BYTES};
 
 /// The task that serves a websocket after the handshake. `None` if no client has asked for one.
@@ -77,6 +80,10 @@ pub fn upgrade<B: Send + 'static>(
         Ok(accept) => accept,
         Err(status) => return error_response(&status),
     };
+    let mut buffers = context.budget.streams.grant();
+    if !buffers.try_keep(WEBSOCKET_BUFFER_BYTES + WEBSOCKET_FRAME_BYTES) {
+        return error_response(&Error::TooManyStreams.into());
+    }
     let mut headers = request.headers().clone();
     let token = subprotocol_token(&headers);
     let mut response = Response::new(Body::empty());
@@ -94,6 +101,7 @@ pub fn upgrade<B: Send + 'static>(
     let connection = connection.clone();
     let upgrade = hyper::upgrade::on(request);
     *upgrade_task.lock() = Some(Box::pin(async move {
+        let _buffers = buffers;
         let Ok(upgraded) = upgrade.await else {
             return;
         };
@@ -169,10 +177,18 @@ where
     let mut frames = Box::pin(frames(call, headers, receiver));
     // A frame that is not passed to the call yet. While it waits, no other frame is read from the socket.
     let mut pending: Option<Bytes> = None;
+    let mut gate = BacklogGate::default();
     loop {
+        let next_frame = poll_fn(|cx| {
+            ready!(gate.poll(cx, &connection.budget().backlog));
+            frames.poll_next_unpin(cx)
+        });
         tokio::select! {
-            frame = frames.next() => match frame {
-                Some(frame) => send(&mut socket, frame, connection).await?,
+            frame = next_frame => match frame {
+                Some(frame) => {
+                    gate.record_sent(frame.bytes.len());
+                    send(&mut socket, frame, connection).await?;
+                }
                 None => return socket.close(None).await,
             },
             permit = sender.reserve(), if pending.is_some() => {

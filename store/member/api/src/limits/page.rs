@@ -62,7 +62,7 @@ fn the_page_has_the_fixed_limits() {
         ),
         format!(
             "up to {}, {}.",
-            size(UNAUTHENTICATED_BYTES),
+            size(limits.memory.shares().unauthenticated()),
             size(UNAUTHENTICATED_CONNECTION_BYTES)
         ),
         format!("{} for each call", size(WAITING_CALL_BYTES)),
@@ -71,6 +71,11 @@ fn the_page_has_the_fixed_limits() {
         format!("or {} unread", size(unread_bytes(&limits.memory))),
         format!("read something within {} s", UNREAD_TIME.as_secs()),
         format!("of each stream within {} s", UNREAD_STREAM_TIME.as_secs()),
+        format!("read nothing for {} s", BACKLOG_TIME.as_secs()),
+        format!(
+            "nothing of one stream for {} s",
+            BACKLOG_STREAM_TIME.as_secs()
+        ),
         format!("no more responses after {}", size(PAUSE_BYTES)),
         format!("{ERROR_RESETS} streams that fail"),
         format!("{HEADER_FIELDS} header fields"),

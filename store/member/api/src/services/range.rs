@@ -73,7 +73,7 @@ pub fn read_inline<A>(
 ) -> Option<Result<Reserved<A>, Status>> {
     let result = read(&memory);
     match memory.finish(result) {
-        Attempt::Done(Err(status)) if status.message() == Error::ResponseTooLarge.text() => None,
+        Attempt::Done(Err(status)) if Error::ResponseTooLarge.is(&status) => None,
         Attempt::Done(result) => Some(result),
         Attempt::Needs(_) => None,
     }

@@ -25,6 +25,7 @@ use super::leader;
 use crate::context::Context;
 use crate::error::Error;
 use crate::limits::BACKUP_NOTICE_INTERVAL;
+use crate::limits::SMALL_MEMBER_BYTES;
 use crate::metadata::RequestMetadata;
 
 /// Who confirms that a backup contains every write that was acknowledged before the call.
@@ -133,9 +134,10 @@ async fn export(
     context
         .wait_for_work(context.store().logical_bytes().unsigned_abs() as usize)
         .await;
-    // The memory of a small member is enough for half as many. A store has only one anyway.
-    let places =
-        1 + usize::from(context.limits.memory.limit() <= 512 << 20 && context.share.is_none());
+    // A store has only one anyway.
+    let places = 1 + usize::from(
+        context.limits.memory.limit() <= SMALL_MEMBER_BYTES && context.share.is_none(),
+    );
     let permit = context
         .pools
         .backups

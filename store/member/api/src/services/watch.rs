@@ -113,6 +113,7 @@ async fn wait_for_place(context: &Context, request: &WatchRequest, deadline: Ins
     while resumes && context.tenant.hub.has_most_watchers() && Instant::now() < deadline {
         sleep(Duration::from_secs(1)).await;
     }
+    context.wait_for_room().await;
 }
 
 /// Waits until the hub has published the current revision of the store. Readers see a revision a

@@ -116,7 +116,7 @@ async fn read_appends(
     requests: mpsc::Sender<AppendRequest>,
 ) {
     // If the disk is slower than the network, unanswered appends accumulate, and a vote waits until all of them are written.
-    let kib_max = (handler.admission.memory.log_queue_bytes() >> 10) as u32;
+    let kib_max = (handler.admission.memory.shares().log_queue() >> 10) as u32;
     let budget = Arc::new(Semaphore::new(kib_max as usize));
     let mut is_first = true;
     while let Ok(Some(frame)) = read_frame(&mut reader).await {

@@ -52,10 +52,10 @@ impl Admission {
     /// A follower that catches up can write entries faster than it applies them. That is no fault, so it is no [`Shortage`].
     pub async fn wait_for_apply(&self) {
         // openraft reads all committed entries that it has not passed to apply into memory at once.
-        while self
-            .wal
-            .exceeds(self.unapplied(), self.memory.log_queue_bytes() as u64 / 2)
-        {
+        while self.wal.exceeds(
+            self.unapplied(),
+            self.memory.shares().log_queue() as u64 / 2,
+        ) {
             sleep(CHECK_INTERVAL).await;
         }
     }
@@ -76,7 +76,7 @@ impl Admission {
     }
 
     pub fn shortage(&self) -> Option<Shortage> {
-        if self.health.log.bytes() > UNWRITTEN_QUEUES_MAX * self.memory.log_queue_bytes() {
+        if self.health.log.bytes() > UNWRITTEN_QUEUES_MAX * self.memory.shares().log_queue() {
             Some(Shortage::UnwrittenEntries)
         } else if self.is_log_full() {
             Some(Shortage::FullLog)

@@ -34,7 +34,7 @@ impl RaftBudget {
     /// is closed, which never happens.
     pub async fn acquire(&self, sizes: impl Iterator<Item = usize>) -> Option<BudgetPermit> {
         // A large entry counts as several.
-        let bytes_per_unit = self.memory.log_queue_bytes() / ENTRIES_MAX as usize;
+        let bytes_per_unit = self.memory.shares().log_queue() / ENTRIES_MAX as usize;
         let units = sizes.fold(0_usize, |sum, bytes| {
             sum.saturating_add(1).saturating_add(bytes / bytes_per_unit)
         });
@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn many_or_large_entries_wait_until_others_are_applied() {
-        let budget = RaftBudget::new(Memory::default());
+        let budget = RaftBudget::new(Memory::unlimited());
         let try_acquire =
             |sizes: Vec<usize>| budget.acquire(sizes.into_iter()).now_or_never().flatten();
         let small = try_acquire(vec![100; 4096]).expect("room for half of the maximum entries");

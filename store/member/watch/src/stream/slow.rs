@@ -134,7 +134,7 @@ impl Stream {
                 let needed = self.grants.lists.split_off(usize::MAX).bytes();
                 let is_cached = || history.cached(next).is_some();
                 position.wait_for_turn(hub.published(), is_cached).await;
-                let cache_bytes_max = hub.cache_bytes_max(hub.options.history_bytes_max);
+                let cache_bytes_max = hub.cache_bytes_max(crate::hub::Cache::History);
                 let limits = (READ_AHEAD * hub.collect_bytes_max(), cache_bytes_max);
                 let window;
                 (window, self.grants.lists) = history

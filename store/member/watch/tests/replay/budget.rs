@@ -223,7 +223,7 @@ async fn streams_that_stop_while_memory_is_short_hold_no_frames_and_outlive_a_co
     harness.write(&[("k", Some(&value))]);
     let other = Account::new(&memory, Owner::Host);
     let mut taken = other.grant();
-    assert!(taken.try_resize(memory.division().transit / 2));
+    assert!(taken.try_resize(memory.plan().transit / 2));
     let mut frames = Vec::new();
     for client in &mut clients {
         frames.push(client.stream.next().await.expect("a frame"));

@@ -31,7 +31,11 @@ pub fn options() -> Options {
         no_memory: "no memory".into(),
         ..CancelReasons::default()
     };
-    Options::new(Arc::new(move || ids), reasons)
+    Options::new(
+        Arc::new(move || ids),
+        reasons,
+        mainstay_admission::memory::Memory::unlimited(),
+    )
 }
 
 impl Harness {

@@ -12,10 +12,14 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::{ClientClass, ConnectionState, LimitExceeded, Reservation};
-use crate::limits::{ELEMENT_BYTES, UNAUTHENTICATED_MESSAGE_BYTES, UPLOAD_BYTES, UPLOAD_TIME};
+use crate::limits::{ELEMENT_BYTES, UPLOAD_BYTES, UPLOAD_TIME};
 
 /// A long request is in memory as it has arrived, as a command, and on its way through the log.
 const COPIES: usize = 3;
+/// A shorter request needs no grant.
+const LONG_BYTES: usize = 16 << 10;
+/// With this much more, the decoded elements of most messages need no second wait.
+const ELEMENTS_BYTES: usize = 16 << 10;
 
 /// The memory in transit of a long request. The handler has a clone, because it must not hold this while it waits for more.
 #[derive(Clone, Default)]
@@ -113,9 +117,8 @@ impl RequestMemory {
         // A connection with many waiting requests lets those of other connections pass.
         let rank = Rank::After(connection.authenticated_pool.used() * COPIES + length);
         let arrived = length.min(connection.windows.0);
-        // With some more, the decoded elements of most messages need no second wait.
-        let of_elements = if length > UNAUTHENTICATED_MESSAGE_BYTES {
-            UNAUTHENTICATED_MESSAGE_BYTES
+        let of_elements = if length > LONG_BYTES {
+            ELEMENTS_BYTES
         } else {
             0
         };
@@ -143,8 +146,7 @@ impl RequestMemory {
         if decoded - length > self.connection().budget.requests.grant_max() {
             return Err(self.connection().refuse_for_memory());
         }
-        let bytes =
-            decoded.min(length + (decoded - length) / COPIES + UNAUTHENTICATED_MESSAGE_BYTES);
+        let bytes = decoded.min(length + (decoded - length) / COPIES + ELEMENTS_BYTES);
         self.wait_for(bytes, length, Rank::First).await
     }
 
@@ -154,7 +156,7 @@ impl RequestMemory {
         arrived: usize,
         rank: Rank,
     ) -> Result<(), LimitExceeded> {
-        if bytes <= UNAUTHENTICATED_MESSAGE_BYTES || self.class() == ClientClass::Unauthenticated {
+        if bytes <= LONG_BYTES || self.class() == ClientClass::Unauthenticated {
             return Ok(());
         }
         let budget = self.connection().budget.clone();
@@ -221,7 +223,7 @@ impl RequestMemory {
         if self.class() == ClientClass::Authenticated {
             self.call_bytes = 0;
         }
-        if bytes > UNAUTHENTICATED_MESSAGE_BYTES {
+        if bytes > LONG_BYTES {
             return self.count_incomplete(bytes);
         }
         // Only release memory here. A short request that arrived complete has reserved nothing.
@@ -250,7 +252,7 @@ mod tests {
     use crate::limits::UNAUTHENTICATED_CONNECTION_BYTES;
 
     const SHORT: usize = 1000;
-    const LONG: usize = UNAUTHENTICATED_MESSAGE_BYTES + 1;
+    const LONG: usize = LONG_BYTES + 1;
 
     fn used(connection: &ConnectionState, class: ClientClass) -> usize {
         connection.used(class)[0]

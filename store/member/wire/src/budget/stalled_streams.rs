@@ -28,6 +28,8 @@ pub struct UnreadStream {
 pub(super) struct StreamTotals {
     pub all: usize,
     pub stalled: usize,
+    /// The longest time for which a stream has not moved.
+    pub pause: Duration,
 }
 
 impl UnreadStream {
@@ -64,12 +66,10 @@ impl Streams {
         for stream in open {
             let bytes = stream.unread.load(Relaxed);
             totals.all += bytes;
-            if stream
-                .progress
-                .lock()
-                .check(stream.written.load(Relaxed), bytes > 0)
-                >= time_limit
-            {
+            let written = stream.written.load(Relaxed);
+            let pause = stream.progress.lock().check(written, bytes > 0);
+            totals.pause = totals.pause.max(pause);
+            if pause >= time_limit {
                 totals.stalled += bytes;
             }
         }

@@ -181,7 +181,8 @@ mod tests {
 
     use super::*;
     use crate::budget::Budget;
-    use crate::limits::UNAUTHENTICATED_BYTES;
+
+    const UNAUTHENTICATED_BYTES: usize = 32 << 20;
 
     #[test]
     fn a_new_connection_closes_the_one_that_uses_most_memory() {

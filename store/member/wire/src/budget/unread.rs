@@ -23,8 +23,8 @@ use super::stalled_streams::UnreadStream;
 use super::{Budget, ClientClass, ConnectionState, LimitExceeded, Reservation, names};
 use crate::limits;
 use crate::limits::{
-    MONITORED_BYTES, PAUSE_BYTES, PAUSE_BYTES_UNDER_PRESSURE, UNCOPIED_BYTES, UNREAD_STREAM_TIME,
-    UNREAD_TIME,
+    BACKLOG_STREAM_TIME, BACKLOG_TIME, MONITORED_BYTES, PAUSE_BYTES, PAUSE_BYTES_UNDER_PRESSURE,
+    UNCOPIED_BYTES, UNREAD_STREAM_TIME, UNREAD_TIME,
 };
 
 /// How often the task checks whether a client reads.
@@ -59,6 +59,8 @@ pub struct UnreadResponses {
     progress: Notify,
     /// Whether a task checks that the client reads.
     monitored: AtomicBool,
+    /// See [`BlockedSocket`](super::BlockedSocket).
+    is_blocked: AtomicBool,
 }
 
 /// Bytes of a response that are not in the socket or its write buffer yet.
@@ -66,6 +68,8 @@ pub struct UnreadBytes {
     connection: Arc<ConnectionState>,
     stream: Option<Arc<UnreadStream>>,
     bytes: usize,
+    /// What it has added to the backlog. A longer part of a response has its own grant.
+    booked: usize,
 }
 
 impl UnreadBytes {
@@ -90,13 +94,19 @@ impl UnreadBytes {
         let (responses, budget) = (&connection.responses, connection.budget());
         budget.unread.fetch_add(bytes, Relaxed);
         let unread = responses.unread.fetch_add(bytes, Relaxed) + bytes;
-        if unread >= MONITORED_BYTES && !responses.monitored.swap(true, Relaxed) {
-            tokio::spawn(monitor_reader(connection.clone()).instrument(budget.span.clone()));
+        if unread >= MONITORED_BYTES {
+            connection.monitor();
         }
+        let booked = match connection.is_authenticated() {
+            true => bytes.min(budget.memory().shares().free_response()),
+            false => 0,
+        };
+        budget.backlog.add(booked);
         UnreadBytes {
             connection: connection.clone(),
             stream: None,
             bytes,
+            booked,
         }
     }
 
@@ -119,6 +129,20 @@ impl UnreadBytes {
 }
 
 impl ConnectionState {
+    fn monitor(self: &Arc<Self>) {
+        if !self.responses.monitored.swap(true, Relaxed) {
+            tokio::spawn(monitor_reader(self.clone()).instrument(self.budget.span.clone()));
+        }
+    }
+
+    pub(super) fn set_blocked(self: &Arc<Self>, is_blocked: bool) {
+        self.responses.is_blocked.store(is_blocked, Relaxed);
+        match is_blocked {
+            true => self.monitor(),
+            false => _ = self.responses.written.fetch_add(1, Relaxed),
+        }
+    }
+
     /// Fails if the connection must close. The socket calls this each time it is polled. The task
     /// of the socket is woken when the result changes. An authenticated connection with little unread
     /// data is never closed.
@@ -167,6 +191,7 @@ impl ConnectionState {
 impl Drop for UnreadBytes {
     fn drop(&mut self) {
         self.record_written(self.bytes);
+        self.connection.budget().backlog.remove(self.booked);
     }
 }
 
@@ -176,7 +201,9 @@ async fn monitor_reader(connection: Arc<ConnectionState>) {
     let mut monitor = Monitor::default();
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        let is_little = || responses.unread.load(Relaxed) < MONITORED_BYTES;
+        let is_little = || {
+            responses.unread.load(Relaxed) < MONITORED_BYTES && !responses.is_blocked.load(Relaxed)
+        };
         if is_little() {
             responses.monitored.store(false, Relaxed);
             // `UnreadBytes::new` starts no task while `monitored` is true. If that function added data
@@ -223,6 +250,12 @@ impl Monitor {
             UNREAD_TIME
         });
         self.stalled = budget.stalled.hold(streams.stalled, usize::MAX);
+        let is_stopped = !self.is_slow && pause >= BACKLOG_TIME;
+        if (is_stopped || pause.max(streams.pause) >= BACKLOG_STREAM_TIME)
+            && budget.backlog.is_full()
+        {
+            return Some(names::BACKLOG);
+        }
         let limit = if !is_read && responses.unread.load(Relaxed) > streams.all {
             names::UNREAD_RESPONSES
         } else if streams.stalled > 0 {

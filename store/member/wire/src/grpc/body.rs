@@ -12,7 +12,9 @@ use tokio::time::Sleep;
 use tonic::{Code, Status};
 
 use super::{Call, Chunk, Encoding, PREFIX_BYTES, Piece, compress, prefix};
-use crate::budget::{ActiveRequest, ConnectionState, Reservation, UnreadBytes, UnreadStream};
+use crate::budget::{
+    ActiveRequest, BacklogGate, ConnectionState, Reservation, UnreadBytes, UnreadStream,
+};
 use crate::error::WireError;
 use crate::limits::{COALESCE_BYTES, UNCOPIED_BYTES};
 
@@ -42,6 +44,7 @@ struct ReadTracker {
     stream: Option<Arc<UnreadStream>>,
     /// Bytes of small chunks that are not counted yet.
     uncounted_bytes: usize,
+    gate: BacklogGate,
 }
 
 enum Kind {
@@ -168,6 +171,7 @@ impl Body {
             whole_body,
             stream: None,
             uncounted_bytes: bytes_min,
+            gate: BacklogGate::default(),
         });
         self
     }
@@ -180,6 +184,7 @@ impl ReadTracker {
         if chunk.unread.is_some() {
             return;
         }
+        self.gate.record_sent(chunk.remaining());
         self.uncounted_bytes += chunk.remaining();
         if self.uncounted_bytes >= UNCOPIED_BYTES {
             let bytes = std::mem::take(&mut self.uncounted_bytes);
@@ -198,6 +203,12 @@ impl http_body::Body for Body {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Chunk>, Status>>> {
+        if let Some(ReadTracker {
+            gate, connection, ..
+        }) = &mut self.read_tracker
+        {
+            ready!(gate.poll(cx, &connection.budget().backlog));
+        }
         let mut polled = ready!(self.kind.poll(cx));
         if let Some(read_tracker) = &mut self.read_tracker
             && let Some(Ok(frame)) = &mut polled
@@ -306,7 +317,12 @@ impl StreamState {
     }
 
     fn take_small_messages(&mut self) -> Frame<Chunk> {
-        Frame::data(Chunk::unprefixed(self.small_messages.split().freeze()))
+        // The rest of a large buffer would keep all of it in memory for as long as the stream lasts.
+        let messages = match self.small_messages.len() {
+            ..UNCOPIED_BYTES => self.small_messages.split(),
+            _ => std::mem::take(&mut self.small_messages),
+        };
+        Frame::data(Chunk::unprefixed(messages.freeze()))
     }
 
     /// A message of several pieces is never compressed, because its length must be known at its start.

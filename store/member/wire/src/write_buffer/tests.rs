@@ -5,11 +5,16 @@ use futures::FutureExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufWriter, duplex};
 
 use super::*;
+use crate::budget::Budget;
+
+fn connection() -> Arc<ConnectionState> {
+    ConnectionState::new(Budget::new(Default::default()))
+}
 
 fn buffered<I: AsyncWrite + Unpin>(io: I) -> (WriteBuffer<I>, BufferedIo<I>) {
     let switch = Switch::default();
     switch.turn_on();
-    WriteBuffer::new(io, switch, &Gauge::default())
+    WriteBuffer::new(io, switch, &connection())
 }
 
 #[tokio::test]
@@ -66,7 +71,7 @@ async fn a_client_that_keeps_sending_delays_a_write_by_one_turn() {
 
 #[tokio::test]
 async fn only_some_stalled_connections_keep_a_buffer() {
-    let (switch, all) = (Switch::default(), Gauge::default());
+    let (switch, all) = (Switch::default(), connection());
     switch.turn_on();
     for _ in 0..2 {
         let mut stalled = Vec::new();
@@ -104,8 +109,7 @@ async fn the_client_gets_each_byte_once_and_in_order() {
         let sent = Vec::from_iter((0..random(4 * WRITE_BUFFER_BYTES)).map(|at| (at % 251) as u8));
         let (mut client, io) = duplex(16 << random(14));
         let switch = Switch::default();
-        let (buffer, mut io) =
-            WriteBuffer::new(BufWriter::new(io), switch.clone(), &Gauge::default());
+        let (buffer, mut io) = WriteBuffer::new(BufWriter::new(io), switch.clone(), &connection());
         let connection = pin!(async {
             let mut rest = &sent[..];
             while !rest.is_empty() {

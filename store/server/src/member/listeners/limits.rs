@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use mainstay_admission::memory::CONNECTION_BYTES;
 use mainstay_api::{Limits, RefusalCounters};
 use mainstay_transport::{ConnectionLimit, ConnectionLimiter};
 
@@ -26,7 +27,7 @@ pub struct ListenerLimits {
 impl ListenerLimits {
     /// `--max-client-connections` is lowered if the process is not allowed to open enough files.
     pub fn new(refusals: &RefusalCounters, limits: &Limits) -> ListenerLimits {
-        let in_memory = limits.memory.division().connections_max;
+        let in_memory = limits.memory.plan().connections_max / CONNECTION_BYTES;
         let files = OpenFiles::of_this_process();
         let pending = (limits.connections.min(in_memory) / 2)
             .clamp(CLIENT_PENDING_MAX / 8, CLIENT_PENDING_MAX)

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mainstay_admission::memory::INTERVAL;
-use mainstay_api::{Context, Observed};
+use mainstay_admission::limits::STREAM_BYTES;
+use mainstay_admission::memory::{CONNECTION_BYTES, INTERVAL, Observed};
+use mainstay_api::Context;
 use mainstay_threads::{next_tick, process_cpu_time, tick};
 use mainstay_transport::ConnectionLimiter;
 use tokio::{task::spawn_blocking, time::Instant};
@@ -16,6 +17,8 @@ use crate::process::fit_heap;
 const LIMIT_INTERVAL: Duration = Duration::from_secs(1);
 /// A process needs CPU time to take memory. With less than this since the last division, it can have taken only a few megabytes.
 const IDLE_CPU_TIME: Duration = Duration::from_millis(4);
+/// One connection can hold much more than its share, so the next division may find no excess.
+const CLOSED_AT_ONCE_MAX: usize = 64;
 
 pub async fn divide_regularly(
     context: Arc<Context>,
@@ -60,15 +63,17 @@ fn divide(
     let measure = || memory_limit::used_by_this_process().unwrap_or(0) as usize;
     let mut measured = measure();
     // The pages that the allocator keeps are the first cache to go.
-    if is_resized || measured > limit / 2 {
+    if is_resized || measured > flags.shares().trim_heap() {
         fit_heap(flags.limit());
         measured = measure();
     }
-    let division = context.divide_memory(Observed {
+    let plan = context.divide_memory(Observed {
         limit,
         measured,
         sizes: flags.sizes(),
     });
-    clients.lower_max(division.connections_max);
+    clients.lower_max(plan.connections_max / CONNECTION_BYTES);
+    let surplus = plan.excess.div_ceil(CONNECTION_BYTES + STREAM_BYTES);
+    clients.close(surplus.min(CLOSED_AT_ONCE_MAX));
     flags
 }

@@ -42,23 +42,23 @@ pub fn write(context: &Context, text: &mut MetricsText) {
 }
 
 fn write_budget(context: &Context, text: &mut MetricsText) {
-    let (memory, division) = (&context.limits.memory, context.limits.memory.division());
+    let (memory, plan) = (&context.limits.memory, context.limits.memory.plan());
     text.gauge(
         "mainstay_memory_limit_bytes",
         "The memory limit of the member, or without one the memory of its machine.",
     )
     .value(memory.limit());
     for (part, bytes) in [
-        ("margin", division.margin),
-        ("fixed", division.fixed),
-        ("resident", division.resident),
-        ("unexplained", division.unexplained),
-        ("caches", division.caches),
-        ("transit", division.transit),
+        ("margin", plan.margin),
+        ("fixed", plan.fixed),
+        ("resident", plan.resident),
+        ("unexplained", plan.unexplained),
+        ("caches", plan.caches),
+        ("transit", plan.transit),
     ] {
         text.gauge(
             "mainstay_memory_budget_bytes",
-            "How the member divides its limit. The parts can exceed the limit, because some have a minimum.",
+            "How the member divides its limit.",
         )
         .labelled(&[("part", part)], bytes);
     }
@@ -72,6 +72,7 @@ fn write_clients(name: &str, tenant: &Tenant, budget: &Budget, text: &mut Metric
         ("watches", tenant.hub.watch_bytes()),
         ("requests", budget.requests.bytes()),
         ("responses", budget.responses.bytes()),
+        ("backlog", budget.backlog.bytes()),
         ("events", tenant.hub.unsent_bytes()),
     ];
     for (part, bytes) in parts {

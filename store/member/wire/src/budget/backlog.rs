@@ -1,0 +1,70 @@
+//! Books what a connection holds when its reader stalls, and holds streams back while there is no room for more.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use mainstay_admission::memory::Backlog;
+use tokio::time::{Sleep, sleep};
+
+use super::ConnectionState;
+use crate::limits::{BLOCKED_SOCKET_BYTES, UNCOPIED_BYTES};
+
+/// A stream that has just moved looks for room soonest. So fast readers pass those that have waited since they stalled.
+const FIRST_PAUSE: Duration = Duration::from_millis(2);
+const PAUSE_MAX: Duration = Duration::from_millis(200);
+
+/// Exists while the socket of a connection takes no more bytes.
+pub struct BlockedSocket {
+    connection: Arc<ConnectionState>,
+    bytes: usize,
+}
+
+impl BlockedSocket {
+    /// `buffered` is what waits in front of the socket. `None` for an unauthenticated client, which has other limits.
+    pub fn new(connection: &Arc<ConnectionState>, buffered: usize) -> Option<BlockedSocket> {
+        let bytes = BLOCKED_SOCKET_BYTES + buffered;
+        connection.is_authenticated().then(|| {
+            connection.budget().backlog.add(bytes);
+            connection.set_blocked(true);
+            BlockedSocket {
+                connection: connection.clone(),
+                bytes,
+            }
+        })
+    }
+}
+
+impl Drop for BlockedSocket {
+    fn drop(&mut self) {
+        self.connection.budget().backlog.remove(self.bytes);
+        self.connection.set_blocked(false);
+    }
+}
+
+/// Stands in front of the source of a stream. Short messages always pass, so that no lease expires.
+#[derive(Default)]
+pub struct BacklogGate {
+    has_sent_much: bool,
+    pause: Option<(Pin<Box<Sleep>>, Duration)>,
+}
+
+impl BacklogGate {
+    /// Call this before each poll of the source, and book its result at once.
+    pub fn poll(&mut self, cx: &mut Context<'_>, backlog: &Backlog) -> Poll<()> {
+        while self.has_sent_much && backlog.is_full() {
+            let first = || (Box::pin(sleep(FIRST_PAUSE)), FIRST_PAUSE);
+            let (timer, time) = self.pause.get_or_insert_with(first);
+            ready!(timer.as_mut().poll(cx));
+            *time = PAUSE_MAX.min(*time * 2);
+            timer.set(sleep(*time));
+        }
+        self.pause = None;
+        Poll::Ready(())
+    }
+
+    pub fn record_sent(&mut self, bytes: usize) {
+        self.has_sent_much = bytes >= UNCOPIED_BYTES;
+    }
+}
