@@ -128,7 +128,8 @@ pub fn plan(usage: &Usage, held: &Held) -> Plan {
     // Refusals depend on memory that lasts.
     let lasting_free = free_with(usage.lasting_unexplained);
     let clients_max = for_clients(lasting_free);
-    let mut for_one = lasting_free.without(held.lasting() + 2 * shares.reserve());
+    let staying = held.lasting() + 2 * shares.reserve();
+    let mut for_one = lasting_free.without(staying.max(shares.clients_min()));
     for_one.take_for_buffers(usage);
     let grant_max = (shares.queue_min() + leave_an_eighth(for_one.0)).min(shares.grant_max());
 
@@ -136,7 +137,7 @@ pub fn plan(usage: &Usage, held: &Held) -> Plan {
     let held_buffers = usage.write_buffers.saturating_sub(least_buffers(usage));
     let held_queue = held.queue.saturating_sub(shares.queue_min());
     let clients_now = for_clients(lasting_free.without(held_buffers + held_queue));
-    let held_clients = held.clients(shares);
+    let held_clients = held.clients(shares).max(shares.clients_min());
     let mut free = free_with(usage.unexplained).without(held_clients);
     let planned_buffers = free.without(held_queue).take_for_buffers(usage);
     let more_buffers = planned_buffers.max(held_buffers);
@@ -185,6 +186,6 @@ pub fn plan(usage: &Usage, held: &Held) -> Plan {
         aside_max: for_calls.max(shares.reserve()),
         backlog_max: for_backlog.max(shares.reserve()),
         grant_max,
-        excess: (held.lasting() + 2 * shares.reserve()).saturating_sub(counted_max),
+        excess: staying.saturating_sub(counted_max),
     }
 }

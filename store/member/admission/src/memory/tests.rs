@@ -132,17 +132,16 @@ fn the_backlog_of_a_store_leaves_room_for_others() {
 #[test]
 fn caches_shrink_before_the_memory_in_transit_is_used_up_and_grow_back() {
     let (memory, account) = start();
-    assert_eq!(memory.cache_bytes(100), 100);
-    let before = memory.plan().transit;
+    let divide = || divide_at(&memory, 0, 55 * MIB);
+    let (before, percent) = (divide().transit, memory.cache_bytes(100));
     let mut grant = account.grant();
-    assert!(grant.try_resize(before / 4 * 3));
-    assert!(divide(&memory).transit > before);
-    assert!(memory.cache_bytes(100) < 50);
+    assert!(grant.try_resize(before / 3));
+    assert!(divide().transit > before && memory.cache_bytes(100) < percent - 20);
     drop(grant);
-    for _ in 0..40 {
-        divide(&memory);
-    }
-    assert_eq!(memory.cache_bytes(100), 100);
+    divide();
+    assert!(memory.cache_bytes(100) < percent - 10);
+    (0..40).for_each(|_| _ = divide());
+    assert_eq!(memory.cache_bytes(100), percent);
 }
 
 #[tokio::test]

@@ -174,7 +174,7 @@ fn nothing_is_handed_out_that_unexplained_memory_has_taken() {
         let sum = it.margin + it.fixed + it.resident + it.unexplained + it.caches + it.transit;
         let has_only_the_least = it.transit == shares.transit_min()
             && it.caches <= shares.caches_min()
-            && it.clients <= held.clients(shares);
+            && it.clients <= held.clients(shares).max(shares.clients_min());
         sum == usage.limit || has_only_the_least
     });
 }
