@@ -20,6 +20,7 @@ pub mod help;
 mod log;
 pub mod memory;
 pub mod memory_limit;
+mod name;
 #[cfg(test)]
 mod reference;
 mod removed;
@@ -133,7 +134,7 @@ pub fn data_dir_and_values(
         return None;
     };
     let values = with_variables_or_file(given, &Vec::from_iter(variables())).ok()?;
-    let given = values.names().map(|name| values.text(name).to_owned());
+    let given = values.flags().map(|flag| values.text(flag).to_owned());
     Some((check::data_dir(&values), given.collect()))
 }
 

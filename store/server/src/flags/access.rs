@@ -6,6 +6,7 @@ use mainstay_api::{AllowList, HttpAccess, web_origin};
 use mainstay_transport::HostUrl;
 
 use super::error::FlagError;
+use super::name;
 use super::values::{Values, items};
 
 const ALL: &str = "*";
@@ -13,15 +14,15 @@ const ALL: &str = "*";
 pub fn read(values: &Values) -> Result<HttpAccess, FlagError> {
     Ok(HttpAccess {
         origins: origins(values)?,
-        hosts: hosts(values.text("host-whitelist")),
+        hosts: hosts(values.text(name::HOST_WHITELIST)),
         own_names: own_names(values),
-        gateway_disabled: !values.boolean("enable-grpc-gateway"),
+        gateway_disabled: !values.boolean(name::ENABLE_GRPC_GATEWAY),
     })
 }
 
 /// Either `*`, or a list of origins such as `https://app.example` or `http://localhost:3000`.
 fn origins(values: &Values) -> Result<AllowList, FlagError> {
-    let given = values.text("cors");
+    let given = values.text(name::CORS);
     if given == ALL {
         return Ok(AllowList::All);
     }
@@ -39,11 +40,14 @@ fn origins(values: &Values) -> Result<AllowList, FlagError> {
 
 /// Listen URLs have no names, and neither have unix sockets.
 fn own_names(values: &Values) -> BTreeSet<String> {
-    let urls = ["advertise-client-urls", "initial-advertise-peer-urls"]
-        .into_iter()
-        .flat_map(|flag| items(values.text(flag)));
+    let urls = [
+        name::ADVERTISE_CLIENT_URLS,
+        name::INITIAL_ADVERTISE_PEER_URLS,
+    ]
+    .into_iter()
+    .flat_map(|flag| items(values.text(flag)));
     let advertised = urls.filter_map(|url| Some(HostUrl::parse(url).ok()?.host));
-    let listed = items(values.text("host-whitelist")).filter(|host| *host != ALL);
+    let listed = items(values.text(name::HOST_WHITELIST)).filter(|host| *host != ALL);
     advertised.chain(listed.map(str::to_lowercase)).collect()
 }
 

@@ -8,6 +8,7 @@ use mainstay_api::{Jwt, LoginSettings, PasswordAlgorithm, SIGN_METHODS, TokenKin
 
 use super::error::FlagError;
 use super::go;
+use super::name;
 use super::values::Values;
 
 /// The costs that bcrypt supports.
@@ -18,26 +19,26 @@ const DEFAULT_BCRYPT_COST: u64 = 10;
 const DEFAULT_TTL: Duration = Duration::from_secs(300);
 
 pub fn read(values: &mut Values) -> Result<LoginSettings, FlagError> {
-    let attempts = values.unsigned("auth-attempts-per-minute");
+    let attempts = values.unsigned(name::AUTH_ATTEMPTS_PER_MINUTE);
     Ok(LoginSettings {
-        tokens: token_kind(values.text("auth-token"))?,
+        tokens: token_kind(values.text(name::AUTH_TOKEN))?,
         password_hash: password_hash(values)?,
-        store_password_cost_max: values.at_most("max-store-password-cost", 31),
+        store_password_cost_max: values.at_most(name::MAX_STORE_PASSWORD_COST, 31),
         attempts_per_minute: u32::try_from(attempts).unwrap_or(u32::MAX),
-        by_certificate: values.boolean("client-cert-auth"),
+        by_certificate: values.boolean(name::CLIENT_CERT_AUTH),
     })
 }
 
 /// Lifetime of a simple token after its last use.
 pub fn token_ttl(values: &mut Values) -> Duration {
-    match values.at_most("auth-token-ttl", u32::MAX) {
+    match values.at_most(name::AUTH_TOKEN_TTL, u32::MAX) {
         0 => DEFAULT_TTL,
         seconds => Duration::from_secs(seconds.into()),
     }
 }
 
 fn password_hash(values: &mut Values) -> Result<PasswordAlgorithm, FlagError> {
-    let mut cost = values.unsigned("bcrypt-cost");
+    let mut cost = values.unsigned(name::BCRYPT_COST);
     if !BCRYPT_COSTS.contains(&cost) {
         values.warnings.push(format!(
             "--bcrypt-cost={cost} is not from {} to {}; using {DEFAULT_BCRYPT_COST}, as etcd does",
@@ -46,7 +47,7 @@ fn password_hash(values: &mut Values) -> Result<PasswordAlgorithm, FlagError> {
         ));
         cost = DEFAULT_BCRYPT_COST;
     }
-    match values.text("password-hash") {
+    match values.text(name::PASSWORD_HASH) {
         "bcrypt" => Ok(PasswordAlgorithm::Bcrypt {
             cost: u32::try_from(cost).unwrap_or(u32::MAX),
         }),

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use super::check::data_dir;
 use super::error::FlagError;
+use super::name;
 use super::values::Values;
 use crate::data_dir::{foreign_data, is_mount_point, is_on_volume, parent};
 
@@ -34,7 +35,9 @@ pub fn check(values: &Values, environment: &[(String, String)]) -> Result<(), Fl
     if foreign_data::has_member(&dir) {
         return Ok(());
     }
-    if let Some(sign) = sign_of_other_place(&dir, values.text("data-dir").is_empty(), environment) {
+    if let Some(sign) =
+        sign_of_other_place(&dir, values.text(name::DATA_DIR).is_empty(), environment)
+    {
         return Err(FlagError::new(format!(
             "the data directory {} has no data, but {sign} belongs to Bitnami's image, which keeps its data in {DATA_DIR}. Set the flags \
              that its scripts set: --data-dir={DATA_DIR} --listen-client-urls=http://0.0.0.0:2379 \
@@ -47,7 +50,7 @@ pub fn check(values: &Values, environment: &[(String, String)]) -> Result<(), Fl
         .any(|(name, value)| name == PASSWORD && !value.is_empty());
     if wants_password
         && dir.starts_with(VOLUME)
-        && values.text("initial-cluster-state") != "existing"
+        && values.text(name::INITIAL_CLUSTER_STATE) != "existing"
     {
         return Err(FlagError::new(format!(
             "{PASSWORD} has no effect, so the new cluster would be open to everybody. Remove the variable, and turn on authentication \

@@ -8,7 +8,8 @@ use mainstay_raft::MembershipPolicy;
 
 use super::error::FlagError;
 use super::gates::{self, Gates};
-use super::table::find;
+use super::name::{self, Name};
+use super::table::Flag;
 use super::values::Values;
 use super::{
     access, auth, cluster, discovery, go, log, memory, memory_limit, telemetry, tls, unheeded, urls,
@@ -33,20 +34,20 @@ pub fn settings(mut values: Values) -> Result<Settings, FlagError> {
     values.warn_about_ignored_flags();
     check_choices(&values)?;
     let gates = gates::read(&mut values)?;
-    if values.is_set("listen-client-urls") && !values.is_set("advertise-client-urls") {
+    if values.is_set(name::LISTEN_CLIENT_URLS) && !values.is_set(name::ADVERTISE_CLIENT_URLS) {
         return Err(FlagError::new(
             "--advertise-client-urls is required when --listen-client-urls is set explicitly",
         ));
     }
     let (heartbeat, election_timeout) = raft_timeouts(&values)?;
-    let name = values.text("name").to_owned();
+    let name = values.text(name::NAME).to_owned();
     let data_dir = data_dir(&values);
     let has_data = foreign_data::has_member(&data_dir);
     let join = joins_existing_cluster(&values)?;
-    let listen_client = urls::listeners(&values, "listen-client-urls")?;
-    let listen_client_http = urls::listeners(&values, "listen-client-http-urls")?;
-    let listen_peer = urls::listeners(&values, "listen-peer-urls")?;
-    let listen_metrics = urls::listeners(&values, "listen-metrics-urls")?;
+    let listen_client = urls::listeners(&values, name::LISTEN_CLIENT_URLS)?;
+    let listen_client_http = urls::listeners(&values, name::LISTEN_CLIENT_HTTP_URLS)?;
+    let listen_peer = urls::listeners(&values, name::LISTEN_PEER_URLS)?;
+    let listen_metrics = urls::listeners(&values, name::LISTEN_METRICS_URLS)?;
     let protocol = tls::protocol(&mut values)?;
     let client_tls = tls::client(
         &mut values,
@@ -67,53 +68,58 @@ pub fn settings(mut values: Values) -> Result<Settings, FlagError> {
         client_tls,
         peer_tls,
         advertised_peer_urls,
-        initial_cluster_token: values.text("initial-cluster-token").to_owned(),
+        initial_cluster_token: values.text(name::INITIAL_CLUSTER_TOKEN).to_owned(),
         join,
         discovery: discovery::read(&values, has_data)?,
-        accept_absent_founders: values.boolean("accept-absent-founders"),
-        force_new_cluster: values.boolean("force-new-cluster"),
-        import_etcd_data: values.boolean("import-etcd-data") || values.boolean("require-etcd-data"),
-        require_etcd_data: values.boolean("require-etcd-data"),
-        accept_v2_keys: values.boolean("accept-v2-keys"),
-        intent_file: Some(values.text("membership-intent-file"))
+        accept_absent_founders: values.boolean(name::ACCEPT_ABSENT_FOUNDERS),
+        force_new_cluster: values.boolean(name::FORCE_NEW_CLUSTER),
+        import_etcd_data: values.boolean(name::IMPORT_ETCD_DATA)
+            || values.boolean(name::REQUIRE_ETCD_DATA),
+        require_etcd_data: values.boolean(name::REQUIRE_ETCD_DATA),
+        accept_v2_keys: values.boolean(name::ACCEPT_V2_KEYS),
+        intent_file: Some(values.text(name::MEMBERSHIP_INTENT_FILE))
             .filter(|file| !file.is_empty())
             .map(PathBuf::from),
         membership_policy: MembershipPolicy {
-            strict: values.boolean("strict-reconfig-check"),
-            learners_max: in_range(&values, "max-learners", values.integer("max-learners"))?,
+            strict: values.boolean(name::STRICT_RECONFIG_CHECK),
+            learners_max: in_range(
+                &values,
+                name::MAX_LEARNERS,
+                values.integer(name::MAX_LEARNERS),
+            )?,
         },
-        wal_dir: Some(values.text("wal-dir"))
+        wal_dir: Some(values.text(name::WAL_DIR))
             .filter(|dir| !dir.is_empty())
             .map(PathBuf::from),
-        pre_vote: values.boolean("pre-vote"),
-        quota_backend_bytes: values.integer("quota-backend-bytes"),
-        max_request_bytes: values.at_most("max-request-bytes", REQUEST_BYTES_MAX) as usize,
-        max_txn_ops: values.at_most("max-txn-ops", TXN_OPS_MAX) as usize,
+        pre_vote: values.boolean(name::PRE_VOTE),
+        quota_backend_bytes: values.integer(name::QUOTA_BACKEND_BYTES),
+        max_request_bytes: values.at_most(name::MAX_REQUEST_BYTES, REQUEST_BYTES_MAX) as usize,
+        max_txn_ops: values.at_most(name::MAX_TXN_OPS, TXN_OPS_MAX) as usize,
         max_concurrent_streams: in_range(
             &values,
-            "max-concurrent-streams",
-            unsigned_or_default(&values, "max-concurrent-streams"),
+            name::MAX_CONCURRENT_STREAMS,
+            unsigned_or_default(&values, name::MAX_CONCURRENT_STREAMS),
         )?,
         max_client_connections: usize::try_from(unsigned_or_default(
             &values,
-            "max-client-connections",
+            name::MAX_CLIENT_CONNECTIONS,
         ))
         .unwrap_or(usize::MAX),
         client_threads: client_threads(&values, &memory)?,
         memory,
         keepalive: keepalive(&values),
-        snapshot_count: unsigned_or_default(&values, "snapshot-count"),
-        catchup_entries: unsigned_or_default(&values, "snapshot-catchup-entries"),
+        snapshot_count: unsigned_or_default(&values, name::SNAPSHOT_COUNT),
+        catchup_entries: unsigned_or_default(&values, name::SNAPSHOT_CATCHUP_ENTRIES),
         auto_compaction: compaction(&mut values)?,
         corruption: corruption(&values, gates)?,
         features: gates.features(),
-        watch_progress_interval: values.duration("watch-progress-notify-interval"),
-        metrics_extensive: values.text("metrics") == "extensive",
+        watch_progress_interval: values.duration(name::WATCH_PROGRESS_NOTIFY_INTERVAL),
+        metrics_extensive: values.text(name::METRICS) == "extensive",
         access: access::read(&values)?,
         logins: auth::read(&mut values)?,
         token_ttl: auth::token_ttl(&mut values),
         tracing: telemetry::read(&values)?,
-        unsafe_no_fsync: values.boolean("unsafe-no-fsync"),
+        unsafe_no_fsync: values.boolean(name::UNSAFE_NO_FSYNC),
         log: log::read(&mut values)?,
         heartbeat,
         election_timeout,
@@ -123,8 +129,8 @@ pub fn settings(mut values: Values) -> Result<Settings, FlagError> {
 }
 
 fn raft_timeouts(values: &Values) -> Result<(Duration, Duration), FlagError> {
-    let heartbeat = values.unsigned("heartbeat-interval");
-    let election = values.unsigned("election-timeout");
+    let heartbeat = values.unsigned(name::HEARTBEAT_INTERVAL);
+    let election = values.unsigned(name::ELECTION_TIMEOUT);
     if heartbeat == 0 {
         return Err(FlagError::new(
             "--heartbeat-interval must be >0 (set to 0ms)",
@@ -153,20 +159,20 @@ fn client_threads(
     values: &Values,
     memory: &memory::MemoryFlags,
 ) -> Result<NonZeroUsize, FlagError> {
-    let count = size(values, "client-threads", CLIENT_THREADS_MAX)?;
+    let count = size(values, name::CLIENT_THREADS, CLIENT_THREADS_MAX)?;
     Ok(NonZeroUsize::new(count).unwrap_or_else(|| memory::client_threads(memory)))
 }
 
 pub fn data_dir(values: &Values) -> PathBuf {
-    match values.text("data-dir") {
-        "" => PathBuf::from(format!("{}.etcd", values.text("name"))),
+    match values.text(name::DATA_DIR) {
+        "" => PathBuf::from(format!("{}.etcd", values.text(name::NAME))),
         given => PathBuf::from(given),
     }
 }
 
 /// Whether a member with an empty directory joins a running cluster.
 fn joins_existing_cluster(values: &Values) -> Result<bool, FlagError> {
-    match values.text("initial-cluster-state") {
+    match values.text(name::INITIAL_CLUSTER_STATE) {
         "new" => Ok(false),
         "existing" => Ok(true),
         other => Err(FlagError::new(format!(
@@ -175,7 +181,7 @@ fn joins_existing_cluster(values: &Values) -> Result<bool, FlagError> {
     }
 }
 
-fn size(values: &Values, flag: &str, max: usize) -> Result<usize, FlagError> {
+fn size(values: &Values, flag: Name<u64>, max: usize) -> Result<usize, FlagError> {
     let value = values.unsigned(flag);
     usize::try_from(value)
         .ok()
@@ -188,7 +194,7 @@ fn size(values: &Values, flag: &str, max: usize) -> Result<usize, FlagError> {
 }
 
 fn compaction(values: &mut Values) -> Result<AutoCompaction, FlagError> {
-    let given = match values.text("auto-compaction-retention") {
+    let given = match values.text(name::AUTO_COMPACTION_RETENTION) {
         "" => "0".to_owned(),
         given => given.to_owned(),
     };
@@ -201,7 +207,7 @@ fn compaction(values: &mut Values) -> Result<AutoCompaction, FlagError> {
     if number.is_some_and(i64::is_negative) {
         return Err(invalid("value out of range"));
     }
-    let mode = match (values.text("auto-compaction-mode"), number) {
+    let mode = match (values.text(name::AUTO_COMPACTION_MODE), number) {
         ("periodic", Some(hours)) => {
             AutoCompaction::Periodic(HOUR * u32::try_from(hours).unwrap_or(u32::MAX))
         }
@@ -230,8 +236,8 @@ fn compaction(values: &mut Values) -> Result<AutoCompaction, FlagError> {
 }
 
 fn corruption(values: &Values, gates: Gates) -> Result<CorruptionChecks, FlagError> {
-    let all_keys_interval = values.duration("corrupt-check-time");
-    let compaction_hashes_interval = values.duration("compact-hash-check-time");
+    let all_keys_interval = values.duration(name::CORRUPT_CHECK_TIME);
+    let compaction_hashes_interval = values.duration(name::COMPACT_HASH_CHECK_TIME);
     if compaction_hashes_interval.is_zero() {
         return Err(FlagError::new("--compact-hash-check-time must be >0"));
     }
@@ -245,7 +251,7 @@ fn corruption(values: &Values, gates: Gates) -> Result<CorruptionChecks, FlagErr
 }
 
 /// Converts a number, or fails if it is out of range.
-fn in_range<N, T: TryFrom<N>>(values: &Values, flag: &str, number: N) -> Result<T, FlagError> {
+fn in_range<N, T: TryFrom<N>>(values: &Values, flag: Name<N>, number: N) -> Result<T, FlagError> {
     T::try_from(number).map_err(|_| {
         let given = values.text(flag);
         FlagError::new(format!(
@@ -256,10 +262,10 @@ fn in_range<N, T: TryFrom<N>>(values: &Values, flag: &str, number: N) -> Result<
 
 /// If the interval or the timeout is 0, no pings are sent, as in etcd.
 fn keepalive(values: &Values) -> Keepalive {
-    let interval = values.duration("grpc-keepalive-interval");
-    let timeout = values.duration("grpc-keepalive-timeout");
+    let interval = values.duration(name::GRPC_KEEPALIVE_INTERVAL);
+    let timeout = values.duration(name::GRPC_KEEPALIVE_TIMEOUT);
     Keepalive {
-        min_time: values.duration("grpc-keepalive-min-time"),
+        min_time: values.duration(name::GRPC_KEEPALIVE_MIN_TIME),
         interval: match timeout.is_zero() {
             true => Duration::ZERO,
             false => interval,
@@ -269,20 +275,20 @@ fn keepalive(values: &Values) -> Keepalive {
 }
 
 /// The value of a flag, or the flag's default if the value is 0, as in etcd.
-fn unsigned_or_default(values: &Values, flag: &str) -> u64 {
+fn unsigned_or_default(values: &Values, flag: Name<u64>) -> u64 {
     match values.unsigned(flag) {
-        0 => find(flag).map_or(0, |flag| go::unsigned(flag.default).unwrap_or_default()),
+        0 => Values::default().unsigned(flag),
         given => given,
     }
 }
 
 /// The allowed values of some flags. They are checked even if the flag has no effect, as in etcd.
-const CHOICES: [(&str, &[&str]); 4] = [
-    ("tls-min-version", &["", "TLS1.2", "TLS1.3"]),
-    ("tls-max-version", &["", "TLS1.2", "TLS1.3"]),
-    ("discovery-fallback", &["exit"]),
+const CHOICES: [(&Flag, &[&str]); 4] = [
+    (name::TLS_MIN_VERSION.flag(), &["", "TLS1.2", "TLS1.3"]),
+    (name::TLS_MAX_VERSION.flag(), &["", "TLS1.2", "TLS1.3"]),
+    (name::DISCOVERY_FALLBACK.flag(), &["exit"]),
     (
-        "v2-deprecation",
+        name::V2_DEPRECATION.flag(),
         &[
             "write-only",
             "write-only-skip-check",

@@ -6,6 +6,7 @@ use mainstay_transport::Resolver;
 use tokio::time::Instant;
 
 use super::error::FlagError;
+use super::name;
 use super::urls;
 use super::values::Values;
 use crate::settings::{DEFAULT_INITIAL_CLUSTER, DEFAULT_NAME, DEFAULT_PEER_URL, ListenUrl};
@@ -18,9 +19,11 @@ pub type Members = Vec<(String, Vec<String>)>;
 ///
 /// With the default, a member is at whichever URL of its member list leads to it (`membership/own_urls.rs` of `mainstay-raft`).
 pub fn advertised_urls(values: &Values, listeners: &[ListenUrl]) -> Result<Vec<String>, FlagError> {
-    let given = urls::list(values, "initial-advertise-peer-urls")?;
-    let members = parse(values.text("initial-cluster")).unwrap_or_default();
-    let own = members.iter().find(|(name, _)| name == values.text("name"));
+    let given = urls::list(values, name::INITIAL_ADVERTISE_PEER_URLS)?;
+    let members = parse(values.text(name::INITIAL_CLUSTER)).unwrap_or_default();
+    let own = members
+        .iter()
+        .find(|(name, _)| name == values.text(name::NAME));
     let is_listed = |urls: &Vec<String>| own.is_some_and(|(_, listed)| listed == urls);
     Ok(other_meaning(&given, listeners)
         .filter(is_listed)
@@ -40,17 +43,17 @@ pub fn members(
     advertised: &[String],
     listeners: &[ListenUrl],
 ) -> Result<Members, FlagError> {
-    let name = values.text("name");
-    let given = values.text("initial-cluster");
+    let name = values.text(name::NAME);
+    let given = values.text(name::INITIAL_CLUSTER);
     // With discovery, the flag is not set, and the other members are found later. If the flag has its default value
     // but this member does not have the default name, the flag also counts as not set, as in etcd.
-    let is_given = values.is_set("initial-cluster")
+    let is_given = values.is_set(name::INITIAL_CLUSTER)
         && (given != DEFAULT_INITIAL_CLUSTER || name == DEFAULT_NAME);
     let listed = match is_given {
         true => parse_with_member(name, given).and_then(|members| {
             // The check is skipped for a joining member: it was already added to the cluster with its URLs.
             let may_fit = |urls: Vec<String>| check_advertised_urls(name, &members, &urls).is_ok();
-            if values.text("initial-cluster-state") != "existing"
+            if values.text(name::INITIAL_CLUSTER_STATE) != "existing"
                 && !other_meaning(advertised, listeners).is_some_and(may_fit)
             {
                 check_advertised_urls(name, &members, advertised)?;

@@ -96,6 +96,7 @@ fn unknown_flag(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::flags::name;
 
     fn values(arguments: &[&str]) -> Result<Values, String> {
         let arguments: Vec<String> = arguments.iter().map(|a| (*a).to_owned()).collect();
@@ -114,12 +115,12 @@ mod tests {
             &["--name", "b", "-name=a", "--pre-vote=F"],
         ] {
             let values = values(line).unwrap();
-            assert_eq!(values.text("name"), "a");
-            assert!(!values.boolean("pre-vote"));
+            assert_eq!(values.text(find("name").unwrap()), "a");
+            assert!(!values.boolean(name::PRE_VOTE));
         }
         let parsed = values(&["--unsafe-no-fsync", "--name=x=y"]).unwrap();
-        assert!(parsed.boolean("unsafe-no-fsync"));
-        assert_eq!(parsed.text("name"), "x=y");
+        assert!(parsed.boolean(name::UNSAFE_NO_FSYNC));
+        assert_eq!(parsed.text(find("name").unwrap()), "x=y");
     }
 
     #[test]

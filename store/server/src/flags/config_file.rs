@@ -15,6 +15,7 @@ mod yaml;
 use std::path::Path;
 
 use super::error::FlagError;
+use super::name;
 use super::table::{Flag, Kind, find};
 use super::unheeded::{Source, Unheeded};
 use super::values::Values;
@@ -65,7 +66,7 @@ pub fn path(given: &Values, environment: &[(String, String)]) -> Option<String> 
         let mut variables = environment.iter();
         variables.find(|(name, _)| *name == env::variable_of(FLAG))
     };
-    let path = match given.text(FLAG) {
+    let path = match given.text(name::CONFIG_FILE) {
         "" => by_variable().map_or("", |(_, value)| value),
         path => path,
     };
@@ -83,20 +84,21 @@ pub fn load(
     let mut values = read(&bytes).map_err(invalid)?;
     let mut kept = vec![FLAG];
     for flag in BESIDE_FILE.into_iter().filter_map(find) {
-        if values.is_set(flag.name) {
+        if values.is_set(flag) {
             continue;
         }
         kept.push(flag.name);
         let variable = environment
             .iter()
             .filter(|(name, _)| *name == env::variable_of(flag.name));
-        match given.is_set(flag.name) {
-            true => values.set(flag, given.text(flag.name))?,
+        match given.is_set(flag) {
+            true => values.set(flag, given.text(flag))?,
             false => env::read(&mut values, variable.cloned())?,
         }
     }
     let names = given
-        .names()
+        .flags()
+        .map(|flag| flag.name)
         .filter(|name| !kept.contains(name))
         .map(str::to_owned);
     for name in names.chain(given.old.keys().cloned()) {
@@ -104,8 +106,8 @@ pub fn load(
         values.warnings.push(warning);
     }
     values.file = Some(path.to_owned());
-    for name in given.names() {
-        values.note_unheeded(Source::Flag(name), vec![name], given.text(name));
+    for flag in given.flags() {
+        values.note_unheeded(Source::Flag(flag.name), vec![flag.name], given.text(flag));
     }
     env::note_unheeded(&mut values, environment);
     note_ignored_files(&mut values);
@@ -120,7 +122,7 @@ pub fn note_ignored_files(values: &mut Values) {
         .iter()
         .filter(names_file)
         .map(|it| it.value.clone());
-    let paths = Vec::from_iter(named.chain([values.text(OLD_FLAG).to_owned()]));
+    let paths = Vec::from_iter(named.chain([values.text(name::CONFIG).to_owned()]));
     // A named pipe can be read only once.
     let bytes_of = |path: &str| read_file(Some(Path::new(path)).filter(|it| it.is_file())?).ok();
     let used = values.file.as_deref().and_then(bytes_of);
@@ -183,8 +185,8 @@ fn read(bytes: &[u8]) -> Result<Values, String> {
         _ => return Err("the file is not a mapping of settings".to_owned()),
     }
     // On the command line this is an error. With a file, etcd starts.
-    if values.is_set("listen-client-urls") && !values.is_set(ADVERTISE) {
-        let default = values.text(ADVERTISE).to_owned();
+    if values.is_set(name::LISTEN_CLIENT_URLS) && !values.is_set(name::ADVERTISE_CLIENT_URLS) {
+        let default = values.text(name::ADVERTISE_CLIENT_URLS).to_owned();
         values.warnings.push(format!(
             "--{FLAG}: {ADVERTISE} is missing, so this member advertises {default}; set it to a \
              URL that clients can reach"
@@ -206,8 +208,8 @@ fn read_section(values: &mut Values, section: &[String], map: &Map) -> Result<()
         let flag = keys::flag(&path);
         let replaced = map.replaced.iter().filter(|(replaced, _)| replaced == key);
         let mut earlier = Vec::from_iter(replaced.map(|(_, value)| value.clone()));
-        let in_other_case = flag.filter(|flag| values.is_set(flag.name));
-        earlier.extend(in_other_case.map(|flag| Node::Scalar(values.text(flag.name).to_owned())));
+        let in_other_case = flag.filter(|flag| values.is_set(*flag));
+        earlier.extend(in_other_case.map(|flag| Node::Scalar(values.text(flag).to_owned())));
         for value in &earlier {
             note_unheeded(values, &path, value, "that the file sets again");
         }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use mainstay_transport::ClientFiles;
 
 use super::error::FlagError;
+use super::name::{self, Name};
 use super::urls;
 use super::values::Values;
 use crate::settings::{Discovery, Registry};
@@ -12,13 +13,13 @@ use crate::settings::{Discovery, Registry};
 /// The discovery method, if one is set. A member with data does not use discovery. Its discovery flags are
 /// still checked, as in etcd.
 pub fn read(values: &Values, has_data: bool) -> Result<Option<Discovery>, FlagError> {
-    let domain = values.text("discovery-srv");
+    let domain = values.text(name::DISCOVERY_SRV);
     let (endpoints, token) = (
-        values.text("discovery-endpoints"),
-        values.text("discovery-token"),
+        values.text(name::DISCOVERY_ENDPOINTS),
+        values.text(name::DISCOVERY_TOKEN),
     );
     let methods = [
-        values.is_set("initial-cluster") && !values.text("initial-cluster").is_empty(),
+        values.is_set(name::INITIAL_CLUSTER) && !values.text(name::INITIAL_CLUSTER).is_empty(),
         !domain.is_empty(),
         !endpoints.is_empty(),
     ];
@@ -44,13 +45,13 @@ pub fn read(values: &Values, has_data: bool) -> Result<Option<Discovery>, FlagEr
     if !domain.is_empty() {
         return Ok(Some(Discovery::Srv {
             domain: domain.to_owned(),
-            suffix: values.text("discovery-srv-name").to_owned(),
+            suffix: values.text(name::DISCOVERY_SRV_NAME).to_owned(),
         }));
     }
     if endpoints.is_empty() {
         return Ok(None);
     }
-    if values.text("initial-cluster-state") == "existing" {
+    if values.text(name::INITIAL_CLUSTER_STATE) == "existing" {
         return Err(FlagError::new(
             "discovery URL should not be set when joining existing initial cluster",
         ));
@@ -60,8 +61,8 @@ pub fn read(values: &Values, has_data: bool) -> Result<Option<Discovery>, FlagEr
         endpoints: parse_endpoints(endpoints, tls.is_some())?,
         tls,
         token: token.to_owned(),
-        dial_timeout: values.duration("discovery-dial-timeout"),
-        request_timeout: values.duration("discovery-request-timeout"),
+        dial_timeout: values.duration(name::DISCOVERY_DIAL_TIMEOUT),
+        request_timeout: values.duration(name::DISCOVERY_REQUEST_TIMEOUT),
         login: login(values)?,
     })))
 }
@@ -69,11 +70,11 @@ pub fn read(values: &Values, has_data: bool) -> Result<Option<Discovery>, FlagEr
 /// The TLS settings for the discovery service; `None` without TLS. As in etcd, the scheme of the first endpoint decides
 /// for all endpoints. Without a scheme, TLS is used if any TLS flag for discovery differs from its default.
 fn tls(values: &Values, endpoints: &str) -> Result<Option<ClientFiles>, FlagError> {
-    let file = |name| match values.text(name) {
+    let file = |flag: Name| match values.text(flag) {
         "" => None,
         path => Some(PathBuf::from(path)),
     };
-    let pair = match (file("discovery-cert"), file("discovery-key")) {
+    let pair = match (file(name::DISCOVERY_CERT), file(name::DISCOVERY_KEY)) {
         (Some(cert), Some(key)) => Some((cert, key)),
         (None, None) => None,
         _ => {
@@ -83,12 +84,12 @@ fn tls(values: &Values, endpoints: &str) -> Result<Option<ClientFiles>, FlagErro
         }
     };
     let files = ClientFiles {
-        trusted_ca: file("discovery-cacert"),
+        trusted_ca: file(name::DISCOVERY_CACERT),
         pair,
-        skip_verify: values.boolean("discovery-insecure-skip-tls-verify"),
+        skip_verify: values.boolean(name::DISCOVERY_INSECURE_SKIP_TLS_VERIFY),
     };
     let has_tls_flags =
-        files != ClientFiles::default() || !values.boolean("discovery-insecure-transport");
+        files != ClientFiles::default() || !values.boolean(name::DISCOVERY_INSECURE_TRANSPORT);
     let endpoints = endpoints.trim_start();
     let uses_tls = match endpoints.starts_with("http://") {
         true => false,
@@ -118,8 +119,8 @@ fn parse_endpoints(flag_value: &str, uses_tls: bool) -> Result<Vec<String>, Flag
 
 fn login(values: &Values) -> Result<Option<(String, String)>, FlagError> {
     let (user, password) = (
-        values.text("discovery-user"),
-        values.text("discovery-password"),
+        values.text(name::DISCOVERY_USER),
+        values.text(name::DISCOVERY_PASSWORD),
     );
     match (user.split_once(':'), password.is_empty()) {
         _ if user.is_empty() => Ok(None),

@@ -35,7 +35,7 @@ pub fn read(
             values.warnings.push(warning);
             continue;
         };
-        if values.is_set(flag.name) {
+        if values.is_set(flag) {
             return Err(FlagError::new(format!(
                 "conflicting environment variable {variable:?} is shadowed by corresponding \
                  command-line flag --{} (either unset environment variable or disable flag)",
@@ -72,6 +72,7 @@ pub fn variable_of(flag: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::flags::name;
 
     fn read_variables(pairs: &[(&str, &str)]) -> Result<Values, String> {
         let mut values = Values::default();
@@ -90,8 +91,8 @@ mod tests {
             ("ETCD_NAME", ""),
         ]);
         let values = values.unwrap();
-        assert_eq!(values.unsigned("max-txn-ops"), 5);
-        assert_eq!(values.text("name"), "default");
+        assert_eq!(values.unsigned(name::MAX_TXN_OPS), 5);
+        assert_eq!(values.text(name::NAME), "default");
         assert!(values.warnings.is_empty());
     }
 

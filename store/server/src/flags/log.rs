@@ -4,18 +4,19 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::error::FlagError;
+use super::name;
 use super::rotation;
 use super::values::Values;
 use crate::settings::{LogOutput, LogSettings};
 
 pub fn read(values: &mut Values) -> Result<LogSettings, FlagError> {
-    if values.text("logger") != "zap" {
-        let given = values.text("logger");
+    if values.text(name::LOGGER) != "zap" {
+        let given = values.text(name::LOGGER);
         return Err(FlagError::new(format!(
             "unknown logger option {given:?} for flag -logger"
         )));
     }
-    let json = match values.text("log-format") {
+    let json = match values.text(name::LOG_FORMAT) {
         "json" | "" => true,
         "console" => false,
         other => {
@@ -24,27 +25,27 @@ pub fn read(values: &mut Values) -> Result<LogSettings, FlagError> {
             )));
         }
     };
-    let outputs = log_outputs(values.text("log-outputs"))?;
-    let level = log_level(values.text("log-level"))?;
+    let outputs = log_outputs(values.text(name::LOG_OUTPUTS))?;
+    let level = log_level(values.text(name::LOG_LEVEL))?;
     let warnings = std::mem::take(&mut values.warnings);
     // As in etcd, 0 means the default for this flag.
-    let slow_request = match values.duration("warning-unary-request-duration") {
+    let slow_request = match values.duration(name::WARNING_UNARY_REQUEST_DURATION) {
         Duration::ZERO => mainstay_api::Limits::default().slow_request,
         given => given,
     };
     Ok(LogSettings {
-        audit_file: Some(values.text("audit-log"))
+        audit_file: Some(values.text(name::AUDIT_LOG))
             .filter(|path| !path.is_empty())
             .map(Into::into),
         audit_skipped: values
-            .text("audit-skip-prefix")
+            .text(name::AUDIT_SKIP_PREFIX)
             .split(',')
             .map(str::trim)
             .filter(|prefix| !prefix.is_empty())
             .map(str::to_owned)
             .collect(),
         slow_request,
-        slow_apply: values.duration("warning-apply-duration"),
+        slow_apply: values.duration(name::WARNING_APPLY_DURATION),
         rotation: rotation::read(values, &outputs)?,
         level,
         outputs,

@@ -9,6 +9,7 @@ use mainstay_threads::ClientThreads;
 
 use super::error::FlagError;
 use super::memory_limit;
+use super::name::{self, Name};
 use super::values::Values;
 
 const MIB: u64 = 1 << 20;
@@ -33,10 +34,10 @@ pub struct MemoryFlags {
 /// `detected` is the limit of the process.
 pub fn read(values: &Values, detected: Option<u64>) -> Result<MemoryFlags, FlagError> {
     let flags = MemoryFlags {
-        total: bytes(values, "memory-bytes", 64 * MIB)?,
-        cache: bytes(values, "cache-bytes", 8 * MIB)?,
-        write_buffer: bytes(values, "write-buffer-bytes", MIB)?,
-        index: values.integer("max-index-bytes"),
+        total: bytes(values, name::MEMORY_BYTES, 64 * MIB)?,
+        cache: bytes(values, name::CACHE_BYTES, 8 * MIB)?,
+        write_buffer: bytes(values, name::WRITE_BUFFER_BYTES, MIB)?,
+        index: values.integer(name::MAX_INDEX_BYTES),
         machine: memory_limit::of_machine().unwrap_or(BYTES_MAX),
         detected,
     };
@@ -120,7 +121,7 @@ pub fn client_threads(memory: &MemoryFlags) -> NonZeroUsize {
 }
 
 /// The value of a flag; `None` if it is 0.
-fn bytes(values: &Values, flag: &str, least: u64) -> Result<Option<u64>, FlagError> {
+fn bytes(values: &Values, flag: Name<u64>, least: u64) -> Result<Option<u64>, FlagError> {
     match values.unsigned(flag) {
         0 => Ok(None),
         value if (least..=BYTES_MAX).contains(&value) => Ok(Some(value)),

@@ -163,7 +163,7 @@ fn translate(values: &mut Values) -> Result<(), FlagError> {
             .push(format!("--{name} was removed from etcd; {advice}"));
     }
     for (name, old_default) in OLD_DEFAULTS {
-        if let Some(flag) = find(name).filter(|_| values.text(name) == old_default) {
+        if let Some(flag) = find(name).filter(|flag| values.text(*flag) == old_default) {
             values.set(flag, flag.default)?;
             values.warnings.push(format!(
                 "--{name}={old_default} was removed from etcd; it has no effect"
@@ -202,7 +202,7 @@ fn apply(values: &mut Values, old: &OldValue) -> Result<String, String> {
 }
 
 fn set_if_free(values: &mut Values, flag: &'static Flag, text: &str) -> Result<String, String> {
-    if values.is_set(flag.name) {
+    if values.is_set(flag) {
         return Ok(format!("it is ignored, because --{} is set too", flag.name));
     }
     values.set(flag, text).map_err(|error| error.to_string())?;

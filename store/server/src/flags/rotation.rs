@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::{Map, Value};
 
 use super::error::FlagError;
+use super::name;
 use super::values::Values;
 use crate::settings::{LogOutput, Rotation};
 
@@ -16,7 +17,7 @@ const DEFAULT_MEGABYTES: u64 = 100;
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 pub fn read(values: &Values, outputs: &[LogOutput]) -> Result<Option<Rotation>, FlagError> {
-    if !values.boolean("enable-log-rotation") {
+    if !values.boolean(name::ENABLE_LOG_ROTATION) {
         return Ok(None);
     }
     let files = outputs
@@ -27,7 +28,7 @@ pub fn read(values: &Values, outputs: &[LogOutput]) -> Result<Option<Rotation>, 
             "--log-outputs requires a single file path when --log-rotate-config-json is defined",
         ));
     }
-    parse(values.text("log-rotation-config-json")).map(Some)
+    parse(values.text(name::LOG_ROTATION_CONFIG_JSON)).map(Some)
 }
 
 fn parse(json: &str) -> Result<Rotation, FlagError> {

@@ -1,6 +1,7 @@
 //! `--distributed-tracing-*`. These flags are checked only if `--enable-distributed-tracing` is set, as in etcd.
 
 use super::error::FlagError;
+use super::name;
 use super::values::Values;
 use crate::settings::Tracing;
 
@@ -8,10 +9,10 @@ use crate::settings::Tracing;
 const PER_MILLION: i64 = 1_000_000;
 
 pub fn read(values: &Values) -> Result<Option<Tracing>, FlagError> {
-    if !values.boolean("enable-distributed-tracing") {
+    if !values.boolean(name::ENABLE_DISTRIBUTED_TRACING) {
         return Ok(None);
     }
-    let rate = values.integer("distributed-tracing-sampling-rate");
+    let rate = values.integer(name::DISTRIBUTED_TRACING_SAMPLING_RATE);
     let rate_error = |reason: String| {
         FlagError::new(format!(
             "distributed tracing configuration is not valid: {reason} \
@@ -28,10 +29,12 @@ pub fn read(values: &Values) -> Result<Option<Tracing>, FlagError> {
             "tracing sampling rate must be at most {PER_MILLION}"
         )));
     }
-    let instance_id = values.text("distributed-tracing-instance-id");
+    let instance_id = values.text(name::DISTRIBUTED_TRACING_INSTANCE_ID);
     Ok(Some(Tracing {
-        address: values.text("distributed-tracing-address").to_owned(),
-        service_name: values.text("distributed-tracing-service-name").to_owned(),
+        address: values.text(name::DISTRIBUTED_TRACING_ADDRESS).to_owned(),
+        service_name: values
+            .text(name::DISTRIBUTED_TRACING_SERVICE_NAME)
+            .to_owned(),
         instance_id: (!instance_id.is_empty()).then(|| instance_id.to_owned()),
         // Both numbers are small enough for an exact conversion.
         sampling_rate: rate as f64 / PER_MILLION as f64,

@@ -7,54 +7,55 @@ use mainstay_transport::{
 };
 
 use super::error::FlagError;
+use super::name::{self, Name};
 use super::urls::is_tls;
 use super::values::{Values, items};
 use crate::settings::{ListenUrl, TlsCertificate, TlsSettings};
 
 /// The names of the flags, which differ for clients and peers.
-struct FlagNames {
-    cert: &'static str,
-    key: &'static str,
-    client_cert: &'static str,
-    client_key: &'static str,
-    trusted_ca: &'static str,
-    crl: &'static str,
-    cert_auth: &'static str,
-    allowed_cn: &'static str,
-    allowed_hostname: &'static str,
-    auto: &'static str,
-    listen: &'static str,
-    advertise: &'static str,
+pub struct FlagNames {
+    pub cert: Name,
+    key: Name,
+    client_cert: Name,
+    client_key: Name,
+    pub trusted_ca: Name,
+    crl: Name,
+    cert_auth: Name<bool>,
+    allowed_cn: Name,
+    allowed_hostname: Name,
+    pub auto: Name<bool>,
+    listen: Name,
+    advertise: Name,
 }
 
-const CLIENT: FlagNames = FlagNames {
-    cert: "cert-file",
-    key: "key-file",
-    client_cert: "client-cert-file",
-    client_key: "client-key-file",
-    trusted_ca: "trusted-ca-file",
-    crl: "client-crl-file",
-    cert_auth: "client-cert-auth",
-    allowed_cn: "client-cert-allowed-cn",
-    allowed_hostname: "client-cert-allowed-hostname",
-    auto: "auto-tls",
-    listen: "listen-client-urls",
-    advertise: "advertise-client-urls",
+pub const CLIENT: FlagNames = FlagNames {
+    cert: name::CERT_FILE,
+    key: name::KEY_FILE,
+    client_cert: name::CLIENT_CERT_FILE,
+    client_key: name::CLIENT_KEY_FILE,
+    trusted_ca: name::TRUSTED_CA_FILE,
+    crl: name::CLIENT_CRL_FILE,
+    cert_auth: name::CLIENT_CERT_AUTH,
+    allowed_cn: name::CLIENT_CERT_ALLOWED_CN,
+    allowed_hostname: name::CLIENT_CERT_ALLOWED_HOSTNAME,
+    auto: name::AUTO_TLS,
+    listen: name::LISTEN_CLIENT_URLS,
+    advertise: name::ADVERTISE_CLIENT_URLS,
 };
 
-const PEER: FlagNames = FlagNames {
-    cert: "peer-cert-file",
-    key: "peer-key-file",
-    client_cert: "peer-client-cert-file",
-    client_key: "peer-client-key-file",
-    trusted_ca: "peer-trusted-ca-file",
-    crl: "peer-crl-file",
-    cert_auth: "peer-client-cert-auth",
-    allowed_cn: "peer-cert-allowed-cn",
-    allowed_hostname: "peer-cert-allowed-hostname",
-    auto: "peer-auto-tls",
-    listen: "listen-peer-urls",
-    advertise: "initial-advertise-peer-urls",
+pub const PEER: FlagNames = FlagNames {
+    cert: name::PEER_CERT_FILE,
+    key: name::PEER_KEY_FILE,
+    client_cert: name::PEER_CLIENT_CERT_FILE,
+    client_key: name::PEER_CLIENT_KEY_FILE,
+    trusted_ca: name::PEER_TRUSTED_CA_FILE,
+    crl: name::PEER_CRL_FILE,
+    cert_auth: name::PEER_CLIENT_CERT_AUTH,
+    allowed_cn: name::PEER_CERT_ALLOWED_CN,
+    allowed_hostname: name::PEER_CERT_ALLOWED_HOSTNAME,
+    auto: name::PEER_AUTO_TLS,
+    listen: name::LISTEN_PEER_URLS,
+    advertise: name::INITIAL_ADVERTISE_PEER_URLS,
 };
 
 /// The protocols that client listeners offer in the TLS handshake (ALPN).
@@ -69,14 +70,14 @@ pub struct Protocol {
 
 /// Reads the flags for TLS versions and cipher suites. They are checked even if no URL is https, as in etcd.
 pub fn protocol(values: &mut Values) -> Result<Protocol, FlagError> {
-    let min_version = version(values, "tls-min-version")?.unwrap_or(TlsVersion::Tls12);
-    let max_version = version(values, "tls-max-version")?.unwrap_or(TlsVersion::Tls13);
+    let min_version = version(values, name::TLS_MIN_VERSION)?.unwrap_or(TlsVersion::Tls12);
+    let max_version = version(values, name::TLS_MAX_VERSION)?.unwrap_or(TlsVersion::Tls13);
     if min_version > max_version {
         return Err(FlagError::new(
             "--tls-min-version must not be above --tls-max-version",
         ));
     }
-    let cipher_suites = names(values, "cipher-suites");
+    let cipher_suites = names(values, name::CIPHER_SUITES);
     if min_version == TlsVersion::Tls13 && !cipher_suites.is_empty() {
         return Err(FlagError::new(
             "--cipher-suites cannot be configured when only TLS1.3 is enabled",
@@ -152,25 +153,25 @@ pub fn peer(
         let warning = "the peer certificates are used only to connect to other members: --listen-peer-urls has no https URL";
         values.warnings.push(warning.to_owned());
     }
-    settings.policy.verify_source = !values.boolean("peer-skip-client-san-verification");
+    settings.policy.verify_source = !values.boolean(name::PEER_SKIP_CLIENT_SAN_VERIFICATION);
     Ok(Some(settings))
 }
 
 /// Whether a member of a new cluster may have an `https` peer URL.
 fn lists_tls_peer(values: &Values) -> bool {
-    let listed =
-        items(values.text("initial-cluster")).filter_map(|member| Some(member.split_once('=')?.1));
+    let listed = items(values.text(name::INITIAL_CLUSTER))
+        .filter_map(|member| Some(member.split_once('=')?.1));
     let mut known = listed.chain(items(values.text(PEER.advertise)));
-    let discovers = ["discovery-srv", "discovery-endpoints"]
+    let discovers = [name::DISCOVERY_SRV, name::DISCOVERY_ENDPOINTS]
         .iter()
-        .any(|flag| !values.text(flag).is_empty());
+        .any(|flag| !values.text(*flag).is_empty());
     discovers || known.any(is_tls)
 }
 
 /// Whether the member listens only on this machine, and advertises another port.
 fn is_behind_proxy(values: &Values, flags: &FlagNames) -> bool {
-    let urls = |flag: &str| items(values.text(flag));
-    let ports = |flag: &str| urls(flag).filter_map(|url| HostUrl::parse(url).ok()?.port);
+    let urls = |flag: Name| items(values.text(flag));
+    let ports = |flag: Name| urls(flag).filter_map(|url| HostUrl::parse(url).ok()?.port);
     let is_advertised = |port: u16| ports(flags.advertise).any(|other| other == port);
     urls(flags.listen).all(is_local_url) && !ports(flags.listen).any(is_advertised)
 }
@@ -183,28 +184,18 @@ fn check_in_effect(
     urls: &[ListenUrl],
     has_other_use: bool,
 ) -> Result<(), FlagError> {
-    let has_tls = |flag: &str| items(values.text(flag)).any(is_tls);
+    let has_tls = |flag: Name| items(values.text(flag)).any(is_tls);
     let breaks_promise =
         has_tls(flags.advertise) && !has_tls(flags.listen) && !is_behind_proxy(values, flags);
     let is_plain = breaks_promise || !urls.iter().any(|url| url.tls);
-    let demands = [flags.cert_auth, flags.allowed_cn, flags.allowed_hostname];
-    let files = [
-        flags.trusted_ca,
-        flags.crl,
-        flags.cert,
-        flags.key,
-        flags.auto,
-    ];
-    let mut unused = demands.into_iter().chain(
-        files
-            .into_iter()
-            .filter(|_| breaks_promise || !has_other_use),
-    );
-    let is_given = |flag: &&str| match [flags.cert_auth, flags.auto].contains(flag) {
-        true => values.boolean(flag),
-        false => !values.text(flag).is_empty(),
-    };
-    match unused.find(is_given) {
+    let is_on = |flag: Name<bool>| values.boolean(flag).then(|| flag.flag());
+    let is_given = |flag: Name| (!values.text(flag).is_empty()).then(|| flag.flag());
+    let demand = is_on(flags.cert_auth)
+        .or(is_given(flags.allowed_cn))
+        .or(is_given(flags.allowed_hostname));
+    let files = [flags.trusted_ca, flags.crl, flags.cert, flags.key];
+    let file = files.into_iter().find_map(is_given).or(is_on(flags.auto));
+    match demand.or(file.filter(|_| breaks_promise || !has_other_use)) {
         Some(flag) if is_plain => Err(FlagError::new(format!(
             "--{flag} protects nothing, because no URL of --{} begins with https://; change or add a URL, or remove the TLS settings",
             flags.listen
@@ -275,7 +266,7 @@ fn certificate(
             )))
         }
         (None, None) if automatic => {
-            let years = values.at_most("self-signed-cert-validity", YEARS_MAX);
+            let years = values.at_most(name::SELF_SIGNED_CERT_VALIDITY, YEARS_MAX);
             if years == 0 {
                 return Err(FlagError::new(format!(
                     "--self-signed-cert-validity must be from 1 to {YEARS_MAX} years"
@@ -291,7 +282,7 @@ fn certificate(
 /// Largest `--self-signed-cert-validity`. A certificate has only four digits for the year of its expiry date.
 const YEARS_MAX: u32 = 1000;
 
-fn incomplete_pair(cert: &str, key: &str) -> FlagError {
+fn incomplete_pair(cert: Name, key: Name) -> FlagError {
     FlagError::new(format!("--{cert} and --{key} must both be present"))
 }
 
@@ -306,10 +297,10 @@ fn policy(
     let allowed_hostnames = names(values, flags.allowed_hostname);
     let has_ca = matches!(certificate, TlsCertificate::Files(files) if files.trusted_ca.is_some());
     for (flag, is_set) in [
-        (flags.cert_auth, client_cert_auth),
-        (flags.crl, path(values, flags.crl).is_some()),
-        (flags.allowed_hostname, !allowed_hostnames.is_empty()),
-        (flags.allowed_cn, !allowed_cns.is_empty()),
+        (flags.cert_auth.flag(), client_cert_auth),
+        (flags.crl.flag(), path(values, flags.crl).is_some()),
+        (flags.allowed_hostname.flag(), !allowed_hostnames.is_empty()),
+        (flags.allowed_cn.flag(), !allowed_cns.is_empty()),
     ] {
         if is_set && !has_ca {
             return Err(FlagError::new(format!(
@@ -331,13 +322,13 @@ fn policy(
         min_version: protocol.min_version,
         max_version: protocol.max_version,
         cipher_suites: protocol.cipher_suites.clone(),
-        strict_cas: names(values, "tls-strict-cas"),
+        strict_cas: names(values, name::TLS_STRICT_CAS),
         trust_any_server: matches!(certificate, TlsCertificate::SelfSigned { .. }),
         ..TlsPolicy::default()
     })
 }
 
-fn version(values: &Values, flag: &str) -> Result<Option<TlsVersion>, FlagError> {
+fn version(values: &Values, flag: Name) -> Result<Option<TlsVersion>, FlagError> {
     match values.text(flag) {
         "" => Ok(None),
         "TLS1.2" => Ok(Some(TlsVersion::Tls12)),
@@ -348,13 +339,13 @@ fn version(values: &Values, flag: &str) -> Result<Option<TlsVersion>, FlagError>
     }
 }
 
-fn path(values: &Values, flag: &str) -> Option<PathBuf> {
+fn path(values: &Values, flag: Name) -> Option<PathBuf> {
     Some(values.text(flag))
         .filter(|path| !path.is_empty())
         .map(PathBuf::from)
 }
 
-fn names(values: &Values, flag: &str) -> Vec<String> {
+fn names(values: &Values, flag: Name) -> Vec<String> {
     items(values.text(flag)).map(str::to_owned).collect()
 }
 

@@ -15,9 +15,11 @@ use mainstay_transport::is_local_url;
 
 use super::check::data_dir;
 use super::error::FlagError;
+use super::name::{self, Name};
+use super::table::{Flag, find};
 use super::urls::is_tls;
 use super::values::{Values, items};
-use super::{config_file, env, go};
+use super::{config_file, env, go, tls};
 use crate::data_dir::foreign_data::has_member;
 use crate::data_dir::{MEMBER, WAL};
 
@@ -55,7 +57,10 @@ enum Harm {
 /// `values` are the settings in effect.
 pub fn check(values: &Values) -> Result<(), FlagError> {
     for setting in &values.unheeded {
-        let harms = (setting.flags.iter()).map(|flag| Some((*flag, harm(values, flag, setting)?)));
+        let harms = (setting.flags.iter()).map(|name| {
+            let flag = find(name)?;
+            Some((flag, harm(values, flag, setting)?))
+        });
         // A name that can mean several flags does no harm if one of them is in effect.
         let harms: Option<Vec<_>> = harms.collect();
         let Some(&(flag, harm)) = harms.iter().flatten().next() else {
@@ -64,11 +69,11 @@ pub fn check(values: &Values) -> Result<(), FlagError> {
         let correction = match &values.file {
             Some(file) => format!(
                 "set {} once in {file}, which replaces all flags and variables",
-                config_file::path_of(flag)
+                config_file::path_of(flag.name)
             ),
-            None => format!("use --{flag} or {}", env::variable_of(flag)),
+            None => format!("use --{flag} or {}", env::variable_of(flag.name)),
         };
-        let effective = match flag {
+        let effective = match flag.name {
             "data-dir" => data_dir(values).display().to_string(),
             _ => values.text(flag).to_owned(),
         };
@@ -82,11 +87,12 @@ pub fn check(values: &Values) -> Result<(), FlagError> {
 }
 
 /// `None` if the setting is in effect, or if the data is as safe without it.
-fn harm(values: &Values, flag: &str, setting: &Unheeded) -> Option<Harm> {
+fn harm(values: &Values, flag: &'static Flag, setting: &Unheeded) -> Option<Harm> {
     let (asked, is_new) = (setting.value.as_str(), || !has_member(&data_dir(values)));
     // A unit may set the variable for every installation, and have left a member there, as Debian's does.
-    let is_overruled =
-        flag == "data-dir" && values.is_set(flag) && matches!(setting.source, Source::Variable(_));
+    let is_overruled = flag.name == "data-dir"
+        && values.is_set(flag)
+        && matches!(setting.source, Source::Variable(_));
     if asked.is_empty() || (is_overruled && !is_new()) {
         return None;
     }
@@ -99,21 +105,21 @@ fn harm(values: &Values, flag: &str, setting: &Unheeded) -> Option<Harm> {
     }
 }
 
-fn is_less_protected(values: &Values, flag: &str, asked: &str) -> bool {
+fn is_less_protected(values: &Values, flag: &'static Flag, asked: &str) -> bool {
     let effective = values.text(flag);
-    let (side, setting) = match flag.strip_prefix("peer-") {
-        Some(setting) => ("peer-", setting),
-        None => ("", flag),
+    let (side, setting) = match flag.name.strip_prefix("peer-") {
+        Some(setting) => (&tls::PEER, setting),
+        None => (&tls::CLIENT, flag.name),
     };
-    let has = |side: &str, setting: &str| !values.text(&format!("{side}{setting}")).is_empty();
-    let encrypts = |side| has(side, "cert-file") || values.boolean(&format!("{side}auto-tls"));
-    let uses_tls = || encrypts("") || encrypts("peer-");
+    let has = |flag: Name| !values.text(flag).is_empty();
+    let encrypts = |side: &tls::FlagNames| has(side.cert) || values.boolean(side.auto);
+    let uses_tls = || encrypts(&tls::CLIENT) || encrypts(&tls::PEER);
     let switch = go::boolean(asked).ok();
     match setting {
         "cert-file" | "key-file" => !encrypts(side),
         "auto-tls" => switch == Some(true) && !encrypts(side),
         // A trusted CA alone makes the member require certificates.
-        "client-cert-auth" => switch == Some(true) && !has(side, "trusted-ca-file"),
+        "client-cert-auth" => switch == Some(true) && !has(side.trusted_ca),
         "trusted-ca-file" | "client-crl-file" | "crl-file" => !has_same_content(asked, effective),
         "client-cert-allowed-cn"
         | "client-cert-allowed-hostname"
@@ -122,12 +128,12 @@ fn is_less_protected(values: &Values, flag: &str, asked: &str) -> bool {
         "cors" | "host-whitelist" => allows_more(effective, asked),
         "cipher-suites" => {
             uses_tls()
-                && values.text("tls-min-version") != "TLS1.3"
+                && values.text(name::TLS_MIN_VERSION) != "TLS1.3"
                 && (effective.is_empty() || allows_more(effective, asked))
         }
         "tls-min-version" => uses_tls() && asked == "TLS1.3" && effective != asked,
         "enable-grpc-gateway" | "skip-client-san-verification" | "unsafe-no-fsync" => {
-            switch == Some(false) && values.boolean(flag)
+            switch == Some(false) && go::boolean(effective) == Ok(true)
         }
         "listen-client-urls" | "listen-client-http-urls" | "listen-peer-urls" => {
             let loses = |quality: fn(&str) -> bool| {
@@ -151,9 +157,14 @@ fn has_same_content(one: &str, other: &str) -> bool {
 }
 
 /// A member that has its data may go on beside a leftover setting that leads to none.
-fn is_other_place(values: &Values, flag: &str, asked: &str, is_new: impl Fn() -> bool) -> bool {
+fn is_other_place(
+    values: &Values,
+    flag: &'static Flag,
+    asked: &str,
+    is_new: impl Fn() -> bool,
+) -> bool {
     let (data, dir) = (data_dir(values), Path::new(asked));
-    match flag {
+    match flag.name {
         "data-dir" => !is_same_place(dir, &data) && (has_member(dir) || is_new()),
         "wal-dir" => {
             let effective = match values.text(flag) {
@@ -165,7 +176,7 @@ fn is_other_place(values: &Values, flag: &str, asked: &str, is_new: impl Fn() ->
         }
         "name" => {
             let named = PathBuf::from(format!("{asked}.etcd"));
-            values.text("data-dir").is_empty()
+            values.text(name::DATA_DIR).is_empty()
                 && !is_same_place(&named, &data)
                 && has_member(&named)
         }
@@ -189,21 +200,28 @@ fn is_same_place(one: &Path, other: &Path) -> bool {
 }
 
 /// Whether a member without data would form a cluster, although the setting tells it to get its data elsewhere.
-fn forms_cluster_instead(values: &Values, flag: &str, asked: &str) -> bool {
-    const SOURCES_OF_MEMBERS: [&str; 4] = [
-        "initial-cluster",
-        "discovery-srv",
-        "discovery-endpoints",
-        "membership-intent-file",
+fn forms_cluster_instead(values: &Values, flag: &'static Flag, asked: &str) -> bool {
+    const SOURCES_OF_MEMBERS: [Name; 4] = [
+        name::INITIAL_CLUSTER,
+        name::DISCOVERY_SRV,
+        name::DISCOVERY_ENDPOINTS,
+        name::MEMBERSHIP_INTENT_FILE,
     ];
-    let is_alone = !SOURCES_OF_MEMBERS.iter().any(|flag| values.is_set(flag));
-    match flag {
+    let is_alone = !SOURCES_OF_MEMBERS.iter().any(|flag| values.is_set(*flag));
+    match flag.name {
         "initial-cluster-state" => asked == "existing" && values.text(flag) != asked,
-        "require-etcd-data" => go::boolean(asked) == Ok(true) && !values.boolean(flag),
+        "require-etcd-data" => {
+            go::boolean(asked) == Ok(true) && !values.boolean(name::REQUIRE_ETCD_DATA)
+        }
         "initial-cluster" => {
             let names = items(asked).filter_map(|member| Some(member.split_once('=')?.0));
             is_alone && BTreeSet::from_iter(names).len() > 1
         }
-        _ => is_alone && SOURCES_OF_MEMBERS.contains(&flag),
+        _ => {
+            is_alone
+                && SOURCES_OF_MEMBERS
+                    .iter()
+                    .any(|it| it.flag().name == flag.name)
+        }
     }
 }

@@ -1,18 +1,19 @@
 //! Parses the URLs of listeners and members by etcd's rules.
 
+use std::fmt::Display;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 
 use mainstay_transport::{HostUrl, ListenAddress, unix_path};
 
 use super::error::FlagError;
-use super::table::find;
+use super::name::{self, Name};
 use super::values::Values;
 use crate::settings::{ListenUrl, Settings};
 
 /// The URLs of a flag, sorted. An empty flag means its default, as in etcd.
-pub fn list(values: &Values, flag: &str) -> Result<Vec<String>, FlagError> {
+pub fn list(values: &Values, flag: Name) -> Result<Vec<String>, FlagError> {
     match values.text(flag) {
-        "" => split(default(flag), flag),
+        "" => split(flag.default(), flag),
         given => split(given, flag),
     }
 }
@@ -22,9 +23,9 @@ pub fn advertised_to_clients(
     values: &Values,
     listeners: &[ListenUrl],
 ) -> Result<Vec<String>, FlagError> {
-    const FLAG: &str = "advertise-client-urls";
+    const FLAG: Name = name::ADVERTISE_CLIENT_URLS;
     let urls = list(values, FLAG)?;
-    let replaced = (urls == [default(FLAG)]).then(|| of_default_route(listeners));
+    let replaced = (urls == [FLAG.default()]).then(|| of_default_route(listeners));
     Ok(replaced.flatten().unwrap_or(urls))
 }
 
@@ -46,12 +47,8 @@ fn address_of_default_route() -> std::io::Result<IpAddr> {
     Ok(socket.local_addr()?.ip())
 }
 
-fn default(flag: &str) -> &'static str {
-    find(flag).map_or("", |flag| flag.default)
-}
-
 /// Parses a list of URLs, sorts it and removes duplicates, as in etcd.
-pub fn split(given: &str, flag: &str) -> Result<Vec<String>, FlagError> {
+pub fn split(given: &str, flag: impl Display) -> Result<Vec<String>, FlagError> {
     let mut urls = Vec::new();
     for url in given.split(',').map(str::trim) {
         check(url).map_err(|reason| {
@@ -67,8 +64,8 @@ pub fn split(given: &str, flag: &str) -> Result<Vec<String>, FlagError> {
 }
 
 /// The addresses to listen on. The list is empty if the flag is empty and has no default.
-pub fn listeners(values: &Values, flag: &str) -> Result<Vec<ListenUrl>, FlagError> {
-    if values.text(flag).is_empty() && default(flag).is_empty() {
+pub fn listeners(values: &Values, flag: Name) -> Result<Vec<ListenUrl>, FlagError> {
+    if values.text(flag).is_empty() && flag.default().is_empty() {
         return Ok(Vec::new());
     }
     let urls = list(values, flag)?;
@@ -80,7 +77,7 @@ pub fn listeners(values: &Values, flag: &str) -> Result<Vec<ListenUrl>, FlagErro
             Ok(ListenUrl {
                 address,
                 tls: is_tls(url),
-                reuse_port: values.boolean("socket-reuse-port"),
+                reuse_port: values.boolean(name::SOCKET_REUSE_PORT),
             })
         })
         .collect()

@@ -7,8 +7,9 @@ use mainstay_cli::units;
 
 use super::error::FlagError;
 use super::go;
+use super::name::Name;
 use super::removed::{Meaning, OldValue};
-use super::table::{self, Flag, Kind, Status, find};
+use super::table::{self, Flag, Kind, Status};
 use super::unheeded::{Source, Unheeded};
 
 const URL_LISTS: [&str; 7] = [
@@ -21,8 +22,7 @@ const URL_LISTS: [&str; 7] = [
     "cors",
 ];
 
-/// The values that were set by flags, environment variables or a config file. If a method takes the name of a flag, this
-/// name must be in the table of flags.
+/// The values that were set by flags, environment variables or a config file.
 #[derive(Clone, Debug, Default)]
 pub struct Values {
     set: BTreeMap<&'static str, String>,
@@ -67,7 +67,7 @@ impl Values {
             self.gates.push(value.to_owned());
         }
         if self.keeps_urls(flag, value) {
-            let (name, kept) = (flag.name, self.text(flag.name));
+            let (name, kept) = (flag.name, self.text(flag));
             self.warnings.push(format!(
                 "--{name}={value} is ignored, as in etcd: the earlier value {kept} stays"
             ));
@@ -109,37 +109,36 @@ impl Values {
         })
     }
 
-    pub fn is_set(&self, name: &str) -> bool {
-        self.set.contains_key(name)
+    pub fn is_set(&self, flag: impl Into<&'static Flag>) -> bool {
+        self.set.contains_key(flag.into().name)
     }
 
-    /// The names of the flags that were set.
-    pub fn names(&self) -> impl Iterator<Item = &'static str> {
-        self.set.keys().copied()
+    /// The flags that were set, by their names.
+    pub fn flags(&self) -> impl Iterator<Item = &'static Flag> {
+        self.set.keys().filter_map(|name| table::find(name))
     }
 
-    pub fn text(&self, name: &str) -> &str {
-        match self.set.get(name) {
-            Some(value) => value,
-            None => find(name).map_or("", |flag| flag.default),
-        }
+    pub fn text(&self, flag: impl Into<&'static Flag>) -> &str {
+        let flag = flag.into();
+        self.set.get(flag.name).map_or(flag.default, String::as_str)
     }
 
-    pub fn boolean(&self, name: &str) -> bool {
+    /// This and the next methods find a valid text: [`Values::set`] has checked it, or a test has checked the default.
+    pub fn boolean(&self, name: Name<bool>) -> bool {
         go::boolean(self.text(name)).unwrap_or_default()
     }
 
-    pub fn integer(&self, name: &str) -> i64 {
+    pub fn integer(&self, name: Name<i64>) -> i64 {
         go::integer(self.text(name)).unwrap_or_default()
     }
 
-    pub fn unsigned(&self, name: &str) -> u64 {
+    pub fn unsigned(&self, name: Name<u64>) -> u64 {
         go::unsigned(self.text(name)).unwrap_or_default()
     }
 
     /// The value of a flag that has no upper limit in etcd. A value above `max` is lowered with a
     /// warning, so that a generous setting does not stop the start.
-    pub fn at_most(&mut self, name: &str, max: u32) -> u32 {
+    pub fn at_most(&mut self, name: Name<u64>, max: u32) -> u32 {
         let given = self.unsigned(name);
         if given > u64::from(max) {
             let warning = format!("--{name}={given} is above the limit of Mainstay; using {max}");
@@ -148,7 +147,7 @@ impl Values {
         u32::try_from(given).map_or(max, |given| given.min(max))
     }
 
-    pub fn duration(&self, name: &str) -> Duration {
+    pub fn duration(&self, name: Name<Duration>) -> Duration {
         go::duration(self.text(name)).unwrap_or_default()
     }
 
@@ -198,6 +197,7 @@ fn is_default(flag: &Flag, value: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::flags::table::find;
 
     fn warnings(name: &str, value: &str) -> Vec<String> {
         let mut values = Values::default();
@@ -241,7 +241,7 @@ mod tests {
             let mut values = Values::default();
             values.set(find(name).unwrap(), first).unwrap();
             values.set(find(name).unwrap(), second).unwrap();
-            assert_eq!(values.text(name), expected, "{name}");
+            assert_eq!(values.text(find(name).unwrap()), expected, "{name}");
         }
     }
 
@@ -250,7 +250,8 @@ mod tests {
         let read = |name, text| {
             let mut values = Values::default();
             let set = values.set(find(name).unwrap(), text);
-            set.ok().map(|()| values.integer(name))
+            set.ok()
+                .map(|()| go::integer(values.text(find(name).unwrap())).unwrap())
         };
         assert_eq!(read("memory-bytes", "1GiB"), Some(1 << 30));
         assert_eq!(read("cache-bytes", "010"), Some(8));

@@ -2,6 +2,7 @@
 
 use super::super::tests::settings;
 use super::*;
+use crate::flags::name;
 use crate::settings::LogOutput;
 
 fn read(text: &str) -> Result<Values, String> {
@@ -62,13 +63,16 @@ fn keys_in_sections_are_mapped_to_flags() {
              secure: {cacert: /ca}\n",
     )
     .unwrap();
-    assert_eq!(values.text("cert-file"), "/c");
-    assert!(values.boolean("client-cert-auth"));
-    assert_eq!(values.text("peer-cert-file"), "/p");
-    assert_eq!(values.text("peer-cert-allowed-cn"), "a,b");
-    assert_eq!(values.text("discovery-token"), "t");
-    assert_eq!(values.text("discovery-endpoints"), "http://a:1");
-    assert_eq!(values.text("discovery-cacert"), "/ca");
+    assert_eq!(values.text(find("cert-file").unwrap()), "/c");
+    assert!(values.boolean(name::CLIENT_CERT_AUTH));
+    assert_eq!(values.text(find("peer-cert-file").unwrap()), "/p");
+    assert_eq!(values.text(find("peer-cert-allowed-cn").unwrap()), "a,b");
+    assert_eq!(values.text(find("discovery-token").unwrap()), "t");
+    assert_eq!(
+        values.text(find("discovery-endpoints").unwrap()),
+        "http://a:1"
+    );
+    assert_eq!(values.text(find("discovery-cacert").unwrap()), "/ca");
     assert!(values.warnings.is_empty(), "{:?}", values.warnings);
 }
 
@@ -79,12 +83,15 @@ fn yaml_is_read_like_in_etcd() {
              snapshot-count: 20_000\ncert-file: /nonexistent\n---\nname: other\n",
     )
     .unwrap();
-    assert_eq!(values.text("name"), "infra1");
-    assert!(!values.boolean("pre-vote") && values.is_set("pre-vote"));
-    assert_eq!(values.text("quota-backend-bytes"), "8000000000");
-    assert_eq!(values.unsigned("max-snapshots"), 10);
-    assert_eq!(values.unsigned("snapshot-count"), 20_000);
-    assert_eq!(values.text("cert-file"), "");
+    assert_eq!(values.text(find("name").unwrap()), "infra1");
+    assert!(!values.boolean(name::PRE_VOTE) && values.is_set(find("pre-vote").unwrap()));
+    assert_eq!(
+        values.text(find("quota-backend-bytes").unwrap()),
+        "8000000000"
+    );
+    assert_eq!(values.unsigned(name::MAX_SNAPSHOTS), 10);
+    assert_eq!(values.unsigned(name::SNAPSHOT_COUNT), 20_000);
+    assert_eq!(values.text(find("cert-file").unwrap()), "");
     let warning =
         "unrecognized key cert-file (it is client-transport-security.cert-file in a file)";
     assert!(
@@ -110,7 +117,7 @@ fn unusual_spellings_keep_their_meaning() {
         ("%YAML 1.1\n---\nname: a\n...\n", "a"),
         ("name: a\n---\n[unfinished", "a"),
     ] {
-        assert_eq!(read(text).expect(text).text("name"), name);
+        assert_eq!(read(text).expect(text).text(find("name").unwrap()), name);
     }
 }
 
@@ -170,16 +177,27 @@ fn merge_keys_and_anchors_are_resolved() {
         ("!tag {!!merge <<: *strict}", true, false),
     ] {
         let values = read(&format!("{ANCHORS}client-transport-security: {section}")).unwrap();
-        assert_eq!(values.boolean("client-cert-auth"), cert_auth, "{section}");
-        assert_eq!(values.text("trusted-ca-file"), "ca", "{section}");
+        assert_eq!(
+            values.boolean(name::CLIENT_CERT_AUTH),
+            cert_auth,
+            "{section}"
+        );
+        assert_eq!(
+            values.text(find("trusted-ca-file").unwrap()),
+            "ca",
+            "{section}"
+        );
         let is_replaced = |warning: &String| warning.contains("more than once");
         assert_eq!(values.warnings.iter().any(is_replaced), warns, "{section}");
     }
     let values = read("a: &x 1\nb: &x 2\nname: *x\nc: &y 3").unwrap();
-    assert_eq!(values.text("name"), "2");
+    assert_eq!(values.text(find("name").unwrap()), "2");
     let values = read("x: &x {name: a, max-txn-ops: 7}\n<<: *x\nname: b").unwrap();
     assert_eq!(
-        (values.text("name"), values.text("max-txn-ops")),
+        (
+            values.text(find("name").unwrap()),
+            values.text(find("max-txn-ops").unwrap())
+        ),
         ("b", "7")
     );
 }
@@ -199,7 +217,7 @@ fn a_repeated_key_has_the_value_that_etcd_chooses() {
         ),
     ] {
         let values = read(text).unwrap();
-        assert_eq!(values.text(flag), expected, "{text}");
+        assert_eq!(values.text(find(flag).unwrap()), expected, "{text}");
         assert!(values.warnings[0].contains("more than once"), "{text}");
     }
 }
@@ -230,7 +248,7 @@ fn values_that_only_a_file_may_have_mean_the_default() {
 fn a_duration_is_any_number_of_nanoseconds() {
     for (text, seconds) in [("5e9", 5), ("5_000_000_000", 5), ("5s", 5), ("-1", 0)] {
         let values = read(&format!("corrupt-check-time: {text}")).unwrap();
-        assert_eq!(values.duration("corrupt-check-time").as_secs(), seconds);
+        assert_eq!(values.duration(name::CORRUPT_CHECK_TIME).as_secs(), seconds);
     }
 }
 
@@ -286,7 +304,12 @@ fn restrictions_that_have_no_flag_in_etcd_apply() {
             .unwrap_err()
             .contains("needs --trusted-ca-file")
     );
-    assert_eq!(read("peer-crl-file: f").unwrap().text("peer-crl-file"), "f");
+    assert_eq!(
+        read("peer-crl-file: f")
+            .unwrap()
+            .text(find("peer-crl-file").unwrap()),
+        "f"
+    );
 }
 
 #[test]
@@ -296,7 +319,9 @@ fn encodings_and_line_ends_do_not_matter() {
     let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
     for bytes in [text.as_bytes(), &little, &big] {
         let values = super::read(bytes).unwrap();
-        assert!(values.text("name") == "é" && values.boolean("client-cert-auth"));
+        assert!(
+            values.text(find("name").unwrap()) == "é" && values.boolean(name::CLIENT_CERT_AUTH)
+        );
     }
     assert!(super::read(&little[..9]).is_err());
     for latin1 in [
@@ -343,8 +368,16 @@ fn keys_of_old_samples_cause_a_warning_and_yield_to_the_new_keys() {
     ] {
         let values =
             super::read(format!("peer-transport-security: {{{keys}}}").as_bytes()).unwrap();
-        assert_eq!(values.text("peer-client-cert-auth"), auth, "{keys}");
-        assert_eq!(values.text("peer-trusted-ca-file"), ca, "{keys}");
+        assert_eq!(
+            values.text(find("peer-client-cert-auth").unwrap()),
+            auth,
+            "{keys}"
+        );
+        assert_eq!(
+            values.text(find("peer-trusted-ca-file").unwrap()),
+            ca,
+            "{keys}"
+        );
         assert!(values.warnings[0].contains("is an old key"), "{keys}");
     }
 }

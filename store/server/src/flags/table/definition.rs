@@ -1,5 +1,7 @@
 //! What the table says about one flag.
 
+use std::fmt;
+
 /// The kind of a flag's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -51,6 +53,12 @@ pub const fn flag(
         value_name,
         help,
         takes_units: false,
+    }
+}
+
+impl fmt::Display for Flag {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name)
     }
 }
 
