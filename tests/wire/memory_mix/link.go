@@ -43,11 +43,15 @@ func (l link) name(call string, overJSON bool) string {
 }
 
 func (l link) connect() *clientv3.Client {
+	return l.connectWith(l.dial)
+}
+
+func (l link) connectWith(dial func(context.Context, string) (net.Conn, error)) *clientv3.Client {
 	return must(clientv3.New(clientv3.Config{
 		Endpoints:   []string{l.endpoint},
 		TLS:         l.store.tls.Clone(),
 		Logger:      zap.NewNop(),
-		DialOptions: []grpc.DialOption{grpc.WithContextDialer(l.dial)},
+		DialOptions: []grpc.DialOption{grpc.WithContextDialer(dial)},
 	}))
 }
 

@@ -44,6 +44,9 @@ func main() {
 			random.Shuffle(len(faults), func(a, b int) { faults[a], faults[b] = faults[b], faults[a] })
 		}
 		newRound(number, random, stores).run(faults[number%len(faults)])
+		if number%len(faults) == len(faults)-1 {
+			newRound(number, random, stores).runStalls()
+		}
 		if calls.hasFailures() {
 			break
 		}

@@ -5,12 +5,15 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"io"
+	"strings"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 const (
 	podsPerPage = 10_000
+	// The least grant of a store on the smallest member holds the response to the first. That to the second may be refused.
+	txnKeys, largeTxnKeys = secretKeys / 8, secretKeys
 	// A backup consists of pages whose size is a multiple of this number, and a checksum.
 	backupAlignment = 512
 )
@@ -33,6 +36,7 @@ func (r *round) drawReaders() {
 	r.list(listers{topic: s.secrets, link: r.link(s), clients: draw(r, 4, 8), lists: 1, keys: secretKeys / 4, overJSON: true})
 	s = draw(r, r.stores...)
 	r.list(listers{topic: s.secrets, link: r.drawSlowLink(s), clients: draw(r, 2, 8), lists: 1, keys: secretKeys / 2, overJSON: r.drawJSON(s)})
+	r.readInTxns(draw(r, r.stores...), draw(r, 3, 6))
 	r.backUp(draw(r, r.stores...))
 }
 
@@ -87,6 +91,31 @@ func expectKeys(found, expected int) error {
 		return wrongResponse(fmt.Sprintf("the response has %d keys, not %d", found, expected))
 	}
 	return nil
+}
+
+// A txn's response is built in memory.
+func (r *round) readInTxns(s *store, clients int) {
+	r.describe("%d × txns that read secrets in %s", clients, s.name)
+	from, end := s.secrets.numbered()
+	for range clients {
+		r.fastCalls.Go(func() {
+			client := r.link(s).connect()
+			defer client.Close()
+			r.pace(4, func(step int) {
+				keys := []int{txnKeys, largeTxnKeys}[step%2]
+				call("txn that reads", callLimit, func(ctx context.Context) error {
+					response, err := client.Txn(ctx).Then(clientv3.OpGet(from, clientv3.WithRange(end), clientv3.WithLimit(int64(keys)))).Commit()
+					if err == nil {
+						return expectKeys(len(response.Responses[0].GetResponseRange().Kvs), keys)
+					}
+					if keys == largeTxnKeys && strings.Contains(err.Error(), "the response is too large") {
+						return nil
+					}
+					return err
+				})
+			})
+		})
+	}
 }
 
 // The backup of the default store contains all stores.

@@ -5,6 +5,7 @@ pub mod client_expectations;
 pub mod failed_calls;
 pub mod http;
 pub mod json;
+pub mod kernel;
 pub mod lock;
 pub mod memory_mix;
 pub mod random;

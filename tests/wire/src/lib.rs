@@ -67,6 +67,11 @@ pub const SUITES: &[Suite] = &[
         cases: api::memory_mix::cases,
     },
     Suite {
+        name: "kernel",
+        about: "idle memory, limits and sockets on Debian's kernel under QEMU, with cgroup v2 and 32 CPUs",
+        cases: api::kernel::cases,
+    },
+    Suite {
         name: "failed-calls",
         about: "what an application sees of a call that fails or is abandoned",
         cases: api::failed_calls::cases,

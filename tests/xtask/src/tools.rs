@@ -38,6 +38,8 @@ pub enum Tool {
     Python,
     /// With it, pods run the server for arm64 on other machines, and a test imitates an old processor.
     Qemu,
+    /// It boots Debian's kernel for a test.
+    QemuSystem,
     Runc,
     Strace,
     Systemd,
@@ -108,6 +110,7 @@ impl Tool {
             Tool::Protoc => "protobuf-compiler",
             Tool::Python => "python3-venv",
             Tool::Qemu => "qemu-user-static",
+            Tool::QemuSystem => "qemu-system-x86",
             Tool::Runc => "runc",
             Tool::Strace => "strace",
             Tool::Systemd => "systemd",
@@ -140,6 +143,7 @@ impl Tool {
             Tool::Protoc => runs_chosen("PROTOC", "protoc"),
             Tool::Python => has_python(),
             Tool::Qemu => runs("qemu-aarch64-static --version"),
+            Tool::QemuSystem => runs("qemu-system-x86_64 --version"),
             Tool::Runc => runs_for_root("runc --version"),
             Tool::Strace => runs("strace -V"),
             Tool::Systemd => runs("systemd-analyze --version"),

@@ -100,16 +100,29 @@ impl ConnectionLimiter {
         self.0.state.lock().lower_max = Some(max);
     }
 
-    /// Closes up to this many active connections, by the rule for a limit that is exceeded.
+    /// Closes up to this many connections, by the rules for limits that are exceeded. Pending ones go first, so that they
+    /// displace no active one. The last pending one stays, because it may be a probe.
     pub fn close(&self, count: usize) {
         let mut state = self.0.state.lock();
         for _ in 0..count {
             let max = state.active_count.saturating_sub(1);
-            self.close_one(&mut state, (None, None), max);
+            match state.pending.count {
+                0 | 1 => self.close_active(&mut state, (None, None), max),
+                _ => self.close_pending(&mut state),
+            }
         }
     }
 
-    fn close_one(&self, state: &mut LimiterState, new: (Store, Network), max: usize) {
+    fn close_pending(&self, state: &mut LimiterState) {
+        if let Some((largest, _)) = state.pending.largest()
+            && let Some(oldest) = state.pending.take_oldest(largest)
+        {
+            let _ = oldest.send(());
+            self.report_eviction(&self.0.pending, "connections_pending", largest);
+        }
+    }
+
+    fn close_active(&self, state: &mut LimiterState, new: (Store, Network), max: usize) {
         if let Some((store, network)) = state.choose_victim(new, max / 4)
             && let Some(newest) = state.take_active(store, |of_store| of_store.take_newest(network))
         {
@@ -129,12 +142,8 @@ impl ConnectionLimiter {
         let mut state = self.0.state.lock();
         let number = state.next_number;
         state.next_number += 1;
-        if state.pending.count >= self.0.pending.max
-            && let Some((largest, _)) = state.pending.largest()
-            && let Some(oldest) = state.pending.take_oldest(largest)
-        {
-            let _ = oldest.send(());
-            self.report_eviction(&self.0.pending, "connections_pending", largest);
+        if state.pending.count >= self.0.pending.max {
+            self.close_pending(&mut state);
         }
         state.pending.insert(network, number, evict);
         let slot = Slot {
@@ -174,7 +183,7 @@ impl ConnectionLimiter {
         state.active_count += 1;
         let max = self.0.active.max.min(state.lower_max.unwrap_or(usize::MAX));
         if state.active_count > max {
-            self.close_one(&mut state, (store, network), max);
+            self.close_active(&mut state, (store, network), max);
         }
     }
 
@@ -233,10 +242,9 @@ impl Slot {
         }
     }
 
-    /// Until the next [`ConnectionLimiter::lower_max`], each connection that becomes active closes another one.
-    pub fn allow_no_more(&self) {
-        let mut state = self.limiter.0.state.lock();
-        state.lower_max = Some(state.active_count.max(1));
+    /// Closes another connection, because there is no memory for this one.
+    pub fn make_room(&self) {
+        self.limiter.close(1);
     }
 
     pub fn is_active(&self) -> bool {
@@ -365,6 +373,23 @@ mod tests {
         let state = limiter.0.state.lock();
         assert_eq!((state.pending.count, state.active_count), (0, 0));
         assert!(state.pending.by_network.is_empty() && state.active.is_empty());
+    }
+
+    #[test]
+    fn a_lack_of_memory_closes_pending_connections_first_but_not_the_last_one() {
+        let limiter = limiter_with_max(10, 10);
+        let mut all = [(); 5].map(|()| limiter.admit(from("10.0.0.1")));
+        all[..2].iter().for_each(|(slot, _)| slot.activate());
+        limiter.close(2);
+        assert_eq!(
+            all.each_mut().map(is_evicted),
+            [false, false, true, true, false]
+        );
+        all[4].0.make_room();
+        assert_eq!(
+            all.each_mut().map(is_evicted),
+            [false, true, false, false, false]
+        );
     }
 
     #[test]

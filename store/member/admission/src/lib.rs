@@ -1,4 +1,5 @@
-//! Decides whether work may run now.
+//! Decides whether work may run now. [`memory`] is the one budget of a member, [`Turns`] applies the limits of a store, and a
+//! [`FairPool`] divides threads or memory between the stores.
 
 mod bucket;
 mod fair_pool;

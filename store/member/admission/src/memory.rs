@@ -20,7 +20,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-pub use self::backlog::Backlog;
+use self::backlog::Unmeasured;
+pub use self::backlog::{Backlog, SOCKET_BYTES, Sent};
 pub use self::division::{CacheSizes, Counted, Observed};
 use self::division::{Division, Resident};
 pub use self::grant::{Account, Grant, Kind, SHORT_BYTES};
@@ -56,6 +57,7 @@ struct Inner {
     transit: AtomicUsize,
     clients: AtomicUsize,
     backlog_max: AtomicUsize,
+    unmeasured: Unmeasured,
     /// The bytes of all grants of `queue` and `lane`.
     in_transit: AtomicUsize,
     watchdog: Watchdog,
@@ -76,6 +78,7 @@ impl Memory {
             resident: Resident::default(),
             clients: AtomicUsize::default(),
             backlog_max: AtomicUsize::default(),
+            unmeasured: Unmeasured::default(),
             in_transit: AtomicUsize::default(),
             watchdog: Watchdog::default(),
         }));

@@ -1,8 +1,8 @@
 //! The client-facing API of a member: etcd's gRPC API and its HTTP paths, on one port.
 //!
 //! [`Api`] receives a request, finds its RPC by the path, and checks the request. Then it proposes
-//! the request (`store/member/raft`) or reads the local store (`store/member/mvcc`). In the server, only this crate
-//! knows gRPC codes and the error texts of etcd. This crate must not decide what a command does:
+//! the request (`store/member/raft`) or reads the local store (`store/member/mvcc`). It knows
+//! gRPC codes and the error texts of etcd. This crate must not decide what a command does:
 //! `store/member/apply` does that, with the same result on every member.
 //!
 //! Read `dispatch.rs` next, then `services/kv.rs` and `error.rs`. The intended differences from

@@ -82,6 +82,9 @@ pub const JSON_GROWTH: usize = 4;
 /// JSON and messages up to this size are converted on the client thread.
 pub const INLINE_JSON_BYTES: usize = 16 * 1024;
 
+/// The memory of a stream of the gateway in addition to that of its RPC, as measured.
+pub const JSON_STREAM_BYTES: usize = 8 * 1024;
+
 /// The read buffer of a websocket.
 pub const WEBSOCKET_BUFFER_BYTES: usize = 8 * 1024;
 

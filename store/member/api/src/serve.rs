@@ -174,7 +174,7 @@ impl Api {
             .as_ref()
             .filter(|_| !booked.fits && listener != Listener::Metrics)
         {
-            slot.allow_no_more();
+            slot.make_room();
         }
         let _counted = context.budget.connections.hold(1, usize::MAX);
         let connection = ConnectionState::of_client(context.budget.clone(), info.remote);
@@ -200,7 +200,8 @@ impl Api {
         let upgrade_task = UpgradeTask::default();
         let (state, task) = (connection.clone(), upgrade_task.clone());
         let buffering = Switch::default();
-        let (write_buffer, io) = WriteBuffer::new(io, buffering.clone(), &connection);
+        let has_tls = matches!(listener, Listener::Client { secure: true, .. });
+        let (write_buffer, io) = WriteBuffer::new(io, buffering.clone(), &connection, has_tls);
         let service = service_fn(move |mut request: Request<Incoming>| {
             let (context, connection, task) = (context.clone(), state.clone(), task.clone());
             refusals.note(&context, &request);

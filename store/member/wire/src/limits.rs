@@ -121,8 +121,8 @@ pub const PAUSE_BYTES_UNDER_PRESSURE: usize = MIB / 4;
 pub const UNREAD_TIME: Duration = Duration::from_secs(20);
 pub const UNREAD_STREAM_TIME: Duration = Duration::from_secs(60);
 
-/// A socket that takes no more holds its unsent bytes (`UNSENT_BYTES` in `transport`, and one more packet), and TLS up to 64 KiB.
-pub const BLOCKED_SOCKET_BYTES: usize = (64 + 16 + 64) << 10;
+/// What TLS keeps while its socket takes no more: the default of rustls.
+pub const TLS_BUFFER_BYTES: usize = 64 << 10;
 
 /// While the backlog is full, a client must read something within this time, and of each stream within the longer one.
 pub const BACKLOG_TIME: Duration = Duration::from_secs(3);

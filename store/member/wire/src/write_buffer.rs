@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::budget::{BlockedSocket, ConnectionState};
-use crate::limits::{WAITING_WRITE_BUFFERS, WRITE_BUFFER_BYTES};
+use crate::limits::{TLS_BUFFER_BYTES, WAITING_WRITE_BUFFERS, WRITE_BUFFER_BYTES};
 
 /// The first allocation. It is enough for a few short responses.
 const FIRST_BYTES: usize = 4 << 10;
@@ -39,6 +39,7 @@ struct State<I> {
     connection: Arc<ConnectionState>,
     blocked: Option<BlockedSocket>,
     has_waiting_write: bool,
+    has_tls: bool,
     /// Set while the bytes outlast a turn of the connection.
     waiting: Option<Held>,
     io: I,
@@ -63,11 +64,13 @@ impl<I: AsyncWrite + Unpin> WriteBuffer<I> {
         io: I,
         switch: Switch,
         connection: &Arc<ConnectionState>,
+        has_tls: bool,
     ) -> (WriteBuffer<I>, BufferedIo<I>) {
         let state = Arc::new(Mutex::new(State {
             connection: connection.clone(),
             blocked: None,
             has_waiting_write: false,
+            has_tls,
             waiting: None,
             io,
             switch,
@@ -128,12 +131,13 @@ impl<I: AsyncWrite + Unpin> State<I> {
         if polled.is_ready() {
             self.blocked = None;
         } else if self.blocked.is_none() {
-            let buffered = if self.is_buffering() {
+            let of_tls = if self.has_tls { TLS_BUFFER_BYTES } else { 0 };
+            let own = if self.is_buffering() {
                 WRITE_BUFFER_BYTES
             } else {
                 0
             };
-            self.blocked = BlockedSocket::new(&self.connection, buffered);
+            self.blocked = BlockedSocket::new(&self.connection, of_tls + own);
             self.connection.check(cx)?;
         }
         polled

@@ -28,18 +28,19 @@ fn own_groups() -> Option<Vec<ProcessCGroup>> {
     Some(Process::myself().ok()?.cgroups().ok()?.0)
 }
 
-/// The anonymous memory of this process, and that of the sockets of its control group, which only version 2 counts.
+/// The anonymous memory of this process.
 pub fn used_by_this_process() -> Option<u64> {
-    let of_sockets = || {
-        let group = own_groups()?
-            .into_iter()
-            .find(|it| it.controllers.is_empty())?;
-        let text = fs::read_to_string(format!("{MOUNT}{}/memory.stat", group.pathname)).ok()?;
-        text.lines()
-            .find_map(|line| line.strip_prefix("sock ")?.parse::<u64>().ok())
-    };
-    let kibibytes = Process::myself().ok()?.status().ok()?.rssanon?;
-    Some((kibibytes << 10) + of_sockets().unwrap_or(0))
+    Some(Process::myself().ok()?.status().ok()?.rssanon? << 10)
+}
+
+/// The memory of the sockets in the control group of this process. Only version 2 counts it.
+pub fn used_by_sockets() -> Option<u64> {
+    let group = own_groups()?
+        .into_iter()
+        .find(|it| it.controllers.is_empty())?;
+    let text = fs::read_to_string(format!("{MOUNT}{}/memory.stat", group.pathname)).ok()?;
+    text.lines()
+        .find_map(|line| line.strip_prefix("sock ")?.parse().ok())
 }
 
 fn lowest(groups: &[ProcessCGroup], mount: &Path) -> Option<u64> {

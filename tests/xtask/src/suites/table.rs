@@ -7,7 +7,10 @@
 //! column. Loads that are too small slow the run down: idle members and nodes use CPU time for as long as they wait.
 
 use xtask::tools::CLIENTS;
-use xtask::tools::Tool::{Git, Ip, Jq, Micromamba, Mkfs, Npm, Openssl, Perf, Protoc, Qemu, Strace};
+use xtask::tools::Tool::{
+    Busybox, Dpkg, Git, Ip, Jq, Micromamba, Mkfs, Npm, Openssl, Perf, Protoc, Qemu, QemuSystem,
+    Strace,
+};
 
 use super::Programs::{Core, Optimised, Quick};
 use super::Requirement::{History, Root};
@@ -125,6 +128,7 @@ pub const SUITES: &[Suite] = &[
         .after("etcd api-server"),
     suite(Full, "stores", 15, 80, "mainstay-wire stores --seeds 2").long("mainstay-wire stores --seeds 30").after("etcd api-server"),
     suite(Full, "within-limits", 15, 80, "mainstay-wire within-limits --seeds 2").long("mainstay-wire within-limits --long").after("etcd api-server"),
+    suite(Full, "kernel", 15, 150, "mainstay-wire kernel").with(&[Busybox, Dpkg, QemuSystem]),
     demanding(Full, "memory-mix", 20, 200, "mainstay-wire memory-mix --seeds 1")
         .long("mainstay-wire memory-mix --long --seeds 1")
         .after("etcd")

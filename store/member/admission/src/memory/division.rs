@@ -2,9 +2,9 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use super::Memory;
 use super::plan::{Held, Plan, Usage, plan};
 use super::shares::{LOG_QUEUES, Shares};
+use super::{CONNECTION_BYTES, Memory, SOCKET_BYTES};
 
 /// Caches grow back slowly, so that a load that comes in waves does not fill and empty them each time.
 const CACHE_PERCENT_STEP: usize = 2;
@@ -17,6 +17,8 @@ pub struct Observed {
     pub limit: usize,
     /// The anonymous memory of the process, and that of its sockets.
     pub measured: usize,
+    /// The part of `measured` in sockets. Only cgroup v2 counts it.
+    pub sockets: usize,
     pub sizes: CacheSizes,
 }
 
@@ -57,21 +59,22 @@ pub(super) struct Resident {
     pub kept: AtomicUsize,
     pub aside: AtomicUsize,
     pub backlog: AtomicUsize,
+    /// What the sockets of clients held at the last measurement, beyond the backlog.
+    pub sockets: AtomicUsize,
 }
 
 impl Memory {
     /// Call this once in each [`INTERVAL`](super::INTERVAL). Then resize the caches and the write buffers, and close
     /// connections for [`Plan::excess`].
     pub fn divide(&self, observed: Observed, counted: Counted) -> Plan {
-        let (
-            Observed {
-                limit,
-                measured,
-                sizes,
-            },
-            held,
-        ) = (observed, self.held());
-        let shares = Shares::of(limit);
+        let Observed {
+            limit,
+            measured,
+            sockets,
+            sizes,
+        } = observed;
+        self.record_sockets(sockets);
+        let (shares, held) = (Shares::of(limit), self.held());
         let database = counted.write_buffers + counted.blocks + counted.tables;
         let clients = held.connections + held.kept + held.aside + held.backlog + self.in_transit();
         let unexplained =
@@ -94,13 +97,24 @@ impl Memory {
         };
         let next = plan(&division.usage, &held);
         self.carry_out(&mut division, next);
-        // The sockets of stalled clients can fill before any write waits. Only the measurement shows that.
+        // The last defence against an estimate that is wrong.
         let in_margin = measured.saturating_sub(limit - shares.margin());
         let closable = (held.connections + held.kept).saturating_sub(shares.clients_min());
         Plan {
             excess: next.excess.max(in_margin.min(closable)),
             ..next
         }
+    }
+
+    /// The control group can also have the sockets of peers and of other programs.
+    fn record_sockets(&self, measured: usize) {
+        let resident = &self.0.resident;
+        let most = resident.connections.load(Relaxed) / CONNECTION_BYTES * SOCKET_BYTES;
+        let unbooked = measured
+            .min(most)
+            .saturating_sub(resident.backlog.load(Relaxed));
+        resident.sockets.store(unbooked, Relaxed);
+        self.0.unmeasured.begin_again();
     }
 
     /// The first plan, for a member that uses nothing yet.
@@ -135,7 +149,7 @@ impl Memory {
     fn resident(&self) -> Held {
         let resident = &self.0.resident;
         Held {
-            connections: resident.connections.load(Relaxed),
+            connections: resident.connections.load(Relaxed) + resident.sockets.load(Relaxed),
             kept: resident.kept.load(Relaxed),
             aside: resident.aside.load(Relaxed),
             backlog: resident.backlog.load(Relaxed),

@@ -174,6 +174,18 @@ impl Grant {
         self.try_in(Place::Kept, bytes, 0)
     }
 
+    /// Like [`Grant::try_keep`], for a small part of something that was admitted already.
+    pub fn keep_anyway(&mut self, bytes: usize) {
+        let mut permit = self
+            .account
+            .memory()
+            .0
+            .kept
+            .empty_permit(self.account.owner());
+        permit.overdraw(bytes);
+        self.replace(Place::Kept, permit);
+    }
+
     /// Like [`Grant::try_set_aside`], for something that can also stay in transit. It leaves room for all that cannot.
     pub fn try_step_aside(&mut self, bytes: usize) -> bool {
         let reserve = self.account.memory().0.aside.size() / 2;

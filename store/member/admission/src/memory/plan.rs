@@ -29,6 +29,7 @@ pub struct Usage {
 /// The sums of all grants, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Held {
+    /// With what their sockets hold beside the backlog.
     pub connections: usize,
     /// Streams and watches.
     pub kept: usize,
@@ -78,7 +79,7 @@ pub struct Plan {
     pub backlog_max: usize,
     /// The most that one grant may ask for.
     pub grant_max: usize,
-    /// Connections that hold this much must close, because the index has grown or the limit has fallen.
+    /// Connections that hold this much must close, because the index or the sockets have grown, or the limit has fallen.
     pub excess: usize,
 }
 

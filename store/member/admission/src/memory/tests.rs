@@ -9,6 +9,10 @@ const MIB: usize = 1 << 20;
 const LIMIT: usize = 256 * MIB;
 
 fn divide_at(memory: &Memory, measured: usize, index: usize) -> Plan {
+    divide_with_sockets(memory, measured, 0, index)
+}
+
+fn divide_with_sockets(memory: &Memory, measured: usize, sockets: usize, index: usize) -> Plan {
     let sizes = CacheSizes {
         records: 24 * MIB,
         blocks: 8 * MIB,
@@ -18,6 +22,7 @@ fn divide_at(memory: &Memory, measured: usize, index: usize) -> Plan {
     let observed = Observed {
         limit: LIMIT,
         measured,
+        sockets,
         sizes,
     };
     let counted = Counted {
@@ -104,7 +109,34 @@ fn connections_close_when_the_index_or_their_sockets_take_their_memory() {
     let _connections = Vec::from_iter((0..2000).map(|_| memory.book_connection()));
     assert_eq!(divide_at(&memory, 200 * MIB, 10 * MIB).excess, 0);
     assert!(divide_at(&memory, 0, 60 * MIB).excess > 10 * MIB);
+    assert!(divide_with_sockets(&memory, 150 * MIB, 50 * MIB, 10 * MIB).excess > 10 * MIB);
     assert!(divide_at(&memory, 245 * MIB, 10 * MIB).excess > 10 * MIB);
+}
+
+#[test]
+fn the_sockets_of_other_programs_close_no_connection() {
+    let (memory, _) = start();
+    let _connections = Vec::from_iter((0..500).map(|_| memory.book_connection()));
+    assert_eq!(
+        divide_with_sockets(&memory, 200 * MIB, 150 * MIB, 10 * MIB).excess,
+        0
+    );
+}
+
+#[test]
+fn streams_fill_their_sockets_no_faster_than_these_are_measured() {
+    let (memory, _) = start();
+    let (backlog, mut fast) = (Backlog::new(&memory, Owner::Host), Sent::default());
+    backlog.record_sent(&mut fast, 1000 * MIB);
+    let mut streams = 0;
+    while backlog.allows_more(&Sent::default()) {
+        backlog.record_sent(&mut Sent::default(), SOCKET_BYTES);
+        streams += 1;
+    }
+    assert_eq!(streams, memory.plan().backlog_max / SOCKET_BYTES);
+    assert!(backlog.allows_more(&fast));
+    divide(&memory);
+    assert!(backlog.allows_more(&Sent::default()));
 }
 
 #[test]

@@ -26,7 +26,7 @@ use super::routes;
 use crate::context::Context;
 use crate::dispatch;
 use crate::error::Error;
-use crate::limits::INLINE_JSON_BYTES;
+use crate::limits::{INLINE_JSON_BYTES, JSON_STREAM_BYTES};
 use crate::outcome::CallWrites;
 use crate::rights::{Rpc, RpcKind};
 
@@ -212,6 +212,7 @@ impl GatewayCall {
         input_error: Arc<Mutex<Option<Status>>>,
         timeout: Option<Duration>,
     ) -> ObjectStream {
+        let mut memory = self.context.budget.streams.grant();
         Box::pin(async_stream::stream! {
             let timer = async {
                 match timeout {
@@ -228,6 +229,8 @@ impl GatewayCall {
                     return;
                 }
             };
+            // The RPC has found room for its own part, and is the one to refuse.
+            memory.keep_anyway(JSON_STREAM_BYTES);
             let mut is_in_message = false;
             loop {
                 let next = tokio::select! {

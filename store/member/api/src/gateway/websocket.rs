@@ -186,7 +186,7 @@ where
         tokio::select! {
             frame = next_frame => match frame {
                 Some(frame) => {
-                    gate.record_sent(frame.bytes.len());
+                    gate.record_sent(&connection.budget().backlog, frame.bytes.len());
                     send(&mut socket, frame, connection).await?;
                 }
                 None => return socket.close(None).await,

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use mainstay_admission::memory::Backlog;
+use mainstay_admission::memory::{Backlog, SOCKET_BYTES, Sent};
 use tokio::time::{Sleep, sleep};
 
 use super::ConnectionState;
-use crate::limits::{BLOCKED_SOCKET_BYTES, UNCOPIED_BYTES};
+use crate::limits::UNCOPIED_BYTES;
 
 /// A stream that has just moved looks for room soonest. So fast readers pass those that have waited since they stalled.
 const FIRST_PAUSE: Duration = Duration::from_millis(2);
@@ -24,7 +24,7 @@ pub struct BlockedSocket {
 impl BlockedSocket {
     /// `buffered` is what waits in front of the socket. `None` for an unauthenticated client, which has other limits.
     pub fn new(connection: &Arc<ConnectionState>, buffered: usize) -> Option<BlockedSocket> {
-        let bytes = BLOCKED_SOCKET_BYTES + buffered;
+        let bytes = SOCKET_BYTES + buffered;
         connection.is_authenticated().then(|| {
             connection.budget().backlog.add(bytes);
             connection.set_blocked(true);
@@ -47,13 +47,14 @@ impl Drop for BlockedSocket {
 #[derive(Default)]
 pub struct BacklogGate {
     has_sent_much: bool,
+    sent: Sent,
     pause: Option<(Pin<Box<Sleep>>, Duration)>,
 }
 
 impl BacklogGate {
     /// Call this before each poll of the source, and book its result at once.
     pub fn poll(&mut self, cx: &mut Context<'_>, backlog: &Backlog) -> Poll<()> {
-        while self.has_sent_much && backlog.is_full() {
+        while self.has_sent_much && !backlog.allows_more(&self.sent) {
             let first = || (Box::pin(sleep(FIRST_PAUSE)), FIRST_PAUSE);
             let (timer, time) = self.pause.get_or_insert_with(first);
             ready!(timer.as_mut().poll(cx));
@@ -64,7 +65,10 @@ impl BacklogGate {
         Poll::Ready(())
     }
 
-    pub fn record_sent(&mut self, bytes: usize) {
+    pub fn record_sent(&mut self, backlog: &Backlog, bytes: usize) {
         self.has_sent_much = bytes >= UNCOPIED_BYTES;
+        if self.has_sent_much {
+            backlog.record_sent(&mut self.sent, bytes);
+        }
     }
 }

@@ -338,6 +338,38 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_full_backlog_closes_the_stalled_connections_and_holds_only_long_streams_back() {
+        let host = Budget::new(RefusalCounters::default());
+        let [stalled, blocked, moving] = [(); 3].map(|()| ConnectionState::new(host.clone()));
+        [&stalled, &blocked, &moving]
+            .iter()
+            .for_each(|it| it.mark_authenticated());
+        let _held = (
+            of_stream(&stalled, 1 << 20),
+            super::super::BlockedSocket::new(&blocked, 0),
+        );
+        let mut response = of_stream(&moving, 1 << 20);
+        let mut read_for = async |seconds: u64| {
+            for _ in 0..seconds {
+                tokio::time::sleep(CHECK_INTERVAL).await;
+                response.record_written(1);
+            }
+            [&stalled, &blocked, &moving].map(|it| must_close(it))
+        };
+        let passes_after = |bytes| {
+            let mut gate = super::super::BacklogGate::default();
+            gate.record_sent(&host.backlog, bytes);
+            gate.poll(&mut Context::from_waker(&noop_waker()), &host.backlog)
+                .is_ready()
+        };
+        assert_eq!(read_for(100).await, [false; 3]);
+        assert!(passes_after(UNCOPIED_BYTES));
+        host.backlog.add(host.memory().plan().backlog_max);
+        assert!(passes_after(UNCOPIED_BYTES - 1) && !passes_after(UNCOPIED_BYTES));
+        assert_eq!(read_for(100).await, [true, true, false]);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_client_that_moves_stays_unless_it_leaves_a_stream_behind() {
         let connection = connect();
         let _needed = make_needed(&connection);

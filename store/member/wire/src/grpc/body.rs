@@ -184,7 +184,8 @@ impl ReadTracker {
         if chunk.unread.is_some() {
             return;
         }
-        self.gate.record_sent(chunk.remaining());
+        self.gate
+            .record_sent(&self.connection.budget().backlog, chunk.remaining());
         self.uncounted_bytes += chunk.remaining();
         if self.uncounted_bytes >= UNCOPIED_BYTES {
             let bytes = std::mem::take(&mut self.uncounted_bytes);

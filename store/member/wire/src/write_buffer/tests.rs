@@ -14,7 +14,7 @@ fn connection() -> Arc<ConnectionState> {
 fn buffered<I: AsyncWrite + Unpin>(io: I) -> (WriteBuffer<I>, BufferedIo<I>) {
     let switch = Switch::default();
     switch.turn_on();
-    WriteBuffer::new(io, switch, &connection())
+    WriteBuffer::new(io, switch, &connection(), false)
 }
 
 #[tokio::test]
@@ -70,6 +70,25 @@ async fn a_client_that_keeps_sending_delays_a_write_by_one_turn() {
 }
 
 #[tokio::test]
+async fn a_socket_is_booked_for_as_long_as_it_takes_no_more() {
+    for has_tls in [false, true] {
+        let (connection, (mut client, io)) = (connection(), duplex(10));
+        connection.mark_authenticated();
+        let (_buffer, mut io) = WriteBuffer::new(io, Switch::default(), &connection, has_tls);
+        let booked = || connection.budget().backlog.bytes();
+        assert_eq!((io.write(&[0; 10]).await.unwrap(), booked()), (10, 0));
+        assert!(io.write(&[0]).now_or_never().is_none());
+        io.flush().await.unwrap();
+        assert_eq!(
+            booked(),
+            (80 << 10) + usize::from(has_tls) * TLS_BUFFER_BYTES
+        );
+        client.read_u8().await.unwrap();
+        assert_eq!((io.write(&[0]).await.unwrap(), booked()), (1, 0));
+    }
+}
+
+#[tokio::test]
 async fn only_some_stalled_connections_keep_a_buffer() {
     let (switch, all) = (Switch::default(), connection());
     switch.turn_on();
@@ -77,7 +96,7 @@ async fn only_some_stalled_connections_keep_a_buffer() {
         let mut stalled = Vec::new();
         for number in 0..2 * WAITING_WRITE_BUFFERS {
             let (client, io) = duplex(10);
-            let (buffer, mut io) = WriteBuffer::new(io, switch.clone(), &all);
+            let (buffer, mut io) = WriteBuffer::new(io, switch.clone(), &all, false);
             let expected = if number < WAITING_WRITE_BUFFERS {
                 5000
             } else {
@@ -109,7 +128,8 @@ async fn the_client_gets_each_byte_once_and_in_order() {
         let sent = Vec::from_iter((0..random(4 * WRITE_BUFFER_BYTES)).map(|at| (at % 251) as u8));
         let (mut client, io) = duplex(16 << random(14));
         let switch = Switch::default();
-        let (buffer, mut io) = WriteBuffer::new(BufWriter::new(io), switch.clone(), &connection());
+        let (buffer, mut io) =
+            WriteBuffer::new(BufWriter::new(io), switch.clone(), &connection(), false);
         let connection = pin!(async {
             let mut rest = &sent[..];
             while !rest.is_empty() {

@@ -60,7 +60,8 @@ fn divide(
     if is_resized {
         tracing::info!(bytes = flags.limit(), "the memory limit has changed");
     }
-    let measure = || memory_limit::used_by_this_process().unwrap_or(0) as usize;
+    let sockets = memory_limit::used_by_sockets().unwrap_or(0) as usize;
+    let measure = || memory_limit::used_by_this_process().unwrap_or(0) as usize + sockets;
     let mut measured = measure();
     // The pages that the allocator keeps are the first cache to go.
     if is_resized || measured > flags.shares().trim_heap() {
@@ -70,6 +71,7 @@ fn divide(
     let plan = context.divide_memory(Observed {
         limit,
         measured,
+        sockets,
         sizes: flags.sizes(),
     });
     clients.lower_max(plan.connections_max / CONNECTION_BYTES);

@@ -210,7 +210,7 @@ fn each_row_of_the_sizing_table_fits_with_a_stream_on_each_connection() {
         let mut present = member.plan();
         let wanted = Held {
             connections: connections * CONNECTION_BYTES,
-            kept: connections * (STREAM_BYTES + 2048),
+            kept: connections * (STREAM_BYTES + (10 << 10)),
             ..Held::default()
         };
         assert!(member.admit(&mut present, wanted), "{mebibytes}");
@@ -230,5 +230,8 @@ fn the_index_and_a_response_get_what_the_manual_says() {
         let member = Member::with_defaults(limit * MIB);
         [member.index_max / MIB, member.plan().grant_max / MIB]
     };
-    assert_eq!([64, 128, 256, 512, 3072].map(mebibytes), [[0; 2]; 5]);
+    assert_eq!(
+        [64, 128, 256, 512, 3072].map(mebibytes),
+        [[11, 14], [42, 38], [112, 95], [256, 225], [1536, 1834]]
+    );
 }
