@@ -15,7 +15,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -76,6 +76,8 @@ pub struct Slot {
     number: u64,
     /// Set when the connection becomes active.
     store: OnceLock<Store>,
+    /// Whether its activation closes another connection.
+    displaces: AtomicBool,
 }
 
 /// Resolves when the connection must be closed to make room for others.
@@ -100,8 +102,8 @@ impl ConnectionLimiter {
         self.0.state.lock().lower_max = Some(max);
     }
 
-    /// Closes up to this many connections, by the rules for limits that are exceeded. Pending ones go first, so that they
-    /// displace no active one. The last pending one stays, because it may be a probe.
+    /// Closes up to this many connections, by the rules for limits that are exceeded. Pending ones go first,
+    /// except the last one, which may be a probe.
     pub fn close(&self, count: usize) {
         let mut state = self.0.state.lock();
         for _ in 0..count {
@@ -151,6 +153,7 @@ impl ConnectionLimiter {
             network,
             number,
             store: OnceLock::new(),
+            displaces: AtomicBool::new(false),
         };
         (slot, evicted)
     }
@@ -169,7 +172,7 @@ impl ConnectionLimiter {
         );
     }
 
-    fn activate(&self, store: Store, network: Network, number: u64) {
+    fn activate(&self, store: Store, network: Network, number: u64, displaces: bool) {
         let mut state = self.0.state.lock();
         let Some(evict) = state.pending.remove(network, number) else {
             // The connection was closed in the meantime.
@@ -182,7 +185,7 @@ impl ConnectionLimiter {
             .insert(network, number, evict);
         state.active_count += 1;
         let max = self.0.active.max.min(state.lower_max.unwrap_or(usize::MAX));
-        if state.active_count > max {
+        if state.active_count > max || displaces {
             self.close_active(&mut state, (store, network), max);
         }
     }
@@ -238,13 +241,22 @@ impl Slot {
     /// Like [`Slot::activate`], for a connection of the store with this id.
     pub fn activate_for(&self, store: Option<u64>) {
         if self.store.set(store).is_ok() {
-            self.limiter.activate(store, self.network, self.number);
+            self.limiter.activate(
+                store,
+                self.network,
+                self.number,
+                self.displaces.load(Relaxed),
+            );
         }
     }
 
-    /// Closes another connection, because there is no memory for this one.
+    /// There is no memory for this connection. While it is pending, it displaces only another pending one.
     pub fn make_room(&self) {
-        self.limiter.close(1);
+        let mut state = self.limiter.0.state.lock();
+        match state.pending.count {
+            0 | 1 => self.displaces.store(true, Relaxed),
+            _ => self.limiter.close_pending(&mut state),
+        }
     }
 
     pub fn is_active(&self) -> bool {
@@ -386,6 +398,13 @@ mod tests {
             [false, false, true, true, false]
         );
         all[4].0.make_room();
+        assert_eq!(all.each_mut().map(is_evicted), [false; 5]);
+        all[4].0.activate();
+        assert_eq!(
+            all.each_mut().map(is_evicted),
+            [false, false, false, false, true]
+        );
+        limiter.close(1);
         assert_eq!(
             all.each_mut().map(is_evicted),
             [false, true, false, false, false]

@@ -92,10 +92,14 @@ impl FairPool {
         state.serve_waiters();
     }
 
-    /// The most that the next waiter of any owner asks for.
-    pub fn next_amount(&self) -> Option<usize> {
+    /// The size of an idle pool that serves the next waiter of any owner.
+    pub fn next_size(&self) -> Option<usize> {
         let state = self.0.lock();
-        state.heads().map(|(_, _, amount)| amount).max()
+        let size_for = |(owner, _, amount): (Owner, Ticket, usize)| match owner {
+            Owner::Host => amount,
+            Owner::Store(_) => amount + amount.div_ceil(3),
+        };
+        state.heads().map(size_for).max()
     }
 
     /// Whether somebody waits who has not used up its own share.

@@ -21,7 +21,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use self::backlog::Unmeasured;
-pub use self::backlog::{Backlog, SOCKET_BYTES, Sent};
+pub use self::backlog::{Backlog, SOCKET_BYTES, Sent, Unsent};
 pub use self::division::{CacheSizes, Counted, Observed};
 use self::division::{Division, Resident};
 pub use self::grant::{Account, Grant, Kind, SHORT_BYTES};
@@ -113,6 +113,10 @@ impl Memory {
     /// The present size of a cache that has `full` bytes while there is enough memory.
     pub fn cache_bytes(&self, full: usize) -> usize {
         full.saturating_mul(self.0.cache_percent.load(Relaxed)) / 100
+    }
+
+    pub fn has_waiter(&self) -> bool {
+        self.0.queue.next_size().is_some()
     }
 
     /// Whether somebody waits for memory that this owner holds.

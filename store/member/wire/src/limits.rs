@@ -116,6 +116,8 @@ pub const MONITORED_BYTES: usize = 8 << 10;
 /// responses of a store exceed [`unread_bytes`].
 pub const PAUSE_BYTES: usize = 4 * MIB;
 pub const PAUSE_BYTES_UNDER_PRESSURE: usize = MIB / 4;
+/// The same while unread responses fill the backlog.
+pub const PAUSE_BYTES_WITH_FULL_BACKLOG: usize = 16 << 10;
 
 /// While its memory is needed, a client must read something within this time, and of each stream within the longer one.
 pub const UNREAD_TIME: Duration = Duration::from_secs(20);

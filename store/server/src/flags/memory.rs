@@ -158,18 +158,18 @@ mod tests {
             )
         };
         assert_eq!(mebibytes(&[], None), ([1024, 32], None));
-        assert_eq!(mebibytes(&[], Some(256)), ([32, 8], Some(112)));
+        assert_eq!(mebibytes(&[], Some(256)), ([32, 8], Some(116)));
         assert_eq!(mebibytes(&[], Some(8192)), ([1024, 32], Some(4096)));
         assert_eq!(
             mebibytes(&[("memory-bytes", 256)], Some(8192)),
-            ([32, 8], Some(112))
+            ([32, 8], Some(116))
         );
         let above = [
             ("memory-bytes", 8192),
             ("cache-bytes", 512),
             ("write-buffer-bytes", 64),
         ];
-        assert_eq!(mebibytes(&above, Some(256)), ([128, 8], Some(112)));
+        assert_eq!(mebibytes(&above, Some(256)), ([128, 8], Some(116)));
         let flags = [
             ("cache-bytes", 9),
             ("write-buffer-bytes", 3),

@@ -8,8 +8,8 @@ use super::{CONNECTION_BYTES, Memory, SOCKET_BYTES};
 
 /// Caches grow back slowly, so that a load that comes in waves does not fill and empty them each time.
 const CACHE_PERCENT_STEP: usize = 2;
-/// Unexplained memory counts as lasting at this rate: the whole limit would need this many intervals.
-const LASTING_INTERVALS: usize = 256;
+/// Measured memory counts as lasting if so many measurements in a row have found it: two seconds under load.
+const LASTING_MEASUREMENTS: usize = 8;
 
 /// What the server finds out about its process, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -49,7 +49,22 @@ pub struct Counted {
 pub(super) struct Division {
     usage: Usage,
     full_caches: usize,
+    unexplained: Recent,
+    sockets: Recent,
     pub plan: Plan,
+}
+
+/// The last measurements of one number.
+#[derive(Default)]
+struct Recent([usize; LASTING_MEASUREMENTS]);
+
+impl Recent {
+    /// Returns the part that has lasted.
+    fn record(&mut self, bytes: usize) -> usize {
+        self.0.rotate_left(1);
+        self.0[LASTING_MEASUREMENTS - 1] = bytes;
+        self.0.into_iter().fold(bytes, usize::min)
+    }
 }
 
 /// The resident memory of clients, by its use.
@@ -59,7 +74,9 @@ pub(super) struct Resident {
     pub kept: AtomicUsize,
     pub aside: AtomicUsize,
     pub backlog: AtomicUsize,
-    /// What the sockets of clients held at the last measurement, beyond the backlog.
+    /// Unread responses without a grant. The plan sees them as unexplained memory.
+    pub responses: AtomicUsize,
+    /// What has stayed in the sockets of clients, beyond the backlog.
     pub sockets: AtomicUsize,
 }
 
@@ -73,15 +90,21 @@ impl Memory {
             sockets,
             sizes,
         } = observed;
-        self.record_sockets(sockets);
+        let mut division = self.0.division.lock();
+        let resident = &self.0.resident;
+        // The control group can also have the sockets of peers and of other programs.
+        let of_clients =
+            sockets.min(resident.connections.load(Relaxed) / CONNECTION_BYTES * SOCKET_BYTES);
+        let unbooked = of_clients.saturating_sub(resident.backlog.load(Relaxed));
+        resident
+            .sockets
+            .store(division.sockets.record(unbooked), Relaxed);
         let (shares, held) = (Shares::of(limit), self.held());
         let database = counted.write_buffers + counted.blocks + counted.tables;
         let clients = held.connections + held.kept + held.aside + held.backlog + self.in_transit();
         let unexplained =
             measured.saturating_sub(database + counted.index + counted.caches + clients);
         let percent = (self.0.cache_percent.load(Relaxed) + CACHE_PERCENT_STEP).min(100);
-        let mut division = self.0.division.lock();
-        let risen = division.usage.lasting_unexplained + limit / LASTING_INTERVALS;
         division.full_caches = sizes.records + counted.full_event_caches;
         division.usage = Usage {
             limit,
@@ -93,28 +116,18 @@ impl Memory {
             write_buffer_max: sizes.write_buffer,
             caches_max: division.full_caches * percent / 100,
             unexplained,
-            lasting_unexplained: unexplained.min(risen),
+            lasting_unexplained: division.unexplained.record(unexplained),
         };
         let next = plan(&division.usage, &held);
         self.carry_out(&mut division, next);
+        self.0.unmeasured.begin_again(&next, shares, unbooked);
         // The last defence against an estimate that is wrong.
-        let in_margin = measured.saturating_sub(limit - shares.margin());
+        let in_margin = measured.saturating_sub(sockets - of_clients + limit - shares.margin());
         let closable = (held.connections + held.kept).saturating_sub(shares.clients_min());
         Plan {
             excess: next.excess.max(in_margin.min(closable)),
             ..next
         }
-    }
-
-    /// The control group can also have the sockets of peers and of other programs.
-    fn record_sockets(&self, measured: usize) {
-        let resident = &self.0.resident;
-        let most = resident.connections.load(Relaxed) / CONNECTION_BYTES * SOCKET_BYTES;
-        let unbooked = measured
-            .min(most)
-            .saturating_sub(resident.backlog.load(Relaxed));
-        resident.sockets.store(unbooked, Relaxed);
-        self.0.unmeasured.begin_again();
     }
 
     /// The first plan, for a member that uses nothing yet.
@@ -145,6 +158,11 @@ impl Memory {
         fits
     }
 
+    pub(super) fn lasting_bytes(&self) -> usize {
+        let held = self.resident();
+        held.connections + held.kept
+    }
+
     /// Takes no lock.
     fn resident(&self) -> Held {
         let resident = &self.0.resident;
@@ -160,7 +178,7 @@ impl Memory {
     fn held(&self) -> Held {
         Held {
             queue: self.0.queue.used(),
-            waiter: self.0.queue.next_amount().unwrap_or(0),
+            waiter: self.0.queue.next_size().unwrap_or(0),
             ..self.resident()
         }
     }

@@ -25,8 +25,8 @@ impl Memory {
     /// Waits while the room for a new connection, stream or watch is only lent to transit, to calls or to the backlog.
     pub async fn wait_for_room(&self, time_limit: Duration) {
         let is_lent = || {
-            let has_room = self.has_room(|held| held.kept += ROOM_BYTES);
-            !has_room && self.0.kept.used() + ROOM_BYTES <= self.0.kept.size()
+            let lasting = || self.lasting_bytes() + ROOM_BYTES + 2 * self.shares().reserve();
+            !self.has_room(|held| held.kept += ROOM_BYTES) && lasting() <= self.plan().clients_max
         };
         if is_lent() {
             let deadline = Instant::now() + time_limit;

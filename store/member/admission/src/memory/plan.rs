@@ -22,7 +22,7 @@ pub struct Usage {
     pub caches_max: usize,
     /// What is measured but not counted. It makes work wait.
     pub unexplained: usize,
-    /// The part of `unexplained` that has stayed for some seconds. Only this part causes refusals.
+    /// The part of `unexplained` that has stayed for two seconds. Only this part causes refusals.
     pub lasting_unexplained: usize,
 }
 
@@ -39,7 +39,7 @@ pub struct Held {
     pub backlog: usize,
     /// Transit, without the lane.
     pub queue: usize,
-    /// What the next waiter for transit asks for.
+    /// The size of the queue that serves the next waiter for transit.
     pub waiter: usize,
 }
 
@@ -161,6 +161,7 @@ pub fn plan(usage: &Usage, held: &Held) -> Plan {
     let least_lasting = shares.clients_min() / 4;
     let lasting_beside = |other: usize| {
         leave_an_eighth(clients_max)
+            .min(clients_max - 2 * shares.reserve())
             .saturating_sub(other.max(least_lasting))
             .max(least_lasting)
     };

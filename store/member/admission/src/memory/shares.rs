@@ -8,7 +8,8 @@ const MIB: usize = 1 << 20;
 
 /// RocksDB has up to this many write buffers.
 pub const WRITE_BUFFERS: usize = 4;
-pub const WRITE_BUFFER_BYTES_MIN: usize = 2 * MIB;
+/// A write buffer shrinks to this while memory is short.
+pub const WRITE_BUFFER_BYTES_MIN: usize = MIB;
 /// Entries wait on their way from the leader, in raft, and before apply.
 pub const LOG_QUEUES: usize = 3;
 /// The page cache has the blocks too, so a miss usually costs only their decompression.
@@ -76,11 +77,11 @@ shares! {
     /// Memory that a burst takes before it is measured.
     burst = part(1, 8).at_most(32 * MIB);
     /// Each write buffer of RocksDB.
-    write_buffer = part(1, 32).at_least(WRITE_BUFFER_BYTES_MIN);
+    write_buffer = part(1, 32).at_least(2 * MIB);
     /// RocksDB's open files, as assumed for the index's limit.
     tables = part(1, 128);
     /// Each queue of log entries. A slow disk writes it within an election timeout.
-    log_queue = part(1, 64).at_least(4 * MIB).at_most(16 * MIB);
+    log_queue = part(1, 64).at_least(2 * MIB).at_most(16 * MIB);
     /// The index and all clients together.
     resident_max = part(9, 16);
     /// The index, unless the other parts need more.
@@ -89,6 +90,8 @@ shares! {
     clients_min = part(1, 16);
     /// Always kept for waiting calls, and again for the backlog.
     reserve = part(1, 64);
+    /// What streams may send in an interval while the backlog is full.
+    trickle = part(1, 256);
     /// Transit without a queue, so that a large waiter stops nobody.
     lane = part(1, 16);
     /// The least transit with a queue.
@@ -153,7 +156,7 @@ impl Shares {
     /// The part of a cache of the store that holds RocksDB's blocks. Records get the rest.
     pub fn block_cache(cache: usize) -> usize {
         const LEAST: Rule = part(1, 256);
-        const MOST: Rule = part(1, 2);
+        const MOST: Rule = part(1, 4);
         BLOCK_CACHE_BYTES.clamp(LEAST.of(cache), MOST.of(cache))
     }
 

@@ -108,8 +108,10 @@ fn connections_close_when_the_index_or_their_sockets_take_their_memory() {
     let (memory, _) = start();
     let _connections = Vec::from_iter((0..2000).map(|_| memory.book_connection()));
     assert_eq!(divide_at(&memory, 200 * MIB, 10 * MIB).excess, 0);
-    assert!(divide_at(&memory, 0, 60 * MIB).excess > 10 * MIB);
-    assert!(divide_with_sockets(&memory, 150 * MIB, 50 * MIB, 10 * MIB).excess > 10 * MIB);
+    assert!(divide_at(&memory, 0, 65 * MIB).excess > 10 * MIB);
+    let excess =
+        [(); 8].map(|()| divide_with_sockets(&memory, 150 * MIB, 55 * MIB, 10 * MIB).excess);
+    assert!(excess[6] == 0 && excess[7] > 10 * MIB, "{excess:?}");
     assert!(divide_at(&memory, 245 * MIB, 10 * MIB).excess > 10 * MIB);
 }
 
@@ -129,14 +131,65 @@ fn streams_fill_their_sockets_no_faster_than_these_are_measured() {
     let (backlog, mut fast) = (Backlog::new(&memory, Owner::Host), Sent::default());
     backlog.record_sent(&mut fast, 1000 * MIB);
     let mut streams = 0;
-    while backlog.allows_more(&Sent::default()) {
+    while backlog.allows_more(&Sent::default(), false) {
         backlog.record_sent(&mut Sent::default(), SOCKET_BYTES);
         streams += 1;
     }
     assert_eq!(streams, memory.plan().backlog_max / SOCKET_BYTES);
-    assert!(backlog.allows_more(&fast));
+    assert!(backlog.allows_more(&fast, false));
     divide(&memory);
-    assert!(backlog.allows_more(&Sent::default()));
+    assert!(backlog.allows_more(&Sent::default(), false));
+}
+
+#[test]
+fn a_full_backlog_stops_only_the_streams_whose_clients_are_behind() {
+    let (memory, _) = start();
+    let (backlog, new) = (Backlog::new(&memory, Owner::Host), Sent::default());
+    backlog.add(Unsent::Responses, LIMIT);
+    assert!(backlog.is_full(Unsent::Responses) && backlog.allows_more(&new, true));
+    assert!(backlog.is_needed());
+    backlog.remove(Unsent::Responses, LIMIT);
+    backlog.add(Unsent::Streamed, memory.plan().backlog_max);
+    assert!(!backlog.allows_more(&new, true) && !backlog.is_needed());
+    for _ in 0..3 {
+        let send = || backlog.record_sent(&mut Sent::default(), 16 << 10);
+        let parts = std::iter::from_fn(|| backlog.allows_more(&new, false).then(send));
+        assert_eq!(parts.count(), MIB / (16 << 10));
+        divide(&memory);
+        assert!(backlog.is_needed());
+    }
+    (0..8).for_each(|_| _ = divide(&memory));
+    assert!(!backlog.is_needed());
+}
+
+#[test]
+fn the_largest_grant_of_each_owner_is_served_by_an_idle_member() {
+    for index in (0..116).map(|mebibytes| mebibytes * MIB) {
+        for owner in [Owner::Host, Owner::Store(1)] {
+            let (memory, _) = start();
+            divide_at(&memory, 0, index);
+            let account = Account::new(&memory, owner);
+            let mut large = pin!(
+                memory
+                    .0
+                    .queue
+                    .enqueue(owner, account.grant_max(), Rank::First)
+            );
+            divide_at(&memory, 0, index);
+            assert!(poll(large.as_mut()).is_some(), "{owner:?} beside {index}");
+        }
+    }
+}
+
+#[test]
+fn nobody_waits_for_room_that_streams_have_taken() {
+    for index in [0, 70 * MIB, 116 * MIB] {
+        let (memory, account) = start();
+        divide_at(&memory, 0, index);
+        let _streams = fill(&account, |grant| grant.try_keep(20_000));
+        assert_eq!(divide_at(&memory, 0, index).excess, 0);
+        assert!(poll(pin!(memory.wait_for_room(Duration::MAX))).is_some());
+    }
 }
 
 #[test]
@@ -144,21 +197,21 @@ fn the_backlog_of_a_store_leaves_room_for_others() {
     let (memory, _) = start();
     let [a, b, host] =
         [Owner::Store(1), Owner::Store(2), Owner::Host].map(|it| Backlog::new(&memory, it));
-    while !a.is_full() {
-        a.add(100_000);
+    while !a.is_full(Unsent::Streamed) {
+        a.add(Unsent::Streamed, 100_000);
     }
-    assert!(!b.is_full() && !host.is_full());
-    while !host.is_full() {
-        host.add(100_000);
+    assert!(!b.is_full(Unsent::Streamed) && !host.is_full(Unsent::Streamed));
+    while !host.is_full(Unsent::Streamed) {
+        host.add(Unsent::Streamed, 100_000);
     }
-    assert!(b.is_full() && a.bytes() + host.bytes() < LIMIT / 4);
+    assert!(b.is_full(Unsent::Streamed) && a.bytes() + host.bytes() < LIMIT / 4);
     assert!(
         Account::new(&memory, Owner::Host)
             .grant()
             .try_set_aside(8 * MIB)
     );
-    a.remove(a.bytes());
-    assert!(!a.is_full());
+    a.remove(Unsent::Streamed, a.bytes());
+    assert!(!a.is_full(Unsent::Streamed));
 }
 
 #[test]

@@ -410,7 +410,7 @@ mod tests {
         let unread = Vec::from_iter(std::iter::from_fn(|| sent(read(&a, 5 * MIB)).ok()));
         assert_eq!(a.account.bytes(), unread.len() * 5 * MIB);
         assert!(matches!(read(&a, 5 * MIB), Attempt::Needs(_)));
-        for (limits, bytes) in [(&a, 1000), (&b, 15 * MIB), (&host, 40 * MIB)] {
+        for (limits, bytes) in [(&a, 1000), (&b, 15 * MIB), (&host, 20 * MIB)] {
             assert!(sent(read(limits, bytes)).is_ok());
         }
         drop(unread);

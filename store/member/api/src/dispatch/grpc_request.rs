@@ -492,7 +492,10 @@ impl<B: IncomingBody> GrpcRequest<B> {
                         log_error(status);
                     }
                 });
-                grpc::stream_response(Box::pin(stream), self.response_encoding, call)
+                let response =
+                    grpc::stream_response(Box::pin(stream), self.response_encoding, call);
+                // Leases are renewed only while their stream is polled.
+                response.map(|body| body.urgent(rpc.method == Method::LeaseKeepAlive))
             }
             Err(status) => {
                 open.count(None);

@@ -40,7 +40,6 @@ use super::error_response;
 use super::output::Part;
 use crate::context::Context;
 use crate::dispatch;
-use crate::error::Error;
 use crate::limits::{WEBSOCKET_BUFFER_BYTES, WEBSOCKET_FRAME_BYTES};
 
 /// The task that serves a websocket after the handshake. `None` if no client has asked for one.
@@ -80,10 +79,6 @@ pub fn upgrade<B: Send + 'static>(
         Ok(accept) => accept,
         Err(status) => return error_response(&status),
     };
-    let mut buffers = context.budget.streams.grant();
-    if !buffers.try_keep(WEBSOCKET_BUFFER_BYTES + WEBSOCKET_FRAME_BYTES) {
-        return error_response(&Error::TooManyStreams.into());
-    }
     let mut headers = request.headers().clone();
     let token = subprotocol_token(&headers);
     let mut response = Response::new(Body::empty());
@@ -101,7 +96,6 @@ pub fn upgrade<B: Send + 'static>(
     let connection = connection.clone();
     let upgrade = hyper::upgrade::on(request);
     *upgrade_task.lock() = Some(Box::pin(async move {
-        let _buffers = buffers;
         let Ok(upgraded) = upgrade.await else {
             return;
         };
@@ -112,6 +106,11 @@ pub fn upgrade<B: Send + 'static>(
             Ok(()) if meter.mark_authenticated().is_ok() => context.limits.json_bytes(),
             _ => UNAUTHENTICATED_MESSAGE_BYTES,
         };
+        let mut buffers = context.budget.streams.grant();
+        if limit > UNAUTHENTICATED_MESSAGE_BYTES {
+            // The call refuses if there is no room.
+            buffers.keep_anyway(WEBSOCKET_BUFFER_BYTES + WEBSOCKET_FRAME_BYTES);
+        }
         // Not needed while the websocket is open.
         drop((identity_headers, extensions));
         let config = WebSocketConfig::default()
@@ -180,7 +179,7 @@ where
     let mut gate = BacklogGate::default();
     loop {
         let next_frame = poll_fn(|cx| {
-            ready!(gate.poll(cx, &connection.budget().backlog));
+            ready!(gate.poll(cx, connection, false));
             frames.poll_next_unpin(cx)
         });
         tokio::select! {

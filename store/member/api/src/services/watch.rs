@@ -109,7 +109,10 @@ async fn pass_requests<B: IncomingBody>(
 
 /// A client can resume its watches before this member has noticed the end of their old connection.
 async fn wait_for_place(context: &Context, request: &WatchRequest, deadline: Instant) {
-    let resumes = matches!(&request.request_union, Some(RequestUnion::CreateRequest(create)) if create.start_revision > 0);
+    let Some(RequestUnion::CreateRequest(create)) = &request.request_union else {
+        return;
+    };
+    let resumes = create.start_revision > 0;
     while resumes && context.tenant.hub.has_most_watchers() && Instant::now() < deadline {
         sleep(Duration::from_secs(1)).await;
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use mainstay_admission::memory::{Backlog, SOCKET_BYTES, Sent};
+use mainstay_admission::memory::{Backlog, SOCKET_BYTES, Sent, Unsent};
 use tokio::time::{Sleep, sleep};
 
 use super::ConnectionState;
@@ -26,7 +26,7 @@ impl BlockedSocket {
     pub fn new(connection: &Arc<ConnectionState>, buffered: usize) -> Option<BlockedSocket> {
         let bytes = SOCKET_BYTES + buffered;
         connection.is_authenticated().then(|| {
-            connection.budget().backlog.add(bytes);
+            connection.budget().backlog.add(Unsent::Streamed, bytes);
             connection.set_blocked(true);
             BlockedSocket {
                 connection: connection.clone(),
@@ -38,12 +38,15 @@ impl BlockedSocket {
 
 impl Drop for BlockedSocket {
     fn drop(&mut self) {
-        self.connection.budget().backlog.remove(self.bytes);
+        self.connection
+            .budget()
+            .backlog
+            .remove(Unsent::Streamed, self.bytes);
         self.connection.set_blocked(false);
     }
 }
 
-/// Stands in front of the source of a stream. Short messages always pass, so that no lease expires.
+/// Stands in front of the source of a stream. A stream whose last part was short always passes.
 #[derive(Default)]
 pub struct BacklogGate {
     has_sent_much: bool,
@@ -52,9 +55,17 @@ pub struct BacklogGate {
 }
 
 impl BacklogGate {
-    /// Call this before each poll of the source, and book its result at once.
-    pub fn poll(&mut self, cx: &mut Context<'_>, backlog: &Backlog) -> Poll<()> {
-        while self.has_sent_much && !backlog.allows_more(&self.sent) {
+    /// Call this before each poll of the source, and book its result at once. `has_unread` is about this stream.
+    pub fn poll(
+        &mut self,
+        cx: &mut Context<'_>,
+        connection: &ConnectionState,
+        has_unread: bool,
+    ) -> Poll<()> {
+        let backlog = &connection.budget().backlog;
+        while self.has_sent_much
+            && !backlog.allows_more(&self.sent, has_unread || connection.is_blocked())
+        {
             let first = || (Box::pin(sleep(FIRST_PAUSE)), FIRST_PAUSE);
             let (timer, time) = self.pause.get_or_insert_with(first);
             ready!(timer.as_mut().poll(cx));

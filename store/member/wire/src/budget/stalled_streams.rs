@@ -33,6 +33,10 @@ pub(super) struct StreamTotals {
 }
 
 impl UnreadStream {
+    pub fn has_unread(&self) -> bool {
+        self.unread.load(Relaxed) > 0
+    }
+
     pub fn new(connection: &Arc<ConnectionState>) -> Arc<UnreadStream> {
         let stream = Arc::new(UnreadStream {
             connection: connection.clone(),

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use mainstay_admission::limits::WAITING_CALL_BYTES;
+use mainstay_admission::memory::Unsent;
 use mainstay_admission::{Held, Owner};
 use tokio::sync::Notify;
 use tracing::Instrument;
@@ -24,7 +25,7 @@ use super::{Budget, ClientClass, ConnectionState, LimitExceeded, Reservation, na
 use crate::limits;
 use crate::limits::{
     BACKLOG_STREAM_TIME, BACKLOG_TIME, MONITORED_BYTES, PAUSE_BYTES, PAUSE_BYTES_UNDER_PRESSURE,
-    UNCOPIED_BYTES, UNREAD_STREAM_TIME, UNREAD_TIME,
+    PAUSE_BYTES_WITH_FULL_BACKLOG, UNCOPIED_BYTES, UNREAD_STREAM_TIME, UNREAD_TIME,
 };
 
 /// How often the task checks whether a client reads.
@@ -69,7 +70,7 @@ pub struct UnreadBytes {
     stream: Option<Arc<UnreadStream>>,
     bytes: usize,
     /// What it has added to the backlog. A longer part of a response has its own grant.
-    booked: usize,
+    booked: (Unsent, usize),
 }
 
 impl UnreadBytes {
@@ -79,18 +80,18 @@ impl UnreadBytes {
             .responses
             .unread_since_write
             .fetch_add(bytes, Relaxed);
-        UnreadBytes::new(connection, bytes)
+        UnreadBytes::new(connection, Unsent::Responses, bytes)
     }
 
     /// For a part of a stream. A client may leave a stream unread until it needs the messages.
     pub fn of_stream(stream: &Arc<UnreadStream>, bytes: usize) -> UnreadBytes {
-        let mut unread = UnreadBytes::new(&stream.connection, bytes);
+        let mut unread = UnreadBytes::new(&stream.connection, Unsent::Streamed, bytes);
         stream.unread.fetch_add(bytes, Relaxed);
         unread.stream = Some(stream.clone());
         unread
     }
 
-    fn new(connection: &Arc<ConnectionState>, bytes: usize) -> UnreadBytes {
+    fn new(connection: &Arc<ConnectionState>, kind: Unsent, bytes: usize) -> UnreadBytes {
         let (responses, budget) = (&connection.responses, connection.budget());
         budget.unread.fetch_add(bytes, Relaxed);
         let unread = responses.unread.fetch_add(bytes, Relaxed) + bytes;
@@ -101,12 +102,12 @@ impl UnreadBytes {
             true => bytes.min(budget.memory().shares().free_response()),
             false => 0,
         };
-        budget.backlog.add(booked);
+        budget.backlog.add(kind, booked);
         UnreadBytes {
             connection: connection.clone(),
             stream: None,
             bytes,
-            booked,
+            booked: (kind, booked),
         }
     }
 
@@ -122,7 +123,7 @@ impl UnreadBytes {
             stream.written.fetch_add(bytes, Relaxed);
             stream.unread.fetch_sub(bytes, Relaxed);
         }
-        if responses.unread_since_write.swap(0, Relaxed) > PAUSE_BYTES_UNDER_PRESSURE {
+        if responses.unread_since_write.swap(0, Relaxed) > PAUSE_BYTES_WITH_FULL_BACKLOG {
             responses.progress.notify_waiters();
         }
     }
@@ -133,6 +134,10 @@ impl ConnectionState {
         if !self.responses.monitored.swap(true, Relaxed) {
             tokio::spawn(monitor_reader(self.clone()).instrument(self.budget.span.clone()));
         }
+    }
+
+    pub(super) fn is_blocked(&self) -> bool {
+        self.responses.is_blocked.load(Relaxed)
     }
 
     pub(super) fn set_blocked(self: &Arc<Self>, is_blocked: bool) {
@@ -156,8 +161,11 @@ impl ConnectionState {
     /// Whether new requests must wait, because the client does not read the responses to its earlier requests.
     pub fn is_paused(&self) -> bool {
         let unread_since_write = self.responses.unread_since_write.load(Relaxed);
-        unread_since_write > PAUSE_BYTES_UNDER_PRESSURE
-            && (unread_since_write > PAUSE_BYTES || self.budget().has_too_much_unread())
+        let budget = self.budget();
+        unread_since_write > PAUSE_BYTES
+            || (unread_since_write > PAUSE_BYTES_UNDER_PRESSURE && budget.has_too_much_unread())
+            || (unread_since_write > PAUSE_BYTES_WITH_FULL_BACKLOG
+                && budget.backlog.is_full(Unsent::Responses))
     }
 
     /// Waits until the client has read something. Each waiting request uses memory, and many requests
@@ -191,7 +199,8 @@ impl ConnectionState {
 impl Drop for UnreadBytes {
     fn drop(&mut self) {
         self.record_written(self.bytes);
-        self.connection.budget().backlog.remove(self.booked);
+        let (kind, bytes) = self.booked;
+        self.connection.budget().backlog.remove(kind, bytes);
     }
 }
 
@@ -252,7 +261,7 @@ impl Monitor {
         self.stalled = budget.stalled.hold(streams.stalled, usize::MAX);
         let is_stopped = !self.is_slow && pause >= BACKLOG_TIME;
         if (is_stopped || pause.max(streams.pause) >= BACKLOG_STREAM_TIME)
-            && budget.backlog.is_full()
+            && budget.backlog.is_needed()
         {
             return Some(names::BACKLOG);
         }
@@ -359,12 +368,13 @@ mod tests {
         let passes_after = |bytes| {
             let mut gate = super::super::BacklogGate::default();
             gate.record_sent(&host.backlog, bytes);
-            gate.poll(&mut Context::from_waker(&noop_waker()), &host.backlog)
+            gate.poll(&mut Context::from_waker(&noop_waker()), &moving, true)
                 .is_ready()
         };
         assert_eq!(read_for(100).await, [false; 3]);
         assert!(passes_after(UNCOPIED_BYTES));
-        host.backlog.add(host.memory().plan().backlog_max);
+        host.backlog
+            .add(Unsent::Streamed, 2 * host.memory().plan().backlog_max);
         assert!(passes_after(UNCOPIED_BYTES - 1) && !passes_after(UNCOPIED_BYTES));
         assert_eq!(read_for(100).await, [true, true, false]);
     }

@@ -33,6 +33,7 @@ pub struct Body {
     _active_request: Option<ActiveRequest>,
     /// Memory of the response while an unauthenticated client has not read it.
     _reservation: Option<Reservation>,
+    is_urgent: bool,
 }
 
 /// Counts the bytes of a body that its client has not read.
@@ -44,7 +45,7 @@ struct ReadTracker {
     stream: Option<Arc<UnreadStream>>,
     /// Bytes of small chunks that are not counted yet.
     uncounted_bytes: usize,
-    gate: BacklogGate,
+    gate: Option<BacklogGate>,
 }
 
 enum Kind {
@@ -85,6 +86,7 @@ impl From<Kind> for Body {
             read_tracker: None,
             _active_request: None,
             _reservation: None,
+            is_urgent: false,
         }
     }
 }
@@ -139,6 +141,11 @@ impl Body {
         }
     }
 
+    /// For a stream whose source must be polled whatever the backlog holds.
+    pub fn urgent(self, is_urgent: bool) -> Body {
+        Body { is_urgent, ..self }
+    }
+
     pub fn with_reservation(self, reservation: Option<Reservation>) -> Body {
         Body {
             _reservation: reservation,
@@ -171,7 +178,7 @@ impl Body {
             whole_body,
             stream: None,
             uncounted_bytes: bytes_min,
-            gate: BacklogGate::default(),
+            gate: (!self.is_urgent).then(BacklogGate::default),
         });
         self
     }
@@ -184,8 +191,9 @@ impl ReadTracker {
         if chunk.unread.is_some() {
             return;
         }
-        self.gate
-            .record_sent(&self.connection.budget().backlog, chunk.remaining());
+        if let Some(gate) = &mut self.gate {
+            gate.record_sent(&self.connection.budget().backlog, chunk.remaining());
+        }
         self.uncounted_bytes += chunk.remaining();
         if self.uncounted_bytes >= UNCOPIED_BYTES {
             let bytes = std::mem::take(&mut self.uncounted_bytes);
@@ -204,11 +212,11 @@ impl http_body::Body for Body {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Chunk>, Status>>> {
-        if let Some(ReadTracker {
-            gate, connection, ..
-        }) = &mut self.read_tracker
+        if let Some(tracker) = &mut self.read_tracker
+            && let Some(gate) = &mut tracker.gate
         {
-            ready!(gate.poll(cx, &connection.budget().backlog));
+            let has_unread = tracker.stream.as_ref().is_some_and(|it| it.has_unread());
+            ready!(gate.poll(cx, &tracker.connection, has_unread));
         }
         let mut polled = ready!(self.kind.poll(cx));
         if let Some(read_tracker) = &mut self.read_tracker

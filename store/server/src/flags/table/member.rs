@@ -37,7 +37,7 @@ pub const MEMBER: &[Flag] = &[
         "The size of each of the up to four write buffers of the store. It is at most a 32nd of the \
          memory. 0 means 32 MiB. Not in etcd.").with_units(),
     flag("max-index-bytes", "0", Int, "BYTES",
-        "Above this memory of the index of keys, the alarm NOSPACE refuses writes. 0 means half of \
+        "Above this memory of the index of keys, the alarm NOSPACE refuses writes. 0 means up to half of \
          the memory limit if there is one, and a negative value means no limit. Not in etcd.").with_units(),
     flag("feature-gates", "", Text, "NAME=BOOL,...",
         "Turns optional features on or off. `InitialCorruptCheck` compares the data with other \

@@ -31,7 +31,7 @@ pub async fn divide_regularly(
         if reads_limit {
             limit_due = next_tick(LIMIT_INTERVAL);
         }
-        if reads_limit || process_cpu_time() >= busy_from {
+        if reads_limit || process_cpu_time() >= busy_from || context.limits.memory.has_waiter() {
             let (context, clients) = (context.clone(), clients.clone());
             match spawn_blocking(move || divide(&context, flags, reads_limit, &clients)).await {
                 Ok(now) => flags = now,

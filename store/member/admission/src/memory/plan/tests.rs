@@ -228,10 +228,10 @@ fn each_row_of_the_sizing_table_fits_with_a_stream_on_each_connection() {
 fn the_index_and_a_response_get_what_the_manual_says() {
     let mebibytes = |limit: usize| {
         let member = Member::with_defaults(limit * MIB);
-        [member.index_max / MIB, member.plan().grant_max / MIB]
+        [member.index_max / MIB, member.plan().grant_max / 2 / MIB]
     };
     assert_eq!(
         [64, 128, 256, 512, 3072].map(mebibytes),
-        [[11, 14], [42, 38], [112, 95], [256, 225], [1536, 1834]]
+        [[23, 10], [56, 23], [116, 47], [256, 112], [1536, 917]]
     );
 }

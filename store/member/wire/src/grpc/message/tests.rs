@@ -18,7 +18,7 @@ use crate::limits::{STALLED_REQUEST_TIME, UNAUTHENTICATED_CONNECTION_BYTES};
 
 const MEMORY_BYTES: usize = 128 << 20;
 /// The resident memory for calls that wait.
-const WAITING_BYTES: usize = MEMORY_BYTES / 16 * 6;
+const WAITING_BYTES: usize = MEMORY_BYTES / 16 * 9 / 8 * 7;
 
 const TOO_MANY: &str = "too many elements";
 const NO_ELEMENTS: ElementCounter = ElementCounter {
@@ -218,7 +218,11 @@ async fn unauthenticated_clients_do_not_use_the_memory_of_others() {
     let length = u32::try_from(fields.len()).unwrap();
     let login = [&[0], &length.to_be_bytes()[..], &fields].concat();
     let connection = connection();
-    let limits = RequestLimits::new(connection.clone(), 2_097_152, NO_ELEMENTS);
+    let elements = ElementCounter {
+        count: |message, _| Ok(message.len() / 2),
+        ..NO_ELEMENTS
+    };
+    let limits = RequestLimits::new(connection.clone(), 2_097_152, elements);
     let received = CallMetrics::new(1, false).start(0).received_counter();
     let body = body(vec![login.into()]);
     let mut messages = MessageReader::new(body, Encoding::Identity, received, limits);
