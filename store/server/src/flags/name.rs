@@ -152,7 +152,6 @@ pub const MAX_CONCURRENT_STREAMS: Name<u64> = Name::of("max-concurrent-streams")
 pub const MAX_INDEX_BYTES: Name<i64> = Name::of("max-index-bytes");
 pub const MAX_LEARNERS: Name<i64> = Name::of("max-learners");
 pub const MAX_REQUEST_BYTES: Name<u64> = Name::of("max-request-bytes");
-pub const MAX_SNAPSHOTS: Name<u64> = Name::of("max-snapshots");
 pub const MAX_STORE_PASSWORD_COST: Name<u64> = Name::of("max-store-password-cost");
 pub const MAX_TXN_OPS: Name<u64> = Name::of("max-txn-ops");
 pub const MEMBERSHIP_INTENT_FILE: Name = Name::of("membership-intent-file");

@@ -89,7 +89,7 @@ fn yaml_is_read_like_in_etcd() {
         values.text(find("quota-backend-bytes").unwrap()),
         "8000000000"
     );
-    assert_eq!(values.unsigned(name::MAX_SNAPSHOTS), 10);
+    assert_eq!(values.text(find("max-snapshots").unwrap()), "10");
     assert_eq!(values.unsigned(name::SNAPSHOT_COUNT), 20_000);
     assert_eq!(values.text(find("cert-file").unwrap()), "");
     let warning =
