@@ -107,7 +107,9 @@ fn keep_settings(cluster: &Cluster) -> Result<()> {
     cluster.apply_and_wait(MEMBERS, &json!({"version": tag(PREVIOUS)?}))?;
     let no_space = cluster.field("msc", cluster.name, "{.spec.recovery.noSpace}")?;
     ensure!(no_space == "Automatic", "noSpace is {no_space:?}");
-    Etcdctl::with_secret(cluster, USER_SECRET)?.put("by", "the old certificate")?;
+    // Not a write: the next case checks the history of this cluster from its first revision.
+    let read = || Etcdctl::with_secret(cluster, USER_SECRET)?.run(&["get", "key"]);
+    read()?;
     let user = cluster.user(USER);
     cluster
         .kubectl
@@ -115,7 +117,7 @@ fn keep_settings(cluster: &Cluster) -> Result<()> {
     user.wait_not_ready("AuthDisabled", "no certificate is issued")?;
     user.apply(json!({"certificate": {"secretName": USER_SECRET}, "acceptFullAccess": true}))?;
     user.wait_not_ready("AuthDisabled", "")?;
-    Etcdctl::with_secret(cluster, USER_SECRET)?.put("by", "a new certificate")?;
+    read()?;
     user.delete()
 }
 
