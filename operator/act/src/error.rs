@@ -1,5 +1,6 @@
 //! The errors of steps.
 
+use mainstay_ids::MemberId;
 use mainstay_operator_api::condition::Reason;
 
 #[derive(Debug, thiserror::Error)]
@@ -37,8 +38,8 @@ pub enum Error {
     /// The object or member has changed since the step was planned. The next reconcile reads it again.
     #[error("{0} has changed in the meantime")]
     Changed(String),
-    #[error("member {0:x} is not connected")]
-    NotConnected(u64),
+    #[error("member {0} is not connected")]
+    NotConnected(MemberId),
     #[error("no member is connected")]
     NoMemberConnected,
 }

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::NamespaceResourceScope;
 use kube::{Api, Client, Resource};
+use mainstay_ids::MemberId;
 use mainstay_operator_api::MainstayCluster;
 use mainstay_operator_member::Member;
 use mainstay_operator_plan::observed::Observed;
@@ -28,9 +29,9 @@ pub struct Executor<'a> {
     pub cluster: &'a MainstayCluster,
     pub observed: &'a Observed,
     /// Connections to the members that responded, by member ID.
-    pub members: &'a BTreeMap<u64, Member>,
+    pub members: &'a BTreeMap<MemberId, Member>,
     /// The ID of the leader, if it is known.
-    pub leader: Option<u64>,
+    pub leader: Option<MemberId>,
 }
 
 impl Executor<'_> {

@@ -8,6 +8,7 @@ use mainstay_client::access::Access;
 use mainstay_client::access::Refusal;
 use mainstay_client::cluster::{Cluster, Member as MemberEntry, MemberList};
 use mainstay_client::maintenance::{Alarm, Snapshot, Status, Usage, UsageOptions};
+use mainstay_ids::MemberId;
 
 use crate::connect::{self, Address, Credentials};
 use crate::error::Error;
@@ -77,24 +78,24 @@ impl Member {
     }
 
     /// Makes a learner a voter. Also succeeds if the member is a voter already.
-    pub async fn promote(&self, id: u64) -> Result<(), Error> {
-        let promoted = self.with_host(self.cluster().promote(id).await);
+    pub async fn promote(&self, id: MemberId) -> Result<(), Error> {
+        let promoted = self.with_host(self.cluster().promote(id.0).await);
         was_already_done(promoted, |error| error.is(EtcdError::MemberNotLearner)).map(drop)
     }
 
     /// Removes a member. Also succeeds if the member was removed before.
-    pub async fn remove(&self, id: u64) -> Result<(), Error> {
-        let removed = self.with_host(self.cluster().remove(id).await);
+    pub async fn remove(&self, id: MemberId) -> Result<(), Error> {
+        let removed = self.with_host(self.cluster().remove(id.0).await);
         was_already_done(removed, |error| error.is(EtcdError::MemberNotFound)).map(drop)
     }
 
     /// Transfers the leadership to another member. Only the leader accepts this call.
-    pub async fn move_leader(&self, to: u64) -> Result<(), Error> {
+    pub async fn move_leader(&self, to: MemberId) -> Result<(), Error> {
         self.with_host(
             self.client
                 .maintenance()
                 .within(RAFT_TIMEOUT)
-                .move_leader(to)
+                .move_leader(to.0)
                 .await,
         )
     }

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
+use mainstay_ids::{ClusterId, MemberId};
 use serde::Deserialize;
 
 use crate::error::Error;
@@ -27,12 +28,12 @@ pub enum Role {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct MemberInfo {
     #[serde(deserialize_with = "hexadecimal")]
-    pub id: u64,
+    pub id: MemberId,
     /// Empty until the member has published its name in the cluster.
     #[serde(default)]
     pub name: String,
     #[serde(rename = "clusterID", deserialize_with = "hexadecimal")]
-    pub cluster_id: u64,
+    pub cluster_id: ClusterId,
     pub role: Role,
     pub term: u64,
     /// The end of the log on disk. Only set while the process runs but does not take part in its cluster.
@@ -50,9 +51,11 @@ pub struct LogEnd {
     pub index: u64,
 }
 
-fn hexadecimal<'de, D: serde::Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
+fn hexadecimal<'de, D: serde::Deserializer<'de>, Id: From<u64>>(from: D) -> Result<Id, D::Error> {
     let text = String::deserialize(from)?;
-    u64::from_str_radix(&text, 16).map_err(serde::de::Error::custom)
+    u64::from_str_radix(&text, 16)
+        .map(Id::from)
+        .map_err(serde::de::Error::custom)
 }
 
 impl Role {
@@ -109,7 +112,7 @@ mod tests {
         let line = r#"{"id":"8e9e05c52164694d","name":"a-0","clusterID":"cdf818194e3a8c32","role":"leader","term":3,"leader":"8e9e05c52164694d"}"#;
         let info = parse(socket, line).unwrap();
         assert_eq!((info.role, info.term), (Role::Leader, 3));
-        assert_eq!(info.id, 0x8e9e_05c5_2164_694d);
+        assert_eq!(info.id, MemberId(0x8e9e_05c5_2164_694d));
         assert_eq!(info.log, None);
         let with_log = line.replace("\"term\":3", r#""term":3,"log":{"term":3,"index":7}"#);
         let log = parse(socket, &with_log).unwrap().log;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryFutureExt};
+use mainstay_ids::MemberId;
 use mainstay_operator_member::cluster::MemberList;
 use mainstay_operator_member::maintenance::Status;
 use mainstay_operator_member::member_info::{self, MemberInfo};
@@ -205,17 +206,21 @@ fn connection_error(responses: &BTreeMap<u32, MemberResponses>) -> String {
 
 /// The member id and the kind of each alarm in the status of a member. The status has each alarm as a text such as
 /// `memberID:1 alarm:NOSPACE`, without `memberID` if the id is 0. Unlike the `Alarm` call, the status needs no quorum.
-pub fn alarms(status: &Status) -> Vec<(u64, String)> {
+pub fn alarms(status: &Status) -> Vec<(MemberId, String)> {
     let texts = status.errors.iter();
     texts.filter_map(|text| alarm(text)).collect()
 }
 
-fn alarm(text: &str) -> Option<(u64, String)> {
+fn alarm(text: &str) -> Option<(MemberId, String)> {
     let value = |name: &str| {
         text.split_whitespace()
             .find_map(|word| word.strip_prefix(name))
     };
-    let member = value("memberID:").unwrap_or("0").parse().ok()?;
+    let member = value("memberID:")
+        .unwrap_or("0")
+        .parse()
+        .map(MemberId)
+        .ok()?;
     Some((member, value("alarm:")?.to_owned()))
 }
 
@@ -292,18 +297,18 @@ mod tests {
 
     #[test]
     fn only_members_with_a_leader_are_asked_while_the_quorum_is_lost() {
-        let with_leader = |leader: u64| MemberResponses {
+        let with_leader = |leader: MemberId| MemberResponses {
             member: Err(String::new()),
-            status: Ok(status_with(|status| status.leader = leader)),
+            status: Ok(status_with(|status| status.leader = leader.0)),
             info: Err(String::new()),
             unready_reason: Ok(None),
             metrics: Err(String::new()),
             is_stopping: false,
         };
-        assert!(!should_ask_linearizable(&with_leader(0), true));
-        assert!(should_ask_linearizable(&with_leader(7), true));
+        assert!(!should_ask_linearizable(&with_leader(MemberId::NONE), true));
+        assert!(should_ask_linearizable(&with_leader(MemberId(7)), true));
         // An election may be in progress. The request then waits for the new leader.
-        assert!(should_ask_linearizable(&with_leader(0), false));
+        assert!(should_ask_linearizable(&with_leader(MemberId::NONE), false));
     }
 
     #[test]
@@ -316,8 +321,8 @@ mod tests {
             ];
         });
         let expected = [
-            (10_276_657_743_932_975_437, "NOSPACE".to_owned()),
-            (0, "CORRUPT".to_owned()),
+            (MemberId(10_276_657_743_932_975_437), "NOSPACE".to_owned()),
+            (MemberId::NONE, "CORRUPT".to_owned()),
         ];
         assert_eq!(alarms(&status), expected);
     }

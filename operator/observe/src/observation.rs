@@ -8,6 +8,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Pod as ApiPod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Client, ResourceExt};
+use mainstay_ids::{ClusterId, MemberId};
 use mainstay_operator_api::condition::{ConditionType, Reason};
 use mainstay_operator_api::owner::{owns, takes_over};
 use mainstay_operator_api::{FINALIZER, MainstayCluster, annotation, quantity};
@@ -109,9 +110,9 @@ pub struct Observation {
     pub observed: Observed,
     pub objects: Objects,
     /// Connections to the members that responded, by member ID.
-    pub connections: BTreeMap<u64, Connection>,
+    pub connections: BTreeMap<MemberId, Connection>,
     /// The member ID of the leader.
-    pub leader: Option<u64>,
+    pub leader: Option<MemberId>,
 }
 
 /// Reads the current state of the cluster. The caller must set the fields `drift`, `postponed` and `other_rollout` of
@@ -345,10 +346,10 @@ async fn member_view(
                 "the members belong to different clusters, {one:x} and {other:x}"
             ));
         }
-        statuses.insert(status.member_id, member_status(status, response));
+        statuses.insert(MemberId(status.member_id), member_status(status, response));
     }
     MemberView::Known(Members {
-        cluster_id,
+        cluster_id: ClusterId(cluster_id),
         linearizable,
         list: list.members.into_iter().map(to_member).collect(),
         status: statuses,
@@ -357,7 +358,7 @@ async fn member_view(
 
 fn to_member(member: mainstay_operator_member::cluster::Member) -> Member {
     Member {
-        id: member.id,
+        id: MemberId(member.id),
         name: member.name,
         peer_urls: member.peer_urls,
         client_urls: member.client_urls,
@@ -388,7 +389,7 @@ fn member_status(status: &Status, response: &MemberResponses) -> MemberStatus {
                 lag_seconds: metrics.standby_lag_seconds,
             })
         }),
-        leader: status.leader,
+        leader: MemberId(status.leader),
         term: status.raft_term,
         applied: status.raft_applied_index,
         revision: status.revision,
@@ -404,12 +405,12 @@ fn member_status(status: &Status, response: &MemberResponses) -> MemberStatus {
 }
 
 /// The leader that a member with the latest term reports. `None` if this member knows no leader.
-fn leader(responses: &BTreeMap<u32, MemberResponses>) -> Option<u64> {
+fn leader(responses: &BTreeMap<u32, MemberResponses>) -> Option<MemberId> {
     let statuses = responses
         .values()
         .filter_map(|response| response.status.as_ref().ok());
     let latest = statuses.max_by_key(|status| status.raft_term)?;
-    (latest.leader != 0).then_some(latest.leader)
+    (latest.leader != 0).then_some(MemberId(latest.leader))
 }
 
 fn probes(responses: &BTreeMap<u32, MemberResponses>, objects: &Objects) -> BTreeMap<u32, Probe> {
@@ -425,7 +426,7 @@ fn probes(responses: &BTreeMap<u32, MemberResponses>, objects: &Objects) -> BTre
         let pod = objects.pods.get(ordinal);
         let probe = Probe {
             pod_uid: pod.and_then(ResourceExt::uid).unwrap_or_default(),
-            id: info.map_or(0, |info| info.id),
+            id: info.map_or(MemberId::NONE, |info| info.id),
             role: role.to_owned(),
             term: info.map_or(0, |info| info.term),
             log: info.and_then(|info| info.log).map(|log| LogEnd {
@@ -454,9 +455,9 @@ fn disk(response: &MemberResponses) -> Option<Disk> {
     })
 }
 
-fn connection(response: MemberResponses) -> Option<(u64, Connection)> {
+fn connection(response: MemberResponses) -> Option<(MemberId, Connection)> {
     let id = response.status.ok()?.member_id;
-    Some((id, response.member.ok()?))
+    Some((MemberId(id), response.member.ok()?))
 }
 
 #[cfg(test)]

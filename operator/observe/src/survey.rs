@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use mainstay_ids::MemberId;
 use mainstay_operator_api::MainstayClusterSpec;
 use mainstay_operator_api::recovery::Repair;
 use mainstay_operator_member::maintenance::{Usage, UsageOptions};
@@ -30,8 +31,12 @@ pub async fn add(
     }
 }
 
-async fn ask(id: u64, responses: &BTreeMap<u32, MemberResponses>) -> Option<Survey> {
-    let has_id = |it: &&MemberResponses| it.status.as_ref().is_ok_and(|it| it.member_id == id);
+async fn ask(id: MemberId, responses: &BTreeMap<u32, MemberResponses>) -> Option<Survey> {
+    let has_id = |it: &&MemberResponses| {
+        it.status
+            .as_ref()
+            .is_ok_and(|it| MemberId(it.member_id) == id)
+    };
     let member = responses.values().find(has_id)?.member.as_ref().ok()?;
     let mut options = UsageOptions::default();
     (options.depth, options.sample) = (1, Duration::ZERO);

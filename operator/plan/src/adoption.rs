@@ -16,6 +16,7 @@ mod member_list;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use mainstay_ids::{ClusterId, MemberId};
 use mainstay_operator_api::annotation::ADOPTED_LABEL;
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::status::Phase;
@@ -109,7 +110,7 @@ pub(crate) fn begin(view: &ClusterView<'_>) -> Option<Decision> {
 pub(crate) fn members_without_record<'a>(view: &ClusterView<'a>) -> Option<&'a Members> {
     let known_id = view.observed.status.as_ref()?.cluster_id.as_ref()?;
     let members = view.confirmed_members();
-    members.filter(|members| *known_id == format!("{:x}", members.cluster_id))
+    members.filter(|members| *known_id == members.cluster_id.to_string())
 }
 
 /// Writes a lost record again, if a quorum of the members answers.
@@ -131,7 +132,7 @@ pub(crate) fn rebuild(view: &ClusterView<'_>) -> Option<Decision> {
         return None;
     }
     let mut record = empty_record(view);
-    record.cluster_id = Some(format!("{:x}", members.cluster_id));
+    record.cluster_id = Some(members.cluster_id.to_string());
     record.recoveries = status.recoveries;
     record.version.clone_from(&status.version);
     if let Some(version) = &status.version {
@@ -195,7 +196,7 @@ enum Contents {
     NotReported,
     Empty,
     /// The member id and the identity of the data.
-    Data(u64, DataIdentity),
+    Data(MemberId, DataIdentity),
 }
 
 fn contents(view: &ClusterView<'_>, ordinal: u32) -> Contents {
@@ -204,7 +205,7 @@ fn contents(view: &ClusterView<'_>, ordinal: u32) -> Contents {
     };
     match probe.data {
         Some(data) => Contents::Data(probe.id, data),
-        None if probe.is_held() && probe.id == 0 => Contents::Empty,
+        None if probe.is_held() && probe.id == MemberId::NONE => Contents::Empty,
         None => Contents::NotReported,
     }
 }
@@ -226,7 +227,7 @@ pub(crate) fn identify(view: &ClusterView<'_>) -> Option<Decision> {
         }
     }
     let cluster = match record.cluster_id.as_deref() {
-        Some(known) => u64::from_str_radix(known, 16).ok()?,
+        Some(known) => ClusterId(u64::from_str_radix(known, 16).ok()?),
         None if unidentified.is_empty() => return None,
         None => match agree_on_cluster(view, record, &unidentified, &data_by_ordinal) {
             Ok(cluster) => cluster,
@@ -244,7 +245,7 @@ pub(crate) fn identify(view: &ClusterView<'_>) -> Option<Decision> {
         return Some(refusal);
     }
     let step = view.update_record(|record| {
-        record.cluster_id = Some(format!("{cluster:x}"));
+        record.cluster_id = Some(cluster.to_string());
         if forms_cluster_again {
             recovery::begin_with_newest_log(view, record);
         }
@@ -253,7 +254,7 @@ pub(crate) fn identify(view: &ClusterView<'_>) -> Option<Decision> {
         for (ordinal, (id, data)) in &data_by_ordinal {
             let volume = view.volume(*ordinal).map(|volume| volume.uid.clone());
             let member = MemberRecord {
-                member_id: Some(format!("{id:x}")),
+                member_id: Some(id.to_string()),
                 volume_uid: volume,
                 ..adopted_member(view, MemberPhase::Voter, data.incarnation)
             };
@@ -309,8 +310,8 @@ fn agree_on_cluster(
     view: &ClusterView<'_>,
     record: &Record,
     unidentified: &[u32],
-    data_by_ordinal: &BTreeMap<u32, (u64, DataIdentity)>,
-) -> Result<u64, Option<Decision>> {
+    data_by_ordinal: &BTreeMap<u32, (MemberId, DataIdentity)>,
+) -> Result<ClusterId, Option<Decision>> {
     let silent: Vec<String> = unidentified
         .iter()
         .filter(|ordinal| contents(view, **ordinal) == Contents::NotReported)
@@ -327,7 +328,7 @@ fn agree_on_cluster(
             false => activity.wait(),
         });
     }
-    let mut clusters: BTreeSet<u64> = data_by_ordinal
+    let mut clusters: BTreeSet<ClusterId> = data_by_ordinal
         .values()
         .map(|(_, data)| data.cluster)
         .collect();
@@ -342,11 +343,11 @@ fn agree_on_cluster(
 
 fn several_clusters_message(
     view: &ClusterView<'_>,
-    data_by_ordinal: &BTreeMap<u32, (u64, DataIdentity)>,
+    data_by_ordinal: &BTreeMap<u32, (MemberId, DataIdentity)>,
 ) -> String {
     let rows = data_by_ordinal.iter().map(|(ordinal, (_, data))| {
         let name = view.observed.cluster.member(*ordinal);
-        format!("data-{name} of cluster {:x}", data.cluster)
+        format!("data-{name} of cluster {}", data.cluster)
     });
     let rows: Vec<String> = rows.collect();
     format!(

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use mainstay_ids::MemberId;
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::quantity::Bytes;
 use mainstay_operator_api::recovery::Repair;
@@ -36,7 +37,7 @@ fn disarm_obsolete(view: &ClusterView<'_>) -> Option<Decision> {
     let list = &view.confirmed_members()?.list;
     let is_obsolete = |alarm: &&Alarm| {
         let is_listed = list.iter().any(|member| member.id == alarm.member);
-        let is_removed = alarm.member != 0 && !is_listed;
+        let is_removed = alarm.member != MemberId::NONE && !is_listed;
         alarm.kind == AlarmKind::Corrupt && (is_removed || list.len() == 1)
     };
     let alarm = view.alarms().iter().find(is_obsolete)?;

@@ -200,12 +200,10 @@ pub(crate) fn confirm_formed(view: &ClusterView<'_>) -> Option<Decision> {
             activity.wait()
         };
     };
-    let id = format!("{:x}", members.cluster_id);
+    let id = members.cluster_id.to_string();
     let step = view.update_record(|record| {
         for (ordinal, member) in &mut record.members {
-            member.member_id = view
-                .member_at(*ordinal)
-                .map(|member| format!("{:x}", member.id));
+            member.member_id = view.member_at(*ordinal).map(|member| member.id.to_string());
             confirm_started(view, *ordinal, member);
         }
         record.cluster_id = Some(id.clone());

@@ -1,5 +1,6 @@
 //! Everything that needs attention. These are the reasons of the condition `Degraded`.
 
+use mainstay_ids::MemberId;
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::quantity::{self, Bytes};
 use mainstay_operator_api::storage::RESTORE_FACTOR;
@@ -169,7 +170,10 @@ fn full_store(view: &ClusterView<'_>) -> Option<Finding> {
 fn no_majority_of_data(view: &ClusterView<'_>) -> Option<Finding> {
     // The member id 0 means "unknown".
     let (member, kind) = (0, AlarmKind::Corrupt);
-    let is_active = view.alarms().contains(&Alarm { member, kind });
+    let is_active = view.alarms().contains(&Alarm {
+        member: MemberId(member),
+        kind,
+    });
     is_active.then(|| {
         finding(
             Reason::DataCorrupt,
@@ -236,7 +240,7 @@ fn unknown_members(view: &ClusterView<'_>) -> Option<Finding> {
     let record = view.record()?;
     let list = &view.confirmed_members()?.list;
     record.cluster_id.as_ref()?;
-    let ids: Vec<u64> = record
+    let ids: Vec<MemberId> = record
         .members
         .values()
         .filter_map(|member| member.id())
@@ -253,7 +257,7 @@ fn unknown_members(view: &ClusterView<'_>) -> Option<Finding> {
         !ids.contains(&member.id) && !is_expected
     });
     let foreign: Vec<String> = foreign
-        .map(|member| format!("{:x} ({})", member.id, member.peer_urls.join(" ")))
+        .map(|member| format!("{} ({})", member.id, member.peer_urls.join(" ")))
         .collect();
     (!foreign.is_empty()).then(|| {
         finding(

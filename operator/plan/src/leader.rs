@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use mainstay_ids::MemberId;
 use mainstay_operator_api::annotation;
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::status::Phase;
@@ -31,7 +32,7 @@ pub(crate) fn leave_unready_pod(view: &ClusterView<'_>) -> Option<Decision> {
 
 /// Moves the leadership from `id` to another member. Prefers members with the newest template, then those that have
 /// applied the most entries. `None` if no other member serves.
-pub(crate) fn move_away_from(view: &ClusterView<'_>, id: u64) -> Option<Step> {
+pub(crate) fn move_away_from(view: &ClusterView<'_>, id: MemberId) -> Option<Step> {
     let voters = view.voters();
     let candidates = voters
         .iter()

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use mainstay_ids::MemberId;
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::status::Phase;
 use mainstay_operator_api::storage::Retention;
@@ -107,7 +108,7 @@ fn add(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Option<De
             let text = "the member list has a voter with its URL that the operator did not add";
             return activity_for(text).stalled(Reason::UnknownMember).wait();
         }
-        let id = format!("{:x}", listed.id);
+        let id = listed.id.to_string();
         let step = view.update_record(|record| {
             if let Some(member) = record.members.get_mut(&ordinal) {
                 member.phase = MemberPhase::Joining;
@@ -279,8 +280,10 @@ fn wait_until_stopped(
 /// How many more entries a learner must apply before it can be promoted. As in etcd, a learner needs nine
 /// tenths of the leader's entries; the server checks this too. `None` if the learner or the leader does not
 /// answer, or if the learner knows no leader.
-fn missing_entries(view: &ClusterView<'_>, id: u64) -> Option<u64> {
-    let learner = view.status(id).filter(|status| status.leader != 0)?;
+fn missing_entries(view: &ClusterView<'_>, id: MemberId) -> Option<u64> {
+    let learner = view
+        .status(id)
+        .filter(|status| status.leader != MemberId::NONE)?;
     let leader = view.status(view.leader()?)?;
     let required_index = leader.applied - leader.applied / 10;
     Some(required_index.saturating_sub(learner.applied))
@@ -367,7 +370,7 @@ fn record_id(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Opt
     let listed = view
         .member_at(ordinal)
         .filter(|_| member.member_id.is_none())?;
-    let id = format!("{:x}", listed.id);
+    let id = listed.id.to_string();
     listed.learner.then(|| {
         view.update_record(|record| {
             if let Some(member) = record.members.get_mut(&ordinal) {

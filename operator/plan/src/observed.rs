@@ -8,6 +8,7 @@ mod volume;
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
+use mainstay_ids::{ClusterId, MemberId};
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::{MainstayClusterSpec, MainstayClusterStatus};
 
@@ -230,18 +231,18 @@ pub enum MemberView {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Members {
-    pub cluster_id: u64,
+    pub cluster_id: ClusterId,
     /// Whether `list` comes from a linearizable read. If not, it is the local view of one member.
     pub linearizable: bool,
     pub list: Vec<Member>,
     /// Responses to Status, by member id. Members that did not answer are missing.
-    pub status: BTreeMap<u64, MemberStatus>,
+    pub status: BTreeMap<MemberId, MemberStatus>,
 }
 
 /// One member in the response to MemberList.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Member {
-    pub id: u64,
+    pub id: MemberId,
     /// Empty until the member has started for the first time.
     pub name: String,
     pub peer_urls: Vec<String>,
@@ -261,7 +262,7 @@ pub struct MemberStatus {
     /// `None` if the cluster is open, but also if the metrics cannot be read.
     pub standby: Option<Standby>,
     /// The id of its leader. 0 if it has none.
-    pub leader: u64,
+    pub leader: MemberId,
     pub term: u64,
     pub applied: u64,
     /// The newest revision in its store.
@@ -301,7 +302,7 @@ pub struct Standby {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Alarm {
     /// The id of the member that has the alarm. 0 if the members have different data, and no majority has the same data.
-    pub member: u64,
+    pub member: MemberId,
     pub kind: AlarmKind,
 }
 

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use mainstay_ids::ClusterId;
 use mainstay_intent::newest::{BackupSource, NewestBackup, Survivor};
 use mainstay_operator_api::annotation::{
     ALWAYS, BACKUP_CHECK, IGNORE_BACKUPS, ignore_backups_at_start, ignore_backups_in_recovery,
@@ -54,7 +55,7 @@ pub(crate) fn late_search(view: &ClusterView<'_>) -> Option<BackupCheck> {
 }
 
 fn of_former_cluster<'a>(record: &Record, found: &'a [NewestBackup]) -> Option<&'a NewestBackup> {
-    let cluster = parse_id(record.cluster_id.as_deref())?;
+    let cluster = ClusterId(parse_id(record.cluster_id.as_deref())?);
     let members = Vec::from_iter(record.members.values().filter_map(|member| member.id()));
     let is_former = |backup: &&NewestBackup| {
         backup.state.as_ref().is_ok_and(|it| match &it.source {
@@ -156,7 +157,7 @@ pub(crate) fn guard_survivor(
     let survivor = Survivor {
         name: &cluster.member(ordinal),
         id: probe.id,
-        cluster: probe.data.map_or(0, |data| data.cluster),
+        cluster: probe.data.map_or(ClusterId(0), |data| data.cluster),
         log: probe.log,
     };
     guard(view, Phase::Recovering, Reason::Recovering, |found| {

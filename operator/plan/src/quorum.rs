@@ -79,7 +79,7 @@ pub(crate) fn state(view: &ClusterView<'_>) -> Quorum {
             MemberView::Unknown(why) => why.clone(),
             MemberView::Known(members) if view.members().is_none() => {
                 format!(
-                    "the members belong to cluster {:x}, which is not the one in the record",
+                    "the members belong to cluster {}, which is not the one in the record",
                     members.cluster_id
                 )
             }

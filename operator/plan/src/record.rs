@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
+use mainstay_ids::{ClusterId, MemberId};
 use mainstay_intent::{Intent, Mode};
 use mainstay_operator_api::MainstayClusterSpec;
 use serde::{Deserialize, Serialize};
@@ -385,7 +386,7 @@ impl Record {
         let needs_bump = !self.bootstrap.standby && !release.is_some_and(version::raises_revision);
         Intent {
             mode,
-            cluster_id: parse_id(self.cluster_id.as_deref().filter(|_| gets_id)),
+            cluster_id: parse_id(self.cluster_id.as_deref().filter(|_| gets_id)).map(ClusterId),
             incarnation: member.incarnation,
             initial_cluster: (mode != Mode::Hold).then(|| initial_cluster.to_owned()),
             snapshot: restores.then(|| snapshot.into()),
@@ -473,8 +474,8 @@ impl MemberRecord {
         self.phase == MemberPhase::Bootstrapping && self.origin != Origin::ForceNew
     }
 
-    pub fn id(&self) -> Option<u64> {
-        parse_id(self.member_id.as_deref())
+    pub fn id(&self) -> Option<MemberId> {
+        parse_id(self.member_id.as_deref()).map(MemberId)
     }
 }
 

@@ -5,6 +5,7 @@
 //! member with the newest log forms a cluster of one, with a new incarnation. The others are added one by one,
 //! as learners with empty directories.
 
+use mainstay_ids::MemberId;
 use mainstay_operator_api::annotation;
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::recovery::Repair;
@@ -157,7 +158,7 @@ fn checked_survivor(view: &ClusterView<'_>) -> Option<Result<Option<u32>, String
 fn has_no_data(view: &ClusterView<'_>, ordinal: u32) -> bool {
     let probe = view.observed.probes.get(&ordinal);
     match probe {
-        Some(probe) if probe.id != 0 => false,
+        Some(probe) if probe.id != MemberId::NONE => false,
         Some(probe) if probe.is_held() => true,
         _ => quorum::is_data_gone(view, ordinal),
     }
@@ -423,16 +424,14 @@ fn form(view: &ClusterView<'_>, recovery: &Recovery) -> Option<Decision> {
             .or_else(|| wait_for(view, recovery, &[survivor], message));
     };
     let step = view.update_record(|record| {
-        record.cluster_id = Some(format!("{:x}", members.cluster_id));
+        record.cluster_id = Some(members.cluster_id.to_string());
         record.recovery = None;
         // An adoption ends here too: all other members are held, so there is no need to find out which of them are voters.
         record.adopting = false;
         if let Some(member) = record.members.get_mut(&survivor) {
             member.phase = MemberPhase::Voter;
             member.since = view.now();
-            member.member_id = view
-                .member_at(survivor)
-                .map(|member| format!("{:x}", member.id));
+            member.member_id = view.member_at(survivor).map(|member| member.id.to_string());
             member.volume_uid = view.volume(survivor).map(|volume| volume.uid.clone());
         }
     });

@@ -4,6 +4,7 @@
 //! the leader is replaced, the leadership moves to a member with the new template. If a new pod does not become healthy, the
 //! rollout stops. If the user then restores the old template, the unhealthy pod is replaced first.
 
+use mainstay_ids::MemberId;
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::status::Phase;
 
@@ -172,7 +173,7 @@ fn replace_non_serving_pod(view: &ClusterView<'_>, ordinal: u32, pod: &Pod) -> O
     rolling(message).with(delete(ordinal, pod))
 }
 
-fn replace_pod(view: &ClusterView<'_>, ordinal: u32, pod: &Pod, id: u64) -> Option<Decision> {
+fn replace_pod(view: &ClusterView<'_>, ordinal: u32, pod: &Pod, id: MemberId) -> Option<Decision> {
     let name = view.observed.cluster.member(ordinal);
     if !view.can_stop(id) {
         return rolling(format!(

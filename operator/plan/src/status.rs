@@ -1,6 +1,7 @@
 //! The status of a cluster. It always describes the whole cluster, not only the current step.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use mainstay_ids::MemberId;
 use mainstay_operator_api::quantity::Bytes;
 use mainstay_operator_api::status::{MainstayClusterStatus, MemberStatus, Phase};
 
@@ -141,7 +142,7 @@ fn member_status(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) ->
         (Some(status), listed) if status.learner || listed.is_some_and(|listed| listed.learner) => {
             "learner"
         }
-        (Some(status), _) if status.leader == 0 => "none",
+        (Some(status), _) if status.leader == MemberId::NONE => "none",
         (Some(_), _) => "follower",
     };
     let leader_applied = leader

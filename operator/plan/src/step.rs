@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use mainstay_ids::MemberId;
 use mainstay_operator_api::MainstayClusterStatus;
 use mainstay_operator_api::condition::Reason;
 
@@ -48,14 +49,14 @@ pub enum Step {
         peer_url: String,
     },
     Promote {
-        id: u64,
+        id: MemberId,
     },
     RemoveMember {
-        id: u64,
+        id: MemberId,
     },
     MoveLeader {
-        from: u64,
-        to: u64,
+        from: MemberId,
+        to: MemberId,
     },
     /// Deletes a pod if its PodDisruptionBudget allows that. The budget also counts the evictions of others.
     EvictPod {

@@ -9,6 +9,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
+use mainstay_ids::MemberId;
 use mainstay_operator_api::condition::ConditionType;
 use mainstay_operator_api::recovery::Repair;
 
@@ -285,7 +286,12 @@ fn advice_without_quorum(view: &ClusterView<'_>) -> String {
     if !matches!(quorum::state(view), Quorum::PodsDown(_)) {
         return String::new();
     }
-    match view.observed.probes.values().any(|probe| probe.id != 0) {
+    match view
+        .observed
+        .probes
+        .values()
+        .any(|probe| probe.id != MemberId::NONE)
+    {
         true => format!(
             ". If a majority cannot come back: kubectl mainstay -n {namespace} recover {name}"
         ),

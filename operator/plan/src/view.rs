@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
+use mainstay_ids::MemberId;
 
 use crate::fault::{Fault, planted};
 use crate::observed::{
@@ -107,7 +108,7 @@ impl<'a> ClusterView<'a> {
         let recorded = self
             .record()
             .and_then(|record| record.cluster_id.as_deref());
-        let is_ours = recorded.is_none_or(|id| id == format!("{:x}", members.cluster_id));
+        let is_ours = recorded.is_none_or(|id| id == members.cluster_id.to_string());
         is_ours.then_some(members)
     }
 
@@ -133,7 +134,7 @@ impl<'a> ClusterView<'a> {
         learners.filter(|member| member.learner).collect()
     }
 
-    pub fn member_by_id(&self, id: u64) -> Option<&'a Member> {
+    pub fn member_by_id(&self, id: MemberId) -> Option<&'a Member> {
         self.confirmed_members()?
             .list
             .iter()
@@ -159,14 +160,15 @@ impl<'a> ClusterView<'a> {
         ordinals.find(matches_peer_url).copied()
     }
 
-    pub fn status(&self, id: u64) -> Option<&'a MemberStatus> {
+    pub fn status(&self, id: MemberId) -> Option<&'a MemberStatus> {
         self.members()?.status.get(&id)
     }
 
     /// Whether a voter answers, has a leader, is not corrupt, and runs in a ready pod.
     pub fn serves(&self, member: &Member) -> bool {
         let status = self.status(member.id);
-        let answers = status.is_some_and(|status| status.leader != 0 && !status.learner);
+        let answers =
+            status.is_some_and(|status| status.leader != MemberId::NONE && !status.learner);
         let has_ready_pod = match self.ordinal(member) {
             None => true,
             Some(ordinal) => {
@@ -186,7 +188,7 @@ impl<'a> ClusterView<'a> {
         let recorded_id = records.get(&ordinal).and_then(|member| member.id());
         let id = recorded_id.or_else(|| self.member_at(ordinal).map(|member| member.id));
         let status = id.and_then(|id| self.status(id));
-        status.is_some_and(|status| status.leader != 0)
+        status.is_some_and(|status| status.leader != MemberId::NONE)
     }
 
     /// Whether the member at this ordinal serves, and is a voter in the record too.
@@ -210,7 +212,7 @@ impl<'a> ClusterView<'a> {
     }
 
     /// Whether the cluster keeps a quorum if this voter is removed.
-    pub fn can_remove(&self, id: u64) -> bool {
+    pub fn can_remove(&self, id: MemberId) -> bool {
         let voters = self.voters();
         let others: Vec<&&Member> = voters.iter().filter(|member| member.id != id).collect();
         let serving = others.iter().filter(|member| self.serves(member)).count();
@@ -220,7 +222,7 @@ impl<'a> ClusterView<'a> {
 
     /// Whether this voter may stop for a while: the others are a quorum. A cluster of one or two voters cannot
     /// keep its quorum; there it is enough that all others serve.
-    pub fn can_stop(&self, id: u64) -> bool {
+    pub fn can_stop(&self, id: MemberId) -> bool {
         let voters = self.voters();
         let others = voters.iter().filter(|member| member.id != id);
         let serving = others.filter(|member| self.serves(member)).count();
@@ -246,7 +248,7 @@ impl<'a> ClusterView<'a> {
     }
 
     /// Whether the data of this member differs from that of the others. False for the only member of a cluster.
-    pub fn is_corrupt(&self, id: u64) -> bool {
+    pub fn is_corrupt(&self, id: MemberId) -> bool {
         let is_alone = self
             .members()
             .is_some_and(|members| members.list.len() == 1);
@@ -255,9 +257,9 @@ impl<'a> ClusterView<'a> {
     }
 
     /// The id of the leader, as reported by the member with the highest term.
-    pub fn leader(&self) -> Option<u64> {
+    pub fn leader(&self) -> Option<MemberId> {
         let statuses = self.members()?.status.values();
-        let with_leader = statuses.filter(|status| status.leader != 0);
+        let with_leader = statuses.filter(|status| status.leader != MemberId::NONE);
         with_leader
             .max_by_key(|status| status.term)
             .map(|status| status.leader)
@@ -304,7 +306,7 @@ impl<'a> ClusterView<'a> {
             return false;
         };
         let stuck_id = self.stuck_learner().and_then(|(_, member)| member.id());
-        let ids: Vec<Option<u64>> = record.members.values().map(MemberRecord::id).collect();
+        let ids: Vec<Option<MemberId>> = record.members.values().map(MemberRecord::id).collect();
         let matches_record = |member: &Member| {
             let is_voter_or_stuck = !member.learner || Some(member.id) == stuck_id;
             is_voter_or_stuck && ids.contains(&Some(member.id))

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::FutureExt;
+use mainstay_ids::MemberId;
 use mainstay_raft::{Member, MembershipChange, Refusal, WriteError};
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -18,7 +19,7 @@ use crate::trace;
 const MEMBERS_MAX: usize = 5;
 
 pub struct Admin {
-    ids: [u64; HOSTS],
+    ids: [MemberId; HOSTS],
     /// The newest applied list, with its log index.
     members: (u64, Vec<Member>),
     next_spare: usize,
@@ -167,7 +168,7 @@ impl Admin {
     }
 
     fn is_applied(&self, change: &MembershipChange) -> bool {
-        let find = |id: &u64| self.members.1.iter().find(|member| member.id == *id);
+        let find = |id: &MemberId| self.members.1.iter().find(|member| member.id == *id);
         match change {
             MembershipChange::Add { id, .. } | MembershipChange::Update { id, .. } => {
                 find(id).is_some()
@@ -177,7 +178,7 @@ impl Admin {
         }
     }
 
-    fn joining(&self) -> Option<u64> {
+    fn joining(&self) -> Option<MemberId> {
         let mut members = self.members.1.iter();
         members
             .find(|member| !member.is_voter && !member.learner)

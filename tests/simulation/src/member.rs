@@ -8,6 +8,7 @@ use anyhow::{Result, bail};
 use mainstay_apply::{
     AppliedState, Applier, ApplyOptions, LONG_DELETE_KEYS, TenantOptions, Waiters,
 };
+use mainstay_ids::{ClusterId, MemberId};
 use mainstay_mvcc::Store;
 use mainstay_proto::entry::command::Body;
 use mainstay_proto::etcdserverpb::DeleteRangeRequest;
@@ -23,7 +24,7 @@ use tokio::time::{Instant, sleep};
 use crate::climate::{Climate, LOG_BYTES_MAX, QUOTA_BYTES};
 use crate::network::socket::{Interface, peer_url};
 
-const CLUSTER_ID: u64 = 7;
+const CLUSTER_ID: ClusterId = ClusterId(7);
 /// So large that RocksDB never flushes by itself, which it would do on a thread of its own.
 const WRITE_BUFFER_BYTES: usize = 1 << 30;
 
@@ -48,7 +49,7 @@ pub struct Member {
     pub task: JoinHandle<Result<()>>,
 }
 
-pub fn member_id(climate: &Climate, host: usize) -> u64 {
+pub fn member_id(climate: &Climate, host: usize) -> MemberId {
     initial_cluster(climate).member_id(&peer(host))
 }
 
@@ -101,7 +102,7 @@ impl Member {
         let mut dialler = Dialler::new(Resolver::system()?, None, settings.election_timeout);
         dialler.simulated = Some(Arc::new(interface));
         let parts = Parts {
-            memory: Default::default(),
+            memory: mainstay_admission::memory::Memory::unlimited(),
             wal: wal.clone(),
             applier,
             applied_state: state.clone(),

@@ -1,6 +1,7 @@
 //! Steps that call the members.
 
 use k8s_openapi::api::core::v1::Secret;
+use mainstay_ids::MemberId;
 use mainstay_operator_api::cluster::AuthSpec;
 use mainstay_operator_member::maintenance;
 use mainstay_operator_member::{EtcdError, Member};
@@ -16,24 +17,21 @@ impl Executor<'_> {
     }
 
     /// If the learner has not caught up yet, the next reconcile tries again.
-    pub(super) async fn promote(&self, id: u64) -> Result<(), Error> {
+    pub(super) async fn promote(&self, id: MemberId) -> Result<(), Error> {
         match self.any_member()?.promote(id).await {
             Err(error) if error.is(EtcdError::LearnerNotReady) => {
-                tracing::debug!(
-                    member = format!("{id:x}"),
-                    "the learner has not caught up yet"
-                );
+                tracing::debug!(member = id.to_string(), "the learner has not caught up yet");
                 Err(Error::Changed("the learner's progress".to_owned()))
             }
             other => Ok(other?),
         }
     }
 
-    pub(super) async fn remove_member(&self, id: u64) -> Result<(), Error> {
+    pub(super) async fn remove_member(&self, id: MemberId) -> Result<(), Error> {
         map_unhealthy_error(self.any_member()?.remove(id).await)
     }
 
-    pub(super) async fn move_leader(&self, from: u64, to: u64) -> Result<(), Error> {
+    pub(super) async fn move_leader(&self, from: MemberId, to: MemberId) -> Result<(), Error> {
         match self.member_by_id(from)?.move_leader(to).await {
             // The leader has changed since the step was planned.
             Err(error) if error.is(EtcdError::NotLeader) => {
@@ -55,7 +53,10 @@ impl Executor<'_> {
         let member_id = alarm.member;
         Ok(self
             .any_member()?
-            .disarm(maintenance::Alarm { member_id, kind })
+            .disarm(maintenance::Alarm {
+                member_id: member_id.0,
+                kind,
+            })
             .await?)
     }
 
@@ -99,7 +100,7 @@ impl Executor<'_> {
         Ok(password.to_owned())
     }
 
-    fn member_by_id(&self, id: u64) -> Result<&Member, Error> {
+    fn member_by_id(&self, id: MemberId) -> Result<&Member, Error> {
         self.members.get(&id).ok_or(Error::NotConnected(id))
     }
 

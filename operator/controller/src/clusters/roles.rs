@@ -333,13 +333,15 @@ async fn set_label(
 
 #[cfg(test)]
 mod tests {
+    use mainstay_ids::{ClusterId, MemberId};
+
     use super::*;
 
     fn info(role: Role, term: u64) -> MemberInfo {
         MemberInfo {
-            id: 1,
+            id: MemberId(1),
             name: String::new(),
-            cluster_id: 1,
+            cluster_id: ClusterId(1),
             role,
             term,
             log: None,

@@ -29,7 +29,7 @@ pub(crate) fn compare(view: &ClusterView<'_>) -> Option<Decision> {
     let name = view.observed.cluster.member(ordinal);
     if let Contents::Data(_, data) = contents(view, ordinal) {
         let message = format!(
-            "data-{name} belongs to another cluster, {:x}. Bind its volume to a claim with another name; then the \
+            "data-{name} belongs to another cluster, {}. Bind its volume to a claim with another name; then the \
              member gets an empty volume",
             data.cluster
         );
@@ -53,7 +53,7 @@ pub(crate) fn compare(view: &ClusterView<'_>) -> Option<Decision> {
         let incarnation = record.begin_incarnation(ordinal);
         let listed = view.member_at(ordinal);
         let member = MemberRecord {
-            member_id: listed.map(|listed| format!("{:x}", listed.id)),
+            member_id: listed.map(|listed| listed.id.to_string()),
             ..adopted_member(view, phase_of(listed), incarnation)
         };
         record.members.insert(ordinal, member);
@@ -83,7 +83,7 @@ pub(super) fn copy_member_list(view: &ClusterView<'_>, record: &mut Record) {
         };
         let volume = view.volume(ordinal).filter(|_| incarnation.is_some());
         let member = MemberRecord {
-            member_id: listed.map(|listed| format!("{:x}", listed.id)),
+            member_id: listed.map(|listed| listed.id.to_string()),
             volume_uid: volume.map(|volume| volume.uid.clone()),
             ..adopted_member(view, phase, incarnation.unwrap_or(FIRST_INCARNATION))
         };

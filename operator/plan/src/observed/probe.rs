@@ -1,5 +1,6 @@
 //! What a pod says about its member and its data, also while the member does not run.
 
+use mainstay_ids::{ClusterId, MemberId};
 pub use mainstay_intent::newest::LogEnd;
 use mainstay_intent::reason::{self, Cause};
 
@@ -8,7 +9,7 @@ use mainstay_intent::reason::{self, Cause};
 pub struct Probe {
     /// The pod that answered.
     pub pod_uid: String,
-    pub id: u64,
+    pub id: MemberId,
     /// `leader`, `follower`, `learner` or `none`.
     pub role: String,
     pub term: u64,
@@ -42,7 +43,7 @@ impl Disk {
 /// The cluster and the incarnation to which the data on a volume belongs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DataIdentity {
-    pub cluster: u64,
+    pub cluster: ClusterId,
     /// The incarnation of the member that wrote the data.
     pub incarnation: u64,
 }

@@ -1,5 +1,7 @@
 //! Tests the intents that follow from a record.
 
+use mainstay_ids::MemberId;
+
 use super::*;
 
 fn member(origin: Origin, phase: MemberPhase) -> MemberRecord {
@@ -123,5 +125,5 @@ fn a_record_survives_serialization() {
     let record = record(&[(Origin::Restore, MemberPhase::Voter)]);
     let text = serde_json::to_string(&record).unwrap();
     assert_eq!(serde_json::from_str::<Record>(&text).unwrap(), record);
-    assert_eq!(record.members[&0].id(), Some(0xa1));
+    assert_eq!(record.members[&0].id(), Some(MemberId(0xa1)));
 }

@@ -9,6 +9,7 @@ use crate::observed::{
 };
 use crate::record::Record;
 use crate::step::{ObjectGroup, Part, TlsStep};
+use mainstay_ids::MemberId;
 use mainstay_operator_api::annotation::{POD_REFRESH, RESTART};
 use mainstay_operator_api::condition::Reason;
 
@@ -143,7 +144,9 @@ impl World {
 
     /// The raft state, if there is a leader that accepts commands.
     fn raft_with_leader(&mut self) -> Option<&mut Raft> {
-        self.raft.as_mut().filter(|raft| raft.leader != 0)
+        self.raft
+            .as_mut()
+            .filter(|raft| raft.leader != MemberId::NONE)
     }
 
     fn annotate_pods(&mut self, ordinals: &[u32], key: &str, value: &str) {
@@ -205,7 +208,11 @@ impl World {
 
     fn add_learner(&mut self, peer_url: String) {
         let id = 0x100 + self.next_number();
-        let Some(raft) = self.raft.as_mut().filter(|raft| raft.leader != 0) else {
+        let Some(raft) = self
+            .raft
+            .as_mut()
+            .filter(|raft| raft.leader != MemberId::NONE)
+        else {
             return;
         };
         let is_listed = raft
@@ -217,20 +224,24 @@ impl World {
             return;
         }
         raft.list.push(Member {
-            id,
+            id: MemberId(id),
             peer_urls: vec![peer_url],
             learner: true,
             ..Member::default()
         });
     }
 
-    fn promote(&mut self, id: u64) {
+    fn promote(&mut self, id: MemberId) {
         let active = self.active_members();
         let applied = active
             .get(&id)
             .and_then(|ordinal| self.volumes[ordinal].data.as_ref())
             .map(|data| data.applied);
-        let Some(raft) = self.raft.as_mut().filter(|raft| raft.leader != 0) else {
+        let Some(raft) = self
+            .raft
+            .as_mut()
+            .filter(|raft| raft.leader != MemberId::NONE)
+        else {
             return;
         };
         let in_sync = applied.is_some_and(|applied| applied * 10 >= raft.applied * 9);
@@ -243,7 +254,7 @@ impl World {
         }
     }
 
-    fn remove(&mut self, id: u64) {
+    fn remove(&mut self, id: MemberId) {
         // A removed member no longer counts as a stopped voter.
         let member = self
             .raft
@@ -253,17 +264,21 @@ impl World {
         if let Some(ordinal) = member.and_then(|member| self.ordinal(member)) {
             self.stopped_by_operator.remove(&ordinal);
         }
-        if let Some(raft) = self.raft.as_mut().filter(|raft| raft.leader != 0) {
+        if let Some(raft) = self
+            .raft
+            .as_mut()
+            .filter(|raft| raft.leader != MemberId::NONE)
+        {
             raft.list.retain(|member| member.id != id);
             if raft.leader == id {
-                raft.leader = 0;
+                raft.leader = MemberId::NONE;
             }
         }
         self.run_servers();
         self.elect();
     }
 
-    fn move_leader(&mut self, from: u64, to: u64) {
+    fn move_leader(&mut self, from: MemberId, to: MemberId) {
         let is_active = self.active_members().contains_key(&to);
         if let Some(raft) = self
             .raft

@@ -3,6 +3,7 @@
 use crate::observed::{Alarm, AlarmKind, TlsView};
 use crate::step::{Part, TlsStep};
 use crate::{Plan, Step, StepResults, plan};
+use mainstay_ids::MemberId;
 use mainstay_operator_api::MainstayClusterSpec;
 
 use crate::simulated::nodes::NodeName;
@@ -166,7 +167,7 @@ impl World {
         found.map_or_else(String::new, |condition| condition.message.clone())
     }
 
-    fn member_name(&self, id: u64) -> String {
+    fn member_name(&self, id: MemberId) -> String {
         let list = self.raft.iter().flat_map(|raft| &raft.list);
         let member = list.into_iter().find(|member| member.id == id);
         let ordinal = member.and_then(|member| self.ordinal(member));

@@ -1,5 +1,6 @@
 //! A random history of the simulated cluster: applies events, and repairs all faults at the end.
 
+use mainstay_ids::MemberId;
 use mainstay_operator_api::MainstayClusterSpec;
 use mainstay_operator_api::annotation;
 use mainstay_operator_api::recovery::Repair;
@@ -211,7 +212,7 @@ impl History {
         world.spec.recovery.quorum_loss = Repair::Manual;
         // A person disarms the alarms of current members. The operator handles the alarms of removed members.
         if let Some(raft) = &mut world.raft {
-            let ids: Vec<u64> = raft.list.iter().map(|member| member.id).collect();
+            let ids: Vec<MemberId> = raft.list.iter().map(|member| member.id).collect();
             raft.alarms.retain(|alarm| !ids.contains(&alarm.member));
         }
         world

@@ -1,6 +1,7 @@
 //! What Kubernetes does in one tick: the StatefulSet controller (`Parallel`, `OnDelete`), the kubelet, and the
 //! protection of claims that are in use.
 
+use mainstay_ids::MemberId;
 use mainstay_operator_api::annotation;
 
 use crate::observed::{LoadedCertificate, Plane};
@@ -286,7 +287,8 @@ impl World {
                 .list
                 .iter()
                 .any(|member| Some(member.id) == id && !member.learner);
-            let serves = pod.running && is_voter && raft.leader != 0 && pod.stopping.is_none();
+            let serves =
+                pod.running && is_voter && raft.leader != MemberId::NONE && pod.stopping.is_none();
             // `/readyz` of every member fails while an alarm CORRUPT is active.
             if self.site.is_unattended(pod.node) {
                 pod.ready &= !pod.silent && !pod.node_gone;

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use mainstay_ids::MemberId;
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::tls::TlsSource;
 
@@ -241,7 +242,7 @@ impl World {
         });
         MemberView::Known(Members {
             cluster_id: raft.cluster,
-            linearizable: raft.leader != 0,
+            linearizable: raft.leader != MemberId::NONE,
             list: raft.list.clone(),
             status: status.collect(),
         })
@@ -260,7 +261,7 @@ impl World {
             let reason = pod.reason.as_ref();
             let probe = Probe {
                 pod_uid: pod.uid.clone(),
-                id: data.map_or(0, |data| data.id),
+                id: data.map_or(MemberId::NONE, |data| data.id),
                 role: "none".to_owned(),
                 term: 0,
                 ready: pod.ready,

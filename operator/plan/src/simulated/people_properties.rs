@@ -5,6 +5,7 @@
 //! 3. Every resource can be deleted and applied again from Git, without status, and means the same.
 //! 4. One bad object or tenant stops only itself, and its status says so.
 
+use mainstay_ids::ClusterId;
 use mainstay_operator_api::MainstayClusterSpec;
 use mainstay_operator_api::annotation::{REPLACE_DATA, RESTART};
 use mainstay_operator_api::storage::Retention;
@@ -27,7 +28,7 @@ struct Story {
     intended: MainstayClusterSpec,
     typo: Option<Typo>,
     /// The id of the cluster that has the data of the clients.
-    data: Option<u64>,
+    data: Option<ClusterId>,
     /// The number of requests to replace the data that have not done so yet.
     requests: u32,
     /// Whether the record was deleted while claims had a wrong size. Then the operator cannot know who has set that size.

@@ -3,6 +3,7 @@
 
 use std::ops::Range;
 
+use mainstay_ids::MemberId;
 use mainstay_intent::Mode;
 use mainstay_operator_api::MainstayClusterStatus;
 use mainstay_operator_api::storage::Retention;
@@ -120,13 +121,13 @@ impl World {
     }
 
     /// Whether the voter serves, according to the real state of the simulation.
-    fn really_serves(&self, id: u64) -> bool {
+    fn really_serves(&self, id: MemberId) -> bool {
         let active = self.active_members();
         let ordinal = active.get(&id);
         self.has_quorum() && ordinal.is_some_and(|ordinal| self.pods[ordinal].stopping.is_none())
     }
 
-    pub fn others_are_quorum(&self, id: u64, voter_count: usize) -> bool {
+    pub fn others_are_quorum(&self, id: MemberId, voter_count: usize) -> bool {
         let Some(raft) = &self.raft else {
             return false;
         };
@@ -140,7 +141,7 @@ impl World {
             > voter_count / 2
     }
 
-    fn check_removal(&mut self, id: u64) {
+    fn check_removal(&mut self, id: MemberId) {
         let Some(raft) = &self.raft else {
             return;
         };
@@ -149,7 +150,7 @@ impl World {
         let remaining = voters.filter(|member| member.id != id).count();
         if is_voter && !self.others_are_quorum(id, remaining) {
             self.record_violation(format!(
-                "voter {id:x} is removed, and the {remaining} others are not a quorum"
+                "voter {id} is removed, and the {remaining} others are not a quorum"
             ));
         }
     }
@@ -165,7 +166,7 @@ impl World {
                 .iter()
                 .any(|member| member.id == *id && !member.learner)
         });
-        let Some(id) = id.filter(|_| is_running && raft.leader != 0) else {
+        let Some(id) = id.filter(|_| is_running && raft.leader != MemberId::NONE) else {
             return;
         };
         let down: Vec<u32> = self

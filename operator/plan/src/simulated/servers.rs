@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use mainstay_ids::{ClusterId, MemberId};
 use mainstay_intent::reason::{self, Cause, Reason};
 use mainstay_intent::{Decision, Intent, Mode, SavedData};
 
@@ -179,14 +180,14 @@ impl World {
         for (name, url) in initial_members {
             let id = 0x100 + self.next_number();
             list.push(Member {
-                id,
+                id: MemberId(id),
                 name,
                 peer_urls: vec![url],
                 ..Member::default()
             });
         }
         let raft = Raft {
-            cluster,
+            cluster: ClusterId(cluster),
             list,
             applied: 10,
             alarms,
@@ -257,7 +258,7 @@ impl World {
             cluster: data.cluster,
             list: vec![member],
             started: [data.id].into(),
-            leader: 0,
+            leader: MemberId::NONE,
             applied: data.applied,
             ..former
         };
@@ -280,28 +281,28 @@ impl World {
         let Some(raft) = &mut self.raft else {
             return;
         };
-        let voters: Vec<u64> = raft
+        let voters: Vec<MemberId> = raft
             .list
             .iter()
             .filter(|member| !member.learner)
             .map(|member| member.id)
             .collect();
-        let running_voters: Vec<u64> = voters
+        let running_voters: Vec<MemberId> = voters
             .iter()
             .copied()
             .filter(|id| active.contains_key(id))
             .collect();
         if running_voters.len() <= voters.len() / 2 {
-            raft.leader = 0;
+            raft.leader = MemberId::NONE;
             return;
         }
         if !running_voters.contains(&raft.leader) {
             raft.term += 1;
-            raft.leader = running_voters.first().copied().unwrap_or(0);
+            raft.leader = running_voters.first().copied().unwrap_or(MemberId::NONE);
         }
         raft.applied += 5;
         let (applied, leader) = (raft.applied, raft.leader);
-        let learners: Vec<u64> = raft
+        let learners: Vec<MemberId> = raft
             .list
             .iter()
             .filter(|member| member.learner)

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
+use mainstay_ids::{ClusterId, MemberId};
 use mainstay_intent::Intent;
 use mainstay_intent::newest::NewestBackup;
 use mainstay_intent::reason::Reason;
@@ -92,8 +93,8 @@ pub struct SimVolume {
 /// The data directory of a member.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Data {
-    pub id: u64,
-    pub cluster: u64,
+    pub id: MemberId,
+    pub cluster: ClusterId,
     pub incarnation: u64,
     /// Whether the member has learned that it was removed.
     pub removed: bool,
@@ -103,13 +104,13 @@ pub struct Data {
 /// The replicated state of the members.
 #[derive(Clone, Debug, Default)]
 pub struct Raft {
-    pub cluster: u64,
+    pub cluster: ClusterId,
     pub list: Vec<Member>,
     /// The ids of members that have started at least once.
-    pub started: BTreeSet<u64>,
+    pub started: BTreeSet<MemberId>,
     pub term: u64,
     /// The id of the leader. 0 without a quorum.
-    pub leader: u64,
+    pub leader: MemberId,
     pub applied: u64,
     pub alarms: BTreeSet<Alarm>,
     pub compacted: i64,
@@ -355,7 +356,7 @@ impl World {
     }
 
     /// The member id of the server at `ordinal`, if it runs as a member of the cluster.
-    pub fn active_member(&self, ordinal: u32) -> Option<u64> {
+    pub fn active_member(&self, ordinal: u32) -> Option<MemberId> {
         let (pod, volume) = (self.pods.get(&ordinal)?, self.volumes.get(&ordinal)?);
         let (raft, data) = (self.raft.as_ref()?, volume.data.as_ref()?);
         let is_listed = raft.list.iter().any(|member| member.id == data.id);
@@ -364,7 +365,7 @@ impl World {
         is_active.then_some(data.id)
     }
 
-    pub fn active_members(&self) -> BTreeMap<u64, u32> {
+    pub fn active_members(&self) -> BTreeMap<MemberId, u32> {
         let ordinals = self.pods.keys();
         ordinals
             .filter_map(|ordinal| Some((self.active_member(*ordinal)?, *ordinal)))
@@ -372,7 +373,9 @@ impl World {
     }
 
     pub fn has_quorum(&self) -> bool {
-        self.raft.as_ref().is_some_and(|raft| raft.leader != 0)
+        self.raft
+            .as_ref()
+            .is_some_and(|raft| raft.leader != MemberId::NONE)
     }
 
     /// Whether a majority of voters still has its data.
@@ -381,8 +384,8 @@ impl World {
             return !self.volumes.values().any(|volume| volume.node_gone);
         };
         let voters = raft.list.iter().filter(|member| !member.learner);
-        let ids: Vec<u64> = voters.map(|member| member.id).collect();
-        let has_data = |id: &&u64| {
+        let ids: Vec<MemberId> = voters.map(|member| member.id).collect();
+        let has_data = |id: &&MemberId| {
             let mut directories = self
                 .volumes
                 .values()

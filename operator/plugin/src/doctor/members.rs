@@ -6,6 +6,7 @@ use std::time::SystemTime;
 use anyhow::{Context as _, Result};
 use futures::future::join_all;
 use mainstay_doctor::{Facts, Finding, Kind, Member, Metrics, Samples, findings};
+use mainstay_ids::MemberId;
 use mainstay_operator_member::probe_port;
 
 use crate::{Target, forward};
@@ -22,7 +23,7 @@ const KINDS: [Kind; 8] = [
     Kind::Refusals,
 ];
 
-async fn sample(name: String, socket: SocketAddr) -> Result<(u64, Member)> {
+async fn sample(name: String, socket: SocketAddr) -> Result<(MemberId, Member)> {
     let read = async || {
         anyhow::Ok(Metrics::new(String::from_utf8(
             probe_port::get(socket, "/metrics").await?.1.into(),

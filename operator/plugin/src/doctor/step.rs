@@ -1,5 +1,6 @@
 //! Describes a step of the planner for users.
 
+use mainstay_ids::MemberId;
 use mainstay_operator_plan::observed::{AlarmKind, Cluster, Leaf, MemberView, Observed, Plane};
 use mainstay_operator_plan::step::{Part, Step, TlsStep};
 
@@ -7,7 +8,7 @@ use mainstay_operator_plan::step::{Part, Step, TlsStep};
 pub fn describe(step: &Step, observed: &Observed) -> String {
     let cluster = &observed.cluster;
     let member = |ordinal: &u32| cluster.member(*ordinal);
-    let by_id = |id: &u64| member_name(observed, *id);
+    let by_id = |id: &MemberId| member_name(observed, *id);
     match step {
         Step::AddFinalizer => "adds its finalizer to the resource".into(),
         Step::Apply(parts) => format!("writes {}", describe_parts(parts, cluster)),
@@ -68,14 +69,14 @@ pub fn describe(step: &Step, observed: &Observed) -> String {
     }
 }
 
-fn member_name(observed: &Observed, id: u64) -> String {
+fn member_name(observed: &Observed, id: MemberId) -> String {
     let members = match &observed.members {
         MemberView::Known(members) => members.list.as_slice(),
         MemberView::Unknown(_) => &[],
     };
     let known = members.iter().find(|member| member.id == id);
     let with_name = known.filter(|member| !member.name.is_empty());
-    with_name.map_or_else(|| format!("{id:x}"), |member| member.name.clone())
+    with_name.map_or_else(|| format!("{id}"), |member| member.name.clone())
 }
 
 fn describe_parts(parts: &[Part], cluster: &Cluster) -> String {

@@ -2,6 +2,8 @@
 
 use std::cmp::Ordering::{Equal, Greater, Less};
 
+use mainstay_ids::ClusterId;
+
 use crate::reason::{self, Cause, Reason};
 use crate::{Intent, Mode};
 
@@ -24,7 +26,7 @@ pub enum Decision {
 /// Describes the data in the data directory.
 #[derive(Clone, Copy, Debug)]
 pub struct SavedData {
-    pub cluster_id: u64,
+    pub cluster_id: ClusterId,
     pub incarnation: u64,
     /// Whether the member was removed from its cluster.
     pub removed: bool,
@@ -80,10 +82,10 @@ impl Intent {
     }
 
     /// Returns an error message if the intent has a cluster id that differs from the given one.
-    pub fn cluster_mismatch(&self, id: u64) -> Option<String> {
+    pub fn cluster_mismatch(&self, id: ClusterId) -> Option<String> {
         let intended_id = self.cluster_id?;
         (intended_id != id).then(|| {
-            format!("the intent is for cluster {intended_id:x}, but the actual cluster is {id:x}")
+            format!("the intent is for cluster {intended_id}, but the actual cluster is {id}")
         })
     }
 }
@@ -95,14 +97,14 @@ mod tests {
     fn decide(mode: Mode, incarnation: u64, saved: Option<SavedData>) -> Decision {
         let intent = Intent {
             mode,
-            cluster_id: Some(7),
+            cluster_id: Some(ClusterId(7)),
             incarnation,
             ..Intent::default()
         };
         intent.decide(saved)
     }
 
-    fn saved(cluster_id: u64, removed: bool) -> Option<SavedData> {
+    fn saved(cluster_id: ClusterId, removed: bool) -> Option<SavedData> {
         Some(SavedData {
             cluster_id,
             incarnation: 2,
@@ -123,12 +125,12 @@ mod tests {
     fn a_held_member_does_not_start_with_or_without_data() {
         let held = Decision::Wait(Cause::Held.with_text(reason::HELD));
         assert_eq!(decide(Mode::Hold, 1, None), held);
-        assert_eq!(decide(Mode::Hold, 2, saved(7, false)), held);
+        assert_eq!(decide(Mode::Hold, 2, saved(ClusterId(7), false)), held);
     }
 
     #[test]
     fn data_is_used_only_if_the_intent_matches_it() {
-        let with_data = |mode, incarnation| decide(mode, incarnation, saved(7, false));
+        let with_data = |mode, incarnation| decide(mode, incarnation, saved(ClusterId(7), false));
         assert_eq!(with_data(Mode::Join, 2), Decision::Start);
         assert_eq!(with_data(Mode::Bootstrap, 2), Decision::Start);
         // A member that was restored is not restored again.
@@ -139,14 +141,15 @@ mod tests {
         for (mode, incarnation) in [(Mode::Bootstrap, 3), (Mode::Restore, 3), (Mode::Join, 1)] {
             assert!(matches!(with_data(mode, incarnation), Decision::Wait(_)));
         }
-        let foreign = decide(Mode::Join, 2, saved(8, false));
+        let foreign = decide(Mode::Join, 2, saved(ClusterId(8), false));
         let reason = "the intent is for cluster 7, but the actual cluster is 8";
         assert_eq!(foreign, Decision::Wait(reason.to_owned().into()));
     }
 
     #[test]
     fn a_removed_member_starts_over_with_the_next_incarnation() {
-        let after_removal = |incarnation| decide(Mode::Join, incarnation, saved(7, true));
+        let after_removal =
+            |incarnation| decide(Mode::Join, incarnation, saved(ClusterId(7), true));
         assert!(matches!(after_removal(2), Decision::Wait(_)));
         assert_eq!(after_removal(3), Decision::StartOver);
     }

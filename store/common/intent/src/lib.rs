@@ -15,6 +15,7 @@ mod revision;
 
 use std::path::{Path, PathBuf};
 
+use mainstay_ids::ClusterId;
 use serde::{Deserialize, Serialize};
 
 pub use decision::{Decision, SavedData};
@@ -27,7 +28,7 @@ pub struct Intent {
     pub mode: Mode,
     #[serde(rename = "clusterID", with = "hexadecimal")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub cluster_id: Option<u64>,
+    pub cluster_id: Option<ClusterId>,
     pub incarnation: u64,
     /// The initial members, in the format of `--initial-cluster`. With `Join`, these are the members of the running cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -86,13 +87,15 @@ mod hexadecimal {
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer, Serializer};
 
-    pub fn serialize<S: Serializer>(id: &Option<u64>, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_str(&format_args!("{:x}", id.unwrap_or_default()))
+    use super::ClusterId;
+
+    pub fn serialize<S: Serializer>(id: &Option<ClusterId>, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_str(&id.unwrap_or_default())
     }
 
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u64>, D::Error> {
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<ClusterId>, D::Error> {
         let id = u64::from_str_radix(&String::deserialize(from)?, 16);
-        id.map(Some)
+        id.map(|id| Some(ClusterId(id)))
             .map_err(|_| D::Error::custom("clusterID must be hexadecimal"))
     }
 }
@@ -113,7 +116,7 @@ mod tests {
         }
         let expected = Intent {
             mode: Mode::ForceNew,
-            cluster_id: Some(0xc7),
+            cluster_id: Some(ClusterId(0xc7)),
             incarnation: 2,
             ..Intent::default()
         };

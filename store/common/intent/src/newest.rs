@@ -2,6 +2,7 @@
 //!
 //! Revisions cannot tell: they cover neither users nor other stores, and a forced start raises them. Positions in the log can.
 
+use mainstay_ids::{ClusterId, MemberId};
 use serde::{Deserialize, Serialize};
 
 /// The last entry of a log, or the last one that a backup contains. Ordered as in Raft: by term, then by index.
@@ -41,16 +42,16 @@ pub struct BackupState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BackupSource {
     /// A file lists the members, but not the id of their cluster.
-    Members(Vec<u64>),
-    Cluster(u64),
+    Members(Vec<MemberId>),
+    Cluster(ClusterId),
 }
 
 /// The member from whose data a recovery would continue.
 #[derive(Clone, Copy, Debug)]
 pub struct Survivor<'a> {
     pub name: &'a str,
-    pub id: u64,
-    pub cluster: u64,
+    pub id: MemberId,
+    pub cluster: ClusterId,
     pub log: Option<LogEnd>,
 }
 
@@ -132,8 +133,8 @@ mod tests {
     fn survivor(log: Option<LogEnd>) -> Survivor<'static> {
         Survivor {
             name: "db-2",
-            id: 2,
-            cluster: 7,
+            id: MemberId(2),
+            cluster: ClusterId(7),
             log,
         }
     }
@@ -148,10 +149,16 @@ mod tests {
             (end(2, 5), end(2, 5), false),
             (end(2, 100), end(3, 90), false),
         ] {
-            for source in [BackupSource::Members(vec![1, 2]), BackupSource::Cluster(7)] {
+            for source in [
+                BackupSource::Members(vec![MemberId(1), MemberId(2)]),
+                BackupSource::Cluster(ClusterId(7)),
+            ] {
                 assert_eq!(is_older(source, saved, own), expected, "{saved:?} {own:?}");
             }
-            for source in [BackupSource::Members(vec![1, 3]), BackupSource::Cluster(8)] {
+            for source in [
+                BackupSource::Members(vec![MemberId(1), MemberId(3)]),
+                BackupSource::Cluster(ClusterId(8)),
+            ] {
                 assert!(!is_older(source, saved, own), "{saved:?} {own:?}");
             }
         }

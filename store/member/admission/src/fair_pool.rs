@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use mainstay_ids::StoreId;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -14,7 +15,7 @@ use tokio::sync::oneshot;
 pub enum Owner {
     /// The clients of the default store.
     Host,
-    Store(u64),
+    Store(StoreId),
 }
 
 /// The place of a waiter in the queue of its owner.

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use mainstay_apply::EndedLease;
+use mainstay_ids::StoreId;
 use parking_lot::Mutex;
 
 pub(crate) use self::line::{Line, Scope};
@@ -24,7 +25,7 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 pub enum AuditPart {
     Main,
     /// Of the store with this id, which has had its share of the day.
-    Busy(u64),
+    Busy(StoreId),
 }
 
 /// Requests only add to a buffer. The server calls [`AuditLog::write_to`] on a thread of its own.
@@ -39,9 +40,9 @@ pub struct AuditLog {
 struct Queue {
     texts: HashMap<AuditPart, Vec<u8>>,
     bytes: usize,
-    daily_bytes: HashMap<u64, usize>,
+    daily_bytes: HashMap<StoreId, usize>,
     day_began: Option<Instant>,
-    bytes_by_store: HashMap<u64, usize>,
+    bytes_by_store: HashMap<StoreId, usize>,
     sequence: u64,
     /// The lost lines that a later line has counted.
     reported: u64,
@@ -137,21 +138,21 @@ fn a_flood_leaves_room_for_other_stores_and_the_next_line_counts_the_loss() {
         request: Some("x".repeat(bytes)),
         ..Line::default()
     };
-    (0..10).for_each(|_| log.add(&line(1, 1 << 20)));
-    log.add(&line(2, 1));
+    (0..10).for_each(|_| log.add(&line(StoreId(1), 1 << 20)));
+    log.add(&line(StoreId(2), 1));
     assert_eq!(log.lost_lines.load(Relaxed), 6);
     assert!(
         log.write_to(|_, _| Err(io::ErrorKind::StorageFull.into()))
             .is_err()
     );
-    log.add(&line(2, 1));
+    log.add(&line(StoreId(2), 1));
     let mut file = Vec::new();
     log.write_to(|_, text| file.write_all(text)).unwrap();
     assert!(file.ends_with(b",\"lost\":11,\"sequence\":12}\n"));
 
     let mut parts = Vec::new();
     for store in [1, 1, 1, 1, 2] {
-        log.add(&line(store, 3 << 20));
+        log.add(&line(StoreId(store), 3 << 20));
         log.write_to(|part, _| {
             parts.push(part);
             Ok(())
@@ -160,6 +161,10 @@ fn a_flood_leaves_room_for_other_stores_and_the_next_line_counts_the_loss() {
     }
     assert_eq!(
         parts[2..],
-        [AuditPart::Main, AuditPart::Busy(1), AuditPart::Main]
+        [
+            AuditPart::Main,
+            AuditPart::Busy(StoreId(1)),
+            AuditPart::Main
+        ]
     );
 }

@@ -6,8 +6,8 @@ use mainstay_raft::Node;
 /// A header with this revision.
 pub fn at(node: &Node, revision: i64) -> ResponseHeader {
     ResponseHeader {
-        cluster_id: node.cluster_id(),
-        member_id: node.member_id(),
+        cluster_id: node.cluster_id().0,
+        member_id: node.member_id().0,
         revision,
         raft_term: node.term(),
     }

@@ -45,7 +45,7 @@ pub async fn enforce_index_limit(context: Arc<Context>) {
         }
         let request = AlarmRequest {
             action: AlarmAction::Activate.into(),
-            member_id: context.node.member_id(),
+            member_id: context.node.member_id().0,
             alarm,
         };
         // Without a leader this fails, and the next check tries again.

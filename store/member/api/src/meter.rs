@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
+use mainstay_ids::StoreId;
 use mainstay_proto::admin::Load;
 use parking_lot::{Mutex, RwLock};
 
@@ -24,7 +25,7 @@ pub struct Meter {
 
 pub struct Sample {
     /// `None` for all stores.
-    pub store: Option<u64>,
+    pub store: Option<StoreId>,
     pub table: Mutex<Table>,
 }
 

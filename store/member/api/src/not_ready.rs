@@ -128,6 +128,7 @@ async fn respond(request: &Request<()>, state: &NotReady) -> Response<Body> {
 #[cfg(test)]
 mod tests {
     use http_body_util::BodyExt as _;
+    use mainstay_ids::{ClusterId, MemberId};
 
     use super::*;
 
@@ -135,8 +136,8 @@ mod tests {
         let request = Request::get(path).body(()).unwrap();
         let member = InactiveMember {
             name: "m".to_owned(),
-            member: 10,
-            cluster: 11,
+            member: MemberId(10),
+            cluster: ClusterId(11),
             log_end: Some((3, 7)),
             incarnation: 2,
         };

@@ -187,7 +187,7 @@ impl Api {
         }
         // Even the idle connections of a store count for that store, so that they displace no others.
         if let Some(slot) = info.slot.as_ref().filter(|_| !context.tenant.is_default()) {
-            slot.activate_for(Some(context.tenant.id));
+            slot.activate_for(Some(context.tenant.id.0));
         }
         let executor = ConnectionExecutor {
             connection: connection.clone(),

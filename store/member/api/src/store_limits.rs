@@ -8,6 +8,7 @@ use mainstay_admission::limits::STREAM_BYTES;
 use mainstay_admission::memory::CONNECTION_BYTES;
 use mainstay_admission::{StoreLimit, limit};
 use mainstay_apply::Tenant;
+use mainstay_ids::StoreId;
 use mainstay_proto::etcdserverpb::{AlarmMember, AlarmType};
 use tokio::time::sleep;
 
@@ -137,7 +138,7 @@ impl Context {
 
 /// Logs when a store reaches a limit, and when that ends. Runs until the member stops.
 pub async fn log_store_limits(context: Arc<Context>) {
-    let mut logged: BTreeMap<u64, BTreeSet<StoreLimit>> = BTreeMap::new();
+    let mut logged: BTreeMap<StoreId, BTreeSet<StoreLimit>> = BTreeMap::new();
     loop {
         sleep(CHECK_INTERVAL).await;
         let (tenants, limits) = (

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use mainstay_ids::MemberId;
 use mainstay_mvcc::{Batch, Store};
 use mainstay_proto::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmType, alarm_request::AlarmAction,
@@ -17,7 +18,7 @@ const ALARMS_MAX: usize = 4096;
 /// The active alarms, sorted by type and member.
 #[derive(Debug, Default)]
 pub(crate) struct Alarms {
-    active: BTreeSet<(i32, u64)>,
+    active: BTreeSet<(i32, MemberId)>,
     changed: bool,
 }
 
@@ -25,14 +26,14 @@ pub(crate) fn apply(
     context: &mut Context<'_, '_, '_>,
     request: &AlarmRequest,
 ) -> Result<Outcome, Failure> {
-    let (kind, member) = (request.alarm, request.member_id);
+    let (kind, member) = (request.alarm, MemberId(request.member_id));
     let alarms = match AlarmAction::try_from(request.action) {
         Ok(AlarmAction::Get) => context.alarms.of_type(kind),
         Ok(AlarmAction::Activate) if kind == AlarmType::None as i32 => Vec::new(),
         Ok(AlarmAction::Activate) => {
             context.alarms.raise(context.batch, kind, member)?;
             vec![AlarmMember {
-                member_id: member,
+                member_id: member.0,
                 alarm: kind,
             }]
         }
@@ -58,7 +59,7 @@ impl Alarms {
     pub(crate) fn is_active(&self, kind: AlarmType) -> bool {
         let kind = kind as i32;
         self.active
-            .range((kind, 0)..=(kind, u64::MAX))
+            .range((kind, MemberId::NONE)..=(kind, MemberId(u64::MAX)))
             .next()
             .is_some()
     }
@@ -68,7 +69,7 @@ impl Alarms {
         &mut self,
         batch: &mut Batch<'_>,
         kind: i32,
-        member: u64,
+        member: MemberId,
     ) -> Result<(), ApplyError> {
         if self.active.contains(&(kind, member)) {
             return Ok(());
@@ -85,7 +86,7 @@ impl Alarms {
 
     /// Deactivates the alarm with exactly this type and member; member 0 is not a wildcard. Returns
     /// the deactivated alarm.
-    fn clear(&mut self, batch: &mut Batch<'_>, kind: i32, member: u64) -> Vec<AlarmMember> {
+    fn clear(&mut self, batch: &mut Batch<'_>, kind: i32, member: MemberId) -> Vec<AlarmMember> {
         if !self.active.remove(&(kind, member)) {
             return Vec::new();
         }
@@ -93,7 +94,7 @@ impl Alarms {
         changes::log_alarm(kind, member, false);
         self.changed = true;
         vec![AlarmMember {
-            member_id: member,
+            member_id: member.0,
             alarm: kind,
         }]
     }
@@ -106,7 +107,10 @@ impl Alarms {
     }
 
     pub(crate) fn list(&self) -> Vec<AlarmMember> {
-        let to_proto = |&(alarm, member_id): &(i32, u64)| AlarmMember { member_id, alarm };
+        let to_proto = |&(alarm, member_id): &(i32, MemberId)| AlarmMember {
+            member_id: member_id.0,
+            alarm,
+        };
         self.active.iter().map(to_proto).collect()
     }
 

@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
 
+use mainstay_ids::MemberId;
 use mainstay_mvcc::Store;
 use mainstay_proto::{etcdserverpb::AlarmMember, peer::Membership};
 
@@ -35,8 +36,8 @@ struct Tables {
     /// Whether the leases of all stores expire on this member.
     is_leading: bool,
     membership: Arc<Membership>,
-    removed_ids: Arc<HashMap<u64, RemovedBy>>,
-    attributes: HashMap<u64, Attributes>,
+    removed_ids: Arc<HashMap<MemberId, RemovedBy>>,
+    attributes: HashMap<MemberId, Attributes>,
     member_changes: u64,
     cluster_version: Option<String>,
     downgrade_target: Option<String>,
@@ -90,7 +91,7 @@ impl AppliedState {
     }
 
     /// Whether a member with this id was removed. A removed id is never used again.
-    pub fn is_removed(&self, member: u64) -> bool {
+    pub fn is_removed(&self, member: MemberId) -> bool {
         self.removed_by(member).is_some()
     }
 
@@ -98,12 +99,12 @@ impl AppliedState {
         !self.0.tables.read().removed_ids.is_empty()
     }
 
-    pub fn removed_by(&self, member: u64) -> Option<RemovedBy> {
+    pub fn removed_by(&self, member: MemberId) -> Option<RemovedBy> {
         self.0.tables.read().removed_ids.get(&member).copied()
     }
 
     /// The attributes that `member` has published; `None` before the first start of that member.
-    pub fn attributes(&self, member: u64) -> Option<Attributes> {
+    pub fn attributes(&self, member: MemberId) -> Option<Attributes> {
         self.0.tables.read().attributes.get(&member).cloned()
     }
 
@@ -119,13 +120,17 @@ impl AppliedState {
             .attributes
             .iter()
             .filter(|(_, it)| it.is_founding_mark());
-        marks.map(|(mark, _)| *mark).collect()
+        marks.map(|(mark, _)| mark.0).collect()
     }
 
     /// Whether `member` is in the applied membership, or was removed from it.
-    pub fn has_had(&self, member: u64) -> bool {
+    pub fn has_had(&self, member: MemberId) -> bool {
         let tables = self.0.tables.read();
-        tables.membership.nodes.iter().any(|node| node.id == member)
+        tables
+            .membership
+            .nodes
+            .iter()
+            .any(|node| node.id == member.0)
             || tables.removed_ids.contains_key(&member)
     }
 
@@ -170,7 +175,7 @@ impl AppliedState {
 
     /// Waits until the removal of a member is applied. Unlike [`AppliedState::wait_until`], it does not
     /// wake the calling thread for every commit.
-    pub async fn wait_until_removed(&self, member: u64) {
+    pub async fn wait_until_removed(&self, member: MemberId) {
         let mut changes = self.0.membership_changed.subscribe();
         while !self.is_removed(member) && changes.changed().await.is_ok() {}
     }
@@ -215,7 +220,7 @@ impl AppliedState {
     pub(crate) fn set_membership(
         &self,
         membership: Arc<Membership>,
-        removed_ids: Arc<HashMap<u64, RemovedBy>>,
+        removed_ids: Arc<HashMap<MemberId, RemovedBy>>,
     ) {
         let mut tables = self.0.tables.write();
         tables.membership = membership;
@@ -224,7 +229,7 @@ impl AppliedState {
         self.0.membership_changed.send_replace(());
     }
 
-    pub(crate) fn set_attributes(&self, attributes: HashMap<u64, Attributes>) {
+    pub(crate) fn set_attributes(&self, attributes: HashMap<MemberId, Attributes>) {
         let mut tables = self.0.tables.write();
         tables.attributes = attributes;
         tables.member_changes += 1;

@@ -3,6 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
+use mainstay_ids::{MemberId, StoreId};
 use mainstay_mvcc::{Change, DEFAULT_STORE, Store, Writer, work};
 use mainstay_proto::entry::command::Body;
 use mainstay_threads::{assert_not_consensus_thread, wake_together};
@@ -30,7 +31,7 @@ const COMMIT_WORK_MAX: u64 = 16 << 20;
 #[derive(Debug, Clone)]
 pub struct ApplyOptions {
     /// The id of this member. The applier replies only to requests that this member received.
-    pub member_id: u64,
+    pub member_id: MemberId,
     /// Quota in logical bytes (`docs/internals/formats.md#the-format-of-the-store`). As in etcd, 0 means 2 GiB and a
     /// negative value means no quota. This option is used only for entries without a quota of their
     /// own. Normally an entry contains the proposer's quota, so that all members get the same
@@ -45,7 +46,7 @@ pub struct ApplyOptions {
 
 /// Applies entries and owns the only writer of each store. After an error the member must stop.
 pub struct Applier {
-    member_id: u64,
+    member_id: MemberId,
     pub(crate) quota: Quota,
     pub(crate) long_delete_keys: u64,
     pub(crate) tenant_options: TenantOptions,
@@ -235,7 +236,7 @@ impl Applier {
 
     fn commit_some(
         &mut self,
-        store: u64,
+        store: StoreId,
         entries: &mut impl Iterator<Item = DecodedEntry>,
         requests: &mut RequestCounts,
     ) -> Result<(), Error> {
@@ -349,7 +350,7 @@ impl Applier {
     /// of that write. Waiters come last: a client that gets a reply must be able to read all effects.
     pub(crate) fn publish(
         &mut self,
-        store: u64,
+        store: StoreId,
         revision: i64,
         changes: Vec<Change>,
         replies: Vec<(u64, Reply)>,

@@ -5,6 +5,7 @@
 //! again. The field `index` shows which lines describe the same change.
 
 use mainstay_auth::Caller;
+use mainstay_ids::MemberId;
 use mainstay_proto::authpb::permission::Type;
 use mainstay_proto::entry::command::Body;
 use mainstay_proto::etcdserverpb::AlarmType;
@@ -63,9 +64,9 @@ pub(crate) fn log_auth(index: u64, caller: &Caller, body: &Body) {
     }
 }
 
-pub(crate) fn log_alarm(kind: i32, member: u64, is_active: bool) {
+pub(crate) fn log_alarm(kind: i32, member: MemberId, is_active: bool) {
     let alarm = AlarmType::try_from(kind).map_or("unknown", |kind| kind.as_str_name());
-    let member = format!("{member:x}");
+    let member = member.to_string();
     if is_active {
         warn!(alarm, member, "alarm raised");
     } else {
@@ -78,7 +79,7 @@ pub(crate) fn log_members(index: u64, old: &Membership, new: &Membership) {
     for node in &new.nodes {
         let (member, urls) = (format!("{:x}", node.id), node.peer_urls.join(","));
         let learner = is_learner(new, node);
-        let Some(before) = find(old, node.id) else {
+        let Some(before) = find(old, MemberId(node.id)) else {
             info!(index, member, urls, learner, "added member");
             continue;
         };
@@ -89,14 +90,18 @@ pub(crate) fn log_members(index: u64, old: &Membership, new: &Membership) {
             info!(index, member, "promote member");
         }
     }
-    for node in old.nodes.iter().filter(|node| find(new, node.id).is_none()) {
+    for node in old
+        .nodes
+        .iter()
+        .filter(|node| find(new, MemberId(node.id)).is_none())
+    {
         let (member, urls) = (format!("{:x}", node.id), node.peer_urls.join(","));
         info!(index, member, urls, "removed member");
     }
 }
 
-fn find(membership: &Membership, id: u64) -> Option<&Node> {
-    membership.nodes.iter().find(|node| node.id == id)
+fn find(membership: &Membership, id: MemberId) -> Option<&Node> {
+    membership.nodes.iter().find(|node| node.id == id.0)
 }
 
 /// Whether clients see the member as a learner.

@@ -1,6 +1,7 @@
 //! Applies one command to the batch of its store.
 
 use mainstay_auth::{AuthUpdate, Caller};
+use mainstay_ids::StoreId;
 use mainstay_lease::LeaseUpdate;
 use mainstay_mvcc::{Batch, work};
 use mainstay_proto::admin::Stamp;
@@ -108,7 +109,7 @@ impl BatchContext<'_> {
 /// Only the default store has commands for the cluster. It must keep out the clients of the other stores.
 fn check_scope(
     tenants: &Tenants,
-    store: u64,
+    store: StoreId,
     is_stranger: bool,
     body: &Body,
 ) -> Result<(), Failure> {

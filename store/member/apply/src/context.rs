@@ -1,6 +1,7 @@
 //! The state that one command can read and change.
 
 use mainstay_auth::AuthUpdate;
+use mainstay_ids::MemberId;
 use mainstay_lease::LeaseUpdate;
 use mainstay_mvcc::Batch;
 use mainstay_proto::etcdserverpb::ResponseHeader;
@@ -15,7 +16,7 @@ pub(crate) struct Context<'c, 'w, 'l> {
     pub auth: &'c mut AuthUpdate<'l>,
     pub reads: ResponseReads,
     /// The member that received the request.
-    pub proposer: u64,
+    pub proposer: MemberId,
     /// Term and index of the entry.
     pub term: u64,
     pub index: u64,

@@ -181,6 +181,7 @@ fn command(f: &mut Formatter<'_>, command: &DecodedCommand) -> fmt::Result {
 #[cfg(test)]
 mod tests {
     use mainstay_auth::Caller;
+    use mainstay_ids::MemberId;
     use mainstay_proto::entry::UserAdd;
     use mainstay_proto::etcdserverpb::RequestOp;
 
@@ -190,7 +191,9 @@ mod tests {
         let entry = |body| CommittedEntry {
             term: 1,
             index: 1,
-            payload: EntryPayload::Command(entry::encode(1, 1, Caller::Member, 0, body).unwrap()),
+            payload: EntryPayload::Command(
+                entry::encode(MemberId(1), 1, Caller::Member, 0, body).unwrap(),
+            ),
         };
         let entries: Vec<_> = bodies.into_iter().map(entry).collect();
         Entries(&entries).to_string()

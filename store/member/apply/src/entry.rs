@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use mainstay_auth::Caller;
+use mainstay_ids::{MemberId, StoreId};
 use mainstay_mvcc::{DEFAULT_STORE, Format};
 use mainstay_proto::{
     entry::{
@@ -51,7 +52,7 @@ pub const TXN_DEPTH_MAX: usize = 40;
 /// `quota` is the quota of the proposer; 0 and negative values have the same meaning as in
 /// [`crate::ApplyOptions`]. All members use this quota for this command.
 pub fn encode(
-    proposer: u64,
+    proposer: MemberId,
     request_number: u64,
     caller: Caller,
     quota: i64,
@@ -62,8 +63,8 @@ pub fn encode(
 
 /// Like [`encode`], for the store with this id.
 pub fn encode_for(
-    store: u64,
-    proposer: u64,
+    store: StoreId,
+    proposer: MemberId,
     request_number: u64,
     caller: Caller,
     quota: i64,
@@ -76,8 +77,8 @@ pub fn encode_for(
     }
     let command = Command {
         format: format_of(store, &body) as u32,
-        store,
-        proposer,
+        store: store.0,
+        proposer: proposer.0,
         request: request_number,
         origin: origin(caller),
         quota: quota::for_entry(quota),
@@ -87,7 +88,7 @@ pub fn encode_for(
 }
 
 /// An older release would ignore the fields that it does not know, such as the id of the store.
-fn format_of(store: u64, body: &Body) -> Format {
+fn format_of(store: StoreId, body: &Body) -> Format {
     match body {
         Body::Replay(_) => Format::Standbys,
         Body::StoreChange(request) => match request.change {
@@ -210,7 +211,7 @@ impl DecodedEntries {
 }
 
 impl DecodedEntry {
-    pub fn store(&self) -> u64 {
+    pub fn store(&self) -> StoreId {
         match &self.payload {
             Payload::Command(command) => command.store,
             Payload::Blank | Payload::Membership(_) => DEFAULT_STORE,
@@ -257,13 +258,13 @@ pub(crate) struct DecodedCommand {
     /// Whether a request waits for the reply on this member. Otherwise apply reads nothing that only the reply needs.
     pub is_awaited: bool,
     /// The member that received the request.
-    pub proposer: u64,
+    pub proposer: MemberId,
     /// The number that the proposer gave to the request.
     pub request_number: u64,
     pub caller: Caller,
     /// `None` if the entry has no quota.
     pub quota: Option<Quota>,
-    pub store: u64,
+    pub store: StoreId,
     pub body: Body,
 }
 
@@ -290,11 +291,11 @@ pub(crate) fn decode(index: u64, bytes: &Bytes) -> Result<DecodedCommand, Error>
     let body = body.ok_or(Error::UnknownCommand { index })?;
     Ok(DecodedCommand {
         is_awaited: false,
-        proposer,
+        proposer: MemberId(proposer),
         request_number,
         caller: caller(origin),
         quota: (quota != 0).then(|| Quota::new(quota)),
-        store,
+        store: StoreId(store),
         body,
     })
 }
@@ -324,11 +325,17 @@ mod tests {
 
     #[test]
     fn the_deepest_txn_that_can_be_proposed_can_be_decoded() {
-        let deepest = encode(1, 2, Caller::Member, 0, Body::Txn(nested(TXN_DEPTH_MAX)))
-            .expect("within the limit");
+        let deepest = encode(
+            MemberId(1),
+            2,
+            Caller::Member,
+            0,
+            Body::Txn(nested(TXN_DEPTH_MAX)),
+        )
+        .expect("within the limit");
         assert!(decode(9, &deepest).is_ok());
         let deeper = encode(
-            1,
+            MemberId(1),
             2,
             Caller::Member,
             0,
@@ -341,7 +348,13 @@ mod tests {
     #[test]
     fn a_stored_stamp_may_follow_a_list_of_alarms() {
         let stamp = Body::Stamp(mainstay_proto::admin::Stamp { id: 7, number: 8 });
-        let list = encode(1, 2, Caller::Member, 0, Body::Alarm(Default::default()));
+        let list = encode(
+            MemberId(1),
+            2,
+            Caller::Member,
+            0,
+            Body::Alarm(Default::default()),
+        );
         let mut bytes = list.unwrap().to_vec();
         stamp.encode(&mut bytes);
         assert_eq!(decode(9, &bytes.into()).unwrap().body, stamp);
@@ -359,15 +372,21 @@ mod tests {
         ];
         for caller in callers {
             let body = Body::Put(PutRequest::default());
-            let bytes = encode(1, 2, caller.clone(), 0, body).expect("a command");
+            let bytes = encode(MemberId(1), 2, caller.clone(), 0, body).expect("a command");
             assert_eq!(decode(9, &bytes).expect("valid bytes").caller, caller);
         }
     }
 
     #[test]
     fn an_entry_that_cannot_be_decoded_is_an_error() {
-        let good =
-            encode(1, 2, Caller::Member, 0, Body::Put(PutRequest::default())).expect("a put");
+        let good = encode(
+            MemberId(1),
+            2,
+            Caller::Member,
+            0,
+            Body::Put(PutRequest::default()),
+        )
+        .expect("a put");
         assert!(decode(9, &good).is_ok());
         let truncated = good.slice(..good.len() - 1);
         assert!(matches!(

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use mainstay_ids::MemberId;
 use mainstay_mvcc::{Options, Store};
 use shuttle::{
     Config, Runner,
@@ -50,12 +51,12 @@ fn the_last_entry_wakes_all_waiters() {
             block_on(by_state.wait_until(has_version));
         });
         let by_id = applied_state.clone();
-        let third = thread::spawn(move || block_on(by_id.wait_until_removed(7)));
+        let third = thread::spawn(move || block_on(by_id.wait_until_removed(MemberId(7))));
         for index in 1..=3 {
             if index == 3 {
                 applied_state.set_membership(
                     Arc::default(),
-                    Arc::new([(7, crate::RemovedBy::Quorum)].into()),
+                    Arc::new([(MemberId(7), crate::RemovedBy::Quorum)].into()),
                 );
                 applied_state.set_versions(Some("3.7".to_owned()), None);
             }

@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use mainstay_ids::MemberId;
 use mainstay_mvcc::{Batch, Store};
 use mainstay_proto::entry::{ClusterVersion, Downgrade, Publish};
 use mainstay_proto::peer::Membership;
@@ -27,8 +28,8 @@ pub enum RemovedBy {
 #[derive(Debug, Default)]
 pub(crate) struct Members {
     membership: Arc<Membership>,
-    removed_ids: Arc<HashMap<u64, RemovedBy>>,
-    attributes: HashMap<u64, Attributes>,
+    removed_ids: Arc<HashMap<MemberId, RemovedBy>>,
+    attributes: HashMap<MemberId, Attributes>,
     cluster_version: Option<String>,
     downgrade_target: Option<String>,
     changed: bool,
@@ -41,7 +42,7 @@ pub(crate) fn set_attributes(
 ) -> Result<Outcome, Failure> {
     // A member can be removed after it has sent this request. Then its attributes must not appear in
     // the member list again.
-    if members.removed_ids.contains_key(&request.member) {
+    if members.removed_ids.contains_key(&MemberId(request.member)) {
         return Ok(Outcome::Done);
     }
     let (key, value) = rows::member(request);
@@ -135,11 +136,12 @@ impl Members {
             if remaining_ids.contains(&node.id) {
                 continue;
             }
-            batch.put_meta(rows::removed_key(node.id), Some(Bytes::new()));
-            batch.put_meta(rows::split_off_key(node.id), is_forced.then(Bytes::new));
-            batch.put_meta(rows::member_key(node.id), None);
-            Arc::make_mut(&mut self.removed_ids).insert(node.id, by);
-            self.attributes.remove(&node.id);
+            let id = MemberId(node.id);
+            batch.put_meta(rows::removed_key(id), Some(Bytes::new()));
+            batch.put_meta(rows::split_off_key(id), is_forced.then(Bytes::new));
+            batch.put_meta(rows::member_key(id), None);
+            Arc::make_mut(&mut self.removed_ids).insert(id, by);
+            self.attributes.remove(&id);
         }
         changes::log_members(index, &self.membership, &new_membership);
         self.membership = Arc::new(new_membership);
@@ -166,7 +168,7 @@ impl Members {
             client_urls,
         } = published;
         self.attributes
-            .insert(member, Attributes { name, client_urls });
+            .insert(MemberId(member), Attributes { name, client_urls });
     }
 }
 

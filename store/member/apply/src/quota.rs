@@ -1,5 +1,6 @@
 //! The quota, and the commands that active alarms forbid.
 
+use mainstay_ids::StoreId;
 use mainstay_proto::{
     entry::command::Body,
     etcdserverpb::{AlarmType, PutRequest, RequestOp, TxnRequest, request_op::Request},
@@ -56,7 +57,7 @@ pub(crate) struct Space {
 
 impl Space {
     /// The caller must subtract the bytes of this store from `bytes_of_others`.
-    pub(crate) fn of(writers: &Writers, store: u64) -> Space {
+    pub(crate) fn of(writers: &Writers, store: StoreId) -> Space {
         let other = writers.others.get(&store);
         let is_active = |alarm| other.is_some() && writers.default.alarms.is_active(alarm);
         Space {

@@ -1,5 +1,6 @@
 //! Raises revisions after writes may have been lost, so that no revision is used twice.
 
+use mainstay_ids::StoreId;
 use mainstay_mvcc::Format;
 use mainstay_proto::entry::RaiseRevisions;
 
@@ -17,7 +18,7 @@ impl Applier {
                 .stores
                 .iter()
                 .zip(&raise.revisions)
-                .find(|(store, _)| **store == id);
+                .find(|(store, _)| **store == id.0);
             self.raise_revision(
                 id,
                 listed
@@ -34,7 +35,7 @@ impl Applier {
     }
 
     /// Keeps the applied position, and changes nothing when a restart repeats it.
-    pub(crate) fn raise_revision(&mut self, id: u64, revision: i64) -> Result<(), Failure> {
+    pub(crate) fn raise_revision(&mut self, id: StoreId, revision: i64) -> Result<(), Failure> {
         let Some(target) = self.writers.serving(id) else {
             return Ok(());
         };

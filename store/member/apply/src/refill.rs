@@ -1,5 +1,6 @@
 //! Fills the default store anew while it is a standby. The backup is first loaded as another store with the name `default`.
 
+use mainstay_ids::{MemberId, StoreId};
 use mainstay_mvcc::DEFAULT_STORE;
 use mainstay_proto::admin::{StandbyState, StoreSettings, standby_state::Phase};
 use mainstay_proto::entry::StoreRow;
@@ -28,7 +29,7 @@ impl Tenants {
     pub fn check_refill(&self, standby: &Tenant) -> Result<(), StoreRefusal> {
         let has_neighbours = || {
             self.all()
-                .any(|other| !other.is_default() && other.id < REFILL_IDS)
+                .any(|other| !other.is_default() && other.id < StoreId(REFILL_IDS))
         };
         if standby.standby().phase() != Phase::Following
             || (standby.is_default() && has_neighbours())
@@ -43,7 +44,7 @@ impl Applier {
     pub(crate) fn refill_row(
         &self,
         index: u64,
-        restored_by: u64,
+        restored_by: MemberId,
     ) -> Result<StoreRow, StoreRefusal> {
         self.tenants.check_refill(&self.tenants.default)?;
         Ok(StoreRow {
@@ -53,13 +54,13 @@ impl Applier {
                 ..StoreSettings::default()
             }),
             version: 0,
-            restored_by,
+            restored_by: restored_by.0,
         })
     }
 
     pub(crate) fn finish_refill(
         &mut self,
-        id: u64,
+        id: StoreId,
         applied: &AppliedPosition,
     ) -> Result<Outcome, Failure> {
         self.tenants.check_refill(&self.tenants.default)?;

@@ -2,6 +2,7 @@
 //! these rows too.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use mainstay_ids::{MemberId, StoreId};
 use mainstay_proto::admin::{Stamp, StandbyState};
 use mainstay_proto::entry::{Publish, StoreRow};
 use prost::Message;
@@ -29,61 +30,64 @@ pub const LAST_STORE: &[u8] = b"last_store";
 const STANDBYS: &[u8] = b"standby/";
 
 /// Key of an alarm's row.
-pub fn alarm_key(kind: i32, member: u64) -> Bytes {
+pub fn alarm_key(kind: i32, member: MemberId) -> Bytes {
     let mut key = BytesMut::with_capacity(ALARMS.len() + 12);
     key.put_slice(ALARMS);
     key.put_i32(kind);
-    key.put_u64(member);
+    key.put_u64(member.0);
     key.freeze()
 }
 
 /// Type and member from the key of an alarm's row.
-pub fn alarm_of(key: &[u8]) -> Result<(i32, u64), Error> {
+pub fn alarm_of(key: &[u8]) -> Result<(i32, MemberId), Error> {
     let read = || {
         let (kind, member) = key.strip_prefix(ALARMS)?.split_first_chunk::<4>()?;
         let member = <[u8; 8]>::try_from(member).ok()?;
-        Some((i32::from_be_bytes(*kind), u64::from_be_bytes(member)))
+        Some((
+            i32::from_be_bytes(*kind),
+            MemberId(u64::from_be_bytes(member)),
+        ))
     };
     read().ok_or_else(|| corrupt(format!("alarm record {key:02x?} cannot be read")))
 }
 
 /// Key and value of a member's row.
 pub fn member(published: &Publish) -> (Bytes, Bytes) {
-    let key = member_key(published.member);
+    let key = member_key(MemberId(published.member));
     (key, published.encode_to_vec().into())
 }
 
 /// Key of a member's row.
-pub fn member_key(id: u64) -> Bytes {
-    key_with_id(MEMBERS, id)
+pub fn member_key(id: MemberId) -> Bytes {
+    key_with_id(MEMBERS, id.0)
 }
 
 /// Key of the row of a removed member.
-pub fn removed_key(id: u64) -> Bytes {
-    key_with_id(REMOVED, id)
+pub fn removed_key(id: MemberId) -> Bytes {
+    key_with_id(REMOVED, id.0)
 }
 
-pub(crate) fn split_off_key(id: u64) -> Bytes {
-    key_with_id(SPLIT_OFF, id)
+pub(crate) fn split_off_key(id: MemberId) -> Bytes {
+    key_with_id(SPLIT_OFF, id.0)
 }
 
 /// The member id from the key of a removed member's row.
-pub fn removed_of(key: &[u8]) -> Result<u64, Error> {
+pub fn removed_of(key: &[u8]) -> Result<MemberId, Error> {
     let id = key.strip_prefix(REMOVED);
     let id = id.and_then(|id| <[u8; 8]>::try_from(id).ok());
     let id = id.ok_or_else(|| corrupt(format!("removal record {key:02x?} cannot be read")))?;
-    Ok(u64::from_be_bytes(id))
+    Ok(MemberId(u64::from_be_bytes(id)))
 }
 
-pub(crate) fn store_key(id: u64) -> Bytes {
-    key_with_id(STORES, id)
+pub(crate) fn store_key(id: StoreId) -> Bytes {
+    key_with_id(STORES, id.0)
 }
 
 /// The row of a store, and that of the highest id.
-pub fn store(row: &StoreRow, last_id: u64) -> [(Bytes, Bytes); 2] {
+pub fn store(row: &StoreRow, last_id: StoreId) -> [(Bytes, Bytes); 2] {
     [
-        (store_key(row.id), row.encode_to_vec().into()),
-        (Bytes::from_static(LAST_STORE), key_with_id(&[], last_id)),
+        (store_key(StoreId(row.id)), row.encode_to_vec().into()),
+        (Bytes::from_static(LAST_STORE), key_with_id(&[], last_id.0)),
     ]
 }
 
@@ -92,11 +96,11 @@ pub fn store_of(key: &[u8], value: Bytes) -> Result<StoreRow, Error> {
     StoreRow::decode(value).map_err(|error| corrupt(format!("store record {key:02x?}: {error}")))
 }
 
-pub fn standby_key(store: u64) -> Bytes {
-    key_with_id(STANDBYS, store)
+pub fn standby_key(store: StoreId) -> Bytes {
+    key_with_id(STANDBYS, store.0)
 }
 
-pub fn standby(store: u64, state: &StandbyState) -> (Bytes, Bytes) {
+pub fn standby(store: StoreId, state: &StandbyState) -> (Bytes, Bytes) {
     (standby_key(store), state.encode_to_vec().into())
 }
 
@@ -107,8 +111,8 @@ pub fn standby_of(value: Option<Bytes>) -> Result<StandbyState, Error> {
 }
 
 /// Decodes the row [`LAST_STORE`].
-pub fn id_of(value: &[u8]) -> Result<u64, Error> {
-    let id = value.try_into().map(u64::from_be_bytes);
+pub fn id_of(value: &[u8]) -> Result<StoreId, Error> {
+    let id = value.try_into().map(u64::from_be_bytes).map(StoreId);
     id.map_err(|_| corrupt("the last id of a store cannot be read".to_owned()))
 }
 
@@ -149,8 +153,8 @@ mod tests {
 
     #[test]
     fn alarm_rows_round_trip_and_truncated_ones_are_refused() {
-        let key = alarm_key(2, u64::MAX - 1);
-        assert_eq!(alarm_of(&key).unwrap(), (2, u64::MAX - 1));
+        let key = alarm_key(2, MemberId(u64::MAX - 1));
+        assert_eq!(alarm_of(&key).unwrap(), (2, MemberId(u64::MAX - 1)));
         assert!(alarm_of(&key[..key.len() - 1]).is_err());
         assert!(alarm_of(b"alarm/").is_err());
     }
@@ -170,8 +174,8 @@ mod tests {
 
     #[test]
     fn removal_rows_round_trip_and_truncated_ones_are_refused() {
-        let key = removed_key(u64::MAX - 3);
-        assert_eq!(removed_of(&key).unwrap(), u64::MAX - 3);
+        let key = removed_key(MemberId(u64::MAX - 3));
+        assert_eq!(removed_of(&key).unwrap(), MemberId(u64::MAX - 3));
         assert!(removed_of(&key[..key.len() - 1]).is_err());
         assert!(removed_of(b"member/12345678").is_err());
     }

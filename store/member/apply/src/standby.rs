@@ -1,6 +1,7 @@
 //! A standby is a store that refuses its clients. The default store has a row with the state of each.
 
 use mainstay_auth::row;
+use mainstay_ids::StoreId;
 use mainstay_mvcc::Format;
 use mainstay_proto::admin::SetStandbyRequest;
 use mainstay_proto::entry::{OpenRaised, RaiseAuthRevision, command::Body};
@@ -50,7 +51,7 @@ impl Applier {
     ) -> Result<Outcome, Failure> {
         let found = self
             .writers
-            .serving(raise.store)
+            .serving(StoreId(raise.store))
             .filter(|target| target.tenant.standby().follows());
         let target = found.ok_or(StoreRefusal::Changed)?;
         let registry = target.tenant.auth.registry();
@@ -77,10 +78,10 @@ impl Applier {
         let request = open.request.as_ref().ok_or(StoreRefusal::Changed)?;
         let target = self
             .writers
-            .serving(request.store)
+            .serving(StoreId(request.store))
             .ok_or(StoreRefusal::Changed)?;
         if target.tenant.check_standby_change(request)? {
-            self.raise_revision(request.store, open.revision)?;
+            self.raise_revision(StoreId(request.store), open.revision)?;
         }
         self.set_standby(request, applied)
     }
@@ -92,7 +93,7 @@ impl Applier {
     ) -> Result<Outcome, Failure> {
         let tenant = self
             .tenants
-            .get(request.store)
+            .get(StoreId(request.store))
             .ok_or(StoreRefusal::Changed)?
             .clone();
         let state = request.state.ok_or(StoreRefusal::Changed)?;

@@ -1,5 +1,6 @@
 //! Creates, changes, deletes and restores stores. Each such entry is a commit of its own.
 
+use mainstay_ids::{MemberId, StoreId};
 use mainstay_mvcc::{DEFAULT_STORE, Format};
 use mainstay_proto::{
     admin::{StandbyState, StoreSettings, UpdateStoreRequest},
@@ -34,7 +35,7 @@ impl Applier {
         let (row, deleted) = match change.ok_or(StoreRefusal::NotFound)? {
             Change::Create(settings) => {
                 self.check_name_is_free(&settings.name)?;
-                (Some(self.new_row(settings, 0)?), Vec::new())
+                (Some(self.new_row(settings, MemberId::NONE)?), Vec::new())
             }
             Change::Update(request) => (Some(self.updated_row(request)?), Vec::new()),
             Change::Delete(name) => {
@@ -46,33 +47,33 @@ impl Applier {
             Change::DeleteStandby(id) => {
                 let found = self
                     .tenants
-                    .get(*id)
+                    .get(StoreId(*id))
                     .filter(|tenant| tenant.is_standby() && !tenant.is_default());
                 self.check_not_switching(found.ok_or(StoreRefusal::Changed)?.id)?;
-                (None, vec![*id])
+                (None, vec![StoreId(*id)])
             }
             Change::BeginRestore(settings) => {
-                let row = self.new_row(settings, command.proposer.max(1))?;
+                let row = self.new_row(settings, command.proposer.max(MemberId(1)))?;
                 (Some(row), self.loading_as(&settings.name))
             }
             Change::BeginRefill(_) => {
-                let row = self.refill_row(applied.index(), command.proposer.max(1))?;
+                let row = self.refill_row(applied.index(), command.proposer.max(MemberId(1)))?;
                 (Some(row), self.loading_as(DEFAULT_STORE_NAME))
             }
-            Change::FinishRefill(id) => return self.finish_refill(*id, applied),
+            Change::FinishRefill(id) => return self.finish_refill(StoreId(*id), applied),
             Change::RaiseAuthRevision(raise) => return self.raise_auth_revision(raise, applied),
             Change::RaiseRevisions(raise) => return self.raise_revisions(raise, applied),
             Change::OpenRaised(open) => return self.open_raised(open, applied),
             Change::Restore(rows) => return self.restore(command, rows, applied),
             Change::SetStandby(request) => return self.set_standby(request, applied),
             Change::FinishRestore(request) => {
-                let replaced = Some(request.replaces).filter(|id| *id != DEFAULT_STORE);
+                let replaced = Some(StoreId(request.replaces)).filter(|id| *id != DEFAULT_STORE);
                 (
                     Some(self.finish_restore(request)?),
                     Vec::from_iter(replaced),
                 )
             }
-            Change::CancelRestore(id) => (None, vec![self.loading(*id)?.tenant.id]),
+            Change::CancelRestore(id) => (None, vec![self.loading(StoreId(*id))?.tenant.id]),
         };
         let is_new_standby =
             matches!(change, Some(Change::FinishRestore(request)) if request.standby);
@@ -80,7 +81,7 @@ impl Applier {
     }
 
     /// Both copies are standbys then, and either could be taken for the one that is no longer needed.
-    fn check_not_switching(&self, id: u64) -> Result<(), StoreRefusal> {
+    fn check_not_switching(&self, id: StoreId) -> Result<(), StoreRefusal> {
         match self
             .tenants
             .get(id)
@@ -100,7 +101,7 @@ impl Applier {
     fn new_row(
         &self,
         settings: &StoreSettings,
-        restored_by: u64,
+        restored_by: MemberId,
     ) -> Result<StoreRow, StoreRefusal> {
         self.tenants.check_new(settings)?;
         // The switch of a whole cluster would leave the store behind.
@@ -108,10 +109,10 @@ impl Applier {
             self.check_not_switching(DEFAULT_STORE)?;
         }
         Ok(StoreRow {
-            id: self.writers.last_id + 1,
+            id: self.writers.last_id.0 + 1,
             settings: Some(settings.clone()),
             version: 0,
-            restored_by,
+            restored_by: restored_by.0,
         })
     }
 
@@ -132,7 +133,7 @@ impl Applier {
         })
     }
 
-    fn loading_as(&self, name: &str) -> Vec<u64> {
+    fn loading_as(&self, name: &str) -> Vec<StoreId> {
         let loading = self
             .tenants
             .loading()
@@ -140,7 +141,7 @@ impl Applier {
         loading.map(|tenant| tenant.id).collect()
     }
 
-    fn loading(&mut self, id: u64) -> Result<&mut TenantWriter, StoreRefusal> {
+    fn loading(&mut self, id: StoreId) -> Result<&mut TenantWriter, StoreRefusal> {
         let found = self.writers.others.get_mut(&id);
         found
             .filter(|other| other.tenant.is_loading())
@@ -168,7 +169,7 @@ impl Applier {
         {
             return Err(ApplyError::NoSpace.into());
         }
-        let target = self.loading(rows.store)?;
+        let target = self.loading(StoreId(rows.store))?;
         let store = target.tenant.store();
         let before = store.logical_bytes();
         let pairs = rows.keys.iter().cloned().zip(rows.values.iter().cloned());
@@ -178,21 +179,23 @@ impl Applier {
     }
 
     fn finish_restore(&mut self, request: &FinishRestore) -> Result<StoreRow, Failure> {
-        let mut row = self.loading(request.store)?.tenant.row();
-        if request.replaces == DEFAULT_STORE {
+        let mut row = self.loading(StoreId(request.store))?.tenant.row();
+        if request.replaces == DEFAULT_STORE.0 {
             let settings = row.settings.clone().unwrap_or_default();
             self.check_name_is_free(&settings.name)?;
             self.tenants.check(&settings)?;
         } else {
             let replaced = self
                 .tenants
-                .get(request.replaces)
+                .get(StoreId(request.replaces))
                 .filter(|replaced| replaced.is_standby() == request.standby)
                 .ok_or(StoreRefusal::Changed)?;
             self.check_not_switching(replaced.id)?;
             row.settings = replaced.row().settings;
         }
-        self.verified(request.store)?.writer.finish_loading();
+        self.verified(StoreId(request.store))?
+            .writer
+            .finish_loading();
         Ok(StoreRow {
             restored_by: 0,
             ..row
@@ -200,7 +203,7 @@ impl Applier {
     }
 
     /// A store that has got all its rows.
-    pub(crate) fn verified(&mut self, id: u64) -> Result<&mut TenantWriter, Failure> {
+    pub(crate) fn verified(&mut self, id: StoreId) -> Result<&mut TenantWriter, Failure> {
         let target = self.loading(id)?;
         match target.load() {
             Ok(()) => Ok(target),
@@ -215,7 +218,7 @@ impl Applier {
         &mut self,
         row: Option<StoreRow>,
         is_new_standby: bool,
-        deleted: &[u64],
+        deleted: &[StoreId],
         applied: &AppliedPosition,
     ) -> Result<Outcome, Failure> {
         let index = applied.index();
@@ -247,10 +250,10 @@ impl Applier {
             for client in serving.flat_map(|settings| &settings.clients) {
                 batch.put_meta(former::key(client), None);
             }
-            writers.last_id = writers.last_id.max(row.id);
+            writers.last_id = writers.last_id.max(StoreId(row.id));
             batch.raise_format(Format::Stores);
             if is_new_standby {
-                let (key, value) = rows::standby(row.id, &StandbyState::RESTORED);
+                let (key, value) = rows::standby(StoreId(row.id), &StandbyState::RESTORED);
                 batch.raise_format(Format::Standbys);
                 batch.put_meta(key, Some(value));
                 writers.standby_format = writers.standby_format.max(Format::Standbys);
@@ -261,15 +264,15 @@ impl Applier {
         }
         batch.commit(applied.encode())?;
         if let Some(row) = &row {
-            if !writers.others.contains_key(&row.id) {
+            if !writers.others.contains_key(&StoreId(row.id)) {
                 let default = writers.default.tenant.store();
-                let (store, writer) = default.open_other(row.id, row.restored_by != 0)?;
+                let (store, writer) = default.open_other(StoreId(row.id), row.restored_by != 0)?;
                 let tenant = Tenant::new(store.clone(), &self.tenant_options);
                 writers
                     .others
-                    .insert(row.id, TenantWriter::new(tenant, store, writer));
+                    .insert(StoreId(row.id), TenantWriter::new(tenant, store, writer));
             }
-            if let Some(other) = writers.others.get(&row.id) {
+            if let Some(other) = writers.others.get(&StoreId(row.id)) {
                 if is_new_standby {
                     other.tenant.set_standby(StandbyState::RESTORED);
                 }
@@ -291,7 +294,7 @@ impl Applier {
             tracing::info!(
                 index,
                 store = tenant.settings().name,
-                id = tenant.id,
+                id = tenant.id.0,
                 "deleted a store"
             );
             writers.bytes -= store.logical_bytes();

@@ -12,6 +12,7 @@ use std::{
 use mainstay_admission::memory::Memory;
 use mainstay_admission::{StoreState, limit};
 use mainstay_auth::Auth;
+use mainstay_ids::{MemberId, StoreId};
 use mainstay_lease::Leases;
 use mainstay_mvcc::{DEFAULT_STORE, Store, Writer};
 use mainstay_proto::{
@@ -68,7 +69,7 @@ impl fmt::Debug for TenantOptions {
 /// A store as its readers see it. It stays valid when a snapshot is installed. The rows of a deleted store stay on disk
 /// until its last `Tenant` is dropped.
 pub struct Tenant {
-    pub id: u64,
+    pub id: StoreId,
     pub hub: Hub,
     pub leases: Leases,
     pub auth: Auth,
@@ -84,7 +85,7 @@ struct State {
     store: Store,
     alarms: Vec<AlarmMember>,
     /// 0 if the store serves.
-    restored_by: u64,
+    restored_by: MemberId,
     version: u64,
     settings: Arc<StoreSettings>,
     span: Span,
@@ -116,7 +117,7 @@ impl Tenant {
             state: RwLock::new(State {
                 store,
                 alarms: Vec::new(),
-                restored_by: 0,
+                restored_by: MemberId::NONE,
                 version: 0,
                 settings: Arc::default(),
                 span: Span::none(),
@@ -157,16 +158,16 @@ impl Tenant {
     pub fn row(&self) -> StoreRow {
         let state = self.state.read();
         StoreRow {
-            id: self.id,
+            id: self.id.0,
             settings: Some(StoreSettings::clone(&state.settings)),
             version: state.version,
-            restored_by: state.restored_by,
+            restored_by: state.restored_by.0,
         }
     }
 
     /// Whether a restore is filling this store.
     pub fn is_loading(&self) -> bool {
-        self.state.read().restored_by != 0
+        self.state.read().restored_by != MemberId::NONE
     }
 
     /// Whether the store was deleted, or replaced by a restored one.
@@ -246,7 +247,7 @@ impl Tenant {
         self.hub
             .set_limits(limit(settings.watchers), limit(settings.memory_bytes));
         let mut state = self.state.write();
-        (state.restored_by, state.version) = (row.restored_by, row.version);
+        (state.restored_by, state.version) = (MemberId(row.restored_by), row.version);
         state.span = tracing::error_span!(parent: None, "store", store = settings.name);
         state.settings = Arc::new(settings);
     }

@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use mainstay_ids::StoreId;
 use mainstay_mvcc::Format;
 use mainstay_proto::admin::StoreSettings;
 
@@ -16,7 +17,7 @@ pub struct Tenants {
     /// The format that the data has. All members know it, and a cluster can go back only to a release that does.
     pub format: Format,
     /// Also has the stores that are loading. The next two maps do not.
-    by_id: BTreeMap<u64, Arc<Tenant>>,
+    by_id: BTreeMap<StoreId, Arc<Tenant>>,
     by_name: BTreeMap<String, Arc<Tenant>>,
     by_client: HashMap<String, Arc<Tenant>>,
 }
@@ -45,7 +46,7 @@ impl Tenants {
     }
 
     /// A store that serves, or the default store.
-    pub fn get(&self, id: u64) -> Option<&Arc<Tenant>> {
+    pub fn get(&self, id: StoreId) -> Option<&Arc<Tenant>> {
         match id == self.default.id {
             true => Some(&self.default),
             false => self.by_id.get(&id).filter(|tenant| !tenant.is_loading()),

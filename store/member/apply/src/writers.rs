@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use mainstay_ids::StoreId;
 use mainstay_mvcc::{DEFAULT_STORE, Format, Store, Writer};
 use mainstay_proto::entry::StoreRow;
 
@@ -9,9 +10,9 @@ use crate::{Error, Tenant, TenantOptions, Tenants, rows, tenant::TenantWriter};
 
 pub(crate) struct Writers {
     pub default: TenantWriter,
-    pub others: BTreeMap<u64, TenantWriter>,
+    pub others: BTreeMap<StoreId, TenantWriter>,
     /// The highest id that a store has ever had.
-    pub last_id: u64,
+    pub last_id: StoreId,
     /// The format that standbys have given to the database.
     pub standby_format: Format,
     /// The logical bytes of all stores.
@@ -28,7 +29,7 @@ impl Writers {
     ) -> Result<Writers, Error> {
         let earlier = earlier.into_iter().flat_map(Tenants::all);
         let mut earlier = BTreeMap::from_iter(earlier.map(|tenant| (tenant.id, tenant.clone())));
-        let standby_of = |id: u64| rows::standby_of(store.meta(&rows::standby_key(id))?);
+        let standby_of = |id: StoreId| rows::standby_of(store.meta(&rows::standby_key(id))?);
         let mut connect = |store: Store, writer: Writer| -> Result<TenantWriter, Error> {
             let tenant = earlier.remove(&store.id());
             let tenant = tenant.unwrap_or_else(|| Tenant::new(store.clone(), options));
@@ -36,9 +37,9 @@ impl Writers {
             Ok(TenantWriter::new(tenant, store, writer))
         };
         let listed = store.meta_scan(rows::STORES)?.into_iter();
-        let listed =
-            listed.map(|(key, value)| rows::store_of(&key, value).map(|row| (row.id, row)));
-        let listed = listed.collect::<Result<BTreeMap<u64, StoreRow>, Error>>()?;
+        let listed = listed
+            .map(|(key, value)| rows::store_of(&key, value).map(|row| (StoreId(row.id), row)));
+        let listed = listed.collect::<Result<BTreeMap<StoreId, StoreRow>, Error>>()?;
         store.remove_unknown(|id| listed.contains_key(&id))?;
         let mut default = connect(store.clone(), writer)?;
         default.load()?;
@@ -82,7 +83,7 @@ impl Writers {
     }
 
     /// The writer of a store that serves.
-    pub fn serving(&mut self, id: u64) -> Option<&mut TenantWriter> {
+    pub fn serving(&mut self, id: StoreId) -> Option<&mut TenantWriter> {
         match id {
             DEFAULT_STORE => Some(&mut self.default),
             _ => self

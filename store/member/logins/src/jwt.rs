@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use mainstay_ids::StoreId;
 use mainstay_mvcc::DEFAULT_STORE;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -43,7 +44,7 @@ pub struct Jwt {
 /// The store in which a token is valid. After a restore, an id alone could be that of another store.
 #[derive(Clone, Default)]
 pub struct Audience {
-    pub id: u64,
+    pub id: StoreId,
     /// `None` for the default store.
     pub name: Option<String>,
 }
@@ -61,7 +62,7 @@ struct NewClaims<'a> {
     exp: u64,
     /// Missing for the default store.
     #[serde(skip_serializing_if = "Option::is_none")]
-    store: Option<u64>,
+    store: Option<StoreId>,
     #[serde(skip_serializing_if = "Option::is_none")]
     store_name: Option<&'a str>,
 }
@@ -74,7 +75,7 @@ struct Claims {
     revision: f64,
     exp: Option<f64>,
     nbf: Option<f64>,
-    store: Option<u64>,
+    store: Option<StoreId>,
     store_name: Option<String>,
 }
 

@@ -14,6 +14,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use mainstay_ids::StoreId;
 use mainstay_rocksdb::{
     DB, Direction, FlushOptions, IngestExternalFileOptions, IteratorMode, Options as RocksOptions,
     ReadOptions, ReadTier, SstFileWriter, WriteBatch, WriteOptions,
@@ -117,7 +118,7 @@ impl Db {
         }
     }
 
-    pub fn of_store(&self, id: u64) -> Db {
+    pub fn of_store(&self, id: StoreId) -> Db {
         Db {
             prefix: Prefix::of(id),
             ..self.clone()

@@ -9,6 +9,8 @@ use std::{
     sync::Arc,
 };
 
+use mainstay_ids::StoreId;
+
 use crate::{
     db::{Db, directory},
     error::Error,
@@ -46,7 +48,7 @@ impl Store {
     /// Opens another store of this database. It is empty if it has no rows. No other writer of it may be in use.
     ///
     /// A store that `is_loading` gets its rows from [`Writer::load`], until [`Writer::finish_loading`].
-    pub fn open_other(&self, id: u64, is_loading: bool) -> Result<(Store, Writer), Error> {
+    pub fn open_other(&self, id: StoreId, is_loading: bool) -> Result<(Store, Writer), Error> {
         let background = &self.0.registration.background;
         open_store(background, self.inner().db.of_store(id), is_loading)
     }

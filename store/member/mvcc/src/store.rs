@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use mainstay_ids::StoreId;
 
 use crate::{
     error::Error,
@@ -43,7 +44,7 @@ impl Store {
         &self.0.inner
     }
 
-    pub fn id(&self) -> u64 {
+    pub fn id(&self) -> StoreId {
         self.inner().db.prefix.store()
     }
 
@@ -116,7 +117,7 @@ impl Store {
     /// delay ends. The reader needs all of the other stores.
     pub fn delay_removal(
         &self,
-        revisions: HashMap<u64, (i64, u64)>,
+        revisions: HashMap<StoreId, (i64, u64)>,
         now: std::time::Instant,
     ) -> RemovalDelay {
         let database = self.inner().compactor.doorbell.database.clone();

@@ -6,6 +6,7 @@ pub mod applied;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use mainstay_ids::MemberId;
 use mainstay_proto::peer;
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
@@ -55,7 +56,7 @@ pub fn decode_log_id(id: peer::LogId) -> LogId {
 pub fn encode_vote(vote: &Vote) -> peer::Vote {
     peer::Vote {
         term: vote.leader_id.term,
-        node: vote.leader_id.voted_for,
+        node: vote.leader_id.voted_for.0,
         committed: vote.committed,
     }
 }
@@ -66,9 +67,9 @@ pub fn decode_vote(vote: Option<peer::Vote>) -> Result<Vote, DecodeError> {
         return Err(DecodeError::Term(vote.term));
     }
     Ok(if vote.committed {
-        Vote::new_committed(vote.term, vote.node)
+        Vote::new_committed(vote.term, MemberId(vote.node))
     } else {
-        Vote::new(vote.term, vote.node)
+        Vote::new(vote.term, MemberId(vote.node))
     })
 }
 
@@ -78,13 +79,13 @@ pub fn encode_membership(membership: &Membership) -> peer::Membership {
             .get_joint_config()
             .iter()
             .map(|voters| peer::Voters {
-                ids: voters.iter().copied().collect(),
+                ids: voters.iter().map(|id| id.0).collect(),
             })
             .collect(),
         nodes: membership
             .nodes()
             .map(|(id, node)| peer::Node {
-                id: *id,
+                id: id.0,
                 name: node.name.clone(),
                 peer_urls: node.peer_urls.clone(),
                 joining: node.joining,
@@ -94,12 +95,12 @@ pub fn encode_membership(membership: &Membership) -> peer::Membership {
 }
 
 pub fn decode_membership(membership: peer::Membership) -> Result<Membership, DecodeError> {
-    let configs: Vec<BTreeSet<u64>> = membership
+    let configs: Vec<BTreeSet<MemberId>> = membership
         .configs
         .into_iter()
-        .map(|voters| voters.ids.into_iter().collect())
+        .map(|voters| voters.ids.into_iter().map(MemberId).collect())
         .collect();
-    let nodes: BTreeMap<u64, Peer> = membership
+    let nodes: BTreeMap<MemberId, Peer> = membership
         .nodes
         .into_iter()
         .map(|node| {
@@ -108,7 +109,7 @@ pub fn decode_membership(membership: peer::Membership) -> Result<Membership, Dec
                 peer_urls: node.peer_urls,
                 joining: node.joining,
             };
-            (node.id, peer)
+            (MemberId(node.id), peer)
         })
         .collect();
     if configs.is_empty() && nodes.is_empty() {
@@ -248,12 +249,15 @@ mod tests {
             joining: name == "d",
         };
         Membership::new(
-            vec![BTreeSet::from([1, 2]), BTreeSet::from([2, 3])],
+            vec![
+                BTreeSet::from([1, 2].map(MemberId)),
+                BTreeSet::from([2, 3].map(MemberId)),
+            ],
             BTreeMap::from([
-                (1, peer("a")),
-                (2, peer("b")),
-                (3, peer("c")),
-                (4, peer("d")),
+                (MemberId(1), peer("a")),
+                (MemberId(2), peer("b")),
+                (MemberId(3), peer("c")),
+                (MemberId(4), peer("d")),
             ]),
         )
         .unwrap()
@@ -269,7 +273,7 @@ mod tests {
     #[test]
     fn an_append_survives_the_round_trip() {
         let request = AppendRequest {
-            vote: Vote::new_committed(7, 2),
+            vote: Vote::new_committed(7, MemberId(2)),
             prev_log_id: Some(LogId::new_term_index(6, 10)),
             entries: vec![
                 Entry::new(LogId::new_term_index(7, 11), EntryPayload::Blank),
@@ -300,7 +304,7 @@ mod tests {
         };
         let append = |entries| {
             decode_append(peer::AppendRequest {
-                vote: Some(encode_vote(&Vote::new_committed(7, 2))),
+                vote: Some(encode_vote(&Vote::new_committed(7, MemberId(2)))),
                 prev: Some(peer::LogId { term: 5, index: 10 }),
                 commit: None,
                 entries,

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::join_all;
 use mainstay_apply::{AppliedState, Tenant};
+use mainstay_ids::{MemberId, StoreId};
 use mainstay_proto::peer::{HashRequest, HashResponse};
 use parking_lot::Mutex;
 
@@ -36,7 +37,7 @@ pub struct CorruptionChecker {
     pub hasher: Arc<KeyHasher>,
     pub applied_state: AppliedState,
     pub counts: CheckCounts,
-    pub checked_compaction: Mutex<HashMap<u64, CheckedCompaction>>,
+    pub checked_compaction: Mutex<HashMap<StoreId, CheckedCompaction>>,
 }
 
 /// What [`CorruptionChecker::check_compaction`] remembers about a store between calls.
@@ -44,7 +45,7 @@ pub struct CorruptionChecker {
 pub struct CheckedCompaction {
     revision: i64,
     /// The members that could not be compared.
-    skipped: Vec<u64>,
+    skipped: Vec<MemberId>,
 }
 
 impl CorruptionChecker {
@@ -140,7 +141,7 @@ impl CorruptionChecker {
             tracing::warn!(
                 check,
                 revision,
-                member = format!("{member:x}"),
+                member = member.to_string(),
                 reason = skip.to_string(),
                 "the corruption check could not compare a member"
             );
@@ -158,7 +159,7 @@ impl CorruptionChecker {
     fn request_latest(&self, tenant: &Tenant) -> HashRequest {
         let stats = tenant.store().stats();
         HashRequest {
-            store: tenant.id,
+            store: tenant.id.0,
             revision: stats.revision,
             applied_index: self.applied_state.applied_index(),
             compact_revision: Some(stats.compact_revision),
@@ -170,7 +171,7 @@ impl CorruptionChecker {
     fn request_kept(&self, tenant: &Tenant, revision: i64) -> Option<HashRequest> {
         let kept = tenant.store().compaction_hash(revision)?;
         Some(HashRequest {
-            store: tenant.id,
+            store: tenant.id.0,
             revision,
             applied_index: self.applied_state.applied_index(),
             compact_revision: Some(kept.compact_revision),
@@ -183,7 +184,11 @@ impl CorruptionChecker {
     }
 
     /// The response of each chosen member. That of this member comes first.
-    async fn ask(&self, request: &HashRequest, is_chosen: impl Fn(u64) -> bool) -> Vec<Answer> {
+    async fn ask(
+        &self,
+        request: &HashRequest,
+        is_chosen: impl Fn(MemberId) -> bool,
+    ) -> Vec<Answer> {
         let own = Some(self.members.own_id())
             .filter(|own| is_chosen(*own))
             .map(|own| {

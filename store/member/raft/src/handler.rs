@@ -13,6 +13,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mainstay_apply::AppliedState;
+use mainstay_ids::{ClusterId, MemberId, StoreId};
 use mainstay_proto::peer;
 use mainstay_threads::Work;
 use openraft::async_runtime::WatchReceiver;
@@ -51,7 +52,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_millis(500);
 /// Answers the probes of members that want to form a cluster, even before this member has joined
 /// one.
 pub trait ProbeResponder: Send + Sync {
-    fn probe(&self, from: u64) -> peer::ProbeResponse;
+    fn probe(&self, from: MemberId) -> peer::ProbeResponse;
 }
 
 pub struct Handler {
@@ -112,14 +113,14 @@ impl Handler {
             if message.announces_removal {
                 self.proposer.prepare_for_removal().await;
             }
-            let mut response = self.probe_responder.probe(message.member);
+            let mut response = self.probe_responder.probe(MemberId(message.member));
             response.health = Some(self.health.report());
             response.leads = self.leadership.is_leader_of(self.leadership.term());
-            response.unreached = self.peers.ids();
+            response.unreached = self.peers.ids().iter().map(|id| id.0).collect();
             response
                 .unreached
-                .retain(|id| self.peers.link(*id).contacts().probe.is_none());
-            let client = self.peers.existing(message.member);
+                .retain(|id| self.peers.link(MemberId(*id)).contacts().probe.is_none());
+            let client = self.peers.existing(MemberId(message.member));
             response.has_spare = client.map(|client| client.target().spare.is_present());
             let applied = self.applied_state.applied_index();
             response.durable_index = self.health.log.is_empty().then_some(applied);
@@ -160,14 +161,14 @@ impl Handler {
                 let message = peer::LeaseTtlRequest::decode(payload)?;
                 Ok(self
                     .leases
-                    .ttl(message.store, message.id)
+                    .ttl(StoreId(message.store), message.id)
                     .await
                     .encode_to_vec())
             }
             MessageKind::LeaseList => {
                 // There may be a million leases, so encode the list on a blocking thread.
                 let message = peer::LeaseListRequest::decode(payload)?;
-                let list = self.leases.list(message.store).await;
+                let list = self.leases.list(StoreId(message.store)).await;
                 let encoded = Work::Compute.spawn(move || list.encode_to_vec()).await;
                 // An empty message means "not leading".
                 Ok(encoded.unwrap_or_default())
@@ -186,7 +187,7 @@ impl Handler {
 
     /// Lists the members, for a member that wants to join. First catches up with the leader, so
     /// that the list contains a member that was added a moment ago.
-    pub async fn members(&self, cluster: u64) -> peer::MembersResponse {
+    pub async fn members(&self, cluster: ClusterId) -> peer::MembersResponse {
         let limit = self.peers.pace().stretch(CATCH_UP_TIMEOUT);
         let mut has_quorum = false;
         let catch_up = async {
@@ -202,7 +203,7 @@ impl Handler {
         let members = list_members(&self.applied_state)
             .into_iter()
             .map(|member| peer::MemberRow {
-                id: member.id,
+                id: member.id.0,
                 name: member.name,
                 peer_urls: member.peer_urls,
                 learner: member.learner,
@@ -210,7 +211,7 @@ impl Handler {
             });
         let last_log = self.raft.data_metrics().borrow_watched().last_log;
         peer::MembersResponse {
-            cluster,
+            cluster: cluster.0,
             members: members.collect(),
             applied_index,
             first_data: self.peers.dialler().first_data.mark(),
@@ -301,7 +302,7 @@ impl Handler {
             .store(message.hand_overs, Ordering::Relaxed);
         let request = TransferLeaderRequest::new(
             codec::decode_vote(message.from)?,
-            message.to,
+            MemberId(message.to),
             message.last.map(codec::decode_log_id),
         );
         let result = self

@@ -22,6 +22,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use mainstay_apply::AppliedState;
+use mainstay_ids::MemberId;
 use mainstay_threads::tick;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
@@ -61,12 +62,12 @@ pub type MetricsWatch = Watch<RaftServerMetrics<TypeConfig>>;
 /// The leader and its term according to raft. The leader may no longer respond.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KnownLeader {
-    pub id: u64,
+    pub id: MemberId,
     pub term: u64,
 }
 
 pub struct Leadership {
-    pub own_id: u64,
+    pub own_id: MemberId,
     silence_max: Duration,
     unconfirmed_max: Duration,
     started: Instant,
@@ -88,7 +89,12 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    pub fn new(own_id: u64, raft: &Raft, peers: Arc<Peers>, health: Arc<Health>) -> Leadership {
+    pub fn new(
+        own_id: MemberId,
+        raft: &Raft,
+        peers: Arc<Peers>,
+        health: Arc<Health>,
+    ) -> Leadership {
         let election_timeout = health.election_timeout;
         Leadership {
             own_id,
@@ -109,7 +115,7 @@ impl Leadership {
     }
 
     /// The leader, if this member has heard from it recently and can follow it.
-    pub fn leader(&self) -> Option<u64> {
+    pub fn leader(&self) -> Option<MemberId> {
         let metrics = self.metrics.borrow_watched();
         let leader = metrics.current_leader?;
         let is_confirmed = if leader == self.own_id {
@@ -148,7 +154,7 @@ impl Leadership {
 
     /// The leader according to raft, even if it no longer responds. Requests for the leader are sent to
     /// this id.
-    pub fn known_leader_id(&self) -> Option<u64> {
+    pub fn known_leader_id(&self) -> Option<MemberId> {
         self.known_leader().map(|leader| leader.id)
     }
 
@@ -205,7 +211,7 @@ impl Leadership {
     }
 
     /// The voters: one list, or two during a joint consensus.
-    pub fn voters(&self) -> Vec<BTreeSet<u64>> {
+    pub fn voters(&self) -> Vec<BTreeSet<MemberId>> {
         let metrics = self.metrics.borrow_watched();
         metrics.membership_config.get_joint_config().clone()
     }
@@ -214,7 +220,7 @@ impl Leadership {
     pub fn other_voters(&self, raft: &Raft, needed: Option<u64>) -> Vec<Other> {
         let (voters, metrics) = (self.voters(), raft.data_metrics());
         let metrics = metrics.borrow_watched();
-        let matched = |id: &u64| Some(metrics.replication.as_ref()?.get(id)?.as_ref()?.index);
+        let matched = |id: &MemberId| Some(metrics.replication.as_ref()?.get(id)?.as_ref()?.index);
         let others = voters.iter().flatten().filter(|id| **id != self.own_id);
         let others = others.map(|id| Other {
             id: *id,
@@ -311,8 +317,8 @@ fn known_leader_in(metrics: &RaftServerMetrics<TypeConfig>) -> Option<KnownLeade
 
 /// True if more than half of each list of voters confirms. During a joint consensus there are two lists,
 /// and both must agree (section 6 of the Raft paper).
-pub fn quorum_of_each(lists: &[BTreeSet<u64>], confirms: impl Fn(u64) -> bool) -> bool {
-    let agrees = |voters: &BTreeSet<u64>| {
+pub fn quorum_of_each(lists: &[BTreeSet<MemberId>], confirms: impl Fn(MemberId) -> bool) -> bool {
+    let agrees = |voters: &BTreeSet<MemberId>| {
         let confirming = voters.iter().filter(|id| confirms(**id)).count();
         confirming > voters.len() / 2
     };
@@ -353,7 +359,7 @@ pub async fn track_leader(
         if leader.is_some() && leader != last_leader {
             leadership.count_change();
             tracing::info!(
-                leader = leader.map(|id| format!("{id:x}")),
+                leader = leader.map(|id| id.to_string()),
                 term = current_term,
                 "leader elected"
             );
@@ -372,9 +378,9 @@ mod tests {
     fn confirmed(lists: &[&[u64]], by: &[u64]) -> bool {
         let lists: Vec<_> = lists
             .iter()
-            .map(|ids| ids.iter().copied().collect())
+            .map(|ids| ids.iter().copied().map(MemberId).collect())
             .collect();
-        quorum_of_each(&lists, |id| by.contains(&id))
+        quorum_of_each(&lists, |id| by.contains(&id.0))
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! quorums and addresses). Clients see the last applied one ([`list_members`]).
 
 use mainstay_apply::{AppliedState, Attributes};
+use mainstay_ids::MemberId;
 use mainstay_proto::peer;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
@@ -14,14 +15,14 @@ use crate::types::{Peer, TypeConfig};
 
 /// The membership that raft uses.
 pub struct Members {
-    own_id: u64,
+    own_id: MemberId,
     metrics: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
 }
 
 /// A member as clients see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    pub id: u64,
+    pub id: MemberId,
     /// The name of an added member is empty until the member has started and has published it in the log.
     pub name: String,
     pub peer_urls: Vec<String>,
@@ -33,18 +34,18 @@ pub struct Member {
 }
 
 impl Members {
-    pub fn new(own_id: u64, raft: &Raft) -> Members {
+    pub fn new(own_id: MemberId, raft: &Raft) -> Members {
         Members {
             own_id,
             metrics: raft.server_metrics(),
         }
     }
 
-    pub fn own_id(&self) -> u64 {
+    pub fn own_id(&self) -> MemberId {
         self.own_id
     }
 
-    pub fn peer(&self, id: u64) -> Option<Peer> {
+    pub fn peer(&self, id: MemberId) -> Option<Peer> {
         let metrics = self.metrics.borrow_watched();
         metrics
             .membership_config
@@ -54,7 +55,7 @@ impl Members {
     }
 
     /// All other members with their addresses.
-    pub fn others(&self) -> Vec<(u64, Peer)> {
+    pub fn others(&self) -> Vec<(MemberId, Peer)> {
         let metrics = self.metrics.borrow_watched();
         let nodes = metrics.membership_config.membership().nodes();
         nodes
@@ -63,7 +64,7 @@ impl Members {
             .collect()
     }
 
-    pub fn is_voter(&self, id: u64) -> bool {
+    pub fn is_voter(&self, id: MemberId) -> bool {
         let metrics = self.metrics.borrow_watched();
         metrics
             .membership_config
@@ -108,15 +109,15 @@ impl Members {
 
 /// True if a member was added as a learner and not promoted. This function is called for every
 /// request, so it does not build the member list.
-pub fn is_learner(applied_state: &AppliedState, id: u64) -> bool {
+pub fn is_learner(applied_state: &AppliedState, id: MemberId) -> bool {
     let membership = applied_state.membership();
-    let node = membership.nodes.iter().find(|node| node.id == id);
+    let node = membership.nodes.iter().find(|node| MemberId(node.id) == id);
     node.is_some_and(|node| !node.joining && !is_voter(&membership, id))
 }
 
-fn is_voter(membership: &peer::Membership, id: u64) -> bool {
+fn is_voter(membership: &peer::Membership, id: MemberId) -> bool {
     let mut voters = membership.configs.iter().flat_map(|voters| &voters.ids);
-    voters.any(|voter| *voter == id)
+    voters.any(|voter| MemberId(*voter) == id)
 }
 
 /// The members of the last applied membership, sorted by id, as in etcd.
@@ -128,14 +129,14 @@ pub fn list_members(applied_state: &AppliedState) -> Vec<Member> {
         .map(|node| {
             // The names of the initial members are known before they have started.
             let published = applied_state
-                .attributes(node.id)
+                .attributes(MemberId(node.id))
                 .unwrap_or_else(|| Attributes {
                     name: node.name.clone(),
                     ..Attributes::default()
                 });
-            let is_voter = is_voter(&membership, node.id);
+            let is_voter = is_voter(&membership, MemberId(node.id));
             Member {
-                id: node.id,
+                id: MemberId(node.id),
                 name: published.name,
                 peer_urls: node.peer_urls.clone(),
                 client_urls: published.client_urls,

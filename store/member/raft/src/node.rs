@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use mainstay_apply::{AppliedState, Outcome};
 use mainstay_auth::Caller;
+use mainstay_ids::{ClusterId, MemberId, StoreId};
 use mainstay_lease::Leases;
 use mainstay_mvcc::DEFAULT_STORE;
 use mainstay_proto::entry::command::Body;
@@ -52,8 +53,8 @@ const TASK_FAILURE_PAUSE: Duration = Duration::from_millis(100);
 pub struct Node(pub(crate) Arc<Inner>);
 
 pub(crate) struct Inner {
-    pub own_id: u64,
-    pub cluster: u64,
+    pub own_id: MemberId,
+    pub cluster: ClusterId,
     pub term: Arc<AtomicU64>,
     pub raft: Raft,
     pub apply_thread: Arc<ApplyThread>,
@@ -76,11 +77,11 @@ pub(crate) struct Inner {
 }
 
 impl Node {
-    pub fn member_id(&self) -> u64 {
+    pub fn member_id(&self) -> MemberId {
         self.0.own_id
     }
 
-    pub fn cluster_id(&self) -> u64 {
+    pub fn cluster_id(&self) -> ClusterId {
         self.0.cluster
     }
 
@@ -89,7 +90,7 @@ impl Node {
     }
 
     /// The leader; `None` if this member has not heard from one recently.
-    pub fn leader(&self) -> Option<u64> {
+    pub fn leader(&self) -> Option<MemberId> {
         self.0.leadership.leader()
     }
 
@@ -140,7 +141,7 @@ impl Node {
     /// Like [`Node::propose`], for a client of any store. Its permissions are checked when the entry is applied.
     pub async fn propose_for(
         &self,
-        store: u64,
+        store: StoreId,
         caller: Caller,
         body: Body,
         deadline: Instant,
@@ -153,7 +154,7 @@ impl Node {
     /// future still waits for its outcome. Dropping the future also ends the sending.
     pub fn propose_until(
         &self,
-        store: u64,
+        store: StoreId,
         caller: Caller,
         body: Body,
         deadline: Instant,
@@ -229,7 +230,7 @@ impl Node {
 
     /// Transfers the leadership to the voter `target`, and waits at most one election timeout for
     /// `target` to become the leader.
-    pub async fn move_leader(&self, target: u64) -> Result<(), TransferError> {
+    pub async fn move_leader(&self, target: MemberId) -> Result<(), TransferError> {
         self.0.transfer.move_to(target).await
     }
 
@@ -237,7 +238,7 @@ impl Node {
     /// Only the first lease is certain to have an answer: one that waited for the others would promise time that has passed.
     pub async fn lease_renew(
         &self,
-        store: u64,
+        store: StoreId,
         ids: &[i64],
         deadline: Instant,
     ) -> Result<Vec<i64>, LeaseError> {
@@ -248,7 +249,7 @@ impl Node {
     /// if the lease does not exist.
     pub async fn lease_ttl(
         &self,
-        store: u64,
+        store: StoreId,
         id: i64,
         deadline: Instant,
     ) -> Result<(i64, i64), LeaseError> {
@@ -256,7 +257,11 @@ impl Node {
     }
 
     /// All lease ids, ordered by expiry.
-    pub async fn lease_list(&self, store: u64, deadline: Instant) -> Result<Vec<i64>, LeaseError> {
+    pub async fn lease_list(
+        &self,
+        store: StoreId,
+        deadline: Instant,
+    ) -> Result<Vec<i64>, LeaseError> {
         self.0.lease_calls.list(store, deadline).await
     }
 

@@ -22,24 +22,26 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use mainstay_ids::MemberId;
+
 use self::links::Link;
 
 /// Why a request to another member failed.
 #[derive(Debug, thiserror::Error)]
 pub enum PeerError {
-    #[error("member {member:x} cannot be reached: {source}")]
-    Unreachable { member: u64, source: io::Error },
-    #[error("the connection to member {member:x} was lost before it responded")]
-    Lost { member: u64 },
-    #[error("member {member:x} did not respond in time")]
-    Timeout { member: u64 },
-    #[error("the request to member {member:x} was cancelled because it was no longer needed")]
-    Cancelled { member: u64 },
-    #[error("member {member:x} is so far behind that it needs a snapshot")]
-    TooSlow { member: u64 },
-    #[error("cannot decode the response of member {member:x}: {source}")]
+    #[error("member {member} cannot be reached: {source}")]
+    Unreachable { member: MemberId, source: io::Error },
+    #[error("the connection to member {member} was lost before it responded")]
+    Lost { member: MemberId },
+    #[error("member {member} did not respond in time")]
+    Timeout { member: MemberId },
+    #[error("the request to member {member} was cancelled because it was no longer needed")]
+    Cancelled { member: MemberId },
+    #[error("member {member} is so far behind that it needs a snapshot")]
+    TooSlow { member: MemberId },
+    #[error("cannot decode the response of member {member}: {source}")]
     Decode {
-        member: u64,
+        member: MemberId,
         source: prost::DecodeError,
     },
 }

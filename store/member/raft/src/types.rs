@@ -3,6 +3,7 @@
 use std::fmt;
 
 use bytes::Bytes;
+use mainstay_ids::MemberId;
 use openraft::impls::leader_id_std;
 use openraft::raft::AppendError;
 use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf};
@@ -40,17 +41,17 @@ openraft::declare_raft_types!(
     pub TypeConfig:
         D = Command,
         R = (),
-        NodeId = u64,
+        NodeId = MemberId,
         Node = Peer,
         Term = u64,
-        LeaderId = leader_id_std::LeaderId<u64, u64>,
+        LeaderId = leader_id_std::LeaderId<u64, MemberId>,
         AsyncRuntime = openraft::TokioRuntime,
 );
 
 pub type LogId = LogIdOf<TypeConfig>;
 pub type Vote = VoteOf<TypeConfig>;
 pub type Entry = openraft::type_config::alias::EntryOf<TypeConfig>;
-pub type Membership = openraft::Membership<u64, Peer>;
+pub type Membership = openraft::Membership<MemberId, Peer>;
 pub type StoredMembership = StoredMembershipOf<TypeConfig>;
 pub type SnapshotMeta = SnapshotMetaOf<TypeConfig>;
 pub type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;

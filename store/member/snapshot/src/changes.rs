@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mainstay_apply::{AppliedPosition, rows};
 use mainstay_auth::row::{self as auth_row, State};
+use mainstay_ids::StoreId;
 use mainstay_lease::row as lease_row;
 use mainstay_mvcc::{DEFAULT_STORE, FrozenStore};
 use mainstay_proto::admin::{
@@ -45,7 +46,7 @@ pub fn changes(
         .chain(stores::serving(default)?)
     {
         let known = cursors.remove(&row.id);
-        let store = Changed::new(default.other(row.id)?, row, known)?;
+        let store = Changed::new(default.other(StoreId(row.id))?, row, known)?;
         if known != Some(store.now) {
             changed.push(store);
         }
@@ -81,7 +82,9 @@ pub fn changes(
         proof: request.proof.filter(|_| is_unchanged).or(request.stamp),
         stores,
         deleted: cursors.into_keys().collect(),
-        last_store_id: last_store_id.map_or(Ok(0), |id| rows::id_of(&id))?,
+        last_store_id: last_store_id
+            .map_or(Ok(DEFAULT_STORE), |id| rows::id_of(&id))?
+            .0,
     })
 }
 
@@ -128,7 +131,8 @@ impl<'a> Changed<'a> {
         room: &mut Room,
     ) -> Result<StoreChanges, Error> {
         // Only a backup has the cluster version and the other rows that etcd needs.
-        let needs_backup = is_first_call && (self.row.id == DEFAULT_STORE || self.now.revision > 1);
+        let needs_backup =
+            is_first_call && (StoreId(self.row.id) == DEFAULT_STORE || self.now.revision > 1);
         let events = match needs_backup {
             true => None,
             false => self.events(bytes_max)?,

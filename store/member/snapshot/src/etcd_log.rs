@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use mainstay_apply::LogPosition;
+use mainstay_ids::{ClusterId, MemberId};
 use prost::Message;
 
 use crate::Error;
@@ -38,12 +39,12 @@ pub struct LogTail {
     pub commit: u64,
     /// The latest term that the member knew, and its vote in that term. `vote` is 0 if it did not vote.
     pub term: u64,
-    pub vote: u64,
+    pub vote: MemberId,
     /// Term of the last entry before `entries`, if the log still has it.
     pub term_before: Option<u64>,
     /// Ids of the member and its cluster; 0 if the log does not contain them.
-    pub member: u64,
-    pub cluster: u64,
+    pub member: MemberId,
+    pub cluster: ClusterId,
     /// Where the member has taken or received a snapshot, the oldest first. As in etcd, only committed ones count.
     pub snapshots: Vec<LogPosition>,
 }
@@ -185,11 +186,13 @@ impl LogTail {
             }
             HARD_STATE => {
                 let state = HardState::decode(data).map_err(damaged)?;
-                (self.term, self.vote, self.commit) = (state.term, state.vote, state.commit);
+                (self.term, self.commit) = (state.term, state.commit);
+                self.vote = MemberId(state.vote);
             }
             METADATA => {
                 let found = Metadata::decode(data).map_err(damaged)?;
-                (self.member, self.cluster) = (found.member, found.cluster);
+                self.member = MemberId(found.member);
+                self.cluster = ClusterId(found.cluster);
             }
             SNAPSHOT => {
                 let Snapshot { index, term } = Snapshot::decode(data).map_err(damaged)?;

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use mainstay_apply::rows;
+use mainstay_ids::MemberId;
 use mainstay_mvcc::Loader;
 use mainstay_proto::entry::Publish;
 use mainstay_proto::peer;
@@ -51,8 +52,8 @@ struct Context {
 
 #[derive(Clone, Debug, Default)]
 pub struct Members {
-    members: BTreeMap<u64, Member>,
-    removed: BTreeSet<u64>,
+    members: BTreeMap<MemberId, Member>,
+    removed: BTreeSet<MemberId>,
 }
 
 impl Members {
@@ -78,7 +79,7 @@ impl Members {
                 continue;
             }
             let (key, value) = rows::member(&Publish {
-                member: id,
+                member: id.0,
                 name: member.name,
                 client_urls: member.client_urls,
             });
@@ -99,7 +100,7 @@ impl Members {
         self.members.values().cloned().collect()
     }
 
-    fn has_had(&self, id: u64) -> bool {
+    fn has_had(&self, id: MemberId) -> bool {
         self.members.contains_key(&id) || self.removed.contains(&id)
     }
 
@@ -121,7 +122,7 @@ impl Members {
     }
 
     /// The ids of the members that are not learners.
-    pub(crate) fn voters(&self) -> impl Iterator<Item = u64> {
+    pub(crate) fn voters(&self) -> impl Iterator<Item = MemberId> {
         let voters = self.members.iter().filter(|(_, member)| !member.is_learner);
         voters.map(|(id, _)| *id)
     }
@@ -131,13 +132,13 @@ impl Members {
     pub(crate) fn encode(&self) -> Bytes {
         let membership = peer::Membership {
             configs: vec![peer::Voters {
-                ids: self.voters().collect(),
+                ids: self.voters().map(|id| id.0).collect(),
             }],
             nodes: self
                 .members
                 .iter()
                 .map(|(id, member)| peer::Node {
-                    id: *id,
+                    id: id.0,
                     name: String::new(),
                     peer_urls: member.peer_urls.clone(),
                     joining: false,
@@ -152,7 +153,7 @@ impl Members {
     pub(crate) fn change(
         &mut self,
         entry: &LogEntry,
-        learners_max: impl Fn(u64) -> usize,
+        learners_max: impl Fn(MemberId) -> usize,
     ) -> Result<bool, Error> {
         let index = entry.index;
         match entry.kind {
@@ -172,13 +173,13 @@ impl Members {
         let change = ConfChange::decode(entry.data.clone());
         let change = change.map_err(|error| damaged(error.to_string()))?;
         let id = change.member;
-        let is_member = self.members.contains_key(&id);
-        if self.removed.contains(&id) || (change.kind == kind::REMOVE && !is_member) {
+        let is_member = self.members.contains_key(&MemberId(id));
+        if self.removed.contains(&MemberId(id)) || (change.kind == kind::REMOVE && !is_member) {
             return Ok(false);
         }
         if change.kind == kind::REMOVE {
-            self.members.remove(&id);
-            self.removed.insert(id);
+            self.members.remove(&MemberId(id));
+            self.removed.insert(MemberId(id));
             return Ok(true);
         }
         let context = serde_json::from_slice::<Context>(&change.context);
@@ -187,12 +188,15 @@ impl Members {
             is_promotion,
         } = context.map_err(|error| damaged(error.to_string()))?;
         let is_taken = |url: &String| {
-            let mut others = self.members.iter().filter(|(other, _)| **other != id);
+            let mut others = self
+                .members
+                .iter()
+                .filter(|(other, _)| **other != MemberId(id));
             others.any(|(_, other)| other.peer_urls.contains(url))
         };
         let learners = self.members.len() - self.voters().count();
-        let has_room = !member.is_learner || learners < learners_max(id);
-        match (change.kind, self.members.get(&id)) {
+        let has_room = !member.is_learner || learners < learners_max(MemberId(id));
+        match (change.kind, self.members.get(&MemberId(id))) {
             (kind::ADD | kind::ADD_LEARNER, Some(old)) if is_promotion && old.is_learner => {}
             (kind::ADD | kind::ADD_LEARNER, None)
                 if !is_promotion && has_room && !member.peer_urls.iter().any(is_taken) => {}
@@ -200,29 +204,30 @@ impl Members {
             (kind::ADD | kind::ADD_LEARNER | kind::UPDATE, _) => return Ok(false),
             (other, _) => return Err(damaged(format!("unknown change {other} of the membership"))),
         }
-        match self.members.get_mut(&id) {
+        match self.members.get_mut(&MemberId(id)) {
             Some(old) if is_promotion => old.is_learner = false,
             Some(old) => old.peer_urls = member.peer_urls,
-            None => drop(self.members.insert(id, member)),
+            None => drop(self.members.insert(MemberId(id), member)),
         }
         Ok(true)
     }
 }
 
-fn parse_id(key: &[u8]) -> Result<u64, Error> {
+fn parse_id(key: &[u8]) -> Result<MemberId, Error> {
     let id = std::str::from_utf8(key).ok();
     let id = id.and_then(|text| u64::from_str_radix(text, 16).ok());
-    id.ok_or_else(|| Error::damaged("the id of a member is not a hexadecimal number"))
+    id.map(MemberId)
+        .ok_or_else(|| Error::damaged("the id of a member is not a hexadecimal number"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn change(kind: i32, member: u64, context: &str) -> LogEntry {
+    fn change(kind: i32, member: MemberId, context: &str) -> LogEntry {
         let data = ConfChange {
             kind,
-            member,
+            member: member.0,
             context: Bytes::copy_from_slice(context.as_bytes()),
         };
         LogEntry {
@@ -247,20 +252,29 @@ mod tests {
             (changed, voters_and_members(&members))
         };
         let one = r#"{"id":1,"peerURLs":["http://a:1"],"name":"a"}"#;
-        assert_eq!(step(kind::ADD, 1, one), (true, (vec![1], vec![1])));
+        assert_eq!(
+            step(kind::ADD, MemberId(1), one),
+            (true, (vec![1], vec![1]))
+        );
         let same_url = r#"{"id":2,"peerURLs":["http://a:1"]}"#;
-        assert!(!step(kind::ADD, 2, same_url).0);
+        assert!(!step(kind::ADD, MemberId(2), same_url).0);
         let learner = r#"{"id":2,"peerURLs":["http://b:1"],"isLearner":true}"#;
-        let added = step(kind::ADD_LEARNER, 2, learner);
+        let added = step(kind::ADD_LEARNER, MemberId(2), learner);
         assert_eq!(added, (true, (vec![1], vec![1, 2])));
         let second_learner = r#"{"id":3,"peerURLs":["http://c:1"],"isLearner":true}"#;
-        assert!(!step(kind::ADD_LEARNER, 3, second_learner).0);
+        assert!(!step(kind::ADD_LEARNER, MemberId(3), second_learner).0);
         let promoted = r#"{"id":2,"peerURLs":null,"isPromote":true}"#;
-        assert_eq!(step(kind::ADD, 2, promoted).1, (vec![1, 2], vec![1, 2]));
-        assert!(!step(kind::ADD, 2, promoted).0);
-        assert_eq!(step(kind::REMOVE, 1, ""), (true, (vec![2], vec![2])));
+        assert_eq!(
+            step(kind::ADD, MemberId(2), promoted).1,
+            (vec![1, 2], vec![1, 2])
+        );
+        assert!(!step(kind::ADD, MemberId(2), promoted).0);
+        assert_eq!(
+            step(kind::REMOVE, MemberId(1), ""),
+            (true, (vec![2], vec![2]))
+        );
         // A removed id cannot be added again.
-        assert!(!step(kind::ADD, 1, one).0);
-        assert!(!step(kind::REMOVE, 1, "").0);
+        assert!(!step(kind::ADD, MemberId(1), one).0);
+        assert!(!step(kind::REMOVE, MemberId(1), "").0);
     }
 }

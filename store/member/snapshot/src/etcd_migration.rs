@@ -7,6 +7,7 @@
 
 use bytes::Bytes;
 use mainstay_apply::{AppliedPosition, CommittedEntry, EntryPayload, encode};
+use mainstay_ids::{ClusterId, MemberId};
 use mainstay_mvcc::Options;
 use mainstay_proto::entry::command::Body;
 use mainstay_proto::peer::Import;
@@ -24,15 +25,15 @@ const NO_QUOTA: i64 = -1;
 #[derive(Debug)]
 pub struct EtcdMigration {
     /// Ids of the member and its cluster.
-    pub member: u64,
-    pub cluster: u64,
+    pub member: MemberId,
+    pub cluster: ClusterId,
     /// The applied position of its database, with the membership at that position.
     pub applied: AppliedPosition,
     /// The log entries that the database does not contain yet.
     pub entries: Vec<CommittedEntry>,
     /// The latest term that the member knew, and its vote in that term. `vote` is 0 if it did not vote.
     pub term: u64,
-    pub vote: u64,
+    pub vote: MemberId,
     /// The last index that the member knew to be committed.
     pub commit: u64,
     /// The members at the end of its log.
@@ -48,7 +49,7 @@ impl EtcdMigration {
     /// with [`EtcdMigration::import`].
     pub fn read(files: &EtcdFiles, learners_max: usize) -> Result<EtcdMigration, Error> {
         let tail = &files.tail;
-        if tail.member == 0 || tail.cluster == 0 {
+        if tail.member == MemberId::NONE || tail.cluster == ClusterId(0) {
             return Err(Error::Unsupported("its log has no member id".to_owned()));
         }
         let applied_members = in_use::read(files)?;
@@ -64,7 +65,7 @@ impl EtcdMigration {
         let members = latest_members.list();
         if !members.iter().any(|member| member.id == tail.member) {
             return Err(Error::Unsupported(format!(
-                "member {:x} was removed from its cluster, so its data is out of date",
+                "member {} was removed from its cluster, so its data is out of date",
                 tail.member
             )));
         }
@@ -93,8 +94,8 @@ impl EtcdMigration {
         let voters = self.members.iter().filter(|member| !member.is_learner);
         let changes = files.last_changes()?;
         Ok(Import {
-            member: self.member,
-            voters: voters.map(|member| member.id).collect(),
+            member: self.member.0,
+            voters: voters.map(|member| member.id.0).collect(),
             digest: imported.state_digest.0,
             unchanged_since: changes.applied,
             auth_revision: Some(imported.auth_revision),
@@ -190,7 +191,7 @@ fn convert(
     } else {
         match entry.command()? {
             Some((caller, body)) => {
-                let command = encode(0, index, caller, NO_QUOTA, body);
+                let command = encode(MemberId::NONE, index, caller, NO_QUOTA, body);
                 let command: Bytes = command.map_err(|error| {
                     Error::Unsupported(format!("entry {index} of its log: {error:?}"))
                 })?;

@@ -6,6 +6,7 @@ use std::{fs, io};
 
 use bytes::Bytes;
 use mainstay_apply::LogPosition;
+use mainstay_ids::MemberId;
 use prost::Message;
 use serde::Deserialize;
 
@@ -87,8 +88,14 @@ impl Snap {
         self.metadata.index
     }
 
-    pub fn voters(&self) -> BTreeSet<u64> {
-        self.metadata.configuration.voters.iter().copied().collect()
+    pub fn voters(&self) -> BTreeSet<MemberId> {
+        self.metadata
+            .configuration
+            .voters
+            .iter()
+            .copied()
+            .map(MemberId)
+            .collect()
     }
 
     /// The paths and values of all keys in the v2 store.

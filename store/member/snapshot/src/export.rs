@@ -114,7 +114,7 @@ fn write_stores(
             writer,
             &prefix,
             &store.other(id)?,
-            Some((schema::STORE_ID.to_vec(), id.to_be_bytes().to_vec())),
+            Some((schema::STORE_ID.to_vec(), id.0.to_be_bytes().to_vec())),
             Version::Named,
             cancel,
         )?;
@@ -205,7 +205,10 @@ fn alarms(store: &FrozenStore<'_>) -> Result<Vec<Row>, Error> {
     let mut out = Vec::new();
     for (key, _) in store.meta_scan(rows::ALARMS)? {
         let (alarm, member_id) = rows::alarm_of(&key)?;
-        let alarm = AlarmMember { member_id, alarm };
+        let alarm = AlarmMember {
+            member_id: member_id.0,
+            alarm,
+        };
         out.push((alarm.encode_to_vec(), Vec::new()));
     }
     // An alarm with neither a type nor a member means nothing, and its key would be empty.

@@ -8,6 +8,7 @@ mod meta;
 use std::fs::File;
 
 use mainstay_apply::{AppliedPosition, DEFAULT_STORE_NAME, rows};
+use mainstay_ids::{MemberId, StoreId};
 use mainstay_mvcc::{DEFAULT_STORE, Format, LoadedRows, Loader, Options};
 use mainstay_proto::admin::{StandbyState, StoreSettings};
 use mainstay_proto::entry::StoreRow;
@@ -105,7 +106,7 @@ pub(crate) fn members(file: File) -> Result<Members, Error> {
 }
 
 /// Reads the ids of the voters in a file.
-pub fn voters(file: File) -> Result<Vec<u64>, Error> {
+pub fn voters(file: File) -> Result<Vec<MemberId>, Error> {
     Ok(members(file)?.voters().collect())
 }
 
@@ -270,10 +271,10 @@ pub(crate) fn load(
     let mut standbys = Vec::new();
     let (ids, last_id) = ids::choose(&mut scan, &buckets)?;
     if let Some(last_id) = last_id {
-        default.digest.add(&last_id.to_be_bytes());
+        default.digest.add(&last_id.0.to_be_bytes());
         default
             .loader
-            .put_meta(rows::LAST_STORE, &last_id.to_be_bytes())?;
+            .put_meta(rows::LAST_STORE, &last_id.0.to_be_bytes())?;
     }
     let mut stores_revision = 0;
     for (id, (name, buckets)) in ids.into_iter().zip(&buckets.others) {
@@ -289,14 +290,14 @@ pub(crate) fn load(
                 .map(|warning| format!("store {name}: {warning}")),
         );
         default.digest.add(name.as_bytes());
-        default.digest.add(&id.to_be_bytes());
+        default.digest.add(&id.0.to_be_bytes());
         default.digest.add(&imported.digest.0.to_be_bytes());
         if imported.is_standby {
             mark_standby(&mut default.loader, id)?;
             standbys.push(name.clone());
         }
         let row = StoreRow {
-            id,
+            id: id.0,
             settings,
             version: 1,
             restored_by: 0,
@@ -314,7 +315,7 @@ pub(crate) fn load(
     })
 }
 
-fn mark_standby(default: &mut Loader, store: u64) -> Result<(), Error> {
+fn mark_standby(default: &mut Loader, store: StoreId) -> Result<(), Error> {
     let (key, value) = rows::standby(store, &StandbyState::RESTORED);
     default.raise_format(Format::Standbys)?;
     Ok(default.put_meta(&key, &value)?)

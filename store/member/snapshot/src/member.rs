@@ -1,12 +1,13 @@
 //! Rows of the bucket `members`. The key is the member id in hexadecimal, and the value is JSON.
 
+use mainstay_ids::MemberId;
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// A member in etcd's JSON format. The fields are in the same order as in etcd, and empty fields are left out.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Member {
-    pub id: u64,
+    pub id: MemberId,
     #[serde(rename = "peerURLs", deserialize_with = "or_null")]
     pub peer_urls: Vec<String>,
     #[serde(rename = "isLearner", skip_serializing_if = "std::ops::Not::not")]
@@ -29,7 +30,7 @@ fn or_null<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<String>, D::Error>
 impl Member {
     /// Key and value of this member's row.
     pub fn row(&self) -> Result<(Vec<u8>, Vec<u8>), serde_json::Error> {
-        let key = format!("{:x}", self.id).into_bytes();
+        let key = self.id.to_string().into_bytes();
         Ok((key, serde_json::to_vec(self)?))
     }
 }
@@ -41,7 +42,7 @@ mod tests {
     #[test]
     fn a_row_equals_that_of_etcd() {
         let mut member = Member {
-            id: 9685874076489904787,
+            id: MemberId(9685874076489904787),
             peer_urls: vec!["http://127.0.0.1:17380".into()],
             is_learner: false,
             name: "default".into(),

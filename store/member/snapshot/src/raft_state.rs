@@ -2,6 +2,7 @@
 //! `store/member/apply` writes.
 
 use mainstay_apply::{AppliedPosition, rows};
+use mainstay_ids::MemberId;
 use mainstay_mvcc::FrozenStore;
 use mainstay_proto::peer;
 use prost::Message;
@@ -88,7 +89,7 @@ fn members(
             None => (node.name, Vec::new()),
         };
         Member {
-            id: node.id,
+            id: MemberId(node.id),
             peer_urls: node.peer_urls,
             is_learner: conf_state.learners.contains(&node.id),
             name,

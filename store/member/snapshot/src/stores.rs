@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use mainstay_apply::{DEFAULT_STORE_NAME, STORES_MAX, check_settings, rows};
+use mainstay_ids::StoreId;
 use mainstay_mvcc::{DEFAULT_STORE, FrozenStore};
 use mainstay_proto::admin::StoreSettings;
 use mainstay_proto::entry::StoreRow;
@@ -93,9 +94,9 @@ pub(crate) fn serving(default: &FrozenStore<'_>) -> Result<Vec<StoreRow>, Error>
 }
 
 /// The stores that serve, with their ids, in the order of their buckets.
-pub(crate) fn list(default: &FrozenStore<'_>) -> Result<Vec<(u64, StoreSettings)>, Error> {
+pub(crate) fn list(default: &FrozenStore<'_>) -> Result<Vec<(StoreId, StoreSettings)>, Error> {
     let rows = serving(default)?.into_iter();
-    let mut stores = Vec::from_iter(rows.filter_map(|row| Some((row.id, row.settings?))));
+    let mut stores = Vec::from_iter(rows.filter_map(|row| Some((StoreId(row.id), row.settings?))));
     stores.sort_by_cached_key(|(_, settings)| schema::store_prefix(&settings.name));
     Ok(stores)
 }

@@ -10,6 +10,7 @@ use mainstay_admission::{
     FairPool,
     memory::{Memory, SHORT_BYTES},
 };
+use mainstay_ids::{ClusterId, MemberId};
 
 /// The memory of a read counts only after it, so only this many run at once.
 const READERS: usize = 8;
@@ -36,8 +37,8 @@ pub const STALL_TIME: Duration = Duration::from_secs(300);
 /// The fields of every response header, except the revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct HeaderIds {
-    pub cluster_id: u64,
-    pub member_id: u64,
+    pub cluster_id: ClusterId,
+    pub member_id: MemberId,
     pub raft_term: u64,
 }
 

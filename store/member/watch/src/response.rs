@@ -279,8 +279,8 @@ impl AsRef<[u8]> for CountedFrame {
 
 fn set_ids(response: &mut WatchResponse, ids: HeaderIds) {
     if let Some(header) = &mut response.header {
-        header.cluster_id = ids.cluster_id;
-        header.member_id = ids.member_id;
+        header.cluster_id = ids.cluster_id.0;
+        header.member_id = ids.member_id.0;
         header.raft_term = ids.raft_term;
     }
 }
@@ -300,6 +300,7 @@ fn count_fitting(events: &[Collected], mut size: usize, limit: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use mainstay_admission::{Owner, memory::Account};
+    use mainstay_ids::{ClusterId, MemberId};
 
     use super::*;
 
@@ -333,8 +334,8 @@ mod tests {
 
     fn frames(encoder: &mut Encoder, mut batch: WatchEvents) -> Vec<(WatchResponse, usize)> {
         let ids = HeaderIds {
-            cluster_id: 1,
-            member_id: 2,
+            cluster_id: ClusterId(1),
+            member_id: MemberId(2),
             raft_term: 4,
         };
         let mut frames = Vec::new();

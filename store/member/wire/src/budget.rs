@@ -393,6 +393,8 @@ impl Drop for Reservation {
 
 #[cfg(test)]
 mod tests {
+    use mainstay_ids::StoreId;
+
     use super::*;
     use crate::limits::UNAUTHENTICATED_CONNECTION_BYTES;
 
@@ -428,7 +430,8 @@ mod tests {
             let mut reservation = Reservation::new(connection, ClientClass::Authenticated);
             reservation.grow(1 << 20).ok().map(|()| reservation)
         };
-        let [a, b] = [1, 2].map(|id| host.of_store(Owner::Store(id), Span::none(), Box::new(|| 0)));
+        let [a, b] =
+            [1, 2].map(|id| host.of_store(Owner::Store(StoreId(id)), Span::none(), Box::new(|| 0)));
         let held = Vec::from_iter(std::iter::from_fn(|| reserve(&a)));
         assert!((1..host.memory().limit() / 4).contains(&(held.len() << 20)));
         assert!(reserve(&b).is_some() && reserve(&host).is_some());

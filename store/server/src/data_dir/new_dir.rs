@@ -78,7 +78,7 @@ impl NewDir {
 
     /// Only members that were given the same hash accept each other.
     pub fn add_to_cluster_id(&mut self, hash: u32) {
-        self.identity.cluster ^= u64::from(hash);
+        self.identity.cluster.0 ^= u64::from(hash);
     }
 
     /// Imports a backup. The cluster continues as `revisions` says.

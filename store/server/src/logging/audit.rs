@@ -10,6 +10,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use mainstay_api::{AuditLog, AuditPart};
+use mainstay_ids::StoreId;
 
 use super::rotation::RotatingFile;
 use crate::settings::{LogOutput, LogSettings, Rotation};
@@ -103,7 +104,7 @@ pub fn start(path: &Path, settings: &LogSettings) -> io::Result<()> {
         &settings.outputs,
     )?;
     let has_files = !is_stdout && path.is_file();
-    let mut busy: HashMap<u64, Output> = HashMap::new();
+    let mut busy: HashMap<StoreId, Output> = HashMap::new();
     let mut write_part = move |part: AuditPart, lines: &[u8]| match part {
         AuditPart::Busy(store) if has_files => match busy.entry(store) {
             Entry::Occupied(open) => open.into_mut().write(lines),

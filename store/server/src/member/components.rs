@@ -195,7 +195,7 @@ fn open_wal(
     });
     options.mark = Some(mainstay_wal::MarkOptions {
         path: dir.log_mark.clone(),
-        owner: identity.member,
+        owner: identity.member.0,
         accept_loss: settings.force_new_cluster,
     });
     faults.plant_wal(&mut options);

@@ -140,7 +140,7 @@ fn check_data(settings: &Settings) -> Result<Option<EtcdMigration>> {
                     "voter"
                 };
                 println!(
-                    "  {role} {:x} {:?} {:?}",
+                    "  {role} {} {:?} {:?}",
                     member.id, member.name, member.peer_urls
                 );
             }
@@ -162,7 +162,7 @@ fn warn_of_other_urls(settings: &Settings, etcd: &EtcdMigration) {
     {
         eprintln!(
             "warning: unlike etcd, this member stays out unless the others reach it at {:?}. If it has moved, first run: \
-             etcdctl member update {:x} --peer-urls={}",
+             etcdctl member update {} --peer-urls={}",
             listed.peer_urls,
             listed.id,
             advertised.join(",")

@@ -4,11 +4,12 @@ use std::path::Path;
 
 use anyhow::Result;
 use mainstay_apply::RemovedBy;
+use mainstay_ids::MemberId;
 use mainstay_raft::identity;
 
 use crate::data_dir::SPLIT_OFF;
 
-pub fn save(dir: &Path, member: u64, by: RemovedBy) -> Result<()> {
+pub fn save(dir: &Path, member: MemberId, by: RemovedBy) -> Result<()> {
     if by == RemovedBy::Force {
         identity::save_split_off(dir)?;
     }
@@ -16,8 +17,8 @@ pub fn save(dir: &Path, member: u64, by: RemovedBy) -> Result<()> {
     Ok(identity::save_removed(dir)?)
 }
 
-pub fn log(dir: &Path, member: u64) {
-    let member = format!("{member:x}");
+pub fn log(dir: &Path, member: MemberId) {
+    let member = member.to_string();
     if identity::is_split_off(dir) {
         tracing::error!(member, "{SPLIT_OFF}");
     } else {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use mainstay_api::{NotReady, RefusalCounters, Start};
+use mainstay_ids::ClusterId;
 use mainstay_intent::reason::Reason;
 use mainstay_intent::{Intent, Mode};
 use mainstay_raft::{
@@ -53,7 +54,7 @@ impl WatchedIntent {
     ///
     /// `cluster` is the id of the member's cluster. If this id is known, the member must stop when the intent names another
     /// cluster. If the id is not known yet, the member must stop when the cluster id in the intent changes.
-    async fn wait_for_stop_request(&self, cluster: Option<u64>) {
+    async fn wait_for_stop_request(&self, cluster: Option<ClusterId>) {
         let names_another_cluster = |current: &Intent| match cluster {
             Some(_) => current.cluster_id.is_some() && current.cluster_id != cluster,
             None => current.cluster_id != self.intent.cluster_id,
@@ -183,7 +184,10 @@ fn check_cluster_id(
     Ok(None)
 }
 
-async fn wait_for_changed_intent(watched_intent: Option<&WatchedIntent>, cluster: Option<u64>) {
+async fn wait_for_changed_intent(
+    watched_intent: Option<&WatchedIntent>,
+    cluster: Option<ClusterId>,
+) {
     match watched_intent {
         Some(watched_intent) => watched_intent.wait_for_stop_request(cluster).await,
         None => std::future::pending().await,
@@ -457,8 +461,8 @@ impl RunningMember<'_> {
         tasks.spawn_until_done("compare data", checking);
         node.spawn_patrol(corruption::on_difference(settings.corruption));
         tracing::info!(
-            member = format!("{:x}", self.identity.member),
-            cluster = format!("{:x}", self.identity.cluster),
+            member = self.identity.member.to_string(),
+            cluster = self.identity.cluster.to_string(),
             "ready to serve client requests"
         );
         notify::ready();

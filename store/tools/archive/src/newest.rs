@@ -5,6 +5,7 @@ use std::fs::File;
 
 use anyhow::{Context as _, Result};
 use mainstay_bbolt::{schema, trailer};
+use mainstay_ids::{ClusterId, MemberId};
 use mainstay_intent::newest::{BackupSource, BackupState, LogEnd, NewestBackup};
 
 use crate::Archive;
@@ -21,7 +22,7 @@ pub fn state_of_backup(file: File) -> Result<BackupState> {
     let number = |row: &[u8]| Some(u64::from_be_bytes(meta.get(row)?[..].try_into().ok()?));
     let log = number(schema::TERM).zip(number(schema::CONSISTENT_INDEX));
     let members = backup.table(schema::MEMBERS)?.into_keys();
-    let ids = members.map(|id| Ok(u64::from_str_radix(str::from_utf8(&id)?, 16)?));
+    let ids = members.map(|id| Ok(MemberId(u64::from_str_radix(str::from_utf8(&id)?, 16)?)));
     Ok(BackupState {
         source: BackupSource::Members(ids.collect::<Result<_>>().context("a member's id")?),
         revision: backup.revision()?,
@@ -42,7 +43,7 @@ impl Archive {
         }
         let mut states = Vec::from_iter(by_cluster.into_iter().map(|(cluster, header)| {
             Ok(BackupState {
-                source: BackupSource::Cluster(cluster),
+                source: BackupSource::Cluster(ClusterId(cluster)),
                 revision: header.revision,
                 log: header.last_change.map(|entry| LogEnd {
                     term: entry.term,

@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use futures::future::{join_all, try_join_all};
 use mainstay_client::maintenance::UsageOptions;
 use mainstay_client::{Builder, Client, Error, cluster};
+use mainstay_ids::{ClusterId, MemberId};
 use mainstay_probe::{page, reach};
 use tokio::time::{sleep, timeout};
 
@@ -105,7 +106,10 @@ impl Search {
             if self.follows_advertised { &list } else { &[] },
         )?;
         let mut facts = self.combine(
-            chosen.map(|list| list.cluster_id).filter(|id| *id != 0),
+            chosen
+                .map(|list| list.cluster_id)
+                .filter(|id| *id != 0)
+                .map(ClusterId),
             &list,
             try_join_all(urls.iter().map(|url| self.visit(url))).await?,
         );
@@ -216,12 +220,12 @@ impl Search {
 
     fn combine(
         &self,
-        cluster_id: Option<u64>,
+        cluster_id: Option<ClusterId>,
         list: &[cluster::Member],
         visits: Vec<Member>,
     ) -> Facts {
         let mut facts = Facts::default();
-        let mut ids = BTreeSet::from_iter(list.iter().map(|entry| entry.id));
+        let mut ids = BTreeSet::from_iter(list.iter().map(|entry| MemberId(entry.id)));
         if let Some(first) = visits
             .iter()
             .find(|visit| list.is_empty() && visit.samples.is_some())
@@ -244,12 +248,12 @@ impl Search {
             let advertiser = list
                 .iter()
                 .find(|entry| entry.client_urls.contains(&visit.url));
-            match answered.or(advertiser.map(|entry| entry.id)) {
+            match answered.or(advertiser.map(|entry| MemberId(entry.id))) {
                 _ if visit
                     .status
                     .as_ref()
                     .zip(cluster_id)
-                    .is_some_and(|(status, id)| status.cluster_id != id) =>
+                    .is_some_and(|(status, id)| ClusterId(status.cluster_id) != id) =>
                 {
                     facts.foreign_urls.push(visit.url)
                 }
@@ -271,13 +275,13 @@ impl Search {
             }
         }
         for (id, member) in &mut facts.members {
-            let entry = list.iter().find(|entry| entry.id == *id);
+            let entry = list.iter().find(|entry| MemberId(entry.id) == *id);
             let name = entry
                 .map(|entry| &entry.name)
                 .into_iter()
                 .chain([&member.url])
                 .find(|name| !name.is_empty());
-            member.name = name.map_or(format!("{id:x}"), |name| {
+            member.name = name.map_or(id.to_string(), |name| {
                 name.chars().take(NAME_CHARACTERS_MAX).collect()
             });
             member.is_learner =

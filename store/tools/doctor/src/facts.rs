@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use mainstay_client::maintenance::{Status, Usage};
+use mainstay_ids::MemberId;
 use mainstay_probe::reach::Obstacle;
 use mainstay_transport::Certificate;
 
@@ -15,7 +16,7 @@ pub(crate) const TOGETHER_SECONDS: f64 = 3.0;
 #[derive(Debug, Default)]
 pub struct Facts {
     /// By id, so that no member counts twice.
-    pub members: BTreeMap<u64, Member>,
+    pub members: BTreeMap<MemberId, Member>,
     /// The given URLs that lead to no known member.
     pub failed_urls: Vec<Member>,
     /// The given URLs that lead to another cluster.
@@ -64,7 +65,7 @@ impl Member {
     }
 
     /// `None` if its metrics do not tell.
-    pub(crate) fn sees(&self, peer: u64) -> Option<bool> {
+    pub(crate) fn sees(&self, peer: MemberId) -> Option<bool> {
         const RECEIVED: &str = "etcd_network_peer_received_bytes_total";
         self.get(metrics::STARTED)?;
         // etcd keeps a link active long after it has gone silent. But each member answers its leader all the time.
@@ -122,7 +123,7 @@ impl Facts {
     }
 
     /// The names of the other members that reach this one, or of those that do not.
-    pub(crate) fn witnesses(&self, id: u64, sees: bool) -> Vec<&str> {
+    pub(crate) fn witnesses(&self, id: MemberId, sees: bool) -> Vec<&str> {
         let others = self
             .members
             .iter()
@@ -133,7 +134,7 @@ impl Facts {
     }
 
     /// `None` if it cannot be asked from here, and no other member misses it.
-    pub(crate) fn serves(&self, id: u64) -> Option<bool> {
+    pub(crate) fn serves(&self, id: MemberId) -> Option<bool> {
         let member = self.members.get(&id)?;
         match member.obstacle {
             _ if member.samples.is_some() => {
@@ -186,7 +187,7 @@ impl Facts {
             .samples
             .as_ref()
             .and_then(|samples| samples.last.member_id());
-        let mean = |from: &Member, to: Option<u64>| {
+        let mean = |from: &Member, to: Option<MemberId>| {
             from.samples
                 .as_ref()?
                 .mean("etcd_network_peer_round_trip_time_seconds", |it| {
@@ -194,7 +195,7 @@ impl Facts {
                 })
         };
         // A proxy before a member delays only the connections to it.
-        let slower = |peer: &Member, id: u64| {
+        let slower = |peer: &Member, id: MemberId| {
             mean(member, Some(id))
                 .into_iter()
                 .chain(mean(peer, own))

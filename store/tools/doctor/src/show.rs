@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::SystemTime;
 
 use mainstay_cli::text;
+use mainstay_ids::MemberId;
 use serde::Serialize;
 
 use crate::facts::{Facts, Member};
@@ -119,7 +120,7 @@ fn judge(facts: &Facts, findings: &[Finding]) -> (Verdict, String) {
     )
 }
 
-fn row(facts: &Facts, id: u64, member: &Member, now: SystemTime) -> Row {
+fn row(facts: &Facts, id: MemberId, member: &Member, now: SystemTime) -> Row {
     let serves = facts.serves(id);
     let reason = member.obstacle.as_ref().map_or(String::new(), |obstacle| {
         format!(": {}: {obstacle}", member.url)
@@ -152,7 +153,7 @@ fn row(facts: &Facts, id: u64, member: &Member, now: SystemTime) -> Row {
             .map(|end| time_left(end, now)),
     ];
     Row {
-        id: format!("{id:x}"),
+        id: id.to_string(),
         name: text::line(&member.name),
         state: text::line(state),
         serves,

@@ -1,5 +1,7 @@
 //! Reads the page `/metrics` of a member of Mainstay or etcd.
 
+use mainstay_ids::MemberId;
+
 /// The metric whose label `server_id` is the id of the member.
 pub const ID: &str = "etcd_server_id";
 
@@ -28,8 +30,10 @@ impl<'a> Sample<'a> {
     }
 
     /// The value of a label that contains the hexadecimal id of a member.
-    pub fn id(&self, label: &str) -> Option<u64> {
-        u64::from_str_radix(self.label(label), 16).ok()
+    pub fn id(&self, label: &str) -> Option<MemberId> {
+        u64::from_str_radix(self.label(label), 16)
+            .ok()
+            .map(MemberId)
     }
 }
 
@@ -61,7 +65,7 @@ impl Metrics {
         self.all(name).next().map(|sample| sample.value)
     }
 
-    pub fn member_id(&self) -> Option<u64> {
+    pub fn member_id(&self) -> Option<MemberId> {
         self.all(ID).next()?.id("server_id")
     }
 }

@@ -10,6 +10,7 @@ use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
+use mainstay_ids::MemberId;
 use mainstay_operator_member::member_info::{self, MemberInfo, Role};
 use mainstay_operator_member::metrics::{self, LoadedCertificate};
 use mainstay_operator_member::{Address, Credentials, Member};
@@ -99,7 +100,7 @@ impl<'a> Members<'a> {
             let socket = address(&pod, CLIENT_PORT).context("the leader has no address")?;
             let host = format!("{from}.{name}-peer.{namespace}.svc");
             let member = Member::connect(&Address { socket, host }, &credentials).await?;
-            Ok(member.move_leader(to).await?)
+            Ok(member.move_leader(MemberId(to)).await?)
         })
     }
 

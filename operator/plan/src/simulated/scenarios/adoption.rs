@@ -1,5 +1,6 @@
 //! Adoption of the volumes of a deleted cluster, and of running members whose record was deleted.
 
+use mainstay_ids::{ClusterId, MemberId};
 use mainstay_operator_api::annotation;
 use mainstay_operator_api::storage::Retention;
 
@@ -7,7 +8,7 @@ use super::{assert_becomes_ready, assert_ready, assert_steps};
 use crate::simulated::driver::running_cluster;
 use crate::simulated::world::{Data, SimVolume, World};
 
-fn cluster_id(world: &World) -> u64 {
+fn cluster_id(world: &World) -> ClusterId {
     world.raft.as_ref().unwrap().cluster
 }
 
@@ -136,8 +137,8 @@ fn volumes_of_two_clusters_are_not_mixed() {
     let mut world = running_cluster(3);
     world.create_again();
     let foreign_data = Data {
-        id: 0x77,
-        cluster: 0x99,
+        id: MemberId(0x77),
+        cluster: ClusterId(0x99),
         incarnation: 1,
         ..Data::default()
     };
@@ -163,7 +164,7 @@ fn volumes_that_were_not_adopted_stay_when_the_cluster_is_deleted() {
         .data
         .as_mut()
         .unwrap()
-        .cluster = 0x99;
+        .cluster = ClusterId(0x99);
     world.settle();
     assert_eq!(world.condition("Reconciling"), "False VolumesFound");
     world.cluster.deleting = true;

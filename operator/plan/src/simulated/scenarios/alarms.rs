@@ -2,6 +2,7 @@
 //! the active alarms.
 
 use crate::observed::{Alarm, AlarmKind};
+use mainstay_ids::MemberId;
 use mainstay_operator_api::MainstayClusterSpec;
 use mainstay_operator_api::annotation;
 use serde_json::json;
@@ -21,7 +22,10 @@ fn assert_accepts_writes(world: &World) {
 fn a_restored_cluster_does_not_keep_the_alarms_of_its_backup() {
     let mut world = World::new(MainstayClusterSpec::default());
     world.restore_from("nightly");
-    let alarm = |kind| Alarm { member: 0x77, kind };
+    let alarm = |kind| Alarm {
+        member: MemberId(0x77),
+        kind,
+    };
     world.restore_alarms = [AlarmKind::NoSpace, AlarmKind::Corrupt].map(alarm).into();
     world.settle();
     assert_accepts_writes(&world);
@@ -165,7 +169,10 @@ fn a_person_decides_which_data_is_right_if_no_majority_has_equal_data() {
     // In an alarm, the member id 0 means that no majority has equal data.
     let (member, kind) = (0, AlarmKind::Corrupt);
     let raft = world.raft.as_mut().unwrap();
-    raft.alarms.insert(Alarm { member, kind });
+    raft.alarms.insert(Alarm {
+        member: MemberId(member),
+        kind,
+    });
     world.tick();
     assert_steps(&mut world, &[]);
     assert_eq!(world.condition("Degraded"), "True DataCorrupt");

@@ -2,6 +2,7 @@
 
 use crate::Step;
 use crate::observed::{Alarm, AlarmKind, Member};
+use mainstay_ids::MemberId;
 use mainstay_operator_api::annotation;
 use mainstay_operator_api::recovery::Repair;
 
@@ -163,7 +164,7 @@ fn the_only_member_is_not_stopped_after_its_claim_was_deleted() {
 }
 
 /// Like `etcdctl member remove`, which etcd's documentation advises for an unhealthy member.
-fn remove_member(world: &mut World, id: u64) {
+fn remove_member(world: &mut World, id: MemberId) {
     let raft = world.raft.as_mut().unwrap();
     raft.list.retain(|member| member.id != id);
 }
@@ -186,14 +187,14 @@ fn a_removed_member_waits_until_its_url_is_free() {
     let id = world.active_member(2).unwrap();
     remove_member(&mut world, id);
     let added = Member {
-        id: 0x77,
+        id: MemberId(0x77),
         peer_urls: vec![world.cluster.peer_url(2)],
         ..Member::default()
     };
     world.raft.as_mut().unwrap().list.push(added);
     assert_steps(&mut world, &[]);
     assert_eq!(world.condition("Degraded"), "True UnknownMember");
-    remove_member(&mut world, 0x77);
+    remove_member(&mut world, MemberId(0x77));
     assert_becomes_ready(&mut world);
 }
 

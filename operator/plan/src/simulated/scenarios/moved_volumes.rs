@@ -9,7 +9,10 @@ use crate::simulated::world::World;
 
 /// The id of the cluster, and how many clusters were formed.
 fn identity(world: &World) -> (u64, u32) {
-    (world.raft.as_ref().unwrap().cluster, world.clusters_formed)
+    (
+        world.raft.as_ref().unwrap().cluster.0,
+        world.clusters_formed,
+    )
 }
 
 /// People create the claims by hand, without the labels of the operator.

@@ -1,6 +1,7 @@
 //! Objects that prevent the creation of a cluster, and changes that others make to a running cluster.
 
 use crate::observed::{Member, Workload};
+use mainstay_ids::MemberId;
 use mainstay_operator_api::MainstayClusterSpec;
 use mainstay_operator_api::storage::Retention;
 
@@ -125,7 +126,7 @@ fn an_unknown_member_stops_all_changes_to_members() {
     let mut world = running_cluster(3);
     let raft = world.raft.as_mut().unwrap();
     raft.list.push(Member {
-        id: 0x77,
+        id: MemberId(0x77),
         peer_urls: vec!["https://elsewhere:2380".to_owned()],
         learner: true,
         ..Member::default()
@@ -140,7 +141,7 @@ fn an_unknown_member_stops_all_changes_to_members() {
         .as_mut()
         .unwrap()
         .list
-        .retain(|member| member.id != 0x77);
+        .retain(|member| member.id != MemberId(0x77));
     assert_becomes_ready(&mut world);
 }
 

@@ -1,5 +1,6 @@
 //! A cluster whose backups may be newer than the data with which it would start or recover.
 
+use mainstay_ids::{ClusterId, MemberId};
 use mainstay_intent::newest::{BackupSource, BackupState, LogEnd, NewestBackup};
 use mainstay_operator_api::annotation::{ALWAYS, IGNORE_BACKUPS, RECOVER_QUORUM, REPLACE_DATA};
 use mainstay_operator_api::recovery::Repair;
@@ -42,7 +43,7 @@ fn agree(world: &mut World, reason: &str) {
 
 #[test]
 fn no_cluster_starts_empty_beside_its_backups() {
-    let found = Ok(backup(BackupSource::Cluster(1), 9, 9));
+    let found = Ok(backup(BackupSource::Cluster(ClusterId(1)), 9, 9));
     let unreadable = Err("the bucket refuses".to_owned());
     for (backups, reason) in [(found, "BackupsFound"), (unreadable, "BackupsUnreadable")] {
         let mut world = new_cluster();
@@ -75,8 +76,8 @@ fn find_late(seconds: i64, source: impl Fn(&World) -> BackupSource) -> World {
 #[test]
 fn a_former_backup_that_is_found_after_the_start_waits_for_a_person() {
     for former in [
-        BackupSource::Cluster(u64::MAX),
-        BackupSource::Members(vec![u64::MAX]),
+        BackupSource::Cluster(ClusterId(u64::MAX)),
+        BackupSource::Members(vec![MemberId(u64::MAX)]),
     ] {
         let mut world = find_late(600, |_| former.clone());
         world.now = world.later(YEAR / 12);
@@ -99,7 +100,7 @@ fn the_late_search_ends_with_own_backups_and_after_an_hour() {
     let file = |world: &World| {
         BackupSource::Members(vec![world.record().unwrap().members[&1].id().unwrap()])
     };
-    let former = |_: &World| BackupSource::Cluster(u64::MAX);
+    let former = |_: &World| BackupSource::Cluster(ClusterId(u64::MAX));
     for mut world in [
         find_late(60, archive),
         find_late(60, file),
@@ -124,7 +125,11 @@ fn backups_do_not_stop_a_cluster_that_has_data_or_lasting_consent() {
 #[test]
 fn a_refused_cluster_restores_the_backup_that_a_person_names() {
     let mut world = new_cluster();
-    world.own_backups = Ok(backup(BackupSource::Cluster(1), BACKUP_REVISION + 9, 9));
+    world.own_backups = Ok(backup(
+        BackupSource::Cluster(ClusterId(1)),
+        BACKUP_REVISION + 9,
+        9,
+    ));
     world.settle();
     assert_eq!(world.condition("Stalled"), "True BackupsFound");
     let mut with_plugin = world.clone();
@@ -137,9 +142,9 @@ fn a_refused_cluster_restores_the_backup_that_a_person_names() {
 #[test]
 fn a_restore_that_was_left_in_git_passes_only_if_nothing_is_newer() {
     const ARCHIVE: &str = "archives/db";
-    let file = backup(BackupSource::Members(vec![1]), 20, 30);
+    let file = backup(BackupSource::Members(vec![MemberId(1)]), 20, 30);
     let archive = |revision, index| {
-        let mut found = backup(BackupSource::Cluster(1), revision, index);
+        let mut found = backup(BackupSource::Cluster(ClusterId(1)), revision, index);
         found[0].name = ARCHIVE.to_owned();
         found
     };
@@ -170,7 +175,7 @@ fn a_restore_that_was_left_in_git_passes_only_if_nothing_is_newer() {
 #[test]
 fn consent_for_one_backup_covers_no_other_that_git_puts_in_its_place() {
     let mut world = new_cluster();
-    world.own_backups = Ok(backup(BackupSource::Cluster(1), 9, 9));
+    world.own_backups = Ok(backup(BackupSource::Cluster(ClusterId(1)), 9, 9));
     world.restore_from(MISSING_BACKUP);
     world.settle();
     let message = world.message("Stalled");

@@ -1,5 +1,6 @@
 //! Restores under the name of a cluster that has data, and what `restoreFrom` means in a manifest that is applied again.
 
+use mainstay_ids::MemberId;
 use mainstay_operator_api::annotation::{BACKUP_CHECK, REPLACE_DATA};
 
 use super::{assert_becomes_ready, assert_ready, assert_steps};
@@ -137,7 +138,8 @@ fn a_restore_that_an_older_operator_has_begun_verifies_its_backup_too() {
         let mut intact = world.clone();
         assert_becomes_ready(&mut intact);
         world.missing_backups.insert("nightly".to_owned());
-        (world.pods, world.raft.as_mut().unwrap().leader) = (Default::default(), 0);
+        world.pods.clear();
+        world.raft.as_mut().unwrap().leader = MemberId::NONE;
         world.workload.as_mut().unwrap().replicas = 0;
         world.settle();
         assert_eq!(world.condition("Stalled"), "True RestoreFailed");

@@ -1,10 +1,12 @@
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, Waker};
 
+use mainstay_ids::StoreId;
+
 use super::*;
 
-const A: Owner = Owner::Store(1);
-const B: Owner = Owner::Store(2);
+const A: Owner = Owner::Store(StoreId(1));
+const B: Owner = Owner::Store(StoreId(2));
 
 fn poll(future: Pin<&mut impl Future<Output = Permit>>) -> Option<Permit> {
     match future.poll(&mut Context::from_waker(Waker::noop())) {
@@ -20,7 +22,7 @@ fn take_all(pool: &FairPool, owner: Owner) -> Vec<Permit> {
 #[test]
 fn each_store_leaves_half_and_all_leave_the_reserve_of_the_host() {
     let pool = FairPool::new(64);
-    let held = Vec::from_iter((1..=7).map(|id| take_all(&pool, Owner::Store(id))));
+    let held = Vec::from_iter((1..=7).map(|id| take_all(&pool, Owner::Store(StoreId(id)))));
     assert_eq!(
         Vec::from_iter(held.iter().map(Vec::len)),
         [24, 12, 6, 3, 2, 1, 0]
@@ -44,7 +46,10 @@ fn the_host_gets_one_item_of_a_full_pool() {
 #[test]
 fn a_store_that_holds_least_is_next_however_long_another_queue_is() {
     let pool = FairPool::new(4);
-    let (mut of_a, _of_c) = (take_all(&pool, A), take_all(&pool, Owner::Store(3)));
+    let (mut of_a, _of_c) = (
+        take_all(&pool, A),
+        take_all(&pool, Owner::Store(StoreId(3))),
+    );
     let (mut more_of_a, mut of_b) = (pin!(pool.take(A, 1)), pin!(pool.take(B, 1)));
     assert!(poll(more_of_a.as_mut()).is_none() && poll(of_b.as_mut()).is_none());
     of_a.pop();

@@ -1,6 +1,8 @@
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, Waker};
 
+use mainstay_ids::StoreId;
+
 use super::*;
 use crate::Rank;
 
@@ -165,7 +167,7 @@ fn a_full_backlog_stops_only_the_streams_whose_clients_are_behind() {
 #[test]
 fn the_largest_grant_of_each_owner_is_served_by_an_idle_member() {
     for index in (0..116).map(|mebibytes| mebibytes * MIB) {
-        for owner in [Owner::Host, Owner::Store(1)] {
+        for owner in [Owner::Host, Owner::Store(StoreId(1))] {
             let (memory, _) = start();
             divide_at(&memory, 0, index);
             let account = Account::new(&memory, owner);
@@ -195,8 +197,12 @@ fn nobody_waits_for_room_that_streams_have_taken() {
 #[test]
 fn the_backlog_of_a_store_leaves_room_for_others() {
     let (memory, _) = start();
-    let [a, b, host] =
-        [Owner::Store(1), Owner::Store(2), Owner::Host].map(|it| Backlog::new(&memory, it));
+    let [a, b, host] = [
+        Owner::Store(StoreId(1)),
+        Owner::Store(StoreId(2)),
+        Owner::Host,
+    ]
+    .map(|it| Backlog::new(&memory, it));
     while !a.is_full(Unsent::Streamed) {
         a.add(Unsent::Streamed, 100_000);
     }
@@ -294,7 +300,7 @@ fn streams_and_the_largest_response_do_not_depend_on_the_calls_that_wait() {
 #[test]
 fn what_stays_for_ever_leaves_room_for_calls_and_for_other_stores() {
     let (memory, host) = start();
-    let [a, b] = [1, 2].map(|id| Account::new(&memory, Owner::Store(id)));
+    let [a, b] = [1, 2].map(|id| Account::new(&memory, Owner::Store(StoreId(id))));
     let _of_a = fill(&a, |grant| grant.try_keep(20_000));
     assert!(a.grant().try_set_aside(MIB) && b.grant().try_keep(20_000));
     let _of_host = fill(&host, |grant| grant.try_keep(20_000));

@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use mainstay_apply::describe::Text;
 use mainstay_apply::{EndedLease, Tenant};
+use mainstay_ids::StoreId;
 use mainstay_logins::Logins;
 use mainstay_logins::credentials::Credentials;
 use serde::Serialize;
@@ -12,7 +13,7 @@ use tonic::{Code, Status};
 pub struct Line {
     pub time: Timestamp,
     #[serde(skip)]
-    pub store_id: u64,
+    pub store_id: StoreId,
     pub store: String,
     pub user: String,
     /// The user is of the default store.

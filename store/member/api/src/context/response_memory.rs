@@ -375,6 +375,8 @@ impl AsRef<[u8]> for Reserved<Bytes> {
 
 #[cfg(test)]
 mod tests {
+    use mainstay_ids::StoreId;
+
     use super::*;
 
     const MIB: usize = 1 << 20;
@@ -397,8 +399,12 @@ mod tests {
     #[test]
     fn unread_responses_delay_only_their_own_store() {
         let memory = mainstay_admission::memory::Memory::new(240 * MIB);
-        let [a, b, host] = [Owner::Store(1), Owner::Store(2), Owner::Host]
-            .map(|owner| ResponseLimits::new(Account::new(&memory, owner)));
+        let [a, b, host] = [
+            Owner::Store(StoreId(1)),
+            Owner::Store(StoreId(2)),
+            Owner::Host,
+        ]
+        .map(|owner| ResponseLimits::new(Account::new(&memory, owner)));
         assert_eq!(
             sent(read(&a, 16 * MIB)),
             Err(format!(

@@ -131,7 +131,7 @@ impl Context {
             None => (name.unwrap_or_default(), None),
         };
         let tenant = self.find_store(name).await?;
-        if id.is_some_and(|id| id.parse() != Ok(tenant.id)) {
+        if id.is_some_and(|id| id.parse() != Ok(tenant.id.0)) {
             return Err(Error::OtherStore.into());
         }
         self.ensure_auth_unchanged(permit)?;

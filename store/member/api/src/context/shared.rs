@@ -13,6 +13,7 @@ use mainstay_admission::limits::{
 use mainstay_admission::memory::Observed;
 use mainstay_admission::{FairPool, RefusalCounters, Share};
 use mainstay_apply::{AppliedState, Tenant};
+use mainstay_ids::StoreId;
 use mainstay_logins::{LoginSettings, Logins};
 use mainstay_raft::Node;
 use mainstay_threads::{ConnectionSpawner, Pool, cores, names};
@@ -141,7 +142,7 @@ pub struct Shared {
     /// Caches the metrics page.
     pub metrics_page: PageCache,
     pub variables_page: PageCache,
-    pub(super) stores: Mutex<HashMap<u64, StoreParts>>,
+    pub(super) stores: Mutex<HashMap<StoreId, StoreParts>>,
     pub(super) scan_threads: Arc<Pool>,
     pub(super) is_stopping: AtomicBool,
     pub(super) stop_begun: watch::Sender<bool>,
@@ -220,12 +221,12 @@ impl Shared {
     }
 
     /// `None` for the default store, and if the store has had no client on this member.
-    pub(crate) fn budget_of(&self, store: u64) -> Option<Arc<Budget>> {
+    pub(crate) fn budget_of(&self, store: StoreId) -> Option<Arc<Budget>> {
         Some(self.stores.lock().get(&store)?.budget.clone())
     }
 
     /// `None` if the store has had no client on this member.
-    pub fn share_of(&self, store: u64) -> Option<Arc<Share>> {
+    pub fn share_of(&self, store: StoreId) -> Option<Arc<Share>> {
         Some(self.stores.lock().get(&store)?.share.clone())
     }
 }

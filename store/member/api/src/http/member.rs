@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, Response, header};
+use mainstay_ids::{ClusterId, MemberId};
 use mainstay_logins::credentials::ClientAddress;
 use mainstay_wire::grpc::Body;
 use serde_json::{Value, json};
@@ -22,8 +23,8 @@ use crate::context::Context;
 #[derive(Clone, Debug)]
 pub struct InactiveMember {
     pub name: String,
-    pub member: u64,
-    pub cluster: u64,
+    pub member: MemberId,
+    pub cluster: ClusterId,
     /// Term and index of the last log entry. They show how recent the log is. `None` if the log is
     /// empty or cannot be read.
     pub log_end: Option<(u64, u64)>,
@@ -53,9 +54,9 @@ pub fn respond(
 pub fn respond_inactive(member: &InactiveMember, reason: &str) -> Response<Body> {
     let log = member.log_end;
     json_response(Body::full(line(&json!({
-        "id": format!("{:x}", member.member),
+        "id": member.member.to_string(),
         "name": member.name,
-        "clusterID": format!("{:x}", member.cluster),
+        "clusterID": member.cluster.to_string(),
         "role": "none",
         "term": log.map_or(0, |(term, _)| term),
         "leader": null,
@@ -77,17 +78,17 @@ fn describe(context: &Context) -> Value {
     let (own_id, status) = (context.node.member_id(), context.node.status());
     let attributes = context.applied_state.attributes(own_id);
     json!({
-        "id": format!("{own_id:x}"),
+        "id": own_id.to_string(),
         "name": attributes.map(|known| known.name).unwrap_or_default(),
-        "clusterID": format!("{:x}", context.node.cluster_id()),
+        "clusterID": context.node.cluster_id().to_string(),
         "role": role(own_id, status.leader, status.learner),
         "term": status.term,
-        "leader": status.leader.map(|leader| format!("{leader:x}")),
+        "leader": status.leader.map(|leader| leader.to_string()),
         "incarnation": context.incarnation,
     })
 }
 
-fn role(own_id: u64, leader: Option<u64>, learner: bool) -> &'static str {
+fn role(own_id: MemberId, leader: Option<MemberId>, learner: bool) -> &'static str {
     match leader {
         Some(leader) if leader == own_id => "leader",
         _ if learner => "learner",
@@ -106,11 +107,11 @@ mod tests {
 
     #[test]
     fn the_role_depends_on_the_leader_and_on_the_membership() {
-        assert_eq!(role(1, Some(1), false), "leader");
-        assert_eq!(role(1, Some(2), false), "follower");
-        assert_eq!(role(1, None, false), "none");
+        assert_eq!(role(MemberId(1), Some(MemberId(1)), false), "leader");
+        assert_eq!(role(MemberId(1), Some(MemberId(2)), false), "follower");
+        assert_eq!(role(MemberId(1), None, false), "none");
         // A learner is a learner with or without a leader.
-        assert_eq!(role(1, Some(2), true), "learner");
-        assert_eq!(role(1, None, true), "learner");
+        assert_eq!(role(MemberId(1), Some(MemberId(2)), true), "learner");
+        assert_eq!(role(MemberId(1), None, true), "learner");
     }
 }

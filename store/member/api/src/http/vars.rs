@@ -1,6 +1,7 @@
 //! `/debug/vars`: the variables that Go's expvar shows for etcd, for tools that read them.
 
 use http::{HeaderValue, Method, Response, header};
+use mainstay_ids::MemberId;
 use mainstay_wire::grpc::Body;
 use serde_json::{Value, json};
 
@@ -95,11 +96,11 @@ fn raft(context: &Context) -> Value {
         _ => "StateFollower",
     };
     json!({
-        "id": format!("{own_id:x}"),
+        "id": own_id.to_string(),
         "term": status.term,
         "commit": context.node.metrics().committed_index,
         "applied": status.applied_index,
-        "lead": format!("{:x}", status.leader.unwrap_or(0)),
+        "lead": format!("{}", status.leader.unwrap_or(MemberId::NONE)),
         "raftState": role,
     })
 }

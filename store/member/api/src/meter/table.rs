@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 
 use bytes::Bytes;
+use mainstay_ids::StoreId;
 use mainstay_proto::admin::{Load, LoadRow};
 
 use super::NAME_BYTES_MAX;
@@ -12,7 +13,7 @@ const ROWS_MAX: usize = 4096;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Caller {
-    pub store: u64,
+    pub store: StoreId,
     pub user: Bytes,
     pub address: Option<IpAddr>,
     pub call: &'static str,
@@ -72,7 +73,7 @@ impl Table {
         rows
     }
 
-    pub fn rows(&self, store_names: &HashMap<u64, String>) -> Vec<LoadRow> {
+    pub fn rows(&self, store_names: &HashMap<StoreId, String>) -> Vec<LoadRow> {
         let rows = self.rows.iter().map(|((caller, prefix), load)| LoadRow {
             store: store_names.get(&caller.store).cloned().unwrap_or_default(),
             user: String::from_utf8_lossy(&caller.user).into_owned(),
@@ -117,7 +118,7 @@ mod tests {
                 number.to_string()
             };
             let caller = Caller {
-                store: 0,
+                store: StoreId(0),
                 user: user.into(),
                 address: None,
                 call: "Range",

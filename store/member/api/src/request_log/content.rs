@@ -5,6 +5,7 @@ use std::fmt::{self, Display, Formatter};
 
 use bytes::Bytes;
 use mainstay_apply::describe::{self, Keys, Text};
+use mainstay_ids::MemberId;
 use mainstay_proto::etcdserverpb::{self as pb, alarm_request::AlarmAction};
 use mainstay_proto::{admin, v3electionpb as election, v3lockpb as lock};
 use prost::Message;
@@ -39,10 +40,18 @@ impl Display for Content<'_> {
             Method::LeaseRevoke => self.show(|r: &pb::LeaseRevokeRequest| lease(f, r.id)),
             Method::LeaseKeepAlive => self.show(|r: &pb::LeaseKeepAliveRequest| lease(f, r.id)),
             Method::LeaseTimeToLive => self.show(|r: &pb::LeaseTimeToLiveRequest| lease(f, r.id)),
-            Method::MemberRemove => self.show(|r: &pb::MemberRemoveRequest| member(f, r.id)),
-            Method::MemberUpdate => self.show(|r: &pb::MemberUpdateRequest| member(f, r.id)),
-            Method::MemberPromote => self.show(|r: &pb::MemberPromoteRequest| member(f, r.id)),
-            Method::MoveLeader => self.show(|r: &pb::MoveLeaderRequest| member(f, r.target_id)),
+            Method::MemberRemove => {
+                self.show(|r: &pb::MemberRemoveRequest| member(f, MemberId(r.id)))
+            }
+            Method::MemberUpdate => {
+                self.show(|r: &pb::MemberUpdateRequest| member(f, MemberId(r.id)))
+            }
+            Method::MemberPromote => {
+                self.show(|r: &pb::MemberPromoteRequest| member(f, MemberId(r.id)))
+            }
+            Method::MoveLeader => {
+                self.show(|r: &pb::MoveLeaderRequest| member(f, MemberId(r.target_id)))
+            }
             Method::Lock => self.show(|r: &lock::LockRequest| key(f, &r.name)),
             Method::Unlock => self.show(|r: &lock::UnlockRequest| key(f, &r.key)),
             Method::Campaign => self.show(|r: &election::CampaignRequest| key(f, &r.name)),
@@ -119,8 +128,8 @@ fn lease(f: &mut Formatter<'_>, id: i64) -> fmt::Result {
     write!(f, "lease:{id:x}")
 }
 
-fn member(f: &mut Formatter<'_>, id: u64) -> fmt::Result {
-    write!(f, "member:{id:x}")
+fn member(f: &mut Formatter<'_>, id: MemberId) -> fmt::Result {
+    write!(f, "member:{id}")
 }
 
 /// Besides the writes, which `audit/write.rs` logs.

@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use http::Request;
+use mainstay_ids::StoreId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -27,13 +28,13 @@ const CLOSE_INTERVAL: Duration = Duration::from_millis(5);
 const CLIENTS_MAX: usize = 1024;
 
 /// The id of the store, and the address.
-type Client = (u64, Option<IpAddr>);
+type Client = (StoreId, Option<IpAddr>);
 
 #[derive(Default)]
 pub struct SentAway {
     clients: Mutex<VecDeque<(Client, Instant)>>,
     /// For each store, when it may close its next connection.
-    next_closes: Mutex<HashMap<u64, Instant>>,
+    next_closes: Mutex<HashMap<StoreId, Instant>>,
 }
 
 /// What a standby has refused on one connection.
@@ -82,7 +83,7 @@ impl SentAway {
         }
     }
 
-    fn next_close(&self, store: u64) -> Instant {
+    fn next_close(&self, store: StoreId) -> Instant {
         let mut closes = self.next_closes.lock();
         let now = Instant::now();
         closes.retain(|_, next| *next > now);

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use mainstay_admission::limit;
+use mainstay_ids::StoreId;
 use mainstay_proto::admin::{
     ChangesRequest, ExportRequest, ProveRequest, ProveResponse, Stamp, StoreCursor,
 };
@@ -63,9 +64,10 @@ fn delay_removal(context: &Context, request: &ChangesRequest) {
     let cursors = request.stores.iter();
     let tenants = context.applied_state.tenants();
     let need = |cursor: &StoreCursor| {
+        let id = StoreId(cursor.id);
         // At its whole quota, the backlog would slow the writes of the store.
-        let bytes_max = limit(tenants.get(cursor.id)?.settings().quota_bytes) as u64 / 2;
-        Some((cursor.id, (cursor.revision, bytes_max)))
+        let bytes_max = limit(tenants.get(id)?.settings().quota_bytes) as u64 / 2;
+        Some((id, (cursor.revision, bytes_max)))
     };
     let revisions = cursors.filter_map(need).collect();
     let mut tasks = context.archive_readers.lock();
@@ -90,7 +92,11 @@ pub async fn export<B: IncomingBody>(
     let request: ExportRequest = messages.single().await?;
     let stamp = request.stamp.ok_or(Error::StampMissing)?;
     begin_read(&context).await?;
-    let tenant = context.applied_state.tenants().get(request.store).cloned();
+    let tenant = context
+        .applied_state
+        .tenants()
+        .get(StoreId(request.store))
+        .cloned();
     let visit = context.visiting(tenant.ok_or(Error::StoreNotFound)?);
     let backup = snapshot::stream(visit, metadata, Content::OneStore).await?;
     // The stream ends well only if the stamp was committed after the backup's state.

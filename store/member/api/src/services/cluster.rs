@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use mainstay_ids::MemberId;
 use mainstay_proto::etcdserverpb::{
     self as pb, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
     MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
@@ -52,7 +53,7 @@ pub async fn member_add(
     Ok(MemberAddResponse {
         header: header(&context),
         member: Some(pb::Member {
-            id,
+            id: id.0,
             peer_ur_ls: peer_urls,
             is_learner: learner,
             ..pb::Member::default()
@@ -70,7 +71,9 @@ pub async fn member_remove(
     propose_change(
         &context,
         &metadata,
-        MembershipChange::Remove { id: request.id },
+        MembershipChange::Remove {
+            id: MemberId(request.id),
+        },
     )
     .await?;
     let mut members = members(&context);
@@ -89,7 +92,7 @@ pub async fn member_update(
     request: MemberUpdateRequest,
 ) -> Result<MemberUpdateResponse, Status> {
     let change = MembershipChange::Update {
-        id: request.id,
+        id: MemberId(request.id),
         peer_urls: check::peer_urls(&request.peer_ur_ls)?,
     };
     propose_change(&context, &metadata, change).await?;
@@ -105,7 +108,9 @@ pub async fn member_promote(
     metadata: RequestMetadata,
     request: MemberPromoteRequest,
 ) -> Result<MemberPromoteResponse, Status> {
-    let change = MembershipChange::Promote { id: request.id };
+    let change = MembershipChange::Promote {
+        id: MemberId(request.id),
+    };
     let result = propose_change(&context, &metadata, change).await;
     context.metrics.promotions.count(result.err());
     result?;
@@ -135,7 +140,7 @@ fn members(context: &Context) -> Vec<pb::Member> {
 
 fn member_to_proto(member: Member) -> pb::Member {
     pb::Member {
-        id: member.id,
+        id: member.id.0,
         name: member.name,
         peer_ur_ls: member.peer_urls,
         client_ur_ls: member.client_urls,

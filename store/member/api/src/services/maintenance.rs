@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use mainstay_apply::Outcome;
+use mainstay_ids::MemberId;
 use mainstay_proto::entry::command::Body;
 use mainstay_proto::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest, DefragmentResponse,
@@ -126,7 +127,7 @@ pub async fn status(
         header: Some(context.header()),
         version: SERVER_VERSION.to_owned(),
         db_size: size,
-        leader: status.leader.unwrap_or(0),
+        leader: status.leader.unwrap_or(MemberId::NONE).0,
         raft_index,
         raft_term: status.term,
         raft_applied_index,
@@ -221,10 +222,10 @@ pub async fn move_leader(
     if context.node.leader() != Some(own_id) {
         return Err(Error::NotLeader.into());
     }
-    if request.target_id != own_id {
+    if MemberId(request.target_id) != own_id {
         context
             .node
-            .move_leader(request.target_id)
+            .move_leader(MemberId(request.target_id))
             .await
             .map_err(Error::from)?;
     }

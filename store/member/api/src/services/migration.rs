@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use mainstay_admission::{Payer, limit};
 use mainstay_apply::{Quota, Tenant};
+use mainstay_ids::StoreId;
 use mainstay_intent::revision_after_restore;
 use mainstay_mvcc::{Format, Store, work};
 use mainstay_proto::admin::{
@@ -154,7 +155,7 @@ pub async fn check(context: Arc<Context>, request: CheckRequest) -> Result<Check
     })
 }
 
-fn find(context: &Context, id: u64) -> Result<Arc<Tenant>, Error> {
+fn find(context: &Context, id: StoreId) -> Result<Arc<Tenant>, Error> {
     context
         .applied_state
         .tenants()
@@ -188,7 +189,7 @@ pub async fn set_standby(
         ..request
     };
     stores::require_format(&context, Format::Standbys).await?;
-    let tenant = find(&context, request.store)?;
+    let tenant = find(&context, StoreId(request.store))?;
     let old = tenant.standby();
     // A refusal must not put a command of the newer format into the log.
     if tenant.check_standby_change(&request).map_err(Error::from)? {
@@ -233,7 +234,7 @@ pub async fn replay(
         .filter(|lag| *lag > 0);
     let current_at = lag.map_or(0, |lag| now_millis().saturating_sub(lag));
     let follower = || {
-        find(&context, request.store)
+        find(&context, StoreId(request.store))
             .ok()
             .filter(|tenant| tenant.standby().follows())
     };
@@ -272,7 +273,7 @@ pub async fn replay(
     if context.logins.has_signed_tokens() && auth_revision > tenant.auth.registry().revision() {
         stores::require_format(&context, Format::Refills).await?;
         let raise = Change::RaiseAuthRevision(RaiseAuthRevision {
-            store: tenant.id,
+            store: tenant.id.0,
             revision: auth_revision,
         });
         context.propose(&metadata, stores::body(raise), 0).await?;
@@ -287,7 +288,7 @@ pub async fn export_closed<B: IncomingBody>(
 ) -> Result<MessageStream, Status> {
     let request: ExportClosedRequest = messages.single().await?;
     context.admin_barrier().await?;
-    let tenant = find(&context, request.store)?;
+    let tenant = find(&context, StoreId(request.store))?;
     let state = tenant.standby();
     if state.phase() != Phase::Closed || state.version != request.version {
         return Err(Error::StoreChanged.into());

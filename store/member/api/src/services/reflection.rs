@@ -161,6 +161,7 @@ where
 #[cfg(test)]
 mod tests {
     use http_body_util::{BodyExt, Full};
+    use mainstay_ids::StoreId;
     use mainstay_wire::grpc::{Encoding, PREFIX_BYTES, encode};
     use tonic_reflection::pb::v1::{
         ServerReflectionRequest, ServerReflectionResponse,
@@ -180,14 +181,15 @@ mod tests {
             .header("content-type", "application/grpc")
             .body(Full::new(message))
             .unwrap();
-        respond(Owner::Store(1), Method::Reflection, request).await
+        respond(Owner::Store(StoreId(1)), Method::Reflection, request).await
     }
 
     /// All cases are in one test, because the streams are counted per process.
     #[tokio::test]
     async fn streams_and_requests_are_limited() {
         ask(0).await;
-        let (mut of_neighbour, mut open) = (register_stream(Owner::Store(2)), VecDeque::new());
+        let (mut of_neighbour, mut open) =
+            (register_stream(Owner::Store(StoreId(2))), VecDeque::new());
         for _ in 0..CONCURRENT_REFLECTION_STREAMS {
             open.push_back(ask(0).await);
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use mainstay_apply::{Outcome, Quota, Tenant, check_settings};
 use mainstay_auth::Caller;
+use mainstay_ids::StoreId;
 use mainstay_mvcc::Format;
 use mainstay_proto::admin::{
     CreateStoreRequest, DeleteStoreRequest, ListStoresRequest, ListStoresResponse, Store,
@@ -50,13 +51,13 @@ pub async fn update(
         ..request
     });
     let row = propose(&context, &metadata, change).await?;
-    disarm_alarms(&context, row.id).await?;
+    disarm_alarms(&context, StoreId(row.id)).await?;
     respond(&context, row)
 }
 
 /// Clients such as kube-apiserver never disarm an alarm, so a higher quota alone would not help them. The members raise CORRUPT
 /// only in the default store, so that of another store comes from its client or from a backup.
-async fn disarm_alarms(context: &Context, id: u64) -> Result<(), Error> {
+async fn disarm_alarms(context: &Context, id: StoreId) -> Result<(), Error> {
     let Some(tenant) = context.applied_state.tenants().get(id).cloned() else {
         return Ok(());
     };
@@ -92,7 +93,7 @@ pub async fn delete(
         Change::DeleteStandby(
             tenant
                 .is_standby()
-                .then_some(tenant.id)
+                .then_some(tenant.id.0)
                 .ok_or(Error::StoreChanged)?,
         )
     } else {
@@ -241,7 +242,7 @@ fn describe_row(context: &Context, row: StoreRow) -> Store {
     let state = context
         .applied_state
         .tenants()
-        .get(row.id)
+        .get(StoreId(row.id))
         .map(|tenant| describe(tenant, &ReachedLimits::new(context)));
     Store {
         id: row.id,

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use mainstay_apply::{ApplyError, Attributes, CommittedEntry, EntryPayload, Error, Outcome};
+use mainstay_ids::MemberId;
 use mainstay_proto::{
     entry::{ClusterVersion, LeaseRevoke, Publish, command::Body},
     etcdserverpb::{
@@ -216,7 +217,7 @@ fn exceeding_the_quota_raises_an_alarm_that_must_be_disarmed() {
     }
     assert!((1..=4).contains(&puts), "{puts} puts succeeded");
     let alarm_member = AlarmMember {
-        member_id: MEMBER,
+        member_id: MEMBER.0,
         alarm: NOSPACE,
     };
     assert_eq!(harness.applied_state.alarms(), [alarm_member]);
@@ -238,8 +239,8 @@ fn exceeding_the_quota_raises_an_alarm_that_must_be_disarmed() {
         ApplyError::NoSpace,
         "the alarm stays active until it is disarmed"
     );
-    let cleared = harness.ok(alarm(AlarmAction::Deactivate, MEMBER, NOSPACE));
-    assert_eq!(alarms(cleared), [(MEMBER, NOSPACE)]);
+    let cleared = harness.ok(alarm(AlarmAction::Deactivate, MEMBER.0, NOSPACE));
+    assert_eq!(alarms(cleared), [(MEMBER.0, NOSPACE)]);
     harness.ok(put("k", "small"));
     assert!(harness.applied_state.alarms().is_empty());
 }
@@ -350,7 +351,7 @@ fn all_state_survives_a_restart() {
     assert_eq!(harness.applied_state.membership().nodes.len(), 2);
     assert_eq!(harness.records(), records);
     assert_eq!(
-        harness.applied_state.attributes(4),
+        harness.applied_state.attributes(MemberId(4)),
         Some(Attributes { name, client_urls })
     );
     assert_eq!(
@@ -379,8 +380,15 @@ fn only_the_removal_of_a_majority_counts_as_forced() {
         let mut harness = Harness::new(-1);
         harness.set_members(before);
         harness.set_members(after);
-        assert_eq!(harness.applied_state.removed_by(5), Some(by), "{before:?}");
-        assert_eq!(harness.reopen(-1).applied_state.removed_by(5), Some(by));
+        assert_eq!(
+            harness.applied_state.removed_by(MemberId(5)),
+            Some(by),
+            "{before:?}"
+        );
+        assert_eq!(
+            harness.reopen(-1).applied_state.removed_by(MemberId(5)),
+            Some(by)
+        );
     }
     assert!(mainstay_apply::rows::SPLIT_OFF.starts_with(mainstay_mvcc::UNHASHED_META));
 }
@@ -399,15 +407,24 @@ fn a_removed_member_cannot_come_back() {
     harness.ok(publish(5));
     harness.ok(publish(6));
     harness.set_members(&[4, 6]);
-    assert!(harness.applied_state.is_removed(5) && !harness.applied_state.is_removed(6));
-    assert_eq!(harness.applied_state.attributes(5), None);
+    assert!(
+        harness.applied_state.is_removed(MemberId(5))
+            && !harness.applied_state.is_removed(MemberId(6))
+    );
+    assert_eq!(harness.applied_state.attributes(MemberId(5)), None);
     // Member 5 proposed this command before its removal, but the entry comes after the removal in the log.
     harness.ok(publish(5));
     let harness = harness.reopen(-1);
-    assert!(harness.applied_state.is_removed(5) && !harness.applied_state.is_removed(4));
-    assert_eq!(harness.applied_state.attributes(5), None);
+    assert!(
+        harness.applied_state.is_removed(MemberId(5))
+            && !harness.applied_state.is_removed(MemberId(4))
+    );
+    assert_eq!(harness.applied_state.attributes(MemberId(5)), None);
     assert_eq!(
-        harness.applied_state.attributes(6).map(|a| a.name),
+        harness
+            .applied_state
+            .attributes(MemberId(6))
+            .map(|a| a.name),
         Some("m6".into())
     );
 }

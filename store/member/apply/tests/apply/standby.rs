@@ -226,14 +226,14 @@ fn a_refill_replaces_the_data_only_at_its_end_and_only_of_a_standby_that_follows
         store.ok(set(version, phase, 0));
         for refused in [
             Change::BeginRefill(entry::BeginRefill {}),
-            Change::FinishRefill(id),
+            Change::FinishRefill(id.0),
         ] {
             assert_eq!(store.expect_refusal(change(refused)), NoRefill.into());
         }
     }
     assert_eq!((store.revision(), store.leases.count()), (3, 1));
     store.ok(set(5, Phase::Following, 0));
-    store.ok(change(Change::FinishRefill(id)));
+    store.ok(change(Change::FinishRefill(id.0)));
     assert_eq!((store.revision(), store.leases.count()), (1, 0));
     let mut store = store.reopen(0);
     assert_eq!(

@@ -8,6 +8,7 @@ use mainstay_apply::{
     Reply, TenantOptions, Waiters,
 };
 use mainstay_auth::{Auth, Caller};
+use mainstay_ids::MemberId;
 use mainstay_lease::Leases;
 use mainstay_mvcc::{Store, Writer, work::Uncounted};
 use mainstay_proto::{
@@ -23,7 +24,7 @@ use mainstay_proto::{
 };
 use prost::Message;
 
-pub const MEMBER: u64 = 7;
+pub const MEMBER: MemberId = MemberId(7);
 
 pub struct Harness {
     /// The quota that the harness writes into each entry. A negative value means no quota.
@@ -108,7 +109,7 @@ impl Harness {
 
     pub fn entry_from(
         &mut self,
-        proposer: u64,
+        proposer: MemberId,
         caller: Caller,
         request_id: u64,
         body: Body,

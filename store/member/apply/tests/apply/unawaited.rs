@@ -1,6 +1,7 @@
 //! Apply reads little for a response, and nothing if no request waits.
 
 use mainstay_auth::Caller;
+use mainstay_ids::MemberId;
 use mainstay_proto::{
     entry::command::Body,
     etcdserverpb::{DeleteRangeRequest, PutRequest, request_op::Request},
@@ -44,7 +45,7 @@ fn filled() -> Harness {
 
 #[test]
 fn a_replayed_entry_and_that_of_another_member_read_no_values() {
-    for proposer in [MEMBER, MEMBER + 1] {
+    for proposer in [MEMBER, MemberId(MEMBER.0 + 1)] {
         let (mut harness, mut with_waiters) = (filled(), filled());
         // Another member can have the same number for its own request.
         let mut other_request = (proposer != MEMBER).then(|| harness.waiters.register(1));

@@ -5,6 +5,7 @@ mod read_ahead;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use mainstay_ids::StoreId;
 use mainstay_proto::mvccpb::{Event, event::EventType};
 use mainstay_rocksdb::{Direction, IteratorMode, ReadOptions, Snapshot};
 
@@ -44,11 +45,11 @@ impl Store {
 
 impl<'a> FrozenStore<'a> {
     /// Another store of the same database, at the same commit.
-    pub fn other(&self, id: u64) -> Result<FrozenStore<'a>, Error> {
+    pub fn other(&self, id: StoreId) -> Result<FrozenStore<'a>, Error> {
         FrozenStore::of(self.snapshot.clone(), self.release.clone(), Prefix::of(id))
     }
 
-    pub fn id(&self) -> u64 {
+    pub fn id(&self) -> StoreId {
         self.prefix.store()
     }
 

@@ -1,6 +1,7 @@
 //! Fills a new store with the history of another one, revision by revision.
 
 use bytes::Bytes;
+use mainstay_ids::StoreId;
 use mainstay_proto::mvccpb::KeyValue;
 
 use crate::{
@@ -90,7 +91,7 @@ impl Loader {
     }
 
     /// A loader for another store in the database of a loader from [`Loader::create`]. Finish it before this one.
-    pub fn other(&self, id: u64, compact: i64) -> Result<Loader, Error> {
+    pub fn other(&self, id: StoreId, compact: i64) -> Result<Loader, Error> {
         match &self.target {
             Target::Database(db) => Ok(Loader::new(Target::Database(db.of_store(id)), compact)),
             Target::Function(_) => Err(Error::Failed),

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use mainstay_ids::StoreId;
 use mainstay_rocksdb::WriteBatch;
 
 use super::{Db, Row, after_prefix};
@@ -21,14 +22,15 @@ const PREFIX_BYTES: usize = 9;
 pub(crate) struct Prefix(Option<[u8; PREFIX_BYTES]>);
 
 impl Prefix {
-    pub fn of(store: u64) -> Prefix {
-        let [a, b, c, d, e, f, g, h] = store.to_be_bytes();
+    pub fn of(store: StoreId) -> Prefix {
+        let [a, b, c, d, e, f, g, h] = store.0.to_be_bytes();
         Prefix((store != DEFAULT_STORE).then_some([schema::STORES, a, b, c, d, e, f, g, h]))
     }
 
-    pub fn store(self) -> u64 {
-        self.0
-            .map_or(DEFAULT_STORE, |[_, id @ ..]| u64::from_be_bytes(id))
+    pub fn store(self) -> StoreId {
+        self.0.map_or(DEFAULT_STORE, |[_, id @ ..]| {
+            StoreId(u64::from_be_bytes(id))
+        })
     }
 
     fn bytes(&self) -> &[u8] {
@@ -105,13 +107,13 @@ impl Db {
     }
 
     /// The ids of the stores that have rows, without the default store.
-    pub fn store_ids(&self) -> Result<Vec<u64>, Error> {
+    pub fn store_ids(&self) -> Result<Vec<StoreId>, Error> {
         let (mut rows, mut ids) = (self.rocks.raw_iterator(), Vec::new());
         rows.seek([schema::STORES]);
         while let Some([schema::STORES, id @ ..]) =
             rows.key().and_then(<[u8]>::first_chunk::<PREFIX_BYTES>)
         {
-            let id = u64::from_be_bytes(*id);
+            let id = StoreId(u64::from_be_bytes(*id));
             if id == DEFAULT_STORE {
                 return Err(Error::corrupt("a row has the prefix of store 0"));
             }

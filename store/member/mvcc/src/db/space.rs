@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use mainstay_ids::StoreId;
 use mainstay_rocksdb::{BottommostLevelCompaction, CompactOptions, properties};
 
 use super::Db;
@@ -81,11 +82,11 @@ impl Db {
     }
 
     /// The stores without rows with whose old rows a table file begins or ends.
-    pub fn removed_stores_in_files(&self) -> Result<BTreeSet<u64>, Error> {
+    pub fn removed_stores_in_files(&self) -> Result<BTreeSet<StoreId>, Error> {
         let store_of = |key: Vec<u8>| match key.split_first()? {
             // A shorter key is the bound of a removed range.
             (&schema::STORES, rest) if rest.len() > size_of::<u64>() => {
-                Some(u64::from_be_bytes(*rest.first_chunk()?))
+                Some(StoreId(u64::from_be_bytes(*rest.first_chunk()?)))
             }
             _ => None,
         };
@@ -93,7 +94,7 @@ impl Db {
         let keys = files
             .flat_map(|file| [file.start_key, file.end_key])
             .flatten();
-        let mut ids: BTreeSet<u64> = keys.filter_map(store_of).collect();
+        let mut ids: BTreeSet<StoreId> = keys.filter_map(store_of).collect();
         for id in self.store_ids()? {
             ids.remove(&id);
         }

@@ -2,11 +2,12 @@
 //! all commits up to some point, and no later ones. The first byte of a key is the kind of the row.
 
 use bytes::Bytes;
+use mainstay_ids::StoreId;
 
 use crate::{error::Error, format::revision::Revision};
 
 /// The id of the store that [`crate::Store::open`] returns. [`crate::Store::open_other`] opens the others.
-pub const DEFAULT_STORE: u64 = 0;
+pub const DEFAULT_STORE: StoreId = StoreId(0);
 
 /// Records by revision: `r`, main revision (8 bytes, big-endian), sub revision (4 bytes).
 pub(crate) const RECORDS: u8 = b'r';

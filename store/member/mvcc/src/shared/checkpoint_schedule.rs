@@ -3,6 +3,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use mainstay_ids::StoreId;
+
 use crate::format::schema::DEFAULT_STORE;
 
 /// Replaying a record costs as much as reading this many bytes more.
@@ -28,7 +30,7 @@ pub(crate) struct CheckpointSchedule {
 }
 
 impl CheckpointSchedule {
-    pub fn of_store(id: u64) -> CheckpointSchedule {
+    pub fn of_store(id: StoreId) -> CheckpointSchedule {
         let due_min = match id {
             DEFAULT_STORE => DUE_MIN,
             _ => DUE_MIN_OF_OTHERS,

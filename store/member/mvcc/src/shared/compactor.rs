@@ -9,6 +9,7 @@ use std::{
     sync::atomic::{AtomicBool, AtomicI64, Ordering},
 };
 
+use mainstay_ids::StoreId;
 use parking_lot::{Condvar, Mutex, RwLock};
 
 use crate::shared::removal_delays::{AWAITED_DELAY_MAX, DELAY_MAX};
@@ -163,7 +164,7 @@ impl fmt::Debug for Waiters {
 /// State shared with the background thread.
 pub(crate) struct Compactor {
     pub doorbell: Doorbell,
-    store: u64,
+    store: StoreId,
     /// The highest compact revision whose records may have been removed.
     pub removal_begun: AtomicI64,
     /// The store may have only a part of its last revision, so it must not get a checkpoint.
@@ -189,7 +190,7 @@ impl Compactor {
     /// `checkpoint_revision` is the revision of the index checkpoint that was read at the start.
     pub fn new(
         doorbell: Doorbell,
-        store: u64,
+        store: StoreId,
         progress: Progress,
         database: Option<PathBuf>,
         checkpoint_revision: Option<i64>,

@@ -10,6 +10,7 @@ use std::{
     thread::{self, JoinHandle},
 };
 
+use mainstay_ids::StoreId;
 use parking_lot::{Condvar, Mutex};
 
 use crate::{
@@ -169,7 +170,7 @@ impl Database {
     }
 
     /// No record of this revision or a later one has been removed from the store. `None` if the store is not open.
-    pub fn first_whole_revision(&self, store: u64) -> Option<i64> {
+    pub fn first_whole_revision(&self, store: StoreId) -> Option<i64> {
         let turns = self.turns.lock();
         let open = turns.stores.values();
         open.filter(|inner| inner.db.prefix.store() == store)

@@ -7,6 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use mainstay_ids::StoreId;
 use parking_lot::Mutex;
 
 use crate::shared::{
@@ -30,7 +31,7 @@ struct Delays {
     next_number: u64,
     last_call: Option<Instant>,
     /// For each [`RemovalDelay`], the last revision that its reader has of each store, and the largest backlog of that.
-    readers: HashMap<u64, HashMap<u64, (i64, u64)>>,
+    readers: HashMap<u64, HashMap<StoreId, (i64, u64)>>,
     /// The turns of the stores whose compactions wait.
     waiting: HashSet<Turn>,
 }
@@ -44,7 +45,7 @@ pub struct RemovalDelay {
 impl RemovalDelay {
     pub(crate) fn new(
         database: Arc<Database>,
-        revisions: HashMap<u64, (i64, u64)>,
+        revisions: HashMap<StoreId, (i64, u64)>,
         now: Instant,
     ) -> RemovalDelay {
         let mut delays = database.removal_delays.0.lock();
@@ -75,7 +76,7 @@ impl Database {
     /// Whether the compaction of this store to `revision` has to wait. If so, the store gets `turn` when that may have changed.
     pub fn delays_removal(
         &self,
-        store: u64,
+        store: StoreId,
         revision: i64,
         own: RemovalBacklog,
         turn: Turn,
@@ -87,7 +88,7 @@ impl Database {
             && all.bytes > DATABASE_BACKLOG_BYTES;
         let mut delays = self.removal_delays.0.lock();
         // The records of the compact revision itself stay.
-        let is_needed = |read: &HashMap<u64, (i64, u64)>| {
+        let is_needed = |read: &HashMap<StoreId, (i64, u64)>| {
             read.get(&store).is_none_or(|(read, bytes_max)| {
                 *read < revision - 1 && (own.compactions <= 1 || own.bytes <= *bytes_max)
             })

@@ -14,6 +14,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use mainstay_ids::StoreId;
+
 use crate::{
     db::directory,
     error::Error,
@@ -50,7 +52,7 @@ fn path(database: &Path) -> PathBuf {
 }
 
 /// The path of a store's index checkpoint, without its extension.
-pub(crate) fn checkpoint_stem(database: &Path, id: u64) -> PathBuf {
+pub(crate) fn checkpoint_stem(database: &Path, id: StoreId) -> PathBuf {
     match id {
         DEFAULT_STORE => database.to_owned(),
         _ => database.join(format!("store-{id}")),

@@ -3,6 +3,8 @@
 
 use std::{fs, path::Path, sync::atomic::Ordering};
 
+use mainstay_ids::StoreId;
+
 use crate::{
     db::{Db, directory},
     error::Error,
@@ -27,7 +29,7 @@ impl Store {
 
     /// Removes the rows of the stores that do not exist. A crash or a snapshot can leave such rows. Call it before other
     /// stores are opened.
-    pub fn remove_unknown(&self, exists: impl Fn(u64) -> bool) -> Result<(), Error> {
+    pub fn remove_unknown(&self, exists: impl Fn(StoreId) -> bool) -> Result<(), Error> {
         let inner = self.inner();
         for id in inner.db.store_ids()?.into_iter().filter(|id| !exists(*id)) {
             remove(&inner.db.of_store(id), &inner.database().path)?;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use mainstay_ids::StoreId;
 use mainstay_mvcc::{BlockCache, Options, Store, Writer};
 use mainstay_proto::etcdserverpb::RangeRequest;
 
@@ -80,7 +81,7 @@ fn stores_with_equal_keys_and_revisions_get_their_own_values() {
     assert_eq!(list(&default), ["default"]);
     let bytes = default.record_cache_bytes();
     for value in ["first", "created again"] {
-        let (store, mut writer) = default.open_other(1, false).unwrap();
+        let (store, mut writer) = default.open_other(StoreId(1), false).unwrap();
         put(&mut writer, 0..1, |_| value.into());
         assert_eq!([list(&store), list(&default)], [[value], ["default"]]);
         store.delete();

@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use mainstay_ids::StoreId;
 use mainstay_mvcc::{
     Error, Options, ReceivedSnapshot, SnapshotInfo, Store, Writer, verify_snapshot,
 };
@@ -251,7 +252,7 @@ fn a_large_index_makes_room_for_a_snapshot_and_never_looks_empty() {
     let own = dir.path().join("b");
     let (old, mut old_writer) = open(&own);
     put(&mut old_writer, "old", "entry");
-    let (other, mut other_writer) = old.open_other(1, false).unwrap();
+    let (other, mut other_writer) = old.open_other(StoreId(1), false).unwrap();
     put(&mut other_writer, "old", "entry");
     let receive = |name: &str| {
         let sent = dir.path().join(name);

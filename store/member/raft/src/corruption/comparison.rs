@@ -2,17 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use mainstay_ids::{MemberId, StoreId};
 use mainstay_proto::peer::{HashRequest, HashResponse};
 
 use crate::peer::PeerError;
 
 /// A member and its response.
-pub(super) type Answer = (u64, Result<HashResponse, HashError>);
+pub(super) type Answer = (MemberId, Result<HashResponse, HashError>);
 
 /// The hash of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberHash {
-    pub member: u64,
+    pub member: MemberId,
     pub hash: Result<u32, HashError>,
 }
 
@@ -56,7 +57,7 @@ impl From<PeerError> for HashError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HashComparison {
     /// The id of the store.
-    pub store: u64,
+    pub store: StoreId,
     pub revision: i64,
     pub hashes: Vec<MemberHash>,
 }
@@ -70,7 +71,7 @@ impl HashComparison {
             hash: response.clone().map(|response| response.hash),
         };
         HashComparison {
-            store: request.store,
+            store: StoreId(request.store),
             revision: request.revision,
             hashes: answers.iter().map(member_hash).collect(),
         }
@@ -79,8 +80,8 @@ impl HashComparison {
     /// Members whose hash differs from that of a majority. If there are different hashes but no
     /// majority, returns member 0, which means "unknown", as in etcd. Empty if all hashes are
     /// equal.
-    pub fn corrupt_members(&self) -> Vec<u64> {
-        let mut members_by_hash: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
+    pub fn corrupt_members(&self) -> Vec<MemberId> {
+        let mut members_by_hash: BTreeMap<u32, Vec<MemberId>> = BTreeMap::new();
         for member_hash in &self.hashes {
             if let Ok(hash) = member_hash.hash {
                 members_by_hash
@@ -97,16 +98,16 @@ impl HashComparison {
             .iter()
             .find(|(_, members)| members.len() >= majority);
         let Some(majority_hash) = majority_entry.map(|(hash, _)| *hash) else {
-            return vec![0];
+            return vec![MemberId::NONE];
         };
         members_by_hash.remove(&majority_hash);
-        let mut corrupt: Vec<u64> = members_by_hash.into_values().flatten().collect();
+        let mut corrupt: Vec<MemberId> = members_by_hash.into_values().flatten().collect();
         corrupt.sort_unstable();
         corrupt
     }
 
     /// The members that could not be compared.
-    pub fn skipped(&self) -> impl Iterator<Item = (u64, &HashError)> {
+    pub fn skipped(&self) -> impl Iterator<Item = (MemberId, &HashError)> {
         let hashes = self.hashes.iter();
         hashes.filter_map(|it| Some((it.member, it.hash.as_ref().err()?)))
     }
@@ -137,7 +138,7 @@ impl HashComparison {
 
     /// Whether it is useless to compare further stores now: the data differs, or a member does not respond.
     pub(super) fn ends_check(&self) -> bool {
-        let is_absent = |(_, skip): (u64, &HashError)| {
+        let is_absent = |(_, skip): (MemberId, &HashError)| {
             matches!(skip, HashError::Unreachable(_) | HashError::Stalled)
         };
         !self.corrupt_members().is_empty() || self.skipped().any(is_absent)
@@ -145,7 +146,7 @@ impl HashComparison {
 
     /// Whether a comparison at another revision could tell more.
     pub(super) fn lacks_revision(&self) -> bool {
-        let lacks = |(_, skip): (u64, &HashError)| matches!(skip, HashError::OtherRevision(_));
+        let lacks = |(_, skip): (MemberId, &HashError)| matches!(skip, HashError::OtherRevision(_));
         self.corrupt_members().is_empty() && self.skipped().any(lacks)
     }
 
@@ -162,11 +163,11 @@ mod tests {
 
     fn comparison(hashes: &[Option<u32>]) -> HashComparison {
         let member_hash = |(at, hash): (usize, &Option<u32>)| MemberHash {
-            member: at as u64 + 1,
+            member: MemberId(at as u64 + 1),
             hash: hash.ok_or(HashError::Stalled),
         };
         HashComparison {
-            store: 0,
+            store: StoreId(0),
             revision: 5,
             hashes: hashes.iter().enumerate().map(member_hash).collect(),
         }
@@ -186,6 +187,7 @@ mod tests {
             (&[Some(1), Some(1), Some(1), Some(2), Some(3)], vec![4, 5]),
             (&[Some(1)], vec![]),
         ] {
+            let corrupt = Vec::from_iter(corrupt.iter().copied().map(MemberId));
             assert_eq!(comparison(hashes).corrupt_members(), corrupt, "{hashes:?}");
         }
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use mainstay_apply::AppliedState;
+use mainstay_ids::StoreId;
 use mainstay_mvcc::{PartHash, Store};
 use mainstay_proto::peer::{HashRequest, HashResponse, HashedPart};
 use mainstay_threads::Work;
@@ -53,7 +54,7 @@ impl KeyHasher {
     pub async fn handle(&self, request: HashRequest) -> HashResponse {
         if let Some(part) = request.part.as_ref().filter(|_| request.revision != LATEST) {
             *self.position.lock() = Position {
-                store: request.store,
+                store: StoreId(request.store),
                 from: part.from.clone(),
             };
         }
@@ -168,7 +169,7 @@ fn hash_part(
 }
 
 fn store_of(applied_state: &AppliedState, request: &HashRequest) -> Option<Store> {
-    Some(applied_state.tenants().get(request.store)?.store())
+    Some(applied_state.tenants().get(StoreId(request.store))?.store())
 }
 
 /// Waits until the store has what the caller's store had. Returns false if it does not get closer.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use mainstay_ids::{MemberId, StoreId};
 use mainstay_proto::peer::{HashRequest, HashedPart};
 
 use super::counts::CheckKind;
@@ -17,7 +18,7 @@ pub(super) const LATEST: i64 = 0;
 /// Where a part begins. The default is the beginning of the default store.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
-    pub store: u64,
+    pub store: StoreId,
     pub from: Bytes,
 }
 
@@ -35,7 +36,7 @@ pub enum Verdict {
     /// No member that has answered differs.
     Agree,
     /// A majority of the voters has this hash, and these members do not.
-    Outvoted { hash: u32, members: Vec<u64> },
+    Outvoted { hash: u32, members: Vec<MemberId> },
     /// The hashes differ, and a voter that has not answered may complete a majority.
     Undecided,
     /// The hashes differ, and no majority of the voters has the same one.
@@ -104,7 +105,7 @@ impl CorruptionChecker {
         &self,
         compared: &ComparedPart,
         hash: u32,
-        members: &[u64],
+        members: &[MemberId],
     ) {
         let mut request = compared.request.clone();
         if let Some(part) = &mut request.part {
@@ -116,7 +117,7 @@ impl CorruptionChecker {
 
 /// A learner has no say, because it may be a copy of one voter. A member that finds its data damaged differs from a majority,
 /// but does not split the others.
-fn judge(hashes: &[MemberHash], is_voter: impl Fn(u64) -> bool) -> Verdict {
+fn judge(hashes: &[MemberHash], is_voter: impl Fn(MemberId) -> bool) -> Verdict {
     let voters = Vec::from_iter(hashes.iter().filter(|it| is_voter(it.member)));
     let distinct = BTreeSet::from_iter(hashes.iter().filter_map(|it| it.hash.clone().ok()));
     let votes = |hash: u32| voters.iter().filter(|it| it.hash == Ok(hash)).count();
@@ -149,7 +150,7 @@ mod tests {
     /// One character for each member: its hash, `-` if it is silent, or `x` if it is damaged. Learners follow a space.
     fn verdict(members: &str) -> Verdict {
         let voters = members.find(' ').unwrap_or(members.len()) as u64;
-        let member_hash = |(member, sign): (u64, char)| MemberHash {
+        let member_hash = |(member, sign): (MemberId, char)| MemberHash {
             member,
             hash: match sign {
                 '-' => Err(HashError::Stalled),
@@ -159,8 +160,8 @@ mod tests {
         };
         let signs = members.chars().filter(|sign| *sign != ' ');
         judge(
-            &Vec::from_iter((0..).zip(signs).map(member_hash)),
-            |member| member < voters,
+            &Vec::from_iter((0..).map(MemberId).zip(signs).map(member_hash)),
+            |member| member < MemberId(voters),
         )
     }
 
@@ -177,7 +178,7 @@ mod tests {
         ] {
             let expected = Verdict::Outvoted {
                 hash: 1,
-                members: outvoted,
+                members: outvoted.into_iter().map(MemberId).collect(),
             };
             assert_eq!(verdict(members), expected, "{members}");
         }

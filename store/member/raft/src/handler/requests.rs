@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use mainstay_ids::MemberId;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -22,7 +23,7 @@ const REQUESTS_MAX: usize = 1024;
 const WRITE_BATCH: usize = 64;
 const LAST_WRITE_TIME: Duration = Duration::from_millis(100);
 
-pub async fn serve_requests(handler: &Arc<Handler>, from: u64, connection: Connection) {
+pub async fn serve_requests(handler: &Arc<Handler>, from: MemberId, connection: Connection) {
     let mut signs = Signs::new(connection.activity());
     let Connection {
         mut reader,

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use mainstay_apply::RemovedBy;
+use mainstay_ids::{ClusterId, MemberId};
 use mainstay_proto::peer;
 use mainstay_transport::Slot;
 use openraft::async_runtime::WatchReceiver;
@@ -37,8 +38,8 @@ const PREAMBLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What the connections share.
 pub struct PeerServer {
-    pub cluster: u64,
-    pub own_id: u64,
+    pub cluster: ClusterId,
+    pub own_id: MemberId,
     /// See [`peer::SpareOffer`].
     pub process: u64,
     pub advertised_urls: Vec<String>,
@@ -160,7 +161,7 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
         timeout(dialler.pace.stretch(PREAMBLE_TIMEOUT), exchange).await
     };
     if removed_by.is_some() {
-        let member = format!("{:x}", preamble.from);
+        let member = preamble.from.to_string();
         tracing::info!(
             from,
             member,
@@ -181,8 +182,8 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
     if is_stranger || preamble.cluster != server.cluster || preamble.to != server.own_id {
         tracing::warn!(
             from,
-            cluster = format!("{:x}", preamble.cluster),
-            member = format!("{:x}", preamble.to),
+            cluster = preamble.cluster.to_string(),
+            member = preamble.to.to_string(),
             "peer connection is meant for another cluster or member"
         );
         return;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mainstay_ids::MemberId;
 use mainstay_threads::tick;
 use tokio::io::AsyncBufReadExt;
 use tokio::time::{Instant, sleep};
@@ -22,7 +23,7 @@ const REFUSED_PAUSE_MAX: Duration = Duration::from_secs(4);
 
 /// Runs until the member stops.
 pub async fn keep_spares(server: Arc<PeerServer>) {
-    let mut tasks: BTreeMap<u64, AbortOnDropHandle<()>> = BTreeMap::new();
+    let mut tasks: BTreeMap<MemberId, AbortOnDropHandle<()>> = BTreeMap::new();
     loop {
         let ids = server.handler.peers.ids();
         tasks.retain(|id, task| ids.contains(id) && !task.is_finished());
@@ -34,7 +35,7 @@ pub async fn keep_spares(server: Arc<PeerServer>) {
     }
 }
 
-async fn keep_spare(server: Arc<PeerServer>, id: u64) {
+async fn keep_spare(server: Arc<PeerServer>, id: MemberId) {
     let mut pause = CHECK_INTERVAL;
     while let Some(client) = server.handler.peers.existing(id) {
         pause = match offer_spare(&server, &client).await {
@@ -76,7 +77,7 @@ async fn offer_spare(server: &Arc<PeerServer>, client: &PeerClient) -> Outcome {
     }
     // A spare is also missing if its preamble is on the way. `serve` waits for that a while.
     let origin = Origin {
-        from: format!("a spare connection to member {:x}", client.target().to),
+        from: format!("a spare connection to member {}", client.target().to),
         slot: None,
         is_verified: false,
     };

@@ -65,7 +65,7 @@ impl Failover {
             pause = self.timeout().min(pause * 2);
         }
         tracing::info!(
-            leader = format!("{leader:x}"),
+            leader = leader.to_string(),
             "the process of the leader seems to be gone"
         );
         self.leadership.loyalty.give_up(heartbeats);

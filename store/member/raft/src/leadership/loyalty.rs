@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use mainstay_ids::MemberId;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -26,7 +27,7 @@ pub struct Heartbeats {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Candidate {
     pub last_log: Option<LogId>,
-    pub id: u64,
+    pub id: MemberId,
 }
 
 pub struct Loyalty {

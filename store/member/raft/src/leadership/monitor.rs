@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use mainstay_ids::MemberId;
 use mainstay_threads::tick;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -24,7 +25,7 @@ use crate::storage::state_machine::Raft;
 const SHORTAGE_LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 pub struct Monitor {
-    pub own_id: u64,
+    pub own_id: MemberId,
     pub health: Arc<Health>,
     pub raft: Raft,
     pub leadership: Arc<Leadership>,
@@ -140,7 +141,7 @@ impl Monitor {
         }
     }
 
-    fn explain(&self, successor: u64, unfit: Unfit) {
+    fn explain(&self, successor: MemberId, unfit: Unfit) {
         let reason = match unfit {
             Unfit::HungDisk => "a disk of this member does not respond, or it takes no entries",
             Unfit::SlowDisk => "a disk of this member is far slower than those of another member",
@@ -149,7 +150,7 @@ impl Monitor {
         let now = Instant::now();
         tracing::warn!(
             reason,
-            to = format!("{successor:x}"),
+            to = successor.to_string(),
             log_delay = ?self.health.log.recent_delay(now),
             store_delay = ?self.health.apply.recent_delay(now),
             "this leader hands over its leadership"

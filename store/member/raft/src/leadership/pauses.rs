@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use mainstay_ids::MemberId;
 use mainstay_threads::next_tick;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -124,7 +125,7 @@ impl Pauses {
     }
 
     /// Measures until raft stops. `heartbeat` is the heartbeat interval of a leader.
-    pub async fn measure(self: Arc<Self>, raft: Raft, own_id: u64, heartbeat: Duration) {
+    pub async fn measure(self: Arc<Self>, raft: Raft, own_id: MemberId, heartbeat: Duration) {
         let period = PERIOD.min(heartbeat);
         tokio::select! {
             () = self.measure_thread(period) => {}
@@ -143,7 +144,7 @@ impl Pauses {
     async fn measure_raft_task(
         &self,
         raft: Raft,
-        own_id: u64,
+        own_id: MemberId,
         period: Duration,
         heartbeat: Duration,
     ) {

@@ -3,13 +3,14 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use mainstay_ids::MemberId;
 use tokio::time::Instant;
 
 use crate::peer::links::Contacts;
 
 /// Another voter, as this member sees it.
 pub struct Other {
-    pub id: u64,
+    pub id: MemberId,
     pub contacts: Contacts,
     /// The last entry that it has confirmed. Only a leader knows that.
     pub matched: Option<u64>,

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesOrdered;
+use mainstay_ids::MemberId;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{TransferLeaderRequest, VoteRequest};
 use tokio::time::Instant;
@@ -45,7 +46,7 @@ pub struct LeadershipTransfer {
 impl LeadershipTransfer {
     /// Transfers the leadership to the voter `target`, and waits at most one election timeout for
     /// `target` to become the leader, as in etcd. If it does not, this member makes itself the leader again.
-    pub async fn move_to(&self, target: u64) -> Result<(), TransferError> {
+    pub async fn move_to(&self, target: MemberId) -> Result<(), TransferError> {
         let Some(term) = self.leadership.leading_term() else {
             return Err(TransferError::NotLeader);
         };
@@ -72,7 +73,7 @@ impl LeadershipTransfer {
     async fn transfer_to(
         &self,
         term: u64,
-        target: u64,
+        target: MemberId,
         hand_overs: u32,
     ) -> Result<(), TransferError> {
         if !self.leadership.is_leader_of(term) || self.leadership.has_started_transfer(term) {
@@ -114,7 +115,7 @@ impl LeadershipTransfer {
     }
 
     /// True if the member answers now, and does not stop.
-    async fn is_willing(&self, target: u64) -> bool {
+    async fn is_willing(&self, target: MemberId) -> bool {
         let Some(client) = self.leadership.peers.existing(target) else {
             return false;
         };
@@ -132,14 +133,14 @@ impl LeadershipTransfer {
     ///    The target may still ask for this vote, but gets it only if the target's log is up to date.
     /// 2. This member starts an election in `term + 2`. So it wins even if the target starts its
     ///    own election late.
-    async fn regain_leadership(&self, term: u64, target: u64) {
+    async fn regain_leadership(&self, term: u64, target: MemberId) {
         let Some((vote, last_log_id)) = self.end_term(term, target).await else {
             return;
         };
         let transfer = TransferLeaderRequest::new(vote, self.members.own_id(), last_log_id);
         match self.raft.handle_transfer_leader(transfer).await {
             Ok(_) => tracing::warn!(
-                to = format!("{target:x}"),
+                to = target.to_string(),
                 "the target did not take over leadership; this member starts an election again"
             ),
             Err(error) => tracing::warn!(%error, "cannot regain leadership"),
@@ -148,7 +149,7 @@ impl LeadershipTransfer {
 
     /// Step 1 of [`LeadershipTransfer::regain_leadership`]. Returns the new vote and the last entry,
     /// or `None` if the target or another member leads after all.
-    async fn end_term(&self, term: u64, target: u64) -> Option<(Vote, Option<LogId>)> {
+    async fn end_term(&self, term: u64, target: MemberId) -> Option<(Vote, Option<LogId>)> {
         let vote = Vote::new(term.saturating_add(1), target);
         let last_log_id = self.raft.data_metrics().borrow_watched().last_log;
         let mut request: VoteRequest<TypeConfig> = VoteRequest::new(vote, last_log_id);
@@ -167,7 +168,7 @@ impl LeadershipTransfer {
 
     /// Transfers the leadership of a member that is not fit to lead. If `target` does not take over,
     /// or cannot tell this member that it did, this member becomes a follower anyway.
-    pub async fn give_up(&self, term: u64, target: u64) {
+    pub async fn give_up(&self, term: u64, target: MemberId) {
         let hand_overs = self.leadership.health.hand_overs.load(Ordering::Relaxed);
         if self.is_willing(target).await
             && self
@@ -200,7 +201,7 @@ impl LeadershipTransfer {
     }
 
     /// The best new leader that is willing, if this member leads.
-    async fn successor(&self) -> Option<u64> {
+    async fn successor(&self) -> Option<MemberId> {
         self.leadership.leading_term()?;
         let mut others = self
             .leadership
@@ -216,9 +217,9 @@ impl LeadershipTransfer {
     }
 }
 
-fn log_result(moved: Result<(), TransferError>, target: u64) {
+fn log_result(moved: Result<(), TransferError>, target: MemberId) {
     match moved {
-        Ok(()) => tracing::info!(to = format!("{target:x}"), "transferred the leadership"),
+        Ok(()) => tracing::info!(to = target.to_string(), "transferred the leadership"),
         Err(error) => tracing::warn!(%error, "cannot transfer the leadership"),
     }
 }

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mainstay_apply::AppliedState;
+use mainstay_ids::MemberId;
 use mainstay_proto::peer;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
@@ -72,7 +73,7 @@ enum ChangeOutcome {
 /// The change to append.
 enum RaftChange {
     Membership(Membership),
-    Address(u64, Peer),
+    Address(MemberId, Peer),
 }
 
 pub struct MembershipChanger {
@@ -91,13 +92,13 @@ pub struct MembershipChanger {
 }
 
 /// The id of an added member, as in etcd: a hash of its URLs and the current time in seconds.
-pub fn new_member_id(peer_urls: &[String], unix_seconds: u64) -> u64 {
+pub fn new_member_id(peer_urls: &[String], unix_seconds: u64) -> MemberId {
     let mut urls = peer_urls.to_vec();
     urls.sort();
     let mut hash = Sha1::new();
     hash.update(urls.concat());
     hash.update(unix_seconds.to_string());
-    id_from_hash(&hash.finalize())
+    MemberId(id_from_hash(&hash.finalize()))
 }
 
 impl MembershipChanger {
@@ -243,7 +244,7 @@ impl MembershipChanger {
 
     /// A learner is ready before this leader knows it: the last probe may be older than the learner's start, and its last
     /// acknowledgement may still be on its way.
-    async fn wait_for_learner(&self, id: u64) {
+    async fn wait_for_learner(&self, id: MemberId) {
         let is_awaited = || {
             let (matched, last) = self.progress(id);
             let is_started_learner = list_members(&self.applied_state).iter().any(|member| {
@@ -260,7 +261,7 @@ impl MembershipChanger {
     }
 
     /// Lets a running member finish its writes. One that does not answer is removed all the same.
-    async fn announce_removal(&self, id: u64) {
+    async fn announce_removal(&self, id: MemberId) {
         let Some(client) = self
             .peers
             .existing(id)
@@ -269,7 +270,7 @@ impl MembershipChanger {
             return;
         };
         let request = peer::ProbeRequest {
-            member: self.members.own_id(),
+            member: self.members.own_id().0,
             announces_removal: true,
         };
         let response =
@@ -305,11 +306,11 @@ impl MembershipChanger {
             rules::check_caught_up(matched, last)?;
         }
         rules::check(&members, change, is_removed, self.policy.learners_max)?;
-        let mut nodes: BTreeMap<u64, Peer> = membership
+        let mut nodes: BTreeMap<MemberId, Peer> = membership
             .nodes()
             .map(|(id, node)| (*id, node.clone()))
             .collect();
-        let mut voters: BTreeSet<u64> = membership.voter_ids().collect();
+        let mut voters: BTreeSet<MemberId> = membership.voter_ids().collect();
         match change {
             MembershipChange::Add {
                 id,
@@ -347,7 +348,7 @@ impl MembershipChanger {
 
     /// Returns two indices: the last entry that member `id` has on disk, as far as this leader knows, and the last
     /// entry in the leader's own log.
-    pub fn progress(&self, id: u64) -> (u64, u64) {
+    pub fn progress(&self, id: MemberId) -> (u64, u64) {
         let data = self.raft.data_metrics();
         let data = data.borrow_watched();
         let last = data.last_log.map_or(0, |last| last.index);
@@ -399,7 +400,7 @@ impl MembershipChanger {
     }
 
     /// Makes a joining member a voter in raft. Errors are ignored, because the caller tries again.
-    pub async fn promote_joining(&self, term: u64, id: u64) {
+    pub async fn promote_joining(&self, term: u64, id: MemberId) {
         let Ok(_guard) = self.change_lock.try_lock() else {
             return;
         };
@@ -408,11 +409,11 @@ impl MembershipChanger {
         };
         let membership = stored.membership();
         let joining = membership.get_node(&id).is_some_and(|node| node.joining);
-        let mut voters: BTreeSet<u64> = membership.voter_ids().collect();
+        let mut voters: BTreeSet<MemberId> = membership.voter_ids().collect();
         if !joining || !voters.insert(id) {
             return;
         }
-        let nodes: BTreeMap<u64, Peer> = membership
+        let nodes: BTreeMap<MemberId, Peer> = membership
             .nodes()
             .map(|(id, node)| (*id, node.clone()))
             .collect();
@@ -429,7 +430,7 @@ impl MembershipChanger {
         .await;
         if let Ok(Some(ChangeOutcome::Done)) = appended {
             tracing::info!(
-                member = format!("{id:x}"),
+                member = id.to_string(),
                 "a new member has caught up and votes now"
             );
         }
@@ -445,7 +446,13 @@ mod tests {
     #[test]
     fn the_id_of_an_added_member_depends_on_its_urls_and_the_time() {
         let urls = ["http://127.0.0.1:12380".to_owned()];
-        assert_eq!(new_member_id(&urls, 1_700_000_000), 0x6425_1b03_7fd2_d59e);
-        assert_ne!(new_member_id(&urls, 1_700_000_001), 0x6425_1b03_7fd2_d59e);
+        assert_eq!(
+            new_member_id(&urls, 1_700_000_000),
+            MemberId(0x6425_1b03_7fd2_d59e)
+        );
+        assert_ne!(
+            new_member_id(&urls, 1_700_000_001),
+            MemberId(0x6425_1b03_7fd2_d59e)
+        );
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use mainstay_ids::MemberId;
 use mainstay_threads::next_tick;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
@@ -26,26 +27,26 @@ const HEALTHY_AFTER: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub struct Connectivity {
     /// The reachable members, each with the time when it became reachable.
-    reachable_since: Mutex<HashMap<u64, Instant>>,
+    reachable_since: Mutex<HashMap<MemberId, Instant>>,
 }
 
 impl Connectivity {
-    pub fn is_reachable(&self, id: u64) -> bool {
+    pub fn is_reachable(&self, id: MemberId) -> bool {
         self.reachable_since.lock().contains_key(&id)
     }
 
     /// True if the member has been reachable without interruption for more than `HEALTHY_AFTER`.
-    pub fn is_healthy(&self, id: u64) -> bool {
+    pub fn is_healthy(&self, id: MemberId) -> bool {
         self.is_healthy_at(id, Instant::now())
     }
 
-    fn is_healthy_at(&self, id: u64, now: Instant) -> bool {
+    fn is_healthy_at(&self, id: MemberId, now: Instant) -> bool {
         let reachable_since = self.reachable_since.lock();
         let since = reachable_since.get(&id);
         since.is_some_and(|at| now.saturating_duration_since(*at) > HEALTHY_AFTER)
     }
 
-    fn record(&self, id: u64, has_answered: bool, now: Instant) {
+    fn record(&self, id: MemberId, has_answered: bool, now: Instant) {
         let mut reachable_since = self.reachable_since.lock();
         if has_answered {
             reachable_since.entry(id).or_insert(now);
@@ -54,7 +55,7 @@ impl Connectivity {
         }
     }
 
-    fn keep_only(&self, is_member: impl Fn(u64) -> bool) {
+    fn keep_only(&self, is_member: impl Fn(MemberId) -> bool) {
         self.reachable_since.lock().retain(|id, _| is_member(*id));
     }
 }
@@ -98,7 +99,7 @@ pub async fn run(
 }
 
 /// Returns the id of the member, and whether it has answered.
-async fn probe(client: PeerClient) -> (u64, bool) {
+async fn probe(client: PeerClient) -> (MemberId, bool) {
     (client.target().to, client.probe().await.is_ok())
 }
 
@@ -110,19 +111,22 @@ mod tests {
     fn a_member_is_healthy_after_five_seconds_without_an_error() {
         let connectivity = Connectivity::default();
         let start = Instant::now();
-        connectivity.record(1, true, start);
-        connectivity.record(2, false, start);
-        assert!(connectivity.is_reachable(1) && !connectivity.is_reachable(2));
-        assert!(!connectivity.is_healthy_at(1, start + HEALTHY_AFTER));
+        connectivity.record(MemberId(1), true, start);
+        connectivity.record(MemberId(2), false, start);
+        assert!(connectivity.is_reachable(MemberId(1)) && !connectivity.is_reachable(MemberId(2)));
+        assert!(!connectivity.is_healthy_at(MemberId(1), start + HEALTHY_AFTER));
         let later = start + HEALTHY_AFTER + CHECK_INTERVAL;
-        connectivity.record(1, true, later);
-        connectivity.record(2, true, later);
-        assert!(connectivity.is_healthy_at(1, later) && !connectivity.is_healthy_at(2, later));
-        connectivity.record(1, false, later);
-        connectivity.record(1, true, later);
-        assert!(!connectivity.is_healthy_at(1, later));
+        connectivity.record(MemberId(1), true, later);
+        connectivity.record(MemberId(2), true, later);
+        assert!(
+            connectivity.is_healthy_at(MemberId(1), later)
+                && !connectivity.is_healthy_at(MemberId(2), later)
+        );
+        connectivity.record(MemberId(1), false, later);
+        connectivity.record(MemberId(1), true, later);
+        assert!(!connectivity.is_healthy_at(MemberId(1), later));
         // Removed members are forgotten.
-        connectivity.keep_only(|id| id == 2);
-        assert!(!connectivity.is_reachable(1));
+        connectivity.keep_only(|id| id == MemberId(2));
+        assert!(!connectivity.is_reachable(MemberId(1)));
     }
 }

@@ -9,6 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use mainstay_apply::{AppliedPosition, LogPosition};
+use mainstay_ids::{ClusterId, MemberId};
 use mainstay_proto::peer;
 use prost::Message;
 use sha1::{Digest, Sha1};
@@ -29,8 +30,8 @@ const SPLIT_OFF_FILE: &str = "split-off";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
-    pub member: u64,
-    pub cluster: u64,
+    pub member: MemberId,
+    pub cluster: ClusterId,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -59,17 +60,17 @@ pub struct InitialCluster {
 }
 
 impl InitialCluster {
-    pub fn member_id(&self, peer: &Peer) -> u64 {
+    pub fn member_id(&self, peer: &Peer) -> MemberId {
         let mut urls = peer.peer_urls.clone();
         urls.sort();
         let mut hash = Sha1::new();
         hash.update(urls.concat());
         hash.update(&self.token);
-        id_from_hash(&hash.finalize())
+        MemberId(id_from_hash(&hash.finalize()))
     }
 
     /// The members with their ids, sorted by id.
-    pub fn by_id(&self) -> Vec<(u64, Peer)> {
+    pub fn by_id(&self) -> Vec<(MemberId, Peer)> {
         let mut members: Vec<_> = self
             .members
             .iter()
@@ -90,12 +91,12 @@ impl InitialCluster {
         };
         let membership = peer::Membership {
             configs: vec![peer::Voters {
-                ids: members.iter().map(|(id, _)| *id).collect(),
+                ids: members.iter().map(|(id, _)| id.0).collect(),
             }],
             nodes: members
                 .into_iter()
                 .map(|(id, member)| peer::Node {
-                    id,
+                    id: id.0,
                     name: member.name,
                     peer_urls: member.peer_urls,
                     joining: false,
@@ -116,11 +117,11 @@ impl InitialCluster {
             .ok_or_else(|| IdentityError::NotListed(name.to_owned()))?;
         let mut hash = Sha1::new();
         for (id, _) in self.by_id() {
-            hash.update(id.to_be_bytes());
+            hash.update(id.0.to_be_bytes());
         }
         Ok(Identity {
             member: self.member_id(own_peer),
-            cluster: id_from_hash(&hash.finalize()),
+            cluster: ClusterId(id_from_hash(&hash.finalize())),
         })
     }
 }
@@ -171,7 +172,10 @@ pub fn load(dir: &Path) -> Result<Option<SavedIdentity>, IdentityError> {
         cluster,
     ) {
         (true, Some(member), Some(cluster)) => Ok(Some(SavedIdentity {
-            identity: Identity { member, cluster },
+            identity: Identity {
+                member: MemberId(member),
+                cluster: ClusterId(cluster),
+            },
             joined: lines.next() == Some("joined"),
             removed: dir.join(REMOVED_FILE).exists(),
             raise_to: raise_to.map(u64::cast_signed),
@@ -184,7 +188,7 @@ pub fn load(dir: &Path) -> Result<Option<SavedIdentity>, IdentityError> {
 pub fn save(dir: &Path, identity: Identity, joined: bool) -> Result<(), IdentityError> {
     let Identity { member, cluster } = identity;
     let joined = if joined { "joined\n" } else { "" };
-    let text = format!("{FORMAT}{VERSION}\nmember {member:x}\ncluster {cluster:x}\n{joined}");
+    let text = format!("{FORMAT}{VERSION}\nmember {member}\ncluster {cluster}\n{joined}");
     write(dir, IDENTITY_FILE, &text)
 }
 
@@ -192,7 +196,7 @@ pub fn save(dir: &Path, identity: Identity, joined: bool) -> Result<(), Identity
 pub fn save_raising(dir: &Path, identity: Identity, raise_to: i64) -> Result<(), IdentityError> {
     let Identity { member, cluster } = identity;
     let text = format!(
-        "{FORMAT}{RAISING_VERSION}\nmember {member:x}\ncluster {cluster:x}\n{RAISE_LABEL}{raise_to:x}\n"
+        "{FORMAT}{RAISING_VERSION}\nmember {member}\ncluster {cluster}\n{RAISE_LABEL}{raise_to:x}\n"
     );
     write(dir, IDENTITY_FILE, &text)
 }
@@ -251,8 +255,8 @@ mod tests {
             token: "etcd-cluster".into(),
         };
         let identity = cluster.identity("default").unwrap();
-        assert_eq!(identity.member, 0x8e9e_05c5_2164_694d);
-        assert_eq!(identity.cluster, 0xcdf8_1819_4e3a_8c32);
+        assert_eq!(identity.member, MemberId(0x8e9e_05c5_2164_694d));
+        assert_eq!(identity.cluster, ClusterId(0xcdf8_1819_4e3a_8c32));
     }
 
     #[test]
@@ -260,8 +264,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(load(dir.path()).unwrap(), None);
         let identity = Identity {
-            member: 7,
-            cluster: u64::MAX,
+            member: MemberId(7),
+            cluster: ClusterId(u64::MAX),
         };
         for joined in [false, true] {
             save(dir.path(), identity, joined).unwrap();

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mainstay_ids::MemberId;
 use tokio::time::Instant;
 
 use super::change::MembershipChanger;
@@ -28,7 +29,7 @@ struct Round {
 
 /// Runs until the member stops.
 pub async fn promote_when_ready(changer: Arc<MembershipChanger>, health: Arc<Health>) {
-    let mut rounds: BTreeMap<u64, Round> = BTreeMap::new();
+    let mut rounds: BTreeMap<MemberId, Round> = BTreeMap::new();
     // The first round of a member is usually slow, so only a further one is logged.
     let (mut logged_at, mut slow_before): (Option<Instant>, Option<u64>) = (None, None);
     loop {
@@ -61,11 +62,11 @@ pub async fn promote_when_ready(changer: Arc<MembershipChanger>, health: Arc<Hea
                 changer.promote_joining(term, id).await;
             } else if let Some(round) = round
                 && logged_at.is_none_or(|at| began - at > LOG_INTERVAL)
-                && slow_before.replace(id) == Some(id)
+                && slow_before.replace(id.0) == Some(id.0)
             {
                 logged_at = Some(began);
                 tracing::warn!(
-                    member = format_args!("{id:x}"),
+                    member = format_args!("{id}"),
                     behind_by = ?(began - round.began),
                     "a new member does not vote yet, because it is too far behind; check its disk and its link"
                 );

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mainstay_apply::AppliedState;
+use mainstay_ids::{ClusterId, MemberId};
 use mainstay_proto::peer;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
@@ -31,21 +32,21 @@ pub struct NewerList {
 
 impl NewerList {
     /// The other members, from the newest list. `None` while the cluster is being formed.
-    pub fn others(&self) -> Option<Vec<(u64, Peer)>> {
+    pub fn others(&self) -> Option<Vec<(MemberId, Peer)>> {
         let fetched = self.fetched.lock();
         if fetched.applied_index <= self.own_index() {
             return self.members.is_known().then(|| self.members.others());
         }
         let rows = fetched.members.iter();
         let others = rows
-            .filter(|row| row.id != self.identity.member)
+            .filter(|row| MemberId(row.id) != self.identity.member)
             .map(|row| {
                 let peer = Peer {
                     name: row.name.clone(),
                     peer_urls: row.peer_urls.clone(),
                     joining: false,
                 };
-                (row.id, peer)
+                (MemberId(row.id), peer)
             });
         Some(others.collect())
     }
@@ -83,9 +84,9 @@ impl NewerList {
     fn keep_if_newer(&self, list: peer::MembersResponse, peers: &Peers) {
         let Identity { member, cluster } = self.identity;
         let mut fetched = self.fetched.lock();
-        if list.cluster == cluster
+        if ClusterId(list.cluster) == cluster
             && list.applied_index > fetched.applied_index
-            && list.members.iter().any(|row| row.id == member)
+            && list.members.iter().any(|row| MemberId(row.id) == member)
             && peers
                 .dialler()
                 .first_data

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use mainstay_ids::{ClusterId, MemberId};
 use mainstay_transport::Resolver;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -34,15 +35,18 @@ pub async fn confirm_place(
     let is_advertised = async |listed: &[String]| {
         same_urls(&advertised, listed, &dialler.resolver, Instant::now()).await == Ok(true)
     };
-    let is_listed_at = async |id: u64, url: String| {
+    let is_listed_at = async |id: MemberId, url: String| {
         let answer = timeout(
             dialler.pace.stretch(ANSWER_TIMEOUT),
-            fetch_members_of(&dialler, &url, 0, id),
+            fetch_members_of(&dialler, &url, MemberId::NONE, id),
         )
         .await;
         if let Ok(Ok(list)) = answer
-            && list.cluster == own.cluster
-            && let Some(row) = list.members.iter().find(|row| row.id == own.member)
+            && ClusterId(list.cluster) == own.cluster
+            && let Some(row) = list
+                .members
+                .iter()
+                .find(|row| MemberId(row.id) == own.member)
             && is_advertised(&row.peer_urls).await
         {
             dialler.own_place.confirm();
@@ -94,7 +98,7 @@ pub async fn warn_if_unlisted(
                 listed = listed.peer_urls.join(","),
                 "this member has no leader, and the member list has other peer URLs for it. If the others have no quorum without it, \
                  first start it with the listed URLs in --initial-advertise-peer-urls. If it has moved, run this at another member: \
-                 etcdctl member update {id:x} --peer-urls={}",
+                 etcdctl member update {id} --peer-urls={}",
                 advertised.join(",")
             );
             sleep(LOG_INTERVAL).await;

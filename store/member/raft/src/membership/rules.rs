@@ -5,25 +5,27 @@
 //! changed cluster. Second, the member that receives the client's request must have been connected to
 //! enough voters for a while. The leader adds a rule of our own (`change/majority.rs`).
 
+use mainstay_ids::MemberId;
+
 use crate::member_lists::Member;
 
 /// A change of the members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MembershipChange {
     Add {
-        id: u64,
+        id: MemberId,
         peer_urls: Vec<String>,
         learner: bool,
     },
     Remove {
-        id: u64,
+        id: MemberId,
     },
     Update {
-        id: u64,
+        id: MemberId,
         peer_urls: Vec<String>,
     },
     Promote {
-        id: u64,
+        id: MemberId,
     },
 }
 
@@ -66,10 +68,10 @@ fn count_started<'a>(voters: impl Iterator<Item = &'a Member>) -> usize {
 /// whether another member was reachable for long enough. `is_reachable` returns whether it is reachable now.
 pub fn check_quorum_is_safe(
     members: &[Member],
-    own_id: u64,
+    own_id: MemberId,
     change: &MembershipChange,
-    is_healthy: impl Fn(u64) -> bool,
-    is_reachable: impl Fn(u64) -> bool,
+    is_healthy: impl Fn(MemberId) -> bool,
+    is_reachable: impl Fn(MemberId) -> bool,
 ) -> Result<(), MembershipRefusal> {
     let voter_count = voters(members).count();
     let healthy_voters = || {
@@ -122,11 +124,11 @@ pub fn check_quorum_is_safe(
 pub fn check(
     members: &[Member],
     change: &MembershipChange,
-    is_removed: impl Fn(u64) -> bool,
+    is_removed: impl Fn(MemberId) -> bool,
     learners_max: usize,
 ) -> Result<(), MembershipRefusal> {
-    let find = |id: u64| members.iter().find(|member| member.id == id);
-    let in_use = |urls: &[String], except: Option<u64>| {
+    let find = |id: MemberId| members.iter().find(|member| member.id == id);
+    let in_use = |urls: &[String], except: Option<MemberId>| {
         let mut others = members.iter().filter(|member| Some(member.id) != except);
         others.any(|member| member.peer_urls.iter().any(|url| urls.contains(url)))
     };
@@ -178,7 +180,7 @@ pub fn check_caught_up(matched: u64, last: u64) -> Result<(), MembershipRefusal>
 
 /// True if the change is visible in these members.
 pub fn is_applied(members: &[Member], change: &MembershipChange) -> bool {
-    let find = |id: u64| members.iter().find(|member| member.id == id);
+    let find = |id: MemberId| members.iter().find(|member| member.id == id);
     match change {
         MembershipChange::Add { id, .. } => find(*id).is_some(),
         MembershipChange::Remove { id } => find(*id).is_none(),
@@ -195,7 +197,7 @@ mod tests {
 
     fn member(id: u64, started: bool) -> Member {
         Member {
-            id,
+            id: MemberId(id),
             name: if started {
                 format!("m{id}")
             } else {
@@ -218,7 +220,7 @@ mod tests {
 
     fn add(learner: bool) -> MembershipChange {
         MembershipChange::Add {
-            id: 9,
+            id: MemberId(9),
             peer_urls: vec!["http://m9:2380".into()],
             learner,
         }
@@ -232,10 +234,10 @@ mod tests {
     ) -> Result<(), MembershipRefusal> {
         check_quorum_is_safe(
             members,
-            1,
+            MemberId(1),
             change,
-            |id| healthy.contains(&id),
-            |id| healthy.contains(&id),
+            |id| healthy.contains(&id.0),
+            |id| healthy.contains(&id.0),
         )
     }
 
@@ -266,36 +268,48 @@ mod tests {
     fn a_running_member_is_removed_only_if_enough_others_remain() {
         let three = [1, 2, 3].map(|id| member(id, true));
         assert_eq!(
-            check_on_1(&three, &MembershipChange::Remove { id: 3 }, &[2]),
+            check_on_1(&three, &MembershipChange::Remove { id: MemberId(3) }, &[2]),
             Ok(())
         );
-        let result = check_on_1(&three, &MembershipChange::Remove { id: 2 }, &[2]);
+        let result = check_on_1(&three, &MembershipChange::Remove { id: MemberId(2) }, &[2]);
         assert_eq!(result, Err(MembershipRefusal::Unhealthy));
         assert_eq!(
-            check_on_1(&three, &MembershipChange::Remove { id: 2 }, &[2, 3]),
+            check_on_1(
+                &three,
+                &MembershipChange::Remove { id: MemberId(2) },
+                &[2, 3]
+            ),
             Ok(())
         );
         let two = [member(1, true), member(2, false)];
-        let result = check_on_1(&two, &MembershipChange::Remove { id: 1 }, &[]);
+        let result = check_on_1(&two, &MembershipChange::Remove { id: MemberId(1) }, &[]);
         assert_eq!(result, Err(MembershipRefusal::NotEnoughStarted));
         assert_eq!(
-            check_on_1(&two, &MembershipChange::Remove { id: 2 }, &[]),
+            check_on_1(&two, &MembershipChange::Remove { id: MemberId(2) }, &[]),
             Ok(())
         );
         let unstarted = [member(1, true), member(2, false), member(3, false)];
         assert_eq!(
-            check_on_1(&unstarted, &MembershipChange::Remove { id: 2 }, &[]),
+            check_on_1(
+                &unstarted,
+                &MembershipChange::Remove { id: MemberId(2) },
+                &[]
+            ),
             Ok(())
         );
         let with_learner = [member(1, true), learner(4)];
-        let result = check_on_1(&with_learner, &MembershipChange::Remove { id: 4 }, &[]);
+        let result = check_on_1(
+            &with_learner,
+            &MembershipChange::Remove { id: MemberId(4) },
+            &[],
+        );
         assert_eq!(result, Ok(()));
     }
 
     #[test]
     fn ids_and_urls_must_be_unique() {
         let two = [member(1, true), learner(2)];
-        let is_removed = |id| id == 7;
+        let is_removed = |id| id == MemberId(7);
         let result = |change: &MembershipChange| check(&two, change, is_removed, 1);
         let add = |id, url: &str, learner| MembershipChange::Add {
             id,
@@ -303,38 +317,41 @@ mod tests {
             learner,
         };
         assert_eq!(
-            result(&add(7, "http://x:1", false)),
+            result(&add(MemberId(7), "http://x:1", false)),
             Err(MembershipRefusal::IdRemoved)
         );
         assert_eq!(
-            result(&add(2, "http://x:1", false)),
+            result(&add(MemberId(2), "http://x:1", false)),
             Err(MembershipRefusal::IdExists)
         );
-        let duplicate_url = result(&add(3, "http://m1:2380", false));
+        let duplicate_url = result(&add(MemberId(3), "http://m1:2380", false));
         assert_eq!(duplicate_url, Err(MembershipRefusal::UrlExists));
-        let second_learner = result(&add(3, "http://x:1", true));
+        let second_learner = result(&add(MemberId(3), "http://x:1", true));
         assert_eq!(second_learner, Err(MembershipRefusal::TooManyLearners));
-        assert_eq!(result(&add(3, "http://x:1", false)), Ok(()));
+        assert_eq!(result(&add(MemberId(3), "http://x:1", false)), Ok(()));
         let update = |id, url: &str| MembershipChange::Update {
             id,
             peer_urls: vec![url.into()],
         };
-        assert_eq!(result(&update(1, "http://m1:2380")), Ok(()));
+        assert_eq!(result(&update(MemberId(1), "http://m1:2380")), Ok(()));
         assert_eq!(
-            result(&update(1, "http://m2:2380")),
+            result(&update(MemberId(1), "http://m2:2380")),
             Err(MembershipRefusal::UrlExists)
         );
         assert_eq!(
-            result(&update(5, "http://x:1")),
+            result(&update(MemberId(5), "http://x:1")),
             Err(MembershipRefusal::NotFound)
         );
         assert_eq!(
-            result(&MembershipChange::Promote { id: 1 }),
+            result(&MembershipChange::Promote { id: MemberId(1) }),
             Err(MembershipRefusal::NotLearner)
         );
-        assert_eq!(result(&MembershipChange::Promote { id: 2 }), Ok(()));
         assert_eq!(
-            result(&MembershipChange::Remove { id: 5 }),
+            result(&MembershipChange::Promote { id: MemberId(2) }),
+            Ok(())
+        );
+        assert_eq!(
+            result(&MembershipChange::Remove { id: MemberId(5) }),
             Err(MembershipRefusal::NotFound)
         );
     }

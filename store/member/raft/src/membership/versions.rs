@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 
+use mainstay_ids::MemberId;
 use mainstay_proto::peer;
 use prost::encoding::decode_varint;
 
@@ -55,27 +56,25 @@ impl Versions {
 
 /// The versions of each voter and learner; `None` for a member that did not respond.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ClusterVersions(pub BTreeMap<u64, Option<Versions>>);
+pub struct ClusterVersions(pub BTreeMap<MemberId, Option<Versions>>);
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FormatError {
-    #[error(
-        "format {needed} is needed, but member {member:x} knows only format {known}; upgrade it"
-    )]
+    #[error("format {needed} is needed, but member {member} knows only format {known}; upgrade it")]
     TooOld {
-        member: u64,
+        member: MemberId,
         known: u32,
         needed: u32,
     },
     #[error(
-        "format {needed} is needed, but member {member:x} does not say which formats it knows; \
+        "format {needed} is needed, but member {member} does not say which formats it knows; \
          start or remove it"
     )]
-    Unknown { member: u64, needed: u32 },
+    Unknown { member: MemberId, needed: u32 },
 }
 
 impl FormatError {
-    pub fn member(&self) -> u64 {
+    pub fn member(&self) -> MemberId {
         let (FormatError::TooOld { member, .. } | FormatError::Unknown { member, .. }) = self;
         *member
     }

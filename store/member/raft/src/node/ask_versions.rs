@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
+use mainstay_ids::MemberId;
 use mainstay_proto::peer;
 
 use super::Node;
@@ -19,7 +20,7 @@ impl Node {
     pub async fn ask_versions(&self) -> ClusterVersions {
         let own_id = self.member_id();
         let request = &peer::ProbeRequest {
-            member: own_id,
+            member: own_id.0,
             announces_removal: false,
         };
         let responses = self
@@ -43,7 +44,7 @@ impl Node {
     }
 
     /// The members in the log and the applied ones: a change that is not committed may be undone.
-    fn other_members(&self) -> BTreeMap<u64, Peer> {
+    fn other_members(&self) -> BTreeMap<MemberId, Peer> {
         let applied = self.members().into_iter().map(|member| {
             let peer = Peer {
                 name: member.name,

@@ -32,7 +32,7 @@ impl Node {
         }
         let member = self.0.own_id;
         self.commit(Body::Publish(Publish {
-            member,
+            member: member.0,
             name,
             client_urls,
         }))

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use mainstay_ids::{MemberId, StoreId};
 use mainstay_proto::entry::command::Body;
 use mainstay_proto::etcdserverpb::{AlarmRequest, AlarmType, alarm_request::AlarmAction};
 use mainstay_threads::Work;
@@ -29,7 +30,7 @@ const LONG_REST: Duration = Duration::from_secs(3600);
 const UNDECIDED_MAX: Duration = Duration::from_secs(30);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
 /// The member id in the alarm if it is unknown which member has the wrong data.
-const UNKNOWN_MEMBER: u64 = 0;
+const UNKNOWN_MEMBER: MemberId = MemberId::NONE;
 
 /// What happens to a member whose data differs from that of a majority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +44,7 @@ pub enum OnDifference {
 struct Pass {
     /// As they were when the pass began.
     member_changes: u64,
-    revisions: Vec<(u64, i64)>,
+    revisions: Vec<(StoreId, i64)>,
     /// All keys were equal on all members.
     is_clean: bool,
     cpu: Duration,
@@ -52,7 +53,7 @@ struct Pass {
 
 impl Pass {
     /// A member that has started may have other files than before, so it is compared at once.
-    fn is_outdated(&self, member_changes: u64, revisions: &[(u64, i64)]) -> bool {
+    fn is_outdated(&self, member_changes: u64, revisions: &[(StoreId, i64)]) -> bool {
         let rest = match self.is_clean && self.revisions == revisions {
             true => (self.cpu * IDLE_REST_FACTOR).max(LONG_REST),
             false => (self.cpu * REST_FACTOR).min(LONG_REST),
@@ -73,15 +74,15 @@ impl Node {
     }
 
     /// Raises the alarm CORRUPT for each of these members that does not have it yet.
-    pub async fn raise_corrupt(&self, members: &[u64], found: &HashComparison) {
+    pub async fn raise_corrupt(&self, members: &[MemberId], found: &HashComparison) {
         let alarms = self.0.applied_state.alarms();
         let corrupt = alarms.iter().filter(|it| it.alarm() == AlarmType::Corrupt);
         let known = Vec::from_iter(corrupt.map(|alarm| alarm.member_id));
-        for member in members.iter().filter(|member| !known.contains(member)) {
+        for member in members.iter().filter(|member| !known.contains(&member.0)) {
             self.log_difference(*member, found);
             let request = AlarmRequest {
                 action: AlarmAction::Activate.into(),
-                member_id: *member,
+                member_id: member.0,
                 alarm: AlarmType::Corrupt.into(),
             };
             let deadline = Instant::now() + REQUEST_TIMEOUT;
@@ -91,12 +92,12 @@ impl Node {
         }
     }
 
-    fn log_difference(&self, member: u64, found: &HashComparison) {
+    fn log_difference(&self, member: MemberId, found: &HashComparison) {
         let tenants = self.0.applied_state.tenants();
         let other = tenants.get(found.store).filter(|it| !it.is_default());
         tracing::error!(
-            member = format!("{member:x}"),
-            store = found.store,
+            member = member.to_string(),
+            store = found.store.0,
             store_name = other.map(|tenant| tenant.settings().name.clone()),
             revision = found.revision,
             hashes = format!("{:x?}", found.hashes),
@@ -143,7 +144,7 @@ impl Node {
     }
 
     /// The id and the revision of each store.
-    fn revisions(&self) -> Vec<(u64, i64)> {
+    fn revisions(&self) -> Vec<(StoreId, i64)> {
         let tenants = self.0.applied_state.tenants();
         Vec::from_iter(tenants.all().map(|it| (it.id, it.store().revision())))
     }
@@ -179,7 +180,7 @@ impl Node {
     }
 
     /// `None` at the end of the last store.
-    fn position_after(&self, store: u64, next_key: Option<bytes::Bytes>) -> Option<Position> {
+    fn position_after(&self, store: StoreId, next_key: Option<bytes::Bytes>) -> Option<Position> {
         if let Some(from) = next_key {
             return Some(Position { store, from });
         }
@@ -190,7 +191,7 @@ impl Node {
         })
     }
 
-    fn is_comparable(&self, store: u64, subject: Subject) -> bool {
+    fn is_comparable(&self, store: StoreId, subject: Subject) -> bool {
         let Subject::LatestRevision(revision) = subject else {
             return true;
         };

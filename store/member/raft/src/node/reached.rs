@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use mainstay_ids::MemberId;
 use tokio::time::{sleep, timeout};
 
 use super::Node;
@@ -15,7 +16,7 @@ const WAIT_MAX: Duration = Duration::from_secs(45);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// A voter, and whom it does not reach. `None` if it does not answer this member.
-type Report = (u64, Option<Vec<u64>>);
+type Report = (MemberId, Option<Vec<MemberId>>);
 
 impl Node {
     /// Does not wait for a voter that nobody reaches.
@@ -41,7 +42,7 @@ impl Node {
     }
 }
 
-fn is_reached(own_id: u64, reports: &[Report]) -> bool {
+fn is_reached(own_id: MemberId, reports: &[Report]) -> bool {
     let answers = Vec::from_iter(reports.iter().flat_map(|(_, unreached)| unreached));
     reports.iter().all(|(id, unreached)| match unreached {
         Some(unreached) => !unreached.contains(&own_id),
@@ -51,7 +52,7 @@ fn is_reached(own_id: u64, reports: &[Report]) -> bool {
 
 #[test]
 fn a_member_waits_for_each_voter_that_runs() {
-    assert!(is_reached(1, &[]));
+    assert!(is_reached(MemberId(1), &[]));
     for (second, third, expected) in [
         (Some(vec![]), Some(vec![]), true),
         (Some(vec![3]), None, true),
@@ -60,7 +61,8 @@ fn a_member_waits_for_each_voter_that_runs() {
         (Some(vec![]), Some(vec![1]), false),
         (None, None, false),
     ] {
-        let reports = [(2, second), (3, third)];
-        assert_eq!(is_reached(1, &reports), expected, "{reports:?}");
+        let ids = |ids: Vec<u64>| ids.into_iter().map(MemberId).collect();
+        let reports = [(2, second), (3, third)].map(|(id, it)| (MemberId(id), it.map(ids)));
+        assert_eq!(is_reached(MemberId(1), &reports), expected, "{reports:?}");
     }
 }

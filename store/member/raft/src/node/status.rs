@@ -1,10 +1,12 @@
 //! Status values of a member, for `Maintenance.Status`, health checks and metrics.
 
+use mainstay_ids::MemberId;
+
 use crate::peer::peers::PeerMetrics;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeStatus {
-    pub leader: Option<u64>,
+    pub leader: Option<MemberId>,
     pub term: u64,
     /// Index of the last log entry, committed or not.
     pub last_index: u64,

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use mainstay_apply::{CommittedEntry, EntryPayload};
+use mainstay_ids::{MemberId, StoreId};
 use mainstay_proto::entry::{self, command::Body};
 use mainstay_proto::peer;
 use prost::Message;
@@ -127,12 +128,10 @@ fn command(command: &entry::Command) -> String {
         }
         _ => String::new(),
     };
-    match command.store {
-        mainstay_mvcc::DEFAULT_STORE => format!("{what}, proposed by {:x}{user}", command.proposer),
-        store => format!(
-            "{what} in store {store}, proposed by {:x}{user}",
-            command.proposer
-        ),
+    let proposer = MemberId(command.proposer);
+    match StoreId(command.store) {
+        mainstay_mvcc::DEFAULT_STORE => format!("{what}, proposed by {proposer}{user}"),
+        store => format!("{what} in store {store}, proposed by {proposer}{user}"),
     }
 }
 

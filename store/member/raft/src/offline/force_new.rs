@@ -14,6 +14,7 @@ use std::time::SystemTime;
 
 use mainstay_apply::{AppliedPosition, AppliedState};
 use mainstay_auth::Caller;
+use mainstay_ids::MemberId;
 use mainstay_intent::revision_after_restore;
 use mainstay_proto::peer;
 use mainstay_threads::Work;
@@ -46,7 +47,7 @@ pub async fn continue_alone(settings: &Settings, parts: &Parts) -> io::Result<Op
         parts.dialler.first_data.begin_as_copy()?;
     }
     let mut voters = membership.configs.iter().flat_map(|voters| &voters.ids);
-    if voters.any(|id| *id != own_id) {
+    if voters.any(|id| MemberId(*id) != own_id) {
         loss::begin(&settings.store.dir).map_err(io::Error::other)?;
     }
     raise_vote(wal, last.term, own_id).await?;
@@ -60,8 +61,11 @@ pub async fn continue_alone(settings: &Settings, parts: &Parts) -> io::Result<Op
     }
 }
 
-fn own_node(membership: &peer::Membership, own_id: u64) -> io::Result<&peer::Node> {
-    let node = membership.nodes.iter().find(|node| node.id == own_id);
+fn own_node(membership: &peer::Membership, own_id: MemberId) -> io::Result<&peer::Node> {
+    let node = membership
+        .nodes
+        .iter()
+        .find(|node| MemberId(node.id) == own_id);
     node.ok_or_else(|| {
         io::Error::other("the data belongs to a cluster that does not contain this member")
     })
@@ -69,7 +73,11 @@ fn own_node(membership: &peer::Membership, own_id: u64) -> io::Result<&peer::Nod
 
 /// Appends a membership with only the member `own_id` and returns once it is on disk. Does nothing if
 /// the member is already alone.
-async fn remove_other_members(wal: &Wal, applied: &AppliedPosition, own_id: u64) -> io::Result<()> {
+async fn remove_other_members(
+    wal: &Wal,
+    applied: &AppliedPosition,
+    own_id: MemberId,
+) -> io::Result<()> {
     let last = last_entry(wal, applied)?;
     // A store from a backup or a snapshot has no log. The log then starts after the last entry that
     // the store contains.
@@ -83,7 +91,9 @@ async fn remove_other_members(wal: &Wal, applied: &AppliedPosition, own_id: u64)
     let membership = last_membership(wal, applied, last.index)?;
     let node = own_node(&membership, own_id)?;
     let only_this_member = peer::Membership {
-        configs: vec![peer::Voters { ids: vec![own_id] }],
+        configs: vec![peer::Voters {
+            ids: vec![own_id.0],
+        }],
         nodes: vec![node.clone()],
     };
     if membership == only_this_member {
@@ -121,7 +131,7 @@ async fn raise_revisions(
     let entry = Entry {
         id: EntryId { index, ..last },
         kind: KIND_COMMAND,
-        payload: mainstay_apply::encode(0, 0, Caller::Member, -1, body)
+        payload: mainstay_apply::encode(MemberId::NONE, 0, Caller::Member, -1, body)
             .map_err(io::Error::other)?,
     };
     wait_until_durable(|done| wal.append(vec![entry], done)).await?;
@@ -144,7 +154,7 @@ pub async fn finish(node: &Node, index: u64, store_dir: &Path) -> io::Result<()>
 }
 
 /// The index of the newest membership, if `own_id` is its only voter.
-pub async fn alone_since(raft: &Raft, own_id: u64) -> Option<u64> {
+pub async fn alone_since(raft: &Raft, own_id: MemberId) -> Option<u64> {
     let index = read_state(raft, move |state| {
         let membership = state.membership_state.effective();
         let is_alone = membership.voter_ids().eq([own_id]);
@@ -243,7 +253,7 @@ mod tests {
         let nothing_applied = AppliedPosition::default();
         for _ in 0..2 {
             // The second call does nothing.
-            remove_other_members(&wal, &nothing_applied, 2)
+            remove_other_members(&wal, &nothing_applied, MemberId(2))
                 .await
                 .unwrap();
             let last = wal.state().last.unwrap();
@@ -255,7 +265,7 @@ mod tests {
         assert_eq!(new_membership.configs[0].ids, [2]);
         assert_eq!(new_membership.nodes[0].peer_urls, ["http://m2:1"]);
         assert!(
-            remove_other_members(&wal, &nothing_applied, 9)
+            remove_other_members(&wal, &nothing_applied, MemberId(9))
                 .await
                 .is_err()
         );
@@ -266,7 +276,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let wal = Wal::open(Options::new(dir.path())).unwrap();
         assert!(
-            remove_other_members(&wal, &AppliedPosition::default(), 1)
+            remove_other_members(&wal, &AppliedPosition::default(), MemberId(1))
                 .await
                 .is_err()
         );
@@ -276,7 +286,9 @@ mod tests {
             log: Some(position),
             membership: Some((position, bytes)),
         };
-        remove_other_members(&wal, &restored, 1).await.unwrap();
+        remove_other_members(&wal, &restored, MemberId(1))
+            .await
+            .unwrap();
         assert_eq!(wal.state().last.map(|last| last.index), Some(4));
     }
 }

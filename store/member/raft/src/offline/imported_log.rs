@@ -6,6 +6,7 @@ use std::io;
 use std::sync::mpsc::channel;
 
 use mainstay_apply::{CommittedEntry, EntryPayload, LogPosition};
+use mainstay_ids::MemberId;
 use mainstay_proto::peer;
 use mainstay_wal::{Entry, EntryId, Wal};
 use prost::Message;
@@ -21,7 +22,7 @@ pub struct ImportedLog<'a> {
     /// The latest term, and the member that got this member's vote in that term. Without these two
     /// values the imported member could vote twice in one term.
     pub term: u64,
-    pub vote: u64,
+    pub vote: MemberId,
     /// The highest index known to be committed.
     pub commit: u64,
 }
@@ -48,7 +49,7 @@ impl ImportedLog<'_> {
         }
         let vote = peer::Vote {
             term: self.term,
-            node: self.vote,
+            node: self.vote.0,
             committed: false,
         };
         wait_until_durable(|done| wal.save_vote(vote.encode_to_vec().into(), done))
@@ -100,7 +101,7 @@ mod tests {
             applied: LogPosition { term: 2, index: 7 },
             entries: &[entry(2, 8), entry(3, 9)],
             term: 4,
-            vote: 11,
+            vote: MemberId(11),
             commit: 8,
         };
         let wal = Wal::open(Options::new(dir.path())).unwrap();

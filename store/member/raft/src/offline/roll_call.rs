@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use mainstay_ids::MemberId;
 use mainstay_proto::peer::MembersResponse;
 use tokio::time::{sleep, timeout};
 
@@ -26,7 +27,7 @@ const ROUND_PAUSE: Duration = Duration::from_millis(250);
 pub struct RollCall {
     pub own: Identity,
     /// The peer URLs of each voter.
-    pub voters: BTreeMap<u64, Vec<String>>,
+    pub voters: BTreeMap<MemberId, Vec<String>>,
     pub listeners: Vec<PeerListener>,
     /// It must have the first data of this member.
     pub dialler: Dialler,
@@ -45,7 +46,7 @@ pub enum Absence {
 
 impl RollCall {
     /// After each round without a majority, `report` gets the voters that are absent.
-    pub async fn wait_for_majority(self, mut report: impl FnMut(&BTreeMap<u64, Absence>)) {
+    pub async fn wait_for_majority(self, mut report: impl FnMut(&BTreeMap<MemberId, Absence>)) {
         let (own, first_data) = (self.own, self.dialler.first_data.mark());
         let answering = answer_callers(&self.listeners, move |connection, _| {
             answer(connection, own, first_data)
@@ -62,7 +63,7 @@ impl RollCall {
         }
     }
 
-    async fn call_all(&self) -> Result<(), BTreeMap<u64, Absence>> {
+    async fn call_all(&self) -> Result<(), BTreeMap<MemberId, Absence>> {
         let others = self.voters.iter().filter(|(id, _)| **id != self.own.member);
         let mut unconfirmed = BTreeMap::from_iter(others.clone().map(|(id, _)| (*id, None)));
         let urls = others.flat_map(|(id, urls)| urls.iter().map(move |url| (*id, url)));
@@ -86,12 +87,12 @@ impl RollCall {
         Ok(())
     }
 
-    async fn call(&self, member: u64, url: &str) -> Result<(), Absence> {
+    async fn call(&self, member: MemberId, url: &str) -> Result<(), Absence> {
         let offer = Preamble {
             version: PROTOCOL,
             kind: ConnectionKind::MemberList,
             cluster: self.own.cluster,
-            from: 0,
+            from: MemberId::NONE,
             to: member,
         };
         let asking = async {

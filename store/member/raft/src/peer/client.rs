@@ -102,7 +102,7 @@ impl PeerClient {
     /// Asks how the member is, and records the result.
     pub async fn probe(&self) -> Result<peer::ProbeResponse, PeerError> {
         let request = peer::ProbeRequest {
-            member: self.0.target.from,
+            member: self.0.target.from.0,
             announces_removal: false,
         };
         let sent_at = Instant::now();

@@ -11,6 +11,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use mainstay_apply::RemovedBy;
+use mainstay_ids::{ClusterId, MemberId};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -33,11 +34,11 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(4);
 #[derive(Clone)]
 pub struct Target {
     pub dialler: Dialler,
-    pub cluster: u64,
+    pub cluster: ClusterId,
     /// The id of this member.
-    pub from: u64,
+    pub from: MemberId,
     /// The id of the other member.
-    pub to: u64,
+    pub to: MemberId,
     pub urls: Urls,
     /// `dial` sets this flag if the other side reports that this member was removed from the cluster.
     pub removal: Removal,
@@ -234,7 +235,7 @@ async fn check_member(
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
             format!(
-                "{url} is member {:x} of cluster {:x}, expected member {:x} of cluster {:x}",
+                "{url} is member {} of cluster {}, expected member {} of cluster {}",
                 response.from, response.cluster, target.to, target.cluster
             ),
         ));

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use mainstay_apply::AppliedState;
+use mainstay_ids::MemberId;
 use mainstay_proto::peer;
 use parking_lot::Mutex;
 use prost::Message;
@@ -62,7 +63,7 @@ struct State {
     restores: Restores,
     imports: Imports,
     /// The members that have shown another mark, and when that was logged.
-    strangers: BTreeMap<u64, Instant>,
+    strangers: BTreeMap<MemberId, Instant>,
 }
 
 impl FirstData {
@@ -162,7 +163,7 @@ impl FirstData {
     }
 
     /// A member that began with other data.
-    pub(crate) fn stranger(&self) -> Option<u64> {
+    pub(crate) fn stranger(&self) -> Option<MemberId> {
         self.0.lock().strangers.keys().next().copied()
     }
 
@@ -185,7 +186,7 @@ impl FirstData {
     pub(crate) async fn meets_copy(
         &self,
         connection: &mut Connection,
-        member: u64,
+        member: MemberId,
     ) -> io::Result<bool> {
         let own = self.0.lock().introduction(member);
         Ok(swap(connection, &own).await?.mark.is_some_and(is_copy))
@@ -196,7 +197,7 @@ impl FirstData {
     pub(crate) async fn exchange(
         &self,
         connection: &mut Connection,
-        member: u64,
+        member: MemberId,
         is_at_its_url: bool,
     ) -> io::Result<()> {
         let own = self.0.lock().introduction(member);
@@ -204,26 +205,26 @@ impl FirstData {
         let state = self.0.lock().applied.clone();
         let reason = if !self.fits(other.mark)? {
             format!(
-                "member {member:x} began {}, but this member began {}",
+                "member {member} began {}, but this member began {}",
                 describe(other.mark),
                 describe(self.mark())
             )
         } else if are_different_foundings(&own.founding_marks, &other.founding_marks) {
             format!(
-                "member {member:x} and this member belong to two different foundings of this cluster"
+                "member {member} and this member belong to two different foundings of this cluster"
             )
         } else if other.remembers_receiver && self.is_founding() {
             self.0.lock().is_remembered = true;
             format!(
-                "this member has begun without data, but member {member:x} has seen it start before"
+                "this member has begun without data, but member {member} has seen it start before"
             )
         } else if is_another(own.expected_restore, other.restore) {
             format!(
-                "member {member:x} was restored or imported since the two last met, but this member was not"
+                "member {member} was restored or imported since the two last met, but this member was not"
             )
         } else if is_another(other.expected_restore, own.restore) {
             format!(
-                "this member was restored or imported since the two last met, but member {member:x} was not"
+                "this member was restored or imported since the two last met, but member {member} was not"
             )
         } else if let (Some(own), Some(other)) = (&own.import, &other.import)
             && let Some(reason) =
@@ -263,7 +264,7 @@ impl State {
         Ok(())
     }
 
-    fn introduction(&self, member: u64) -> peer::FirstData {
+    fn introduction(&self, member: MemberId) -> peer::FirstData {
         peer::FirstData {
             mark: self.mark,
             restore: self.restores.own,
@@ -284,7 +285,7 @@ impl State {
             .unwrap_or_default()
     }
 
-    fn accept(&mut self, member: u64, other: &peer::FirstData) {
+    fn accept(&mut self, member: MemberId, other: &peer::FirstData) {
         self.strangers.remove(&member);
         if let Some(Err(error)) = other
             .import
@@ -298,7 +299,7 @@ impl State {
         if (restore != NOT_RESTORED || self.mark.is_none())
             && let Err(error) = self.restores.remember(member, restore)
         {
-            tracing::warn!(%error, "cannot save what tells a later restore of member {member:x}");
+            tracing::warn!(%error, "cannot save what tells a later restore of member {member}");
         }
     }
 }

@@ -13,6 +13,7 @@ use std::io;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use mainstay_apply::RemovedBy;
+use mainstay_ids::{ClusterId, MemberId};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::task::yield_now;
 
@@ -81,9 +82,9 @@ pub struct Preamble {
     /// The version of the protocol: an offer, or the response to it.
     pub version: u8,
     pub kind: ConnectionKind,
-    pub cluster: u64,
-    pub from: u64,
-    pub to: u64,
+    pub cluster: ClusterId,
+    pub from: MemberId,
+    pub to: MemberId,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -149,9 +150,9 @@ pub async fn write_preamble<W: AsyncWrite + Unpin>(
     bytes.extend_from_slice(MAGIC);
     bytes.push(preamble.version);
     bytes.push(preamble.kind as u8);
-    bytes.extend_from_slice(&preamble.cluster.to_be_bytes());
-    bytes.extend_from_slice(&preamble.from.to_be_bytes());
-    bytes.extend_from_slice(&preamble.to.to_be_bytes());
+    bytes.extend_from_slice(&preamble.cluster.0.to_be_bytes());
+    bytes.extend_from_slice(&preamble.from.0.to_be_bytes());
+    bytes.extend_from_slice(&preamble.to.0.to_be_bytes());
     send(writer, &bytes).await
 }
 
@@ -168,9 +169,9 @@ pub async fn read_preamble<R: AsyncRead + Unpin>(reader: &mut R) -> io::Result<P
     Ok(Preamble {
         version,
         kind: ConnectionKind::from_byte(kind).ok_or_else(|| invalid("unknown connection kind"))?,
-        cluster: reader.read_u64().await?,
-        from: reader.read_u64().await?,
-        to: reader.read_u64().await?,
+        cluster: ClusterId(reader.read_u64().await?),
+        from: MemberId(reader.read_u64().await?),
+        to: MemberId(reader.read_u64().await?),
     })
 }
 
@@ -321,9 +322,9 @@ mod tests {
         let ours = Preamble {
             version: 9,
             kind: ConnectionKind::Append,
-            cluster: 1,
-            from: 2,
-            to: 3,
+            cluster: ClusterId(1),
+            from: MemberId(2),
+            to: MemberId(3),
         };
         write_preamble(&mut out, &ours).await.unwrap();
         assert_eq!(read_preamble(&mut &out[..]).await.unwrap(), ours);

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use mainstay_apply::RemovedBy;
+use mainstay_ids::{ClusterId, MemberId};
 use mainstay_proto::peer;
 use mainstay_transport::{
     BoxedReader, BoxedWriter, HostUrl, Resolver, Socket, Tls, unix_host, unix_path,
@@ -99,22 +100,22 @@ pub(super) fn uses_tls(url: &str) -> bool {
 
 /// Asks the member at `url` for its cluster id and its member list.
 pub async fn fetch_members(dialler: &Dialler, url: &str) -> io::Result<peer::MembersResponse> {
-    fetch_members_of(dialler, url, 0, 0).await
+    fetch_members_of(dialler, url, MemberId::NONE, MemberId::NONE).await
 }
 
 /// Asks the member at `url` whether `member` was removed from its cluster, and how.
 pub async fn fetch_removal(
     dialler: &Dialler,
     url: &str,
-    cluster: u64,
-    member: u64,
+    cluster: ClusterId,
+    member: MemberId,
 ) -> io::Result<Option<RemovedBy>> {
     let offer = Preamble {
         version: PROTOCOL,
         kind: ConnectionKind::MemberList,
         cluster,
         from: member,
-        to: 0,
+        to: MemberId::NONE,
     };
     let (_, response) = negotiate(dialler, url, offer).await?;
     Ok(response.kind.removed_by())
@@ -125,13 +126,13 @@ pub async fn fetch_removal(
 pub(crate) async fn fetch_members_of(
     dialler: &Dialler,
     url: &str,
-    from: u64,
-    to: u64,
+    from: MemberId,
+    to: MemberId,
 ) -> io::Result<peer::MembersResponse> {
     let offer = Preamble {
         version: PROTOCOL,
         kind: ConnectionKind::MemberList,
-        cluster: 0,
+        cluster: ClusterId(0),
         from,
         to,
     };
@@ -260,9 +261,9 @@ mod tests {
         let offer = Preamble {
             version: PROTOCOL,
             kind: ConnectionKind::Control,
-            cluster: 1,
-            from: 2,
-            to: 3,
+            cluster: ClusterId(1),
+            from: MemberId(2),
+            to: MemberId(3),
         };
         for (version, expected) in [
             (PROTOCOL, "connected"),

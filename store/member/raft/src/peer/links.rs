@@ -3,6 +3,7 @@
 use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
+use mainstay_ids::MemberId;
 use mainstay_proto::peer;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -10,7 +11,7 @@ use tokio::time::Instant;
 #[derive(Debug, Default)]
 pub struct Link {
     contacts: Mutex<Contacts>,
-    unreached: Mutex<Option<Vec<u64>>>,
+    unreached: Mutex<Option<Vec<MemberId>>>,
     /// The append streams that have timed out since the member last confirmed an entry.
     pub stream_timeouts: AtomicU32,
 }
@@ -53,12 +54,13 @@ impl Link {
     }
 
     /// Whom the member does not reach. `None` if it has not answered the last probe.
-    pub fn unreached(&self) -> Option<Vec<u64>> {
+    pub fn unreached(&self) -> Option<Vec<MemberId>> {
         self.unreached.lock().clone()
     }
 
     pub fn record_probe(&self, sent_at: Instant, response: Option<&peer::ProbeResponse>) {
-        *self.unreached.lock() = response.map(|response| response.unreached.clone());
+        *self.unreached.lock() =
+            response.map(|response| response.unreached.iter().copied().map(MemberId).collect());
         let mut contacts = self.contacts.lock();
         if let Some(response) = response {
             contacts.durable_index = response.durable_index.unwrap_or(contacts.durable_index);

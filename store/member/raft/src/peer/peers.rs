@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use mainstay_ids::{ClusterId, MemberId};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
@@ -21,20 +22,20 @@ use crate::types::Peer;
 pub struct Peers {
     dialler: Dialler,
     other_clusters: OtherClusters,
-    cluster: u64,
-    own_id: u64,
+    cluster: ClusterId,
+    own_id: MemberId,
     removal: Removal,
     runtime: Handle,
-    clients: Mutex<HashMap<u64, PeerClient>>,
+    clients: Mutex<HashMap<MemberId, PeerClient>>,
     /// The link to each member. An entry stays when the member's client is removed from `clients`.
     /// The reason is that openraft may still use the old client, which records its acks in that entry. The
     /// entries of removed members do no harm, because ids are never reused.
-    links: Mutex<HashMap<u64, Arc<Link>>>,
+    links: Mutex<HashMap<MemberId, Arc<Link>>>,
 }
 
 impl Peers {
     /// All connections will run on the runtime of the caller.
-    pub fn new(dialler: Dialler, cluster: u64, own_id: u64, removal: Removal) -> Peers {
+    pub fn new(dialler: Dialler, cluster: ClusterId, own_id: MemberId, removal: Removal) -> Peers {
         Peers {
             dialler,
             other_clusters: OtherClusters::default(),
@@ -48,7 +49,7 @@ impl Peers {
     }
 
     /// Returns the client of a member and sets the URLs that it connects to.
-    pub fn client(&self, id: u64, node: &Peer) -> PeerClient {
+    pub fn client(&self, id: MemberId, node: &Peer) -> PeerClient {
         let mut clients = self.clients.lock();
         if let Some(client) = clients.get(&id) {
             client.target().urls.set(&node.peer_urls);
@@ -76,11 +77,11 @@ impl Peers {
     }
 
     /// The client of a member that this one knows. `id` may be any number.
-    pub fn existing(&self, id: u64) -> Option<PeerClient> {
+    pub fn existing(&self, id: MemberId) -> Option<PeerClient> {
         self.clients.lock().get(&id).cloned()
     }
 
-    pub fn ids(&self) -> Vec<u64> {
+    pub fn ids(&self) -> Vec<MemberId> {
         self.clients.lock().keys().copied().collect()
     }
 
@@ -98,7 +99,7 @@ impl Peers {
     }
 
     /// Updates the addresses of the members and drops the clients of removed ones.
-    pub fn update(&self, members: &[(u64, Peer)]) {
+    pub fn update(&self, members: &[(MemberId, Peer)]) {
         // `members` does not contain this member.
         self.other_clusters.set_member_count(members.len() + 1);
         for (id, node) in members {
@@ -109,12 +110,12 @@ impl Peers {
     }
 
     /// Call this only with the id of a member, because the entry stays.
-    pub fn link(&self, id: u64) -> Arc<Link> {
+    pub fn link(&self, id: MemberId) -> Arc<Link> {
         self.links.lock().entry(id).or_default().clone()
     }
 
     /// Records that a request has arrived. `id` may be any number.
-    pub fn record_request(&self, id: u64) {
+    pub fn record_request(&self, id: MemberId) {
         if let Some(link) = self.links.lock().get(&id) {
             link.record_request();
         }
@@ -139,7 +140,7 @@ impl Peers {
 
 #[derive(Clone, Debug)]
 pub struct PeerMetrics {
-    pub id: u64,
+    pub id: MemberId,
     pub traffic: SharedTraffic,
     /// The last connection attempt failed.
     pub is_unreachable: bool,
@@ -171,20 +172,28 @@ mod tests {
             None,
             std::time::Duration::from_secs(1),
         );
-        let peers = Peers::new(dialler, 1, 1, Removal::default());
+        let peers = Peers::new(dialler, ClusterId(1), MemberId(1), Removal::default());
         let last_ack = |id| peers.link(id).contacts().ack;
-        assert_eq!(last_ack(2), None);
-        let old_client = peers.client(2, &peer(1));
+        assert_eq!(last_ack(MemberId(2)), None);
+        let old_client = peers.client(MemberId(2), &peer(1));
         peers.update(&[]);
-        let new_client = peers.client(2, &peer(1));
+        let new_client = peers.client(MemberId(2), &peer(1));
 
         let early = Instant::now();
         old_client.traffic().link.record_ack(early);
-        assert_eq!(last_ack(2), Some(early), "recorded by the old client");
+        assert_eq!(
+            last_ack(MemberId(2)),
+            Some(early),
+            "recorded by the old client"
+        );
         let late = early + Duration::from_secs(1);
         new_client.traffic().link.record_ack(late);
         old_client.traffic().link.record_ack(early);
-        assert_eq!(last_ack(2), Some(late), "an older response changes nothing");
-        assert_eq!(last_ack(3), None);
+        assert_eq!(
+            last_ack(MemberId(2)),
+            Some(late),
+            "an older response changes nothing"
+        );
+        assert_eq!(last_ack(MemberId(3)), None);
     }
 }

@@ -8,6 +8,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mainstay_ids::{ClusterId, MemberId};
 use mainstay_intent::reason::{Cause, OLDER_MEMBER, Reason};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -24,12 +25,12 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// A member of this cluster that does not know [`PROTOCOL`].
 #[derive(Clone, Debug, thiserror::Error)]
 #[error(
-    "{OLDER_MEMBER}: member {member:x} at {address} uses peer protocol {version}, and this member needs {PROTOCOL}. Stop all \
+    "{OLDER_MEMBER}: member {member} at {address} uses peer protocol {version}, and this member needs {PROTOCOL}. Stop all \
      members, upgrade them, and start them again. Or start this member with its previous release. \
      See docs/upgrade.md#upgrade-with-a-full-stop"
 )]
 pub struct OlderMember {
-    member: u64,
+    member: MemberId,
     address: String,
     version: u8,
 }
@@ -47,7 +48,7 @@ pub struct OlderMembers(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    meetings: BTreeMap<u64, Meeting>,
+    meetings: BTreeMap<MemberId, Meeting>,
     logged_at: Option<Instant>,
 }
 
@@ -68,7 +69,12 @@ impl OlderMembers {
     }
 
     /// Fails if the sender of `other` is too old. It is remembered only if it belongs to `cluster`; 0 stands for any cluster.
-    pub(crate) fn check(&self, other: &Preamble, cluster: u64, address: &str) -> io::Result<()> {
+    pub(crate) fn check(
+        &self,
+        other: &Preamble,
+        cluster: ClusterId,
+        address: &str,
+    ) -> io::Result<()> {
         if other.version >= PROTOCOL {
             return Ok(());
         }
@@ -77,7 +83,7 @@ impl OlderMembers {
             address: address.to_owned(),
             version: other.version,
         };
-        if cluster == 0 || cluster == other.cluster {
+        if cluster == ClusterId(0) || cluster == other.cluster {
             self.record(member.clone());
         }
         Err(io::Error::new(io::ErrorKind::Unsupported, member))
@@ -102,13 +108,13 @@ mod tests {
     use super::*;
     use crate::peer::frame::ConnectionKind;
 
-    fn preamble(version: u8, cluster: u64) -> Preamble {
+    fn preamble(version: u8, cluster: ClusterId) -> Preamble {
         Preamble {
             version,
             kind: ConnectionKind::Control,
             cluster,
-            from: 0xa,
-            to: 0xb,
+            from: MemberId(0xa),
+            to: MemberId(0xb),
         }
     }
 
@@ -116,18 +122,30 @@ mod tests {
     async fn an_older_member_of_the_same_cluster_is_remembered_while_it_runs() {
         let older = OlderMembers::default();
         for version in [PROTOCOL, PROTOCOL + 1] {
-            older.check(&preamble(version, 1), 1, "there").unwrap();
+            older
+                .check(&preamble(version, ClusterId(1)), ClusterId(1), "there")
+                .unwrap();
         }
-        assert!(older.check(&preamble(4, 2), 1, "there").is_err());
+        assert!(
+            older
+                .check(&preamble(4, ClusterId(2)), ClusterId(1), "there")
+                .is_err()
+        );
         assert!(older.running().is_none());
 
         for version in 1..PROTOCOL {
-            let error = older.check(&preamble(version, 1), 1, "there").unwrap_err();
+            let error = older
+                .check(&preamble(version, ClusterId(1)), ClusterId(1), "there")
+                .unwrap_err();
             let expected = format!("member a at there uses peer protocol {version},");
             assert!(error.to_string().contains(&expected), "{error}");
             tokio::time::advance(MEMORY / 2).await;
             older
-                .check(&preamble(version, 1), 1, "another port")
+                .check(
+                    &preamble(version, ClusterId(1)),
+                    ClusterId(1),
+                    "another port",
+                )
                 .unwrap_err();
             tokio::time::advance(MEMORY / 2).await;
             assert_eq!(older.running().unwrap().to_string(), error.to_string());

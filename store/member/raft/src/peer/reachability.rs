@@ -7,6 +7,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mainstay_ids::{ClusterId, MemberId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -23,7 +24,7 @@ pub struct OtherClusters(Arc<Mutex<Mismatches>>);
 
 #[derive(Debug, Default)]
 struct Mismatches {
-    members: HashSet<u64>,
+    members: HashSet<MemberId>,
     /// The size of this member's cluster; 0 while it is not known.
     member_count: usize,
     is_logged: bool,
@@ -40,7 +41,7 @@ impl OtherClusters {
 
     /// Records whether another cluster answers for a member. Returns true, once, when that is so for
     /// half of the members: then this member's cluster was replaced. One wrong URL proves nothing.
-    fn record(&self, member: u64, is_other_cluster: bool) -> bool {
+    fn record(&self, member: MemberId, is_other_cluster: bool) -> bool {
         let mut state = self.0.lock();
         if is_other_cluster {
             state.members.insert(member);
@@ -79,12 +80,12 @@ impl Reachability {
     }
 
     /// Records the cluster of a process that answers at the URL of `member`, but is not that member.
-    pub fn record_cluster(&self, member: u64, remote: u64, local: u64) {
+    pub fn record_cluster(&self, member: MemberId, remote: ClusterId, local: ClusterId) {
         // Bitnami's entry point deletes the data directory when it sees this error.
         if self.0.lock().other_clusters.record(member, remote != local) {
             tracing::error!(
-                "remote-peer-cluster-id" = format_args!("{remote:x}"),
-                "local-member-cluster-id" = format_args!("{local:x}"),
+                "remote-peer-cluster-id" = format_args!("{remote}"),
+                "local-member-cluster-id" = format_args!("{local}"),
                 error = "cluster ID mismatch",
                 "the other members belong to another cluster; this member has the data of an \
                  earlier one"
@@ -92,30 +93,30 @@ impl Reachability {
         }
     }
 
-    pub fn record_success(&self, member: u64) {
+    pub fn record_success(&self, member: MemberId) {
         let mut state = self.0.lock();
         state.other_clusters.record(member, false);
         if !std::mem::replace(&mut state.has_connected, true) {
             tracing::info!(
-                member = format_args!("{member:x}"),
+                member = format_args!("{member}"),
                 "established TCP streaming connection with remote peer"
             );
         }
         drop(state);
         if self.end_outage() {
             tracing::info!(
-                member = format_args!("{member:x}"),
+                member = format_args!("{member}"),
                 "a member is reachable again"
             );
         }
     }
 
     /// `reason` says why a new connection is a spare; `None` if this member has opened it.
-    pub fn record_detour(&self, member: u64, urls: &[String], reason: Option<String>) {
+    pub fn record_detour(&self, member: MemberId, urls: &[String], reason: Option<String>) {
         let had_detour = std::mem::replace(&mut self.0.lock().has_detour, reason.is_some());
         if let Some(reason) = reason.filter(|_| !had_detour) {
             tracing::warn!(
-                member = format_args!("{member:x}"),
+                member = format_args!("{member}"),
                 urls = urls.join(","),
                 reason,
                 "cannot connect to a member; using connections that it opens"
@@ -123,20 +124,20 @@ impl Reachability {
         }
     }
 
-    pub fn record_no_spare(&self, member: u64, reason: &str) {
+    pub fn record_no_spare(&self, member: MemberId, reason: &str) {
         if !std::mem::replace(&mut self.0.lock().has_logged_no_spare, true) {
             tracing::info!(
-                member = format_args!("{member:x}"),
+                member = format_args!("{member}"),
                 reason,
                 "a member gets no spare connection, so it must be able to connect to this one"
             );
         }
     }
 
-    pub fn record_failure(&self, member: u64, urls: &[String], reason: &str) {
+    pub fn record_failure(&self, member: MemberId, urls: &[String], reason: &str) {
         if self.record_outage(reason, Instant::now()) {
             tracing::warn!(
-                member = format_args!("{member:x}"),
+                member = format_args!("{member}"),
                 urls = urls.join(","),
                 reason,
                 "a member is unreachable"
@@ -188,11 +189,11 @@ mod tests {
             let others = OtherClusters::default();
             others.set_member_count(member_count);
             // A member that was at a wrong URL for a while does not count.
-            others.record(9, true);
-            others.record(9, false);
+            others.record(MemberId(9), true);
+            others.record(MemberId(9), false);
             for member in 1..member_count as u64 {
-                assert_eq!(others.record(member, true), member == needed);
-                assert!(!others.record(member, true));
+                assert_eq!(others.record(MemberId(member), true), member == needed);
+                assert!(!others.record(MemberId(member), true));
             }
         }
     }

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mainstay_ids::MemberId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -70,13 +71,13 @@ enum Refusal {
 
 impl Spare {
     /// Keeps the connection, or logs why not. `urls` are those of the member.
-    pub fn offer(&self, offer: Offer, member: u64, urls: &[String], from: &str) {
+    pub fn offer(&self, offer: Offer, member: MemberId, urls: &[String], from: &str) {
         let mut state = self.0.lock();
         if let Err(reason) = state.offer(offer, urls)
             && state.logged_at.is_none_or(|at| at.elapsed() > LOG_INTERVAL)
         {
             state.logged_at = Some(Instant::now());
-            let member = format!("{member:x}");
+            let member = member.to_string();
             tracing::warn!(member, from, ?urls, %reason, "refused a spare connection");
         }
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mainstay_apply::{AppliedState, RemovedBy};
+use mainstay_ids::MemberId;
 use tokio::sync::SetOnce;
 
 /// A flag that is set once the removal is known. Clones share it.
@@ -25,7 +26,7 @@ impl Removal {
     }
 
     /// Sets the flag when this member applies the entry that removes it.
-    pub async fn watch_applied(self, applied_state: AppliedState, own_id: u64) {
+    pub async fn watch_applied(self, applied_state: AppliedState, own_id: MemberId) {
         applied_state.wait_until_removed(own_id).await;
         self.record(RemovedBy::Quorum);
     }

@@ -106,7 +106,7 @@ impl Follower {
         }
         if link.stream_timeouts.fetch_add(1, Relaxed) == 1 {
             tracing::warn!(
-                member = format_args!("{:x}", target.to),
+                member = format_args!("{}", target.to),
                 "a member answers, but entries do not reach it; check whether the network passes large packets"
             );
         }

@@ -72,7 +72,7 @@ async fn call(client: PeerClient, request: AppendRequest) -> Response {
     }
     if response == AppendResponse::Conflict {
         tracing::warn!(
-            member = format!("{:x}", client.target().to),
+            member = client.target().to.to_string(),
             "a member has lost entries that it had confirmed, and gets them again; if its disk \
              was not restored from an older copy, check that the disk carries out syncs"
         );

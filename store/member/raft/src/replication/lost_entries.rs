@@ -77,6 +77,7 @@ impl CommittedAtStart {
 
 #[cfg(test)]
 mod tests {
+    use mainstay_ids::MemberId;
     use openraft::EntryPayload;
     use openraft::entry::RaftEntry;
 
@@ -90,7 +91,7 @@ mod tests {
     fn append(term: u64, prev: LogId, entries: &[LogId]) -> AppendRequest {
         let entries = entries.iter();
         AppendRequest {
-            vote: Vote::new_committed(term, 1),
+            vote: Vote::new_committed(term, MemberId(1)),
             prev_log_id: Some(prev),
             entries: entries
                 .map(|id| Entry::new(*id, EntryPayload::Blank))
@@ -103,7 +104,7 @@ mod tests {
     fn contradicts(request: &AppendRequest) -> bool {
         let member = CommittedAtStart {
             last_committed: Some(id(5, 10)),
-            vote: Some(Vote::new_committed(6, 2)),
+            vote: Some(Vote::new_committed(6, MemberId(2))),
         };
         member.contradiction(request).is_some()
     }

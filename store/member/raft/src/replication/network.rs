@@ -9,6 +9,7 @@ use futures::Stream;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use mainstay_apply::AppliedState;
+use mainstay_ids::MemberId;
 use mainstay_proto::peer;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
@@ -51,7 +52,7 @@ pub struct Network {
 impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
     type Network = Network;
 
-    async fn new_client(&mut self, target: u64, node: &Peer) -> Network {
+    async fn new_client(&mut self, target: MemberId, node: &Peer) -> Network {
         Network {
             client: self.peers.client(target, node),
             pins: self.pins.clone(),
@@ -61,7 +62,7 @@ impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
         }
     }
 
-    async fn new_heartbeat_client(&mut self, target: u64, node: &Peer) -> Network {
+    async fn new_heartbeat_client(&mut self, target: MemberId, node: &Peer) -> Network {
         Network {
             heartbeats: Some(HeartbeatSender::default()),
             ..self.new_client(target, node).await
@@ -154,7 +155,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         }
         let message = peer::TransferRequest {
             from: Some(codec::encode_vote(request.from_leader())),
-            to: *request.to_node_id(),
+            to: request.to_node_id().0,
             last: request.last_log_id().map(codec::encode_log_id),
             hand_overs: self.health.hand_overs.load(Ordering::Relaxed),
         };

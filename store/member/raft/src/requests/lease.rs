@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mainstay_apply::{AppliedState, Tenant};
+use mainstay_ids::StoreId;
 use mainstay_proto::entry::{self, command::Body};
 use mainstay_proto::peer;
 use mainstay_threads::run_in_own_task;
@@ -61,7 +62,7 @@ impl LeaseCalls {
     /// See [`crate::Node::lease_renew`].
     pub async fn renew(
         &self,
-        store: u64,
+        store: StoreId,
         ids: &[i64],
         deadline: Instant,
     ) -> Result<Vec<i64>, LeaseError> {
@@ -84,13 +85,13 @@ impl LeaseCalls {
     }
 
     /// The times to live of the first leases, as in [`LocalLeases::renew`]. Empty if no leader has answered.
-    async fn try_renew(&self, store: u64, ids: &[i64]) -> Vec<i64> {
+    async fn try_renew(&self, store: StoreId, ids: &[i64]) -> Vec<i64> {
         let Some((id, more_ids)) = ids.split_first() else {
             return Vec::new();
         };
         let request = peer::LeaseRenewRequest {
             id: *id,
-            store,
+            store: store.0,
             more_ids: more_ids.to_vec(),
         };
         let mut response = self.local.renew(&request).await;
@@ -111,7 +112,7 @@ impl LeaseCalls {
     /// Returns the remaining seconds (-1 if there is no such lease) and the granted seconds.
     pub async fn ttl(
         &self,
-        store: u64,
+        store: StoreId,
         id: i64,
         deadline: Instant,
     ) -> Result<(i64, i64), LeaseError> {
@@ -123,7 +124,7 @@ impl LeaseCalls {
                 self.ask_leader(
                     MessageKind::LeaseTtl,
                     1,
-                    peer::LeaseTtlRequest { id, store },
+                    peer::LeaseTtlRequest { id, store: store.0 },
                 )
                 .await
             };
@@ -136,14 +137,18 @@ impl LeaseCalls {
     }
 
     /// Returns the lease ids, ordered by remaining time.
-    pub async fn list(&self, store: u64, deadline: Instant) -> Result<Vec<i64>, LeaseError> {
+    pub async fn list(&self, store: StoreId, deadline: Instant) -> Result<Vec<i64>, LeaseError> {
         loop {
             let local = self.local.list(store).await;
             let response = if local.leading {
                 local
             } else {
-                self.ask_leader(MessageKind::LeaseList, 1, peer::LeaseListRequest { store })
-                    .await
+                self.ask_leader(
+                    MessageKind::LeaseList,
+                    1,
+                    peer::LeaseListRequest { store: store.0 },
+                )
+                .await
             };
             match response {
                 response if response.leading => return Ok(response.ids),
@@ -211,7 +216,7 @@ pub async fn run_time(local: Arc<LocalLeases>, election_timeout: Duration) {
 }
 
 /// The stores with expired leases share [`REVOKES_MAX`], so that none waits for another.
-fn revokes(applied_state: &AppliedState, term: u64) -> Vec<(u64, Body)> {
+fn revokes(applied_state: &AppliedState, term: u64) -> Vec<(StoreId, Body)> {
     let tenants = applied_state.tenants();
     let is_due = |tenant: &&Arc<Tenant>| {
         !tenant.is_standby() && tenant.leases.timers().has_due() && !tenant.is_loading()

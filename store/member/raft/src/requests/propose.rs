@@ -25,6 +25,7 @@ use futures::FutureExt;
 use futures::future::FusedFuture;
 use mainstay_apply::{AppliedState, ApplyError, Outcome, Reply, Waiters};
 use mainstay_auth::Caller;
+use mainstay_ids::{MemberId, StoreId};
 use mainstay_proto::admin::ReplayRequest;
 use mainstay_proto::entry::command::Body;
 use mainstay_threads::Queue;
@@ -60,7 +61,7 @@ const RESTORE_EXTRA_BYTES: usize = 512 << 10;
 pub const WAITING_REQUESTS_MAX: usize = 20_000;
 
 pub struct Proposer {
-    own_id: u64,
+    own_id: MemberId,
     request_bytes_max: usize,
     quota_bytes: i64,
     raft: Raft,
@@ -83,7 +84,7 @@ pub struct Proposer {
 
 /// What a proposer needs.
 pub struct Parts {
-    pub own_id: u64,
+    pub own_id: MemberId,
     pub request_bytes_max: usize,
     pub quota_bytes: i64,
     pub raft: Raft,
@@ -133,7 +134,7 @@ impl Proposer {
     /// See [`crate::Node::propose_until`].
     pub async fn propose(
         &self,
-        store: u64,
+        store: StoreId,
         caller: Caller,
         body: Body,
         deadline: Instant,
@@ -254,7 +255,7 @@ impl Proposer {
 
     fn encode(
         &self,
-        store: u64,
+        store: StoreId,
         request: u64,
         caller: Caller,
         body: Body,

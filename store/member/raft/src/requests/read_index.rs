@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use mainstay_ids::MemberId;
 use mainstay_proto::peer;
 use mainstay_threads::{Queue, wake_together};
 use openraft::ReadPolicy;
@@ -174,7 +175,7 @@ impl ReadIndex {
 
     /// Asks another member for its read index. Returns `None` unless that member leads and a quorum
     /// has confirmed its leadership.
-    async fn ask_member(&self, id: u64) -> Option<u64> {
+    async fn ask_member(&self, id: MemberId) -> Option<u64> {
         let node = self.members.peer(id)?;
         let client = self.peers.client(id, &node);
         let request = peer::ReadIndexRequest {};

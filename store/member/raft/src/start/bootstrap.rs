@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use mainstay_apply::AppliedState;
+use mainstay_ids::MemberId;
 use mainstay_proto::peer;
 use mainstay_transport::is_local_url;
 use tokio::time::sleep;
@@ -53,15 +54,15 @@ const OTHER_CLUSTER: &str = "this member has no data, and other members of --ini
 #[derive(Debug, thiserror::Error)]
 pub enum BootstrapError {
     #[error(
-        "member {member:x} has already been bootstrapped, but its data directory is empty; \
+        "member {member} has already been bootstrapped, but its data directory is empty; \
          remove it from the cluster and add it again"
     )]
-    AlreadyBootstrapped { member: u64 },
+    AlreadyBootstrapped { member: MemberId },
     #[error(
-        "the cluster has already been bootstrapped: member {member:x} has restored or imported data, but the data directory \
+        "the cluster has already been bootstrapped: member {member} has restored or imported data, but the data directory \
          of this member is empty. Check --data-dir. {ADVICE}"
     )]
-    OtherData { member: u64 },
+    OtherData { member: MemberId },
     #[error("cannot initialise raft: {0}")]
     Raft(String),
 }
@@ -89,10 +90,10 @@ impl BootstrapState {
 }
 
 impl ProbeResponder for BootstrapState {
-    fn probe(&self, from: u64) -> peer::ProbeResponse {
+    fn probe(&self, from: MemberId) -> peer::ProbeResponse {
         peer::ProbeResponse {
-            member: self.identity.member,
-            cluster: self.identity.cluster,
+            member: self.identity.member.0,
+            cluster: self.identity.cluster.0,
             formed: self.has_cluster.load(Ordering::Acquire),
             bootstrapped: self.applied_state.attributes(from).is_some(),
             versions: Some(Versions::OWN.encode()),
@@ -161,9 +162,10 @@ impl Bootstrap {
         }
     }
 
-    fn log_absent(&self, members: &[(u64, Peer)], responses: &[peer::ProbeResponse]) {
-        let has_answered =
-            |id: u64| id == self.identity.member || responses.iter().any(|it| it.member == id);
+    fn log_absent(&self, members: &[(MemberId, Peer)], responses: &[peer::ProbeResponse]) {
+        let has_answered = |id: MemberId| {
+            id == self.identity.member || responses.iter().any(|it| MemberId(it.member) == id)
+        };
         let absent = members.iter().filter(|(id, _)| !has_answered(*id));
         let listed = absent.map(|(_, peer)| format!("{}={}", peer.name, peer.peer_urls.join(",")));
         let absent = Vec::from_iter(listed).join(",");
@@ -179,9 +181,9 @@ impl Bootstrap {
     }
 
     /// The responses of the other members that answer.
-    async fn probe(&self, members: &[(u64, Peer)]) -> Vec<peer::ProbeResponse> {
+    async fn probe(&self, members: &[(MemberId, Peer)]) -> Vec<peer::ProbeResponse> {
         let request = peer::ProbeRequest {
-            member: self.identity.member,
+            member: self.identity.member.0,
             announces_removal: false,
         };
         let others = members.iter().filter(|(id, _)| *id != self.identity.member);
@@ -197,8 +199,8 @@ impl Bootstrap {
         Vec::from_iter(responses.await.into_iter().flatten())
     }
 
-    async fn initialise(&self, members: Vec<(u64, Peer)>) -> Result<(), BootstrapError> {
-        let members: BTreeMap<u64, Peer> = members.into_iter().collect();
+    async fn initialise(&self, members: Vec<(MemberId, Peer)>) -> Result<(), BootstrapError> {
+        let members: BTreeMap<MemberId, Peer> = members.into_iter().collect();
         self.enable_raft();
         match self.raft.initialize(members).await {
             Ok(()) => Ok(()),

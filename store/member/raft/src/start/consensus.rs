@@ -433,7 +433,7 @@ fn raft_config(settings: &Settings) -> Result<Config, StartError> {
     let election = millis(settings.election_timeout);
     let heartbeat = millis(settings.heartbeat);
     let config = Config {
-        cluster_name: format!("{:x}", settings.identity.cluster),
+        cluster_name: settings.identity.cluster.to_string(),
         heartbeat_interval: heartbeat,
         // `leadership/elections.rs` starts the elections. So this range is only the time for which a member that has
         // heard from its leader votes for nobody else.

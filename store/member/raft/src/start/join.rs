@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use mainstay_ids::{ClusterId, MemberId};
 use mainstay_proto::peer;
 use mainstay_transport::Resolver;
 use tokio::time::{Instant, timeout};
@@ -29,10 +30,10 @@ pub enum JoinError {
     #[error("error validating peerURLs {members}: {reason}")]
     Mismatch { members: String, reason: String },
     #[error(
-        "member {member:x} has already been bootstrapped, but its data directory is empty; \
+        "member {member} has already been bootstrapped, but its data directory is empty; \
          remove it from the cluster and add it again"
     )]
-    AlreadyBootstrapped { member: u64 },
+    AlreadyBootstrapped { member: MemberId },
     #[error("member {0} is not in the initial cluster")]
     NotListed(String),
     #[error(transparent)]
@@ -102,11 +103,13 @@ async fn identify(
     }
     let row = own_row.ok_or_else(|| mismatch("this member is not in the cluster".to_owned()))?;
     if row.is_voter || !row.name.is_empty() {
-        return Err(JoinError::AlreadyBootstrapped { member: row.id });
+        return Err(JoinError::AlreadyBootstrapped {
+            member: MemberId(row.id),
+        });
     }
     Ok(Identity {
-        member: row.id,
-        cluster: list.cluster,
+        member: MemberId(row.id),
+        cluster: ClusterId(list.cluster),
     })
 }
 
@@ -198,7 +201,10 @@ mod tests {
     async fn a_member_finds_itself_by_its_urls() {
         let identity = identify_b(vec![row("a", 1, true), row("b", 2, false)]).await;
         let identity = identity.unwrap();
-        assert_eq!((identity.member, identity.cluster), (2, 77));
+        assert_eq!(
+            (identity.member, identity.cluster),
+            (MemberId(2), ClusterId(77))
+        );
     }
 
     #[tokio::test]

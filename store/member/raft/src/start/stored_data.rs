@@ -12,6 +12,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use mainstay_apply::AppliedPosition;
+use mainstay_ids::MemberId;
 use mainstay_proto::peer;
 use mainstay_wal::{CheckedLog, Wal};
 use prost::Message;
@@ -194,7 +195,7 @@ fn store_error(dir: &Path, error: mainstay_mvcc::Error) -> DataError {
 
 /// A restored store has no vote. With `--force-new-cluster`, the vote may be older than the store. Saves a
 /// vote in the store's term, so that the next election has a later term than every entry.
-pub(crate) async fn raise_vote(wal: &Wal, term: u64, own_id: u64) -> io::Result<()> {
+pub(crate) async fn raise_vote(wal: &Wal, term: u64, own_id: MemberId) -> io::Result<()> {
     let saved = wal.state().vote.map(peer::Vote::decode).transpose();
     if saved
         .map_err(io::Error::other)?
@@ -204,7 +205,7 @@ pub(crate) async fn raise_vote(wal: &Wal, term: u64, own_id: u64) -> io::Result<
     }
     let vote = peer::Vote {
         term,
-        node: own_id,
+        node: own_id.0,
         committed: false,
     };
     wait_until_durable(|done| wal.save_vote(vote.encode_to_vec().into(), done)).await

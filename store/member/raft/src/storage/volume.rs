@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mainstay_apply::AppliedState;
+use mainstay_ids::MemberId;
 use mainstay_mvcc::Store;
 use mainstay_threads::{Work, tick};
 use mainstay_wal::Wal;
@@ -31,7 +32,7 @@ pub fn make_room_for_start(wal: &Wal) -> Result<(), mainstay_wal::Error> {
 }
 
 /// `None` if the member does not answer.
-pub fn reported_room(leadership: &Leadership, id: u64) -> Option<Room> {
+pub fn reported_room(leadership: &Leadership, id: MemberId) -> Option<Room> {
     if id == leadership.own_id {
         return Some(leadership.health.room());
     }

@@ -3,6 +3,7 @@
 use std::sync::mpsc;
 use std::time::Duration;
 
+use mainstay_ids::MemberId;
 use mainstay_raft::TransferError;
 
 use crate::support::{CPU, Member, cluster};
@@ -34,7 +35,7 @@ fn the_leader_stays_leader_if_the_target_of_a_transfer_is_frozen() {
     }
 }
 
-fn move_leader(leader: &Member, target: u64) -> Result<(), TransferError> {
+fn move_leader(leader: &Member, target: MemberId) -> Result<(), TransferError> {
     let node = leader.node.clone();
     let (sender, receiver) = mpsc::channel();
     leader.runtime.spawn(async move {

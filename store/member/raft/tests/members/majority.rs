@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use mainstay_ids::MemberId;
 use mainstay_raft::{MembershipChange, MembershipRefusal, WriteError};
 use tokio::time::Instant;
 
@@ -9,7 +10,7 @@ use crate::support::{CPU, Member, cluster, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-async fn remove(through: &Member, id: u64) -> Result<(), WriteError> {
+async fn remove(through: &Member, id: MemberId) -> Result<(), WriteError> {
     let removal = MembershipChange::Remove { id };
     through.node.change(removal, Instant::now() + TIMEOUT).await
 }
@@ -22,7 +23,7 @@ fn settled_cluster(size: usize) -> Vec<Member> {
     wait_until("all members count as healthy", || {
         // An addition needs them too, and the URL in use keeps it from happening.
         let addition = MembershipChange::Add {
-            id: 1,
+            id: MemberId(1),
             peer_urls: vec![first.peer_url().to_owned()],
             learner: true,
         };

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use mainstay_apply::{Applier, ApplyOptions, Outcome, TenantOptions, Waiters};
+use mainstay_ids::ClusterId;
 use mainstay_lease::Leases;
 use mainstay_mvcc::Store;
 use mainstay_proto::entry::command::Body;
@@ -285,7 +286,7 @@ async fn start(
     let path = dir.path();
     let identity = Identity {
         member: initial.member_id(&peer),
-        cluster: 7,
+        cluster: ClusterId(7),
     };
     let log_disk = SlowDisk::default();
     let wal = Wal::open(mainstay_wal::Options {

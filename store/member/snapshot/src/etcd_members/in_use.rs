@@ -11,6 +11,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use mainstay_ids::MemberId;
+
 use super::{Members, v2_store};
 use crate::etcd_log::{LogEntry, for_each_entry};
 use crate::etcd_snap::Snap;
@@ -29,7 +31,7 @@ pub(crate) fn read(files: &EtcdFiles) -> Result<Members, Error> {
     let mut replayed = v2_store::members(&snap.keys()?)?;
     let mut voters = snap.voters();
     for entry in changes_since(snap.index(), files)? {
-        let before: BTreeSet<u64> = replayed.voters().collect();
+        let before: BTreeSet<MemberId> = replayed.voters().collect();
         // The limit for learners was a flag at that time. A learner that etcd has refused is not in the bucket.
         replayed.change(&entry, |id| if bucket.has_had(id) { usize::MAX } else { 1 })?;
         voters.extend(replayed.voters().filter(|id| !before.contains(id)));
@@ -43,7 +45,7 @@ pub(crate) fn read(files: &EtcdFiles) -> Result<Members, Error> {
     match (&voters ^ &listed.voters().collect()).first() {
         None => Ok(listed),
         Some(id) => Err(Error::UnknownMembers(format!(
-            "its member list and its log disagree on whether member {id:x} votes"
+            "its member list and its log disagree on whether member {id} votes"
         ))),
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use mainstay_apply::rows;
+use mainstay_ids::MemberId;
 use mainstay_lease::{TTL_MAX_SECONDS, row as lease_row};
 use mainstay_mvcc::{Loader, Write};
 use mainstay_proto::etcdserverpb::AlarmMember;
@@ -143,7 +144,7 @@ fn import_alarms(
         let alarm = AlarmMember::decode(key)
             .map_err(|error| Error::damaged(format!("an alarm: {error}")))?;
         digest.add(key);
-        let key = rows::alarm_key(alarm.alarm, alarm.member_id);
+        let key = rows::alarm_key(alarm.alarm, MemberId(alarm.member_id));
         Ok(loader.put_meta(&key, &[])?)
     })
 }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use mainstay_ids::StoreId;
+
 use super::{find_bucket, meta::Meta};
 use crate::bbolt::{Bucket, Scan};
 use crate::stores::Buckets;
@@ -12,7 +14,7 @@ const GAP: u64 = 1 << 32;
 const ID_MAX: u64 = 1 << 62;
 
 /// The id of a store. For the default store, the last id that the cluster has given out.
-pub(super) fn read(scan: &mut Scan<'_>, buckets: &[Bucket]) -> Result<Option<u64>, Error> {
+pub(super) fn read(scan: &mut Scan<'_>, buckets: &[Bucket]) -> Result<Option<StoreId>, Error> {
     Ok(Meta::read(scan, find_bucket(buckets, schema::META)?)?.store_id)
 }
 
@@ -21,22 +23,30 @@ pub(super) fn read(scan: &mut Scan<'_>, buckets: &[Bucket]) -> Result<Option<u64
 pub(super) fn choose(
     scan: &mut Scan<'_>,
     buckets: &Buckets,
-) -> Result<(Vec<u64>, Option<u64>), Error> {
+) -> Result<(Vec<StoreId>, Option<StoreId>), Error> {
     let last = read(scan, &buckets.default)?;
-    let in_file: Vec<Option<u64>> = buckets
+    let in_file: Vec<Option<StoreId>> = buckets
         .others
         .values()
         .map(|store| read(scan, store))
         .collect::<Result<_, _>>()?;
     let has_had_stores = last.is_some() || !in_file.is_empty();
-    let known: Vec<u64> = in_file.iter().flatten().copied().collect();
-    let mut next = known.iter().copied().chain(last).max().unwrap_or(0);
-    if next > ID_MAX || known.contains(&0) || BTreeSet::from_iter(&known).len() < known.len() {
+    let known: Vec<StoreId> = in_file.iter().flatten().copied().collect();
+    let mut next = known
+        .iter()
+        .copied()
+        .chain(last)
+        .max()
+        .unwrap_or(StoreId(0));
+    if next > StoreId(ID_MAX)
+        || known.contains(&StoreId(0))
+        || BTreeSet::from_iter(&known).len() < known.len()
+    {
         return Err(Error::damaged("the ids of its stores are invalid"));
     }
-    next += GAP;
+    next.0 += GAP;
     let mut new_id = || {
-        next += 1;
+        next.0 += 1;
         next
     };
     let ids = in_file

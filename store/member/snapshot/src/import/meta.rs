@@ -1,5 +1,7 @@
 //! Reads the bucket `meta` of a file.
 
+use mainstay_ids::StoreId;
+
 use super::Origin;
 use crate::bbolt::{Bucket, Scan};
 use crate::{Error, raft_state::ConfState, revision::Revision, schema};
@@ -11,7 +13,7 @@ pub(super) struct Meta {
     pub finished_compaction: i64,
     storage_version: Option<String>,
     pub origin: Origin,
-    pub store_id: Option<u64>,
+    pub store_id: Option<StoreId>,
 }
 
 impl Meta {
@@ -35,7 +37,7 @@ impl Meta {
                     meta.storage_version = Some(String::from_utf8_lossy(value).into_owned());
                 }
                 schema::CONSISTENT_INDEX => meta.origin.index = decode_number(value)?,
-                schema::STORE_ID => meta.store_id = Some(decode_number(value)?),
+                schema::STORE_ID => meta.store_id = Some(StoreId(decode_number(value)?)),
                 schema::TERM => meta.origin.term = decode_number(value)?,
                 schema::CONF_STATE => {
                     let conf_state: ConfState = serde_json::from_slice(value)

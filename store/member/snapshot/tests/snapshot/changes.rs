@@ -89,7 +89,7 @@ proptest! {
         commit(&mut writer, STAMP);
         let (mut cursor, mut copy) = (StoreCursor::of_new_store(0), BTreeMap::new());
         for (ops, waits, bytes_max) in rounds {
-            let delay = waits.then(|| store.delay_removal([(0, (cursor.revision, u64::MAX))].into(), std::time::Instant::now()));
+            let delay = waits.then(|| store.delay_removal([(mainstay_mvcc::DEFAULT_STORE, (cursor.revision, u64::MAX))].into(), std::time::Instant::now()));
             run(&mut writer, &ops);
             if !waits {
                 store.wait_compacted(store.compact_revision()).unwrap();

@@ -38,7 +38,7 @@ fn line(member: &Member) -> String {
         "started"
     };
     format!(
-        "{id:x}, {state}, {name}, {}, {}, {is_learner}",
+        "{id}, {state}, {name}, {}, {}, {is_learner}",
         member.peer_urls.join(","),
         member.client_urls.join(",")
     )

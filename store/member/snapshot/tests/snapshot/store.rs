@@ -4,6 +4,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use mainstay_apply::{AppliedPosition, LogPosition, rows};
+use mainstay_ids::MemberId;
 use mainstay_lease::row as lease_row;
 use mainstay_mvcc::{Options, Store, Writer};
 use mainstay_proto::etcdserverpb::RangeRequest;
@@ -72,7 +73,7 @@ pub fn run(writer: &mut Writer, ops: &[Op]) {
         }
         let (key, value) = lease_row::encode(LEASE, 60);
         batch.put_meta(key, Some(value));
-        batch.put_meta(rows::alarm_key(1, 7), Some(Bytes::new()));
+        batch.put_meta(rows::alarm_key(1, MemberId(7)), Some(Bytes::new()));
         batch.commit(applied().encode()).unwrap();
     }
 }

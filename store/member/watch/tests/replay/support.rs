@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use mainstay_ids::{ClusterId, MemberId};
 use mainstay_mvcc::{Change, Store, Writer};
 use mainstay_proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use mainstay_watch::{CancelReasons, HeaderIds, Hub, Options, Stream, StreamControl};
@@ -19,8 +20,8 @@ pub struct Harness {
 
 pub fn options() -> Options {
     let ids = HeaderIds {
-        cluster_id: 11,
-        member_id: 22,
+        cluster_id: ClusterId(11),
+        member_id: MemberId(22),
         raft_term: 33,
     };
     let reasons = CancelReasons {

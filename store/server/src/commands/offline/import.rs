@@ -10,6 +10,7 @@ use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use mainstay_apply::{AppliedPosition, CommittedEntry, EntryPayload, encode};
 use mainstay_cli::stdio::named_path;
+use mainstay_ids::MemberId;
 use mainstay_mvcc::{Format, Options, Store};
 use mainstay_snapshot::{Digest, Error, EtcdFiles, LogEntry, check_no_v2_keys};
 use rustix::fs::{FlockOperation, flock};
@@ -153,7 +154,7 @@ fn apply(options: &Options, entries: &[LogEntry], digest: &mut Digest) -> Result
 fn convert(entry: &LogEntry) -> Result<CommittedEntry> {
     let payload = match entry.command()? {
         Some((caller, body)) => {
-            EntryPayload::Command(encode(0, entry.index, caller, NO_QUOTA, body)?)
+            EntryPayload::Command(encode(MemberId::NONE, entry.index, caller, NO_QUOTA, body)?)
         }
         None => EntryPayload::Blank,
     };

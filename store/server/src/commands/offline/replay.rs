@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use mainstay_apply::{Applier, ApplyOptions, TenantOptions, Waiters};
+use mainstay_ids::MemberId;
 use mainstay_mvcc::{Options, Store};
 
 /// A server has already accepted the data, so no quota applies, unless an entry has its own.
@@ -13,7 +14,7 @@ pub fn open(options: &Options) -> Result<(Store, Applier)> {
     // No member has id 0, so no request waits for these entries.
     let apply_options = ApplyOptions {
         long_delete_keys: mainstay_apply::LONG_DELETE_KEYS,
-        member_id: 0,
+        member_id: MemberId::NONE,
         quota_bytes: NO_QUOTA,
         tenants: TenantOptions::default(),
     };

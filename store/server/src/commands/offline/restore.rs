@@ -68,7 +68,7 @@ pub fn report(dir: &NewDir, imported: &ImportSummary, revisions: Revisions) {
     }
     // Released operators read the numbers from these two lines.
     println!(
-        "restored {} keys and {} leases at revision {} into {} as member {:x} of cluster {:x}",
+        "restored {} keys and {} leases at revision {} into {} as member {} of cluster {}",
         imported.keys,
         imported.leases,
         imported.revision,

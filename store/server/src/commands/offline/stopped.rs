@@ -154,7 +154,7 @@ fn copy_mark(member: &Path, scratch: &Path) -> Result<Option<MarkOptions>> {
     fs::write(&path, fs::read(&mark).with_context(|| copy_of(&mark))?)?;
     Ok(Some(MarkOptions {
         path,
-        owner: saved.identity.member,
+        owner: saved.identity.member.0,
         accept_loss: false,
     }))
 }

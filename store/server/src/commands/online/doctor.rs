@@ -104,8 +104,8 @@ fn save(mut facts: Facts, file: File) -> Result<File> {
     )?;
     for (id, member) in &facts.members {
         if let Some(samples) = &member.samples {
-            add(&format!("{id:x}-first.txt"), samples.first.page())?;
-            add(&format!("{id:x}-last.txt"), samples.last.page())?;
+            add(&format!("{id}-first.txt"), samples.first.page())?;
+            add(&format!("{id}-last.txt"), samples.last.page())?;
         }
     }
     Ok(archive.into_inner()?.finish()?)

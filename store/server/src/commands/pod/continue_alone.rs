@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use futures::future::join_all;
+use mainstay_ids::{ClusterId, MemberId};
 use mainstay_intent::newest::{LogEnd, Survivor};
 use mainstay_intent::{Intent, Mode};
 use mainstay_proto::peer::{LogId, MembersResponse};
@@ -98,8 +99,8 @@ fn survivor<'a>(own: &'a Member, known: &MembersResponse) -> Result<Survivor<'a>
     let row = row.with_context(|| format!("{} is not a member of its cluster", own.name))?;
     Ok(Survivor {
         name: &own.name,
-        id: row.id,
-        cluster: known.cluster,
+        id: MemberId(row.id),
+        cluster: ClusterId(known.cluster),
         log: known.last_log.map(log_end),
     })
 }

@@ -41,7 +41,7 @@ pub fn create(config: &Config, member: &Member, backup: Option<File>) -> Result<
     prepare_store(&dir, password.as_deref().map(String::as_str))?;
     let cluster = dir.identity().cluster;
     dir.finish(digest)?;
-    Ok(format!("started cluster {cluster:x} {content}"))
+    Ok(format!("started cluster {cluster} {content}"))
 }
 
 fn import(dir: &mut NewDir, file: File) -> Result<(String, Digest)> {

@@ -9,6 +9,7 @@ use mainstay_archive::archiver::{Purpose, new_stamp};
 use mainstay_archive::calls;
 use mainstay_client::cluster::MemberList;
 use mainstay_client::{Client, Error};
+use mainstay_ids::MemberId;
 use mainstay_proto::admin::{ChangesRequest, Stamp};
 use mainstay_snapshot::voters;
 
@@ -95,7 +96,7 @@ async fn is_continued(
     }
     ensure!(shelf.is_local(), "it has no stamp");
     let open = || File::open(shelf.path(&saved.name));
-    let present = Vec::from_iter(list.members.iter().map(|member| member.id));
+    let present = Vec::from_iter(list.members.iter().map(|member| MemberId(member.id)));
     if !has_majority(&voters(open()?)?, &present) {
         return Ok(false);
     }
@@ -128,7 +129,7 @@ async fn lacks_last_put(client: &Client, file: File) -> Result<bool> {
 }
 
 /// `continue-alone` keeps the id of the cluster, but only one voter, which can lack writes of an earlier backup.
-fn has_majority(earlier: &[u64], present: &[u64]) -> bool {
+fn has_majority(earlier: &[MemberId], present: &[MemberId]) -> bool {
     let remaining = earlier.iter().filter(|id| present.contains(id));
     remaining.count() > earlier.len() / 2
 }
@@ -211,10 +212,19 @@ mod tests {
 
     #[test]
     fn a_survivor_does_not_replace_the_backups_of_its_cluster() {
-        assert!(has_majority(&[1, 2, 3], &[1, 2, 4]));
-        assert!(has_majority(&[1], &[1, 2, 3]));
-        assert!(!has_majority(&[1, 2, 3], &[3, 4, 5]));
-        assert!(!has_majority(&[1, 2], &[1]));
-        assert!(!has_majority(&[], &[1]));
+        assert!(has_majority(
+            &[MemberId(1), MemberId(2), MemberId(3)],
+            &[MemberId(1), MemberId(2), MemberId(4)]
+        ));
+        assert!(has_majority(
+            &[MemberId(1)],
+            &[MemberId(1), MemberId(2), MemberId(3)]
+        ));
+        assert!(!has_majority(
+            &[MemberId(1), MemberId(2), MemberId(3)],
+            &[MemberId(3), MemberId(4), MemberId(5)]
+        ));
+        assert!(!has_majority(&[MemberId(1), MemberId(2)], &[MemberId(1)]));
+        assert!(!has_majority(&[], &[MemberId(1)]));
     }
 }

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use mainstay_archive::state_of_backup;
+use mainstay_ids::ClusterId;
 use mainstay_intent::newest::{BackupSource, NewestBackup, Survivor};
 use serde::{Deserialize, Serialize};
 
@@ -72,7 +73,7 @@ async fn read_files(folder: &Path) -> Result<Vec<NewestBackup>> {
             let mut state = state_of_backup(backup_key::open(&shelf.path(name))?)?;
             // The list of members in the file lacks a survivor that was removed while it was down.
             if let Some(Ok(id)) = cluster_of(name).map(|id| u64::from_str_radix(id, 16)) {
-                state.source = BackupSource::Cluster(id);
+                state.source = BackupSource::Cluster(ClusterId(id));
             }
             Ok(state)
         };
@@ -119,7 +120,7 @@ pub fn check(config: &Config, report: Option<&str>, survivor: Survivor<'_>) -> R
         "--newest-backup is about another release, that of {release}. {CONSENT}"
     );
     // The name tells the cluster even if the file cannot be read.
-    let own = format!("{:x}", survivor.cluster);
+    let own = survivor.cluster.to_string();
     backups.retain(|backup| cluster_of(&backup.name).is_none_or(|cluster| cluster == own));
     if let Some(why) = survivor.why_older(&backups) {
         bail!(
@@ -131,6 +132,7 @@ pub fn check(config: &Config, report: Option<&str>, survivor: Survivor<'_>) -> R
 
 #[cfg(test)]
 mod tests {
+    use mainstay_ids::MemberId;
     use mainstay_intent::newest::{BackupState, LogEnd};
     use serde_json::{Value, json};
 
@@ -150,8 +152,8 @@ mod tests {
     fn refuses(has_backups: &Value, report: Option<&str>) -> bool {
         let survivor = Survivor {
             name: "db-2",
-            id: 2,
-            cluster: 0xa,
+            id: MemberId(2),
+            cluster: ClusterId(0xa),
             log: Some(LogEnd { term: 2, index: 9 }),
         };
         let refusal = check(&config(has_backups), report, survivor).err();
@@ -162,7 +164,7 @@ mod tests {
 
     fn report(release: &str, name: &str, index: u64) -> String {
         let state = BackupState {
-            source: BackupSource::Members(vec![1, 2, 3]),
+            source: BackupSource::Members(vec![MemberId(1), MemberId(2), MemberId(3)]),
             revision: 1,
             log: Some(LogEnd { term: 2, index }),
         };

@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use futures::future::join_all;
 use mainstay_apply::RemovedBy;
 use mainstay_client::cluster::MemberList;
+use mainstay_ids::{ClusterId, MemberId};
 use mainstay_raft::{Dialler, Identity, fetch_removal};
 use mainstay_transport::{ListenSocket, RemoteAddress, Socket};
 use tokio::sync::Mutex;
@@ -98,13 +99,17 @@ impl Pod {
             return Ok(Content::Member(own));
         };
         ensure!(
-            running.cluster == own.cluster,
-            "the volume has data of cluster {:x}, but {} is in cluster {:x}; delete the volume that you do not need",
+            ClusterId(running.cluster) == own.cluster,
+            "the volume has data of cluster {}, but {} is in cluster {:x}; delete the volume that you do not need",
             own.cluster,
             first.name,
             running.cluster
         );
-        if running.members.iter().any(|row| row.id == own.member) {
+        if running
+            .members
+            .iter()
+            .any(|row| MemberId(row.id) == own.member)
+        {
             return Ok(Content::Member(own));
         }
         let removal = fetch_removal(&self.dialler, &first.peer_url, own.cluster, own.member);
@@ -137,7 +142,7 @@ impl Pod {
         if let Some(old) = self
             .volume()
             .clear()?
-            .filter(|_| cluster == removed.cluster)
+            .filter(|_| ClusterId(cluster) == removed.cluster)
         {
             std::fs::remove_dir_all(&old).with_context(|| old.display().to_string())?;
             eprintln!("deleted the old data, because the cluster has all its writes");
@@ -196,7 +201,7 @@ impl Pod {
                 Ok(added) => {
                     self.volume().save_new_member(added)?;
                     let Identity { member, cluster } = added;
-                    println!("joined cluster {cluster:x} as member {member:x}");
+                    println!("joined cluster {cluster} as member {member}");
                     return Ok(());
                 }
                 Err(error) => {
@@ -230,8 +235,8 @@ impl Pod {
             return Err(error);
         }
         Ok(Identity {
-            member,
-            cluster: list.cluster_id,
+            member: MemberId(member),
+            cluster: ClusterId(list.cluster_id),
         })
     }
 

@@ -108,11 +108,13 @@ impl Volume<'_> {
 
 #[cfg(test)]
 mod tests {
+    use mainstay_ids::{ClusterId, MemberId};
+
     use super::*;
 
     const ADDED: Identity = Identity {
-        member: 1,
-        cluster: 2,
+        member: MemberId(1),
+        cluster: ClusterId(2),
     };
 
     #[test]

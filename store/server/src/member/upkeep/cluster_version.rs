@@ -64,7 +64,7 @@ fn log_differences(before: &ClusterVersions, now: &ClusterVersions) {
             && before.0.get(member) != Some(versions)
         {
             tracing::warn!(
-                member = format_args!("{member:x}"),
+                member = format_args!("{member}"),
                 ?theirs,
                 ours = ?Versions::OWN,
                 "a member knows other versions; the cluster uses only what all members know"
@@ -85,6 +85,8 @@ async fn propose(node: &Node, version: String) {
 
 #[cfg(test)]
 mod tests {
+    use mainstay_ids::MemberId;
+
     use super::*;
 
     fn members(minors: &[Option<u32>]) -> ClusterVersions {
@@ -94,7 +96,7 @@ mod tests {
                 ..Versions::OWN
             })
         });
-        ClusterVersions((0..).zip(versions).collect())
+        ClusterVersions((0..).map(MemberId).zip(versions).collect())
     }
 
     #[test]
@@ -114,7 +116,7 @@ mod tests {
 
     #[test]
     fn a_member_tells_other_members_the_version_that_it_tells_clients() {
-        let alone = ClusterVersions([(1, Some(Versions::OWN))].into());
+        let alone = ClusterVersions([(MemberId(1), Some(Versions::OWN))].into());
         assert_eq!(decide(&alone, None), mainstay_api::CLUSTER_VERSION);
     }
 }

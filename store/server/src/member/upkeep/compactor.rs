@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use mainstay_apply::{AppliedState, Tenant};
 use mainstay_auth::Caller;
+use mainstay_ids::StoreId;
 use mainstay_proto::entry::command::Body;
 use mainstay_proto::etcdserverpb::CompactionRequest;
 use mainstay_raft::Node;
@@ -44,7 +45,7 @@ async fn compact_periodically(retention: Duration, node: Node, applied_state: Ap
 
 /// Compacts each store that has a retention. Never returns.
 pub async fn run_for_stores(node: Node, applied_state: AppliedState) {
-    let mut schedules: HashMap<u64, Schedule> = HashMap::new();
+    let mut schedules: HashMap<StoreId, Schedule> = HashMap::new();
     loop {
         applied_state
             .wait_for_tenants(|tenants| {

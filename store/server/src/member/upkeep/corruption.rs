@@ -5,13 +5,14 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use mainstay_ids::MemberId;
 use mainstay_raft::{HashError, Node, OnDifference};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use crate::settings::CorruptionChecks;
 
 /// The member id in the alarm if it is unknown which member has the wrong data.
-const UNKNOWN_MEMBER: u64 = 0;
+const UNKNOWN_MEMBER: MemberId = MemberId::NONE;
 
 /// Compares this member with the others that can be reached. Fails if this member has wrong data, or if
 /// the data differs and it is unknown which member is wrong.

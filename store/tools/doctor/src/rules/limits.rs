@@ -5,6 +5,7 @@ use std::time::SystemTime;
 
 use mainstay_cli::text::size;
 use mainstay_client::maintenance::Usage;
+use mainstay_ids::MemberId;
 use mainstay_transport::Certificate;
 
 use super::{Findings, Kind, time_left};
@@ -135,8 +136,9 @@ fn alarms(facts: &Facts, member: &Member, found: &mut Findings) {
                 .1
                 .split_whitespace()
                 .next()?
-                .parse::<u64>()
+                .parse()
                 .ok()
+                .map(MemberId)
         };
         let ids = Vec::from_iter(
             in_metrics
@@ -148,7 +150,7 @@ fn alarms(facts: &Facts, member: &Member, found: &mut Findings) {
                 .and_then(|id| facts.members.get(&id))
                 .map(|member| &*member.name);
             let (kind, detail) = match kind {
-                Kind::Corrupt if name.is_none() && id > Some(0) => (
+                Kind::Corrupt if name.is_none() && id > Some(MemberId::NONE) => (
                     Kind::Fenced,
                     " of no member, which is the fence of a live migration, or left by a removed member",
                 ),

@@ -1,5 +1,6 @@
 //! Members that are away, cut off or slow.
 
+use mainstay_ids::MemberId;
 use mainstay_probe::reach::Obstacle;
 
 use super::cluster::has_leader;
@@ -40,7 +41,7 @@ pub fn check(facts: &Facts, found: &mut Findings) {
     }
 }
 
-fn absent(facts: &Facts, id: u64, member: &Member, add: &mut impl FnMut(Kind, String)) {
+fn absent(facts: &Facts, id: MemberId, member: &Member, add: &mut impl FnMut(Kind, String)) {
     let others = facts.witnesses(id, false).join(", ");
     let url = &member.url;
     match &member.obstacle {
@@ -82,7 +83,7 @@ fn absent(facts: &Facts, id: u64, member: &Member, add: &mut impl FnMut(Kind, St
     }
 }
 
-fn links(facts: &Facts, id: u64, member: &Member, add: &mut impl FnMut(Kind, String)) {
+fn links(facts: &Facts, id: MemberId, member: &Member, add: &mut impl FnMut(Kind, String)) {
     let missed = facts.members.iter().filter(|(other, peer)| {
         **other != id && peer.samples.is_some() && member.sees(**other) == Some(false)
     });

@@ -1,5 +1,6 @@
 use std::time::SystemTime;
 
+use mainstay_ids::MemberId;
 use mainstay_probe::reach::Obstacle;
 
 use crate::{Facts, Kind, Member, Metrics, Samples, Verdict, diagnose};
@@ -21,7 +22,7 @@ fn cluster(lines: &str) -> Facts {
             last,
         });
         (
-            id,
+            MemberId(id),
             Member {
                 name: format!("m{id}"),
                 url: format!("m{id}:2379"),
@@ -88,7 +89,7 @@ fn a_member_that_its_peers_reach_is_not_down() {
     let mut facts = cluster("");
     let obstacle = Some(Obstacle::NoConnection("no route".into()));
     facts.members.insert(
-        3,
+        MemberId(3),
         Member {
             name: "m\x1b".into(),
             obstacle,
@@ -124,7 +125,13 @@ fn only_a_state_of_both_samples_is_a_split_or_a_stall() {
     ] {
         let mut facts = cluster(line);
         assert_eq!(kinds(&facts), []);
-        let samples = facts.members.get_mut(&2).unwrap().samples.as_mut().unwrap();
+        let samples = facts
+            .members
+            .get_mut(&MemberId(2))
+            .unwrap()
+            .samples
+            .as_mut()
+            .unwrap();
         samples.first = samples.last.clone();
         assert_eq!(kinds(&facts), [kind]);
     }
@@ -148,7 +155,7 @@ fn no_advice_destroys_what_may_be_sound() {
         let mut facts = cluster("etcd_server_has_leader 0");
         for id in [1, 3] {
             facts.members.insert(
-                id,
+                MemberId(id),
                 Member {
                     obstacle: Some(obstacle.clone()),
                     ..Member::default()
@@ -186,7 +193,10 @@ fn flapping(members: &[(u64, &str)]) -> Option<String> {
         }
     };
     let facts = Facts {
-        members: (1..).zip(members.iter().map(member)).collect(),
+        members: (1..)
+            .map(MemberId)
+            .zip(members.iter().map(member))
+            .collect(),
         ..Facts::default()
     };
     let now = SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(NOW);

@@ -34,7 +34,7 @@ fn transfer(cluster: &Cluster, count: usize) -> Result<Vec<LeaderChange>> {
         let target = others.get(number % others.len().max(1));
         let (_, target) = target.context("there is no other member")?;
         let since = Instant::now();
-        members.move_leader(from, target.id)?;
+        members.move_leader(from, target.id.0)?;
         changes.push(members.wait_labels(since, leader.term, TRANSFER_LIMIT)?);
     }
     Ok(changes)

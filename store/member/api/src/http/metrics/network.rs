@@ -20,9 +20,9 @@ pub fn write(context: &Context, text: &mut MetricsText) {
         "The total number of bytes sent to grpc clients.",
     )
     .value(calls.sent_bytes.load(Relaxed));
-    let local = format!("{:x}", context.node.member_id());
+    let local = context.node.member_id().to_string();
     for member in context.node.members() {
-        let remote = format!("{:x}", member.id);
+        let remote = member.id.to_string();
         text.gauge(
             "etcd_network_known_peers",
             "The current number of known peers.",
@@ -30,7 +30,7 @@ pub fn write(context: &Context, text: &mut MetricsText) {
         .labelled(&[("Local", &local), ("Remote", &remote)], 1);
     }
     for peer in context.node.metrics().peers {
-        let remote = format!("{:x}", peer.id);
+        let remote = peer.id.to_string();
         let labels = [("Local", local.as_str()), ("Remote", remote.as_str())];
         // etcd counts its streams to a peer. This server reports 1 for an active peer, and otherwise 0.
         let is_active = !peer.is_unreachable && peer.traffic.received_bytes.load(Relaxed) > 0;

@@ -155,7 +155,7 @@ fn server_info_and_alarms(context: &Context, text: &mut MetricsText) {
         )
         .labelled(&[("cluster_version", major_minor(&version))], 1);
     }
-    let id = format!("{:x}", context.node.member_id());
+    let id = context.node.member_id().to_string();
     text.gauge(
         "etcd_server_id",
         "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.",

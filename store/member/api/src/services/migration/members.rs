@@ -1,6 +1,7 @@
 //! Asks all members about a standby. The command itself may reach only one of them.
 
 use mainstay_apply::Tenant;
+use mainstay_ids::MemberId;
 use mainstay_proto::admin::{DescribeRequest, MemberState};
 
 use crate::context::Context;
@@ -33,10 +34,10 @@ pub async fn describe(
     )
 }
 
-fn state(context: &Context, id: u64, hash: Result<u32, impl ToString>) -> MemberState {
+fn state(context: &Context, id: MemberId, hash: Result<u32, impl ToString>) -> MemberState {
     let published = context.applied_state.attributes(id);
     MemberState {
-        name: published.map_or_else(|| format!("{id:x}"), |member| member.name),
+        name: published.map_or_else(|| id.to_string(), |member| member.name),
         failure: hash
             .as_ref()
             .err()

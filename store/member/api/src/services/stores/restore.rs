@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use mainstay_apply::{DEFAULT_STORE_NAME, Quota, Tenant};
+use mainstay_ids::{MemberId, StoreId};
 use mainstay_intent::revision_after_restore;
 use mainstay_mvcc::{Format, LoadedRows};
 use mainstay_proto::admin::{RestoreStoreRequest, RestoreStoreResponse, Store};
@@ -73,7 +74,7 @@ pub async fn restore<B: IncomingBody>(
             check_space(&context, 2 * file.metadata().map_err(refusal)?.len())?;
         }
         let source = RowsOf { source: request.from_store, target: settings.name.clone(), as_standby: request.standby };
-        let replaces = replaced.as_ref().map_or(0, |tenant| tenant.id);
+        let replaces = replaced.as_ref().map_or(0, |tenant| tenant.id.0);
         // A backup must neither open a store that has moved away, nor close one that serves.
         let was_standby = replaced.as_ref().map(|tenant| request.standby || tenant.is_standby());
         let mut attempts = 1;
@@ -82,7 +83,7 @@ pub async fn restore<B: IncomingBody>(
                 true => commit(&context, &metadata, Change::BeginRefill(BeginRefill {})).await?.id,
                 false => propose(&context, &metadata, Change::BeginRestore(settings.clone())).await?.id,
             };
-            let mut cancel = CancelOnDrop(Some((context.node.clone(), store)));
+            let mut cancel = CancelOnDrop(Some((context.node.clone(), StoreId(store))));
             let (sender, mut groups) = mpsc::channel(1);
             let loaded = Arc::new(AtomicU64::new(0));
             let (progress, keep_revision) = (loaded.clone(), request.keep_revision || request.standby);
@@ -110,7 +111,7 @@ pub async fn restore<B: IncomingBody>(
             let standby = was_standby.unwrap_or(imported.is_standby);
             audit(&context, &metadata, &settings.name);
             let row = match is_default {
-                true => finish_refill(&context, store).await?,
+                true => finish_refill(&context, StoreId(store)).await?,
                 false => propose(&context, &metadata, Change::FinishRestore(FinishRestore { store, replaces, standby })).await?,
             };
             cancel.0.take();
@@ -125,8 +126,8 @@ fn is_refill(request: &RestoreStoreRequest) -> bool {
     request.replace && request.standby
 }
 
-async fn finish_refill(context: &Context, store: u64) -> Result<StoreRow, Error> {
-    let finish = body(Change::FinishRefill(store));
+async fn finish_refill(context: &Context, store: StoreId) -> Result<StoreRow, Error> {
+    let finish = body(Change::FinishRefill(store.0));
     context
         .node
         .propose(finish, Instant::now() + REFILL_TIMEOUT)
@@ -272,7 +273,7 @@ fn refusal(error: impl Into<mainstay_snapshot::Error>) -> Status {
 }
 
 /// Deletes the incomplete store if the restore fails, or if its client disconnects.
-struct CancelOnDrop(Option<(Node, u64)>);
+struct CancelOnDrop(Option<(Node, StoreId)>);
 
 impl Drop for CancelOnDrop {
     fn drop(&mut self) {
@@ -285,15 +286,15 @@ impl Drop for CancelOnDrop {
 }
 
 /// Does nothing if the store serves or is gone.
-async fn cancel(node: &Node, store: u64) {
+async fn cancel(node: &Node, store: StoreId) {
     let deadline = Instant::now() + RESTORE_CANCEL_TIME;
     match node
-        .propose(body(Change::CancelRestore(store)), deadline)
+        .propose(body(Change::CancelRestore(store.0)), deadline)
         .await
     {
         Ok(_) | Err(WriteError::NotApplied(Refusal::Apply(_))) => {}
         Err(error) => {
-            tracing::warn!(store, %error, "cannot delete the store of a failed restore yet")
+            tracing::warn!(store = store.0, %error, "cannot delete the store of a failed restore yet")
         }
     }
 }
@@ -318,11 +319,11 @@ pub fn cancel_interrupted_restores(context: &Context) -> impl Future<Output = ()
     let (node, tenants) = (context.node.clone(), context.applied_state.tenants());
     let rows = tenants.loading().map(|tenant| tenant.row());
     let own: Vec<_> = rows
-        .filter(|row| row.restored_by == node.member_id())
+        .filter(|row| MemberId(row.restored_by) == node.member_id())
         .collect();
     async move {
         for row in own {
-            cancel(&node, row.id).await;
+            cancel(&node, StoreId(row.id)).await;
         }
     }
 }
@@ -348,7 +349,7 @@ pub async fn cancel_abandoned_restores(context: Arc<Context>) {
                 .iter()
                 .all(|member| member.id != row.restored_by)
             {
-                cancel(&context.node, row.id).await;
+                cancel(&context.node, StoreId(row.id)).await;
             }
         }
     }

@@ -1,5 +1,6 @@
 //! What the only voter of a cluster does when a member of another history calls it.
 
+use mainstay_ids::MemberId;
 use tokio::time::timeout;
 
 use super::{PREAMBLE_TIMEOUT, PeerServer};
@@ -9,7 +10,7 @@ use crate::peer::frame::{ConnectionKind, Preamble};
 
 /// A process that connects as a member of this cluster, but is none.
 pub enum Stranger {
-    Mainstay { member: u64 },
+    Mainstay { member: MemberId },
     Etcd,
 }
 
@@ -33,7 +34,7 @@ impl PeerServer {
 
     /// The only voter knows every member that its cluster has had. So any other caller has another
     /// history: this member was emptied, restored or copied back, and its old cluster still counts on it.
-    fn is_stranger(&self, caller: u64) -> bool {
+    fn is_stranger(&self, caller: MemberId) -> bool {
         let members = &self.handler.changer.members;
         let is_alone = members.is_only_voter() || (self.founds_alone && !members.is_known());
         is_alone && members.peer(caller).is_none() && !self.handler.applied_state.has_had(caller)
@@ -65,19 +66,19 @@ impl PeerServer {
     }
 
     /// Clients of the old cluster come to this member too, so it must not serve them.
-    fn yield_to(&self, member: u64) {
+    fn yield_to(&self, member: MemberId) {
         if let Err(error) = self
             .handler
             .peers
             .dialler()
             .first_data
-            .note_claim(Some(member))
+            .note_claim(Some(member.0))
         {
             tracing::warn!(%error, "cannot record that the next start must wait");
         }
         self.handler
             .tasks
-            .report_failure(claimed_by(&format!("member {member:x}")));
+            .report_failure(claimed_by(&format!("member {member}")));
     }
 }
 

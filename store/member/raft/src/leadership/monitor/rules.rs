@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use mainstay_ids::MemberId;
 use tokio::time::Instant;
 
 use crate::leadership::successor::{self, Other};
@@ -38,10 +39,10 @@ const HELPED_ELECTION_TIMEOUTS: f32 = 8.0;
 /// The measurements of one moment.
 pub struct Situation {
     pub now: Instant,
-    pub own_id: u64,
+    pub own_id: MemberId,
     /// See [`mainstay_proto::peer::TransferRequest::hand_overs`].
     pub hand_overs: u32,
-    pub voters: Vec<BTreeSet<u64>>,
+    pub voters: Vec<BTreeSet<MemberId>>,
     /// See `Backlog`; the longer one of log and apply.
     pub current_delay: Duration,
     pub recent_delay: Duration,
@@ -69,7 +70,7 @@ pub struct Verdict {
     pub has_quorum: bool,
     pub is_disk_hung: bool,
     /// The member that must lead instead of this one.
-    pub successor: Option<(u64, Unfit)>,
+    pub successor: Option<(MemberId, Unfit)>,
 }
 
 pub struct Rules {

@@ -1,5 +1,6 @@
 //! Converts changes and their results between our types and the messages that members exchange.
 
+use mainstay_ids::MemberId;
 use mainstay_proto::peer;
 
 use super::ChangeOutcome;
@@ -13,15 +14,16 @@ pub(super) fn encode_request(change: &MembershipChange) -> peer::ChangeRequest {
             peer_urls,
             learner,
         } => Out::Add(peer::AddMember {
-            id,
+            id: id.0,
             peer_urls,
             learner,
         }),
-        MembershipChange::Remove { id } => Out::Remove(id),
-        MembershipChange::Update { id, peer_urls } => {
-            Out::Update(peer::UpdateMember { id, peer_urls })
-        }
-        MembershipChange::Promote { id } => Out::Promote(id),
+        MembershipChange::Remove { id } => Out::Remove(id.0),
+        MembershipChange::Update { id, peer_urls } => Out::Update(peer::UpdateMember {
+            id: id.0,
+            peer_urls,
+        }),
+        MembershipChange::Promote { id } => Out::Promote(id.0),
     };
     peer::ChangeRequest {
         change: Some(change),
@@ -37,15 +39,16 @@ pub(super) fn decode_request(request: peer::ChangeRequest) -> Option<MembershipC
             peer_urls,
             learner,
         }) => MembershipChange::Add {
-            id,
+            id: MemberId(id),
             peer_urls,
             learner,
         },
-        In::Remove(id) => MembershipChange::Remove { id },
-        In::Update(peer::UpdateMember { id, peer_urls }) => {
-            MembershipChange::Update { id, peer_urls }
-        }
-        In::Promote(id) => MembershipChange::Promote { id },
+        In::Remove(id) => MembershipChange::Remove { id: MemberId(id) },
+        In::Update(peer::UpdateMember { id, peer_urls }) => MembershipChange::Update {
+            id: MemberId(id),
+            peer_urls,
+        },
+        In::Promote(id) => MembershipChange::Promote { id: MemberId(id) },
     })
 }
 
@@ -98,16 +101,16 @@ mod tests {
         let urls = vec!["http://a:1".to_owned()];
         for change in [
             MembershipChange::Add {
-                id: 1,
+                id: MemberId(1),
                 peer_urls: urls.clone(),
                 learner: true,
             },
-            MembershipChange::Remove { id: 2 },
+            MembershipChange::Remove { id: MemberId(2) },
             MembershipChange::Update {
-                id: 3,
+                id: MemberId(3),
                 peer_urls: urls,
             },
-            MembershipChange::Promote { id: 4 },
+            MembershipChange::Promote { id: MemberId(4) },
         ] {
             assert_eq!(decode_request(encode_request(&change)), Some(change));
         }

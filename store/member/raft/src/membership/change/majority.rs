@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;
 
+use mainstay_ids::MemberId;
 use mainstay_mvcc::DEFAULT_STORE;
 use mainstay_proto::entry::command::Body;
 use mainstay_proto::etcdserverpb::AlarmRequest;
@@ -35,8 +36,8 @@ impl MembershipChanger {
         after: &Membership,
     ) -> Majority {
         let own_id = self.members.own_id();
-        let answers = |id: u64| id == own_id || self.connectivity.is_reachable(id);
-        let voters: BTreeSet<u64> = after.voter_ids().collect();
+        let answers = |id: MemberId| id == own_id || self.connectivity.is_reachable(id);
+        let voters: BTreeSet<MemberId> = after.voter_ids().collect();
         let gains_voter = voters
             .iter()
             .any(|id| before.voter_ids().all(|old| old != *id));
@@ -47,7 +48,7 @@ impl MembershipChanger {
             return Majority::Kept;
         }
         let (_, last_index) = self.progress(own_id);
-        let has_stored = |id: u64| self.progress(id).0 > last_index;
+        let has_stored = |id: MemberId| self.progress(id).0 > last_index;
         let mut trial_ends = pin!(async {
             let began = Instant::now();
             // A request for the list of alarms changes nothing, in every release.

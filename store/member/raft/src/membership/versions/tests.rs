@@ -1,6 +1,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
+use mainstay_ids::MemberId;
 use mainstay_proto::entry::Command;
 use mainstay_transport::Resolver;
 use prost::Message;
@@ -17,7 +18,7 @@ use crate::types::{LogId, Vote};
 use crate::{Dialler, MembershipChange, Removal, codec};
 
 const LIMIT: Duration = Duration::from_secs(60);
-const LEARNER: u64 = 77;
+const LEARNER: MemberId = MemberId(77);
 
 /// A member of another release. It answers probes with these versions, and nothing else.
 async fn other_release(listener: TcpListener, versions: peer::Versions) {
@@ -161,7 +162,7 @@ fn a_member_tells_its_versions_and_does_not_store_a_newer_command() {
         let own = Members::new(LEARNER, &node.0.raft).peer(node.member_id());
         let client = peers.client(node.member_id(), &own.unwrap());
         let probe = peer::ProbeRequest {
-            member: LEARNER,
+            member: LEARNER.0,
             announces_removal: false,
         };
         let response: peer::ProbeResponse = client

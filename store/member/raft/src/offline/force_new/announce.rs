@@ -5,6 +5,7 @@
 use std::convert::Infallible;
 use std::io;
 
+use mainstay_ids::{ClusterId, MemberId};
 use mainstay_proto::peer::MembersResponse;
 use mainstay_transport::RemoteAddress;
 
@@ -33,14 +34,14 @@ async fn answer(
     older_members: OlderMembers,
 ) -> io::Result<()> {
     let offer = frame::read_preamble(&mut connection.reader).await?;
-    older_members.check(&offer, response.cluster, &from.to_string())?;
+    older_members.check(&offer, ClusterId(response.cluster), &from.to_string())?;
     // Any other caller would take the answer for a cluster without members.
-    if offer.kind != ConnectionKind::MemberList || offer.from == 0 {
+    if offer.kind != ConnectionKind::MemberList || offer.from == MemberId::NONE {
         return Ok(());
     }
     let own = Preamble {
         version: PROTOCOL,
-        cluster: response.cluster,
+        cluster: ClusterId(response.cluster),
         ..offer
     };
     send_members(connection, &own, &response).await

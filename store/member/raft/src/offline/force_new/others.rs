@@ -6,6 +6,7 @@ use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
 use std::time::Duration;
 
 use futures::future::join_all;
+use mainstay_ids::{ClusterId, MemberId};
 use mainstay_proto::peer::{LogId, MembersResponse, Membership, Node};
 use mainstay_wal::EntryId;
 use tokio::time::{Instant, sleep, timeout};
@@ -53,7 +54,7 @@ pub async fn ensure_lost(
             return Ok(Place::Listed);
         }
         let has_other_urls = is_advertised == Ok(false) && advertised != &[DEFAULT_URL];
-        let answers = ask(dialler, own.id, own).await;
+        let answers = ask(dialler, MemberId(own.id), own).await;
         let is_here = answers
             .iter()
             .any(|list| list.forced_process == Some(process));
@@ -65,7 +66,7 @@ pub async fn ensure_lost(
         })
     };
     let announcement = MembersResponse {
-        cluster: settings.identity.cluster,
+        cluster: settings.identity.cluster.0,
         last_log: Some(LogId {
             term: last.term,
             index: last.index,
@@ -88,7 +89,10 @@ async fn find_objection(
     dialler: &Dialler,
 ) -> Option<String> {
     loop {
-        let others = membership.nodes.iter().filter(|node| node.id != own.member);
+        let others = membership
+            .nodes
+            .iter()
+            .filter(|node| MemberId(node.id) != own.member);
         let answers = join_all(others.map(async |node| {
             let mut lists = ask(dialler, own.member, node).await.into_iter();
             // A member with an empty directory has no list.
@@ -96,7 +100,7 @@ async fn find_objection(
                 |list: &MembersResponse| list.forced_process.is_some() || !list.members.is_empty();
             Some((
                 node,
-                lists.find(|list| list.cluster == own.cluster && has_data(list))?,
+                lists.find(|list| ClusterId(list.cluster) == own.cluster && has_data(list))?,
             ))
         }));
         let answers = answers.await.into_iter().flatten();
@@ -104,7 +108,7 @@ async fn find_objection(
             answers.partition(|(_, list)| list.forced_process.is_some());
         let first = forced.iter().find(|(node, list)| {
             let end = list.last_log.unwrap_or_default();
-            (end.term, end.index, Reverse(node.id)) > (last.term, last.index, Reverse(own.member))
+            (end.term, end.index, Reverse(node.id)) > (last.term, last.index, Reverse(own.member.0))
         });
         let rival = first.map(|(node, _)| {
             format!(
@@ -156,11 +160,16 @@ fn objection(
 }
 
 /// The answers from the URLs of `node`.
-async fn ask(dialler: &Dialler, own_id: u64, node: &Node) -> Vec<MembersResponse> {
+async fn ask(dialler: &Dialler, own_id: MemberId, node: &Node) -> Vec<MembersResponse> {
     let limit = dialler.pace.stretch(ANSWER_TIMEOUT);
     let urls = node.peer_urls.iter();
-    let answers =
-        join_all(urls.map(|url| timeout(limit, fetch_members_of(dialler, url, own_id, 0)))).await;
+    let answers = join_all(urls.map(|url| {
+        timeout(
+            limit,
+            fetch_members_of(dialler, url, own_id, MemberId::NONE),
+        )
+    }))
+    .await;
     let answers = Vec::from_iter(answers.into_iter().flatten());
     // Members of 0.1 close the connection without a response. They are recognised as older members when they call this one.
     let is_closed = |error: &io::Error| matches!(error.kind(), UnexpectedEof | ConnectionReset);

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use mainstay_apply::AppliedState;
+use mainstay_ids::MemberId;
 use mainstay_mvcc::Store;
 use mainstay_proto::etcdserverpb::RangeRequest;
 use mainstay_proto::peer::{Import, Sample};
@@ -21,7 +22,7 @@ pub struct Imports {
     path: PathBuf,
     pub own: Option<Import>,
     /// Of the voters that this process has met.
-    last_indices: BTreeMap<u64, u64>,
+    last_indices: BTreeMap<MemberId, u64>,
 }
 
 impl Imports {
@@ -66,11 +67,11 @@ impl Imports {
             return Ok(());
         };
         self.last_indices.extend([
-            (own.member, own.last_index),
-            (other.member, other.last_index),
+            (MemberId(own.member), own.last_index),
+            (MemberId(other.member), other.last_index),
         ]);
         self.last_indices
-            .retain(|member, _| own.voters.contains(member));
+            .retain(|member, _| own.voters.contains(&member.0));
         if self.last_indices.len() <= own.voters.len() / 2 {
             return Ok(());
         }
@@ -153,11 +154,11 @@ pub fn conflict(own: &Import, other: &Import) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn import(member: u64, unchanged_since: u64, applied: u64) -> Import {
+    fn import(member: MemberId, unchanged_since: u64, applied: u64) -> Import {
         Import {
-            member,
+            member: member.0,
             voters: vec![1, 2, 3],
-            digest: member,
+            digest: member.0,
             unchanged_since,
             applied,
             commit: applied,
@@ -170,7 +171,7 @@ mod tests {
     fn auth_revisions_count_across_writes_of_keys() {
         let early = Import {
             auth_revision: Some(4),
-            ..import(1, 5, 7)
+            ..import(MemberId(1), 5, 7)
         };
         for (auth_revision, users_unchanged_since, fits) in [
             (Some(4), 3, true),
@@ -182,7 +183,7 @@ mod tests {
             let late = Import {
                 auth_revision,
                 users_unchanged_since,
-                ..import(2, 9, 9)
+                ..import(MemberId(2), 9, 9)
             };
             assert_eq!(conflict(&early, &late).is_none(), fits, "{late:?}");
             assert_eq!(conflict(&late, &early).is_none(), fits, "{late:?}");
@@ -191,24 +192,30 @@ mod tests {
 
     #[test]
     fn digests_count_only_without_a_write_between_the_members() {
-        assert!(conflict(&import(1, 5, 7), &import(2, 7, 9)).is_some());
-        assert_eq!(conflict(&import(1, 5, 7), &import(2, 8, 9)), None);
-        assert_eq!(conflict(&import(1, 5, 7), &import(1, 5, 9)), None);
+        assert!(conflict(&import(MemberId(1), 5, 7), &import(MemberId(2), 7, 9)).is_some());
+        assert_eq!(
+            conflict(&import(MemberId(1), 5, 7), &import(MemberId(2), 8, 9)),
+            None
+        );
+        assert_eq!(
+            conflict(&import(MemberId(1), 5, 7), &import(MemberId(1), 5, 9)),
+            None
+        );
     }
 
     #[test]
     fn etcd_cannot_have_committed_beyond_the_logs_of_an_imported_majority() {
         let dir = tempfile::tempdir().unwrap();
-        Imports::save_new(dir.path(), &import(1, 5, 5)).unwrap();
+        Imports::save_new(dir.path(), &import(MemberId(1), 5, 5)).unwrap();
         let fits = |commit| {
             let own = Imports::load(dir.path()).unwrap().own.unwrap();
-            conflict(&own, &import(3, commit, commit)).is_none()
+            conflict(&own, &import(MemberId(3), commit, commit)).is_none()
         };
         let mut imports = Imports::load(dir.path()).unwrap();
-        let learner = import(4, 6, 6);
+        let learner = import(MemberId(4), 6, 6);
         imports.meet(&learner).unwrap();
         assert!(fits(100));
-        imports.meet(&import(2, 9, 9)).unwrap();
+        imports.meet(&import(MemberId(2), 9, 9)).unwrap();
         assert!(fits(10) && !fits(11));
     }
 }

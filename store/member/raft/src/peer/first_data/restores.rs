@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use mainstay_ids::MemberId;
+
 use crate::process::{random, small_file};
 
 const OWN_FILE: &str = "restore-id";
@@ -21,7 +23,7 @@ pub struct Restores {
     dir: Option<PathBuf>,
     pub own: u64,
     index: Option<u64>,
-    of_others: BTreeMap<u64, u64>,
+    of_others: BTreeMap<MemberId, u64>,
 }
 
 impl Restores {
@@ -39,7 +41,8 @@ impl Restores {
                 .to_str()
                 .and_then(|name| u64::from_str_radix(name.strip_prefix(OTHERS_PREFIX)?, 16).ok());
             if let Some(member) = member {
-                of_others.extend(small_file::number(&dir.join(name))?.map(|id| (member, id)));
+                of_others
+                    .extend(small_file::number(&dir.join(name))?.map(|id| (MemberId(member), id)));
             }
         }
         Ok(Restores {
@@ -56,21 +59,21 @@ impl Restores {
     }
 
     /// Until this member takes part, the others may still be restored.
-    pub fn expected(&self, member: u64) -> Option<u64> {
+    pub fn expected(&self, member: MemberId) -> Option<u64> {
         self.of_others
             .get(&member)
             .copied()
             .filter(|_| self.index.is_none())
     }
 
-    pub fn remember(&mut self, member: u64, id: u64) -> io::Result<()> {
+    pub fn remember(&mut self, member: MemberId, id: u64) -> io::Result<()> {
         if self.expected(member).is_some() {
             return Ok(());
         }
         self.of_others.insert(member, id);
         match self.index {
             Some(_) => Ok(()),
-            None => self.save(&format!("{OTHERS_PREFIX}{member:x}"), Some(id)),
+            None => self.save(&format!("{OTHERS_PREFIX}{member}"), Some(id)),
         }
     }
 
@@ -106,16 +109,16 @@ mod tests {
         let mut restores = Restores::load(dir.path()).unwrap();
         assert!(restores.is_new(3) && !restores.is_new(4));
         for id in [10, 11] {
-            restores.remember(1, id).unwrap();
-            assert_eq!(restores.expected(1), None);
+            restores.remember(MemberId(1), id).unwrap();
+            assert_eq!(restores.expected(MemberId(1)), None);
         }
         restores.take_part().unwrap();
-        restores.remember(1, 12).unwrap();
-        restores.remember(2, 20).unwrap();
+        restores.remember(MemberId(1), 12).unwrap();
+        restores.remember(MemberId(2), 20).unwrap();
         for restores in [restores, Restores::load(dir.path()).unwrap()] {
             assert!(!restores.is_new(3));
             assert_eq!(
-                [1, 2, 3].map(|member| restores.expected(member)),
+                [1, 2, 3].map(|member| restores.expected(MemberId(member))),
                 [Some(11), Some(20), None]
             );
         }

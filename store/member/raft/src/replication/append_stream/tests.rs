@@ -1,3 +1,4 @@
+use mainstay_ids::{ClusterId, MemberId};
 use tokio::io::{AsyncReadExt, BufReader, DuplexStream, duplex, split};
 use tokio::net::TcpListener;
 
@@ -11,7 +12,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn append() -> AppendRequest {
     AppendRequest {
-        vote: Vote::new(1, 1),
+        vote: Vote::new(1, MemberId(1)),
         prev_log_id: None,
         entries: Vec::new(),
         leader_commit: None,
@@ -31,12 +32,12 @@ fn follower() -> Follower {
     let resolver = mainstay_transport::Resolver::system().unwrap();
     let dialler = Dialler::new(resolver, None, ELECTION_TIMEOUT);
     dialler.own_place.confirm();
-    let peers = Peers::new(dialler, 1, 1, Default::default());
+    let peers = Peers::new(dialler, ClusterId(1), MemberId(1), Default::default());
     peers
-        .link(2)
+        .link(MemberId(2))
         .record_ack(Instant::now() + Duration::from_secs(3600));
     Follower {
-        client: peers.client(2, &Peer::default()),
+        client: peers.client(MemberId(2), &Peer::default()),
         pins: Arc::default(),
         health: Arc::new(Health::new(ELECTION_TIMEOUT)),
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 
+use mainstay_ids::StoreId;
 use mainstay_threads::client_task;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -14,11 +15,11 @@ use super::LeaseCalls;
 type Group = Vec<(i64, oneshot::Sender<i64>)>;
 
 /// For each store, the group that is not sent yet.
-pub type Groups = Arc<Mutex<BTreeMap<u64, Group>>>;
+pub type Groups = Arc<Mutex<BTreeMap<StoreId, Group>>>;
 
 impl LeaseCalls {
     /// `None` if the lease needs another attempt.
-    pub(super) async fn renew_in_group(&self, store: u64, id: i64) -> Option<i64> {
+    pub(super) async fn renew_in_group(&self, store: StoreId, id: i64) -> Option<i64> {
         let (sender, ttl) = oneshot::channel();
         let begin = || {
             let send = self.clone().send_group(store);
@@ -34,7 +35,7 @@ impl LeaseCalls {
     }
 
     /// Its task runs after those that are ready on this thread, so a group waits for no timer.
-    async fn send_group(self, store: u64) {
+    async fn send_group(self, store: StoreId) {
         let group = self.groups.lock().remove(&store).unwrap_or_default();
         let ids = Vec::from_iter(group.iter().map(|(id, _)| *id));
         for ((_, sender), ttl) in group.into_iter().zip(self.try_renew(store, &ids).await) {

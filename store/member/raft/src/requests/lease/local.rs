@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mainstay_apply::AppliedState;
+use mainstay_ids::StoreId;
 use mainstay_lease::{Leases, Renewal};
 use mainstay_proto::peer;
 use mainstay_threads::Work;
@@ -59,7 +60,7 @@ impl LocalLeases {
     }
 
     /// Returns the remaining seconds (-1 if there is no such lease) and the granted seconds.
-    pub async fn ttl(&self, store: u64, id: i64) -> peer::LeaseTtlResponse {
+    pub async fn ttl(&self, store: StoreId, id: i64) -> peer::LeaseTtlResponse {
         if !self.confirm().await {
             return peer::LeaseTtlResponse::default();
         }
@@ -75,7 +76,7 @@ impl LocalLeases {
     }
 
     /// Returns the lease ids, ordered by remaining time.
-    pub async fn list(&self, store: u64) -> peer::LeaseListResponse {
+    pub async fn list(&self, store: StoreId) -> peer::LeaseListResponse {
         if !self.confirm().await {
             return peer::LeaseListResponse::default();
         }
@@ -114,13 +115,17 @@ impl LocalLeases {
     }
 
     /// `None` if the store does not exist. The leases of all stores begin to lead under the lock that this call takes.
-    fn leases(&self, store: u64) -> Option<Leases> {
+    fn leases(&self, store: StoreId) -> Option<Leases> {
         Some(self.applied_state.tenants().get(store)?.leases.clone())
     }
 
     fn renew_now(&self, request: &peer::LeaseRenewRequest) -> Option<peer::LeaseRenewResponse> {
         self.answering_term()?;
-        let tenant = self.applied_state.tenants().get(request.store).cloned();
+        let tenant = self
+            .applied_state
+            .tenants()
+            .get(StoreId(request.store))
+            .cloned();
         // The member that asks ends the stream when it has applied the same.
         if tenant.as_ref().is_some_and(|tenant| tenant.is_standby()) {
             return None;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use mainstay_auth::Caller;
+use mainstay_ids::StoreId;
 use mainstay_proto::entry::command::Body;
 use mainstay_proto::peer::ForwardRequest;
 use mainstay_threads::Work;
@@ -35,7 +36,7 @@ impl Proposer {
     /// only if this member leads in `term`.
     /// Returns when the commands are applied. If this function returned earlier, the caller could propose to
     /// revoke the same lease twice. The second command could then revoke a new lease with the same id.
-    pub async fn propose_as_leader(&self, term: u64, bodies: Vec<(u64, Body)>) {
+    pub async fn propose_as_leader(&self, term: u64, bodies: Vec<(StoreId, Body)>) {
         if self.leadership.leading_term() != Some(term) {
             return;
         }

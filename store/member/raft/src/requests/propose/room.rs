@@ -1,6 +1,7 @@
 //! Refuses writes that would use up the reserve of a volume (`storage/volume.rs`).
 
 use mainstay_apply::{ApplyError, cost};
+use mainstay_ids::MemberId;
 use mainstay_proto::entry::command::Body;
 
 use super::Proposer;
@@ -27,7 +28,7 @@ impl Proposer {
             return Ok(());
         }
         let has_room =
-            |id: u64| reported_room(&self.leadership, id).is_some_and(|room| room < limit);
+            |id: MemberId| reported_room(&self.leadership, id).is_some_and(|room| room < limit);
         Err(match quorum_of_each(&self.leadership.voters(), has_room) {
             true => Refusal::TryAnotherMember,
             false => Refusal::Apply(ApplyError::NoSpace),

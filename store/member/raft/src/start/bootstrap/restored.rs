@@ -52,7 +52,7 @@ impl Bootstrap {
         sleep(self.peers.pace().stretch(silence)).await;
         while let Some(stranger) = take_stranger() {
             let stranger = match stranger {
-                Stranger::Mainstay { member } => format!("member {member:x}"),
+                Stranger::Mainstay { member } => format!("member {member}"),
                 Stranger::Etcd => "an etcd that connects to it".to_owned(),
             };
             tracing::error!("{}", claimed_by(&stranger));

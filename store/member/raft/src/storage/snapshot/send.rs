@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use mainstay_ids::MemberId;
 use mainstay_proto::peer;
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -40,10 +41,10 @@ pub enum SendError {
     #[error("the receiver found damage in the snapshot: {0}")]
     Damaged(String),
     #[error(
-        "the store has format {format}, but member {member:x} knows only format {known}; upgrade it"
+        "the store has format {format}, but member {member} knows only format {known}; upgrade it"
     )]
     Format {
-        member: u64,
+        member: MemberId,
         known: u32,
         format: u32,
     },
@@ -76,7 +77,7 @@ pub async fn send_snapshot(
     };
     let (target, traffic) = (client.target(), client.traffic());
     let probe = peer::ProbeRequest {
-        member: target.from,
+        member: target.from.0,
         announces_removal: false,
     };
     let receiver: peer::ProbeResponse = client
@@ -118,7 +119,7 @@ pub async fn send_snapshot(
 async fn begin_transfer(
     source: Source,
     pins: &Arc<LogPins>,
-    member: u64,
+    member: MemberId,
     meta: SnapshotMeta,
 ) -> Result<Attempt, SendError> {
     // After the snapshot, openraft sends the entries that follow `last_log_id`, even if the files already
@@ -130,7 +131,7 @@ async fn begin_transfer(
     let transfers = source.transfers.clone();
     let linked = LinkedSnapshot::create(source).await?;
     pin.set_snapshot_bytes(total_bytes(&linked.info.files));
-    tracing::info!(member = format!("{member:x}"), "a member needs a snapshot");
+    tracing::info!(member = member.to_string(), "a member needs a snapshot");
     Ok(transfers.begin(member, Arc::new(Transfer { meta, linked, pin })))
 }
 

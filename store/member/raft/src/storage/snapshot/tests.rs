@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use mainstay_apply::{AppliedPosition, LogPosition};
+use mainstay_ids::MemberId;
 use mainstay_mvcc::{Options, Store, Writer};
 
 use super::linked::LinkedSnapshot;
@@ -55,7 +56,7 @@ async fn link(dir: &Path, store: &Store) -> LinkedSnapshot {
 }
 
 fn vote() -> Vote {
-    Vote::new_committed(TERM, 1)
+    Vote::new_committed(TERM, MemberId(1))
 }
 
 /// The bytes that the receiver reads from the connection.

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mainstay_ids::MemberId;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
@@ -27,13 +28,13 @@ pub struct Transfer {
 
 /// The transfers by their receiver, each with the end of its last attempt.
 #[derive(Default)]
-pub struct Transfers(Mutex<HashMap<u64, (Arc<Transfer>, Instant)>>);
+pub struct Transfers(Mutex<HashMap<MemberId, (Arc<Transfer>, Instant)>>);
 
 /// An attempt to send a transfer. After it is dropped, the transfer is kept for [`KEEP_TIME`].
 pub struct Attempt {
     pub transfer: Arc<Transfer>,
     transfers: Arc<Transfers>,
-    member: u64,
+    member: MemberId,
 }
 
 impl Transfers {
@@ -46,13 +47,13 @@ impl Transfers {
     }
 
     /// Continues the transfer to this member, if it has the entries up to `asked`.
-    pub fn resume(self: &Arc<Self>, member: u64, asked: &SnapshotMeta) -> Option<Attempt> {
+    pub fn resume(self: &Arc<Self>, member: MemberId, asked: &SnapshotMeta) -> Option<Attempt> {
         let (transfer, _) = self.0.lock().remove(&member)?;
         let is_usable = transfer.pin.is_held() && transfer.meta.last_log_id >= asked.last_log_id;
         is_usable.then(|| self.begin(member, transfer))
     }
 
-    pub fn begin(self: &Arc<Self>, member: u64, transfer: Arc<Transfer>) -> Attempt {
+    pub fn begin(self: &Arc<Self>, member: MemberId, transfer: Arc<Transfer>) -> Attempt {
         let kept = (transfer.clone(), Instant::now());
         self.0.lock().insert(member, kept);
         Attempt {

@@ -2,6 +2,7 @@ use std::time::Duration;
 
 use futures::TryStreamExt;
 use http_body_util::BodyExt;
+use mainstay_ids::StoreId;
 
 use super::*;
 use crate::grpc::CallMetrics;
@@ -106,7 +107,11 @@ async fn short_responses_count_as_unread_only_in_a_store() {
 
     use crate::budget::Budget;
     let host = Budget::new(Default::default());
-    let store = host.of_store(Owner::Store(1), tracing::Span::none(), Box::new(|| 0));
+    let store = host.of_store(
+        Owner::Store(StoreId(1)),
+        tracing::Span::none(),
+        Box::new(|| 0),
+    );
     let message: fn() -> Body = || Body::message("m".into());
     let stream: fn() -> Body = || {
         let source = Box::pin(futures::stream::iter([Ok(Bytes::from("m").into())]));

@@ -118,8 +118,8 @@ fn print_metadata(store: &Inspector, out: &mut Report) -> Result<()> {
         let (kind, member) = rows::alarm_of(key)?;
         let alarm = mainstay_api::alarm_name(kind);
         Ok((
-            json!({"type": "alarm", "alarm": alarm, "member": hex(member)}),
-            format!("alarm {alarm} of member {member:x}"),
+            json!({"type": "alarm", "alarm": alarm, "member": member.to_string()}),
+            format!("alarm {alarm} of member {member}"),
         ))
     })?;
     print_rows(store, lease_row::PREFIX, out, |key, value| {

@@ -9,7 +9,7 @@ use mainstay_raft::describe;
 use mainstay_wal::{LogItem, LogRecord};
 use serde_json::{Value, json};
 
-use super::{Log, Report, Store, applied_position, hex, membership, open_store, print_members};
+use super::{Log, Report, Store, applied_position, membership, open_store, print_members};
 
 #[derive(Debug, Args)]
 pub struct Members {
@@ -26,10 +26,10 @@ pub fn show(arguments: &Members, member_dir: &Path, out: &mut Report) -> Result<
                 ""
             };
             let (id, cluster) = (saved.identity.member, saved.identity.cluster);
-            let fields = json!({"type": "identity", "member": hex(id), "cluster": hex(cluster), "removed": saved.removed});
+            let fields = json!({"type": "identity", "member": id.to_string(), "cluster": cluster.to_string(), "removed": saved.removed});
             out.record(
                 fields,
-                format_args!("this is member {id:x} of cluster {cluster:x}{removed}"),
+                format_args!("this is member {id} of cluster {cluster}{removed}"),
             )?;
         }
         Ok(None) => out.record(

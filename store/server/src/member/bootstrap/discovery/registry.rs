@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use mainstay_client::{Builder, Client, Error};
+use mainstay_ids::MemberId;
 use mainstay_raft::{InitialCluster, Peer};
 use mainstay_transport::Resolver;
 use tokio::time::sleep;
@@ -44,7 +45,7 @@ pub async fn join(
         registry,
         client,
         endpoints: registry.endpoints.clone(),
-        own_key: format!("{PREFIX}/{}/members/{id:x}", registry.token),
+        own_key: format!("{PREFIX}/{}/members/{id}", registry.token),
         own_urls: own_urls.join(","),
         is_registered: false,
         service: None,
@@ -78,7 +79,7 @@ pub async fn join(
 }
 
 /// The id for the key of this member, computed from its URLs and the discovery token as in etcd.
-fn own_id(registry: &Registry, settings: &Settings) -> u64 {
+fn own_id(registry: &Registry, settings: &Settings) -> MemberId {
     let own_entries = settings.initial_cluster.iter();
     let own_entries = own_entries.filter(|(name, _)| *name == settings.name);
     let peer = Peer {

@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
+use mainstay_ids::MemberId;
 use mainstay_raft::{FirstData, Identity, ImportedLog, identity};
 use mainstay_snapshot::{EtcdMigration, ImportSummary};
 use mainstay_wal::Wal;
@@ -64,8 +65,8 @@ impl Import {
     pub fn complete(self) -> Result<()> {
         or_undo(&self.dirs, self.seal())?;
         tracing::info!(
-            member = format!("{:x}", self.migration.member),
-            cluster = format!("{:x}", self.migration.cluster),
+            member = self.migration.member.to_string(),
+            cluster = self.migration.cluster.to_string(),
             keys = self.summary.keys,
             leases = self.summary.leases,
             revision = self.summary.revision,
@@ -102,7 +103,7 @@ fn write_log(dir: &Path, migration: &EtcdMigration) -> Result<()> {
         // openraft cannot store a term without a vote. If the member has not voted in this term, record that it
         // voted for itself. This vote does no harm, because the next election has a later term.
         vote: match migration.vote {
-            0 => migration.member,
+            MemberId::NONE => migration.member,
             vote => vote,
         },
         commit: migration.commit,

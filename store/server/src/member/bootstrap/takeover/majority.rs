@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use mainstay_api::{NotReady, RefusalCounters, Start};
+use mainstay_ids::MemberId;
 use mainstay_raft::{Absence, Dialler, RESTORE_ADVICE, RollCall};
 use mainstay_snapshot::Member;
 
@@ -67,7 +68,7 @@ pub async fn wait(import: &Import, settings: &Settings, tls: &TlsConfigs) -> Res
     Ok(())
 }
 
-fn advice(voters: &[&Member], absent: &BTreeMap<u64, Absence>) -> String {
+fn advice(voters: &[&Member], absent: &BTreeMap<MemberId, Absence>) -> String {
     let with_reason = |voter: &&Member| Some((Pod::of(voter), absent.get(&voter.id)?));
     let mut pods = Vec::from_iter(voters.iter().filter_map(with_reason));
     // A StatefulSet replaces its pods from the highest number down.
@@ -157,7 +158,7 @@ mod tests {
 
     fn advice_for(members: &[(&str, &str)], silent: &[u64]) -> String {
         let member = |(id, (name, host)): (u64, &(&str, &str))| Member {
-            id,
+            id: MemberId(id),
             peer_urls: vec![format!("http://{host}:2380")],
             is_learner: false,
             name: (*name).to_owned(),
@@ -166,10 +167,10 @@ mod tests {
         let members = Vec::from_iter((0..).zip(members).map(member));
         let reason = |id| match silent.contains(&id) {
             true => (
-                id,
+                MemberId(id),
                 Absence::Silent(std::io::Error::other("bad certificate")),
             ),
-            false => (id, Absence::RunsEtcd),
+            false => (MemberId(id), Absence::RunsEtcd),
         };
         advice(
             &Vec::from_iter(&members),

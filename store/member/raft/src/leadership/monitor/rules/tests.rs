@@ -1,3 +1,4 @@
+use mainstay_ids::MemberId;
 use mainstay_proto::peer;
 
 use super::*;
@@ -39,7 +40,7 @@ fn other(id: u64, voter: Voter, now: Instant) -> Other {
         health,
     };
     Other {
-        id,
+        id: MemberId(id),
         contacts: Contacts {
             ack: None,
             durable_index: 0,
@@ -73,9 +74,9 @@ fn verdict_after_hand_overs(
         let others = (2..).zip(voters).map(|(id, voter)| other(id, *voter, now));
         rules.judge(&Situation {
             now,
-            own_id: 1,
+            own_id: MemberId(1),
             hand_overs,
-            voters: vec![(1..=voters.len() as u64 + 1).collect()],
+            voters: vec![(1..=voters.len() as u64 + 1).map(MemberId).collect()],
             current_delay: Duration::from_millis(current),
             recent_delay: Duration::from_millis(recent),
             others: others.collect(),
@@ -88,8 +89,14 @@ fn verdict_after_hand_overs(
 fn a_leader_with_a_hung_disk_hands_over_to_the_fastest_member_that_has_the_log() {
     let hung = (1100, 1100);
     let successor = |voters| verdict(0, hung, voters).successor;
-    assert_eq!(successor(&[Fine(90), Fine(3)]), Some((3, Unfit::HungDisk)));
-    assert_eq!(successor(&[Fine(90), Behind]), Some((2, Unfit::HungDisk)));
+    assert_eq!(
+        successor(&[Fine(90), Fine(3)]),
+        Some((MemberId(3), Unfit::HungDisk))
+    );
+    assert_eq!(
+        successor(&[Fine(90), Behind]),
+        Some((MemberId(2), Unfit::HungDisk))
+    );
     assert_eq!(successor(&[Isolated, Behind]), None);
 }
 
@@ -98,7 +105,7 @@ fn a_leader_with_a_slow_disk_hands_over_only_if_the_disk_stays_slow() {
     let voters = [Fine(2), Fine(5)];
     assert_eq!(verdict(4, (0, 400), &voters).successor, None);
     let successor = verdict(7, (0, 400), &voters).successor;
-    assert_eq!(successor, Some((2, Unfit::SlowDisk)));
+    assert_eq!(successor, Some((MemberId(2), Unfit::SlowDisk)));
     assert_eq!(verdict(60, (100, 150), &voters).successor, None);
 }
 
@@ -132,7 +139,7 @@ fn a_leader_hands_over_if_a_quorum_cannot_use_it() {
         assert_eq!(verdict(0, (0, 0), voters).successor, None);
         let verdict = verdict(2, (0, 0), voters);
         assert!(verdict.reaches_quorum && !verdict.has_quorum);
-        assert_eq!(verdict.successor, Some((2, Unfit::Links)));
+        assert_eq!(verdict.successor, Some((MemberId(2), Unfit::Links)));
     }
 }
 
@@ -161,11 +168,11 @@ fn each_hand_over_in_a_row_waits_twice_as_long_unless_a_disk_hangs() {
     for (hand_overs, seconds) in [(1, 4), (2, 8), (3, 16), (u32::MAX, 256)] {
         let after = |seconds| verdict_after_hand_overs(hand_overs, seconds, (0, 0), &voters);
         assert_eq!(after(seconds - 1).successor, None);
-        assert_eq!(after(seconds).successor, Some((2, Unfit::Links)));
+        assert_eq!(after(seconds).successor, Some((MemberId(2), Unfit::Links)));
         assert!(!after(seconds).forgets_hand_overs);
     }
     let hung = verdict_after_hand_overs(3, 0, (1100, 1100), &[Fine(0), Fine(0)]);
-    assert_eq!(hung.successor, Some((2, Unfit::HungDisk)));
+    assert_eq!(hung.successor, Some((MemberId(2), Unfit::HungDisk)));
     assert!(verdict_after_hand_overs(3, 9, (0, 0), &[Fine(0), Fine(0)]).forgets_hand_overs);
 }
 
@@ -177,8 +184,8 @@ fn a_member_that_cannot_lead_is_the_last_choice_of_a_leader_that_resigns() {
         successor::choose(&others, TIMEOUT, now).map(|other| other.id)
     };
     for unfit in [Isolated, Unreachable, Fine(5000)] {
-        assert_eq!(chosen([unfit, Behind]), Some(3));
-        assert_eq!(chosen([Fine(900), unfit]), Some(2));
+        assert_eq!(chosen([unfit, Behind]), Some(MemberId(3)));
+        assert_eq!(chosen([Fine(900), unfit]), Some(MemberId(2)));
     }
-    assert_eq!(chosen([Unreachable, Isolated]), Some(3));
+    assert_eq!(chosen([Unreachable, Isolated]), Some(MemberId(3)));
 }

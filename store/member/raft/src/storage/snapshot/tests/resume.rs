@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+use mainstay_ids::MemberId;
 use mainstay_mvcc::{Options, Store};
 use tokio::io::{AsyncReadExt, duplex, split};
 
@@ -155,7 +156,7 @@ async fn a_new_connection_replaces_a_silent_one() {
 async fn a_former_leader_does_not_disturb_the_transfer_of_its_successor() {
     let mut pair = Pair::new().await;
     let limit = total_bytes(&pair.linked.info.files) * 75 / 100;
-    let later = Vote::new_committed(vote().leader_id.term + 1, 2);
+    let later = Vote::new_committed(vote().leader_id.term + 1, MemberId(2));
     pair.vote = later;
     assert!(pair.send(limit).await.0.is_err());
 
