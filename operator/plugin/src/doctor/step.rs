@@ -76,7 +76,7 @@ fn member_name(observed: &Observed, id: MemberId) -> String {
     };
     let known = members.iter().find(|member| member.id == id);
     let with_name = known.filter(|member| !member.name.is_empty());
-    with_name.map_or_else(|| format!("{id}"), |member| member.name.clone())
+    with_name.map_or_else(|| id.to_string(), |member| member.name.clone())
 }
 
 fn describe_parts(parts: &[Part], cluster: &Cluster) -> String {

@@ -7,12 +7,11 @@
 mod applied;
 mod clients;
 mod health_checks;
-mod registry;
 mod storage;
-mod text;
 
 use std::time::Instant;
 
+pub use mainstay_wire::metrics::{Buckets, Histogram, MetricsText, Registry};
 use prometheus::{HistogramVec, IntCounter, IntCounterVec, IntGauge};
 
 use crate::error::Error;
@@ -21,9 +20,7 @@ use applied::{ApplyMetrics, CompactionMetrics, InstallMetrics};
 use clients::ClientVersions;
 use health_checks::CheckCounters;
 pub use health_checks::{CHECKS, Check, CheckTest};
-pub use registry::{Buckets, Histogram, Registry};
 pub use storage::StorageMetrics;
-pub use text::MetricsText;
 
 /// Counters and durations of the services, health checks and scrapes.
 pub struct ServiceMetrics {

@@ -19,7 +19,7 @@ const ORDERS: [(&str, &str); 4] = [
     ),
     (
         "wire",
-        "lib http json websocket grpc socket write_buffer budget shorten limits error",
+        "lib http json websocket grpc metrics socket write_buffer budget shorten limits error",
     ),
     (
         "admission",

@@ -79,7 +79,6 @@ impl Histogram {
         self.0.observe(took.as_secs_f64());
     }
 
-    #[cfg(test)]
     pub fn count(&self) -> u64 {
         self.0.get_sample_count()
     }
