@@ -166,7 +166,7 @@ impl Applier {
     #[cfg(feature = "planted-faults")]
     fn plant_store_id(&self, mut entry: DecodedEntry) -> DecodedEntry {
         if let (true, Payload::Command(command)) = (self.ignores_store_ids, &mut entry.payload) {
-            command.store = command.store.min(1);
+            command.store = command.store.min(StoreId(1));
         }
         entry
     }

@@ -26,9 +26,13 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("operator", &["store/tools", "store/client", "store/common"]),
 ];
 
+/// Every crate may use this one.
+const FOR_ALL: &str = "ids";
+
 /// For each crate of the store, the crates of the workspace that it may depend on.
 const STORE_CRATES: &[(&str, &str)] = &[
     ("common/proto", ""),
+    ("common/ids", ""),
     ("common/intent", ""),
     ("common/durable", ""),
     ("member/threads", ""),
@@ -130,7 +134,7 @@ fn check_rules(folder: &str, rules: &[(&str, &str)]) -> Result<()> {
             .filter(|name| is_in_folder(name))
         {
             let used = dependency.trim_start_matches("mainstay-");
-            let mut allowed = allowed.split(' ');
+            let mut allowed = allowed.split(' ').chain([FOR_ALL]);
             assert!(
                 allowed.any(|allowed| allowed == used),
                 "{folder}/{name} must not depend on {dependency}"

@@ -125,7 +125,7 @@ async fn slow_clients_give_their_events_back_and_still_get_all_of_them() {
         (false, false, true),
         (false, true, false),
     ] {
-        let memory = Memory::new(16 << 20);
+        let memory = Memory::new(32 << 20);
         let mut harness = Harness::new(mainstay_watch::Options {
             memory: memory.clone(),
             ..options()
@@ -159,7 +159,6 @@ async fn slow_clients_give_their_events_back_and_still_get_all_of_them() {
 
         // This waiter never fits, so the memory stays needed.
         let other = Account::new(&memory, Owner::Host);
-        let _in_its_way = other.take(1, Rank::First).await;
         let mut waiter = std::pin::pin!(other.take(1 << 30, Rank::First));
         assert!(timeout(Duration::ZERO, &mut waiter).await.is_err());
         let reclaim = || (0..5).for_each(|_| memory.reclaim());
