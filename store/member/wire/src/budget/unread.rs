@@ -111,15 +111,6 @@ impl UnreadBytes {
         }
     }
 
-    /// Call this for bytes that have their own grant, so that they do not count twice.
-    pub fn leave_backlog(&mut self) {
-        let (kind, bytes) = &mut self.booked;
-        self.connection
-            .budget()
-            .backlog
-            .remove(*kind, std::mem::take(bytes));
-    }
-
     /// Call this when `bytes` of the response have reached the socket or its write buffer.
     pub fn record_written(&mut self, bytes: usize) {
         let bytes = bytes.min(self.bytes);
@@ -208,7 +199,8 @@ impl ConnectionState {
 impl Drop for UnreadBytes {
     fn drop(&mut self) {
         self.record_written(self.bytes);
-        self.leave_backlog();
+        let (kind, bytes) = self.booked;
+        self.connection.budget().backlog.remove(kind, bytes);
     }
 }
 
@@ -305,7 +297,6 @@ mod tests {
     use futures::stream::FuturesUnordered;
     use futures::task::noop_waker;
     use mainstay_admission::RefusalCounters;
-    use mainstay_ids::StoreId;
 
     use super::*;
 
@@ -332,11 +323,7 @@ mod tests {
 
     fn connect() -> Arc<ConnectionState> {
         let host = Budget::new(RefusalCounters::default());
-        ConnectionState::new(host.of_store(
-            Owner::Store(StoreId(1)),
-            tracing::Span::none(),
-            Box::new(|| 0),
-        ))
+        ConnectionState::new(host.of_store(Owner::Store(1), tracing::Span::none(), Box::new(|| 0)))
     }
 
     fn of_stream(connection: &Arc<ConnectionState>, bytes: usize) -> UnreadBytes {

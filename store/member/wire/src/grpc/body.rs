@@ -199,10 +199,7 @@ impl ReadTracker {
             let bytes = std::mem::take(&mut self.uncounted_bytes);
             let new_stream = || UnreadStream::new(&self.connection);
             let stream = self.stream.get_or_insert_with(new_stream);
-            let unread = chunk.unread.insert(UnreadBytes::of_stream(stream, bytes));
-            if chunk.is_piece {
-                unread.leave_backlog();
-            }
+            chunk.unread = Some(UnreadBytes::of_stream(stream, bytes));
         }
     }
 }
@@ -340,16 +337,14 @@ impl StreamState {
     /// A message of several pieces is never compressed, because its length must be known at its start.
     fn add(&mut self, Piece { bytes, rest }: Piece) -> Result<(), Status> {
         if std::mem::replace(&mut self.is_in_message, rest > 0) {
-            self.large_message = Some(Chunk::unprefixed(bytes).into_piece());
+            self.large_message = Some(Chunk::unprefixed(bytes));
             return Ok(());
         }
         let prefix = prefix(bytes.len() + rest)?;
         self.call.count_sent(bytes.len() + rest);
         if self.encoding == Encoding::Gzip && rest == 0 {
             self.small_messages.extend_from_slice(&compress(bytes)?);
-        } else if rest > 0 {
-            self.large_message = Some(Chunk::prefixed(prefix, bytes).into_piece());
-        } else if bytes.len() >= UNCOPIED_BYTES {
+        } else if bytes.len() >= UNCOPIED_BYTES || rest > 0 {
             self.large_message = Some(Chunk::prefixed(prefix, bytes));
         } else {
             self.small_messages.reserve(PREFIX_BYTES + bytes.len());

@@ -13,8 +13,6 @@ pub struct Chunk {
     data: Bytes,
     /// Counts the chunk as unread by the client until it is in the socket or its write buffer.
     pub unread: Option<UnreadBytes>,
-    /// Whether it is one of several pieces of a message. Their producer keeps a grant for them.
-    pub is_piece: bool,
 }
 
 impl Chunk {
@@ -24,7 +22,6 @@ impl Chunk {
             prefix_sent: PREFIX_BYTES,
             data,
             unread: None,
-            is_piece: false,
         }
     }
 
@@ -34,14 +31,6 @@ impl Chunk {
             prefix_sent: 0,
             data,
             unread: None,
-            is_piece: false,
-        }
-    }
-
-    pub fn into_piece(self) -> Chunk {
-        Chunk {
-            is_piece: true,
-            ..self
         }
     }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::MessageStream;
 
-/// An encoded message without its prefix, or a part of it. A part must hold a grant of its size.
+/// An encoded message without its prefix, or a part of it.
 #[derive(Debug)]
 pub struct Piece {
     pub bytes: Bytes,
