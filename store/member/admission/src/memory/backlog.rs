@@ -6,7 +6,7 @@
 //!   together send only an allowance, not counting what a stream sends beyond the size of its socket.
 //! - While the backlog is full, a stream with unread bytes waits for its own client, and the allowance is a trickle. No stream
 //!   waits for the clients of others to read.
-//! - If the trickle is not enough, or the backlog has twice its size, the wire layer closes the connections that do not move.
+//! - If the trickle is not enough, a new client finds no room, or the backlog has twice its size, the wire layer closes the connections that do not move.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
@@ -20,7 +20,7 @@ pub const SOCKET_BYTES: usize = (64 + 16) << 10;
 const STEP_BYTES: usize = 32 << 10;
 /// An additional store may hold this many times what stays free.
 const STORE_FACTOR: usize = 3;
-/// For so many measurements after a stream has waited for the trickle, the memory of stalled readers is needed.
+/// For so many measurements after a shortage, the memory of stalled readers is needed.
 const SHORTAGE_MEASUREMENTS: usize = 8;
 
 /// What a connection holds.
@@ -53,6 +53,12 @@ impl Default for Unmeasured {
 }
 
 impl Unmeasured {
+    /// Somebody has had to wait for memory that stalled readers may hold.
+    pub fn record_shortage(&self) {
+        let end = self.measurements.load(Relaxed) + SHORTAGE_MEASUREMENTS;
+        self.shortage_end.store(end, Relaxed);
+    }
+
     /// `sockets` is what the measurement has found beyond the backlog.
     pub fn begin_again(&self, plan: &Plan, shares: Shares, sockets: usize) {
         let allowance = plan.backlog_max.saturating_sub(sockets);
@@ -60,6 +66,13 @@ impl Unmeasured {
             .store(allowance.max(shares.trickle()), Relaxed);
         self.bytes.store(0, Relaxed);
         self.measurements.fetch_add(1, Relaxed);
+    }
+}
+
+impl Memory {
+    /// Whether unread responses without a grant have filled their room. Then the next ones need a grant.
+    pub fn is_full_of_responses(&self) -> bool {
+        self.0.resident.responses.load(Relaxed) > self.0.backlog_max.load(Relaxed)
     }
 }
 
@@ -128,8 +141,7 @@ impl Backlog {
         let is_counted = sent.bytes == SOCKET_BYTES && sent.measurements == measurements;
         let is_allowed = is_counted || all.bytes.load(Relaxed) < allowance;
         if is_full && !is_allowed {
-            all.shortage_end
-                .store(measurements + SHORTAGE_MEASUREMENTS, Relaxed);
+            all.record_shortage();
         }
         is_allowed
     }

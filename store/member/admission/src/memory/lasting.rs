@@ -31,6 +31,7 @@ impl Memory {
         if is_lent() {
             let deadline = Instant::now() + time_limit;
             while is_lent() && Instant::now() < deadline {
+                self.0.unmeasured.record_shortage();
                 // Boxed, because nearly no caller waits.
                 Box::pin(sleep(ROOM_INTERVAL)).await;
             }
@@ -40,6 +41,9 @@ impl Memory {
     /// Never refuses, so that probes are answered.
     pub fn book_connection(&self) -> BookedConnection {
         let fits = self.has_room(|held| held.connections += CONNECTION_BYTES);
+        if !fits {
+            self.0.unmeasured.record_shortage();
+        }
         let connections = &self.0.resident.connections;
         connections.fetch_add(CONNECTION_BYTES, Relaxed);
         BookedConnection {

@@ -165,6 +165,22 @@ fn a_full_backlog_stops_only_the_streams_whose_clients_are_behind() {
 }
 
 #[test]
+fn stalled_readers_are_needed_when_a_new_client_finds_no_room() {
+    let (memory, _) = start();
+    let backlog = Backlog::new(&memory, Owner::Host);
+    backlog.add(Unsent::Streamed, memory.plan().backlog_max * 3 / 2);
+    let mut connections = Vec::new();
+    while connections
+        .last()
+        .is_none_or(|it: &BookedConnection| it.fits)
+    {
+        assert!(!backlog.is_needed());
+        connections.push(memory.book_connection());
+    }
+    assert!(connections.len() > 100 && backlog.is_needed());
+}
+
+#[test]
 fn the_largest_grant_of_each_owner_is_served_by_an_idle_member() {
     for index in (0..116).map(|mebibytes| mebibytes * MIB) {
         for owner in [Owner::Host, Owner::Store(StoreId(1))] {

@@ -8,6 +8,7 @@ use mainstay_admission::memory::{Account, Grant, SHORT_BYTES};
 use mainstay_admission::{Owner, Rank};
 use mainstay_mvcc::{Error as StoreError, ListFormat, Store, work::ReadMemory};
 use mainstay_wire::budget::RequestGrant;
+use mainstay_wire::limits::UNCOPIED_BYTES;
 use tonic::Status;
 
 use crate::error::Error;
@@ -56,8 +57,10 @@ impl ResponseLimits {
     }
 
     fn free_bytes(&self) -> usize {
+        let memory = self.account.memory();
         match self.account.owner() {
-            Owner::Host => self.account.memory().shares().free_response(),
+            _ if memory.is_full_of_responses() => COPIES * UNCOPIED_BYTES,
+            Owner::Host => memory.shares().free_response(),
             Owner::Store(_) => FREE_BYTES,
         }
     }
@@ -375,6 +378,7 @@ impl AsRef<[u8]> for Reserved<Bytes> {
 
 #[cfg(test)]
 mod tests {
+    use mainstay_admission::memory::{Backlog, Memory, Unsent};
     use mainstay_ids::StoreId;
 
     use super::*;
@@ -397,8 +401,21 @@ mod tests {
     }
 
     #[test]
+    fn short_responses_need_a_grant_while_unread_ones_fill_their_room() {
+        let memory = Memory::new(240 * MIB);
+        let limits = ResponseLimits::new(Account::new(&memory, Owner::Host));
+        let has_grant = |bytes| {
+            let _response = sent(read(&limits, bytes));
+            limits.account.bytes() > 0
+        };
+        assert!(!has_grant(15_000));
+        Backlog::new(&memory, Owner::Host).add(Unsent::Responses, memory.plan().backlog_max + 1);
+        assert!(has_grant(15_000) && !has_grant(1000));
+    }
+
+    #[test]
     fn unread_responses_delay_only_their_own_store() {
-        let memory = mainstay_admission::memory::Memory::new(240 * MIB);
+        let memory = Memory::new(240 * MIB);
         let [a, b, host] = [
             Owner::Store(StoreId(1)),
             Owner::Store(StoreId(2)),

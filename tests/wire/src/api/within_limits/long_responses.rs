@@ -221,10 +221,10 @@ pub async fn large_key(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// The places of all records of these lists would need more than the member has.
+/// The places of all records of these lists would need more than the member can grant.
 pub async fn slow_lists(options: &Options) -> Result<()> {
     const SHORT_KEYS: usize = 100_000;
-    let plan = Plan::new(options.subject(), "subject", 1).flag("--memory-bytes=67108864");
+    let plan = Plan::new(options.subject(), "subject", 1).flag("--memory-bytes=134217728");
     let cluster = Cluster::start(&plan).await?;
     let fast = cluster.connect(0).await?;
     put_many(&fast, "k", 0..SHORT_KEYS, 1, 0).await?;
