@@ -172,14 +172,14 @@ impl Members {
         let damaged = |error: String| Error::damaged(format!("entry {index} of the log: {error}"));
         let change = ConfChange::decode(entry.data.clone());
         let change = change.map_err(|error| damaged(error.to_string()))?;
-        let id = change.member;
-        let is_member = self.members.contains_key(&MemberId(id));
-        if self.removed.contains(&MemberId(id)) || (change.kind == kind::REMOVE && !is_member) {
+        let id = MemberId(change.member);
+        let is_member = self.members.contains_key(&id);
+        if self.removed.contains(&id) || (change.kind == kind::REMOVE && !is_member) {
             return Ok(false);
         }
         if change.kind == kind::REMOVE {
-            self.members.remove(&MemberId(id));
-            self.removed.insert(MemberId(id));
+            self.members.remove(&id);
+            self.removed.insert(id);
             return Ok(true);
         }
         let context = serde_json::from_slice::<Context>(&change.context);
@@ -188,15 +188,12 @@ impl Members {
             is_promotion,
         } = context.map_err(|error| damaged(error.to_string()))?;
         let is_taken = |url: &String| {
-            let mut others = self
-                .members
-                .iter()
-                .filter(|(other, _)| **other != MemberId(id));
+            let mut others = self.members.iter().filter(|(other, _)| **other != id);
             others.any(|(_, other)| other.peer_urls.contains(url))
         };
         let learners = self.members.len() - self.voters().count();
-        let has_room = !member.is_learner || learners < learners_max(MemberId(id));
-        match (change.kind, self.members.get(&MemberId(id))) {
+        let has_room = !member.is_learner || learners < learners_max(id);
+        match (change.kind, self.members.get(&id)) {
             (kind::ADD | kind::ADD_LEARNER, Some(old)) if is_promotion && old.is_learner => {}
             (kind::ADD | kind::ADD_LEARNER, None)
                 if !is_promotion && has_room && !member.peer_urls.iter().any(is_taken) => {}
@@ -204,10 +201,10 @@ impl Members {
             (kind::ADD | kind::ADD_LEARNER | kind::UPDATE, _) => return Ok(false),
             (other, _) => return Err(damaged(format!("unknown change {other} of the membership"))),
         }
-        match self.members.get_mut(&MemberId(id)) {
+        match self.members.get_mut(&id) {
             Some(old) if is_promotion => old.is_learner = false,
             Some(old) => old.peer_urls = member.peer_urls,
-            None => drop(self.members.insert(MemberId(id), member)),
+            None => drop(self.members.insert(id, member)),
         }
         Ok(true)
     }

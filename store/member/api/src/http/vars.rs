@@ -100,7 +100,7 @@ fn raft(context: &Context) -> Value {
         "term": status.term,
         "commit": context.node.metrics().committed_index,
         "applied": status.applied_index,
-        "lead": format!("{}", status.leader.unwrap_or(MemberId::NONE)),
+        "lead": status.leader.unwrap_or(MemberId::NONE).to_string(),
         "raftState": role,
     })
 }

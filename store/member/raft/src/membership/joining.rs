@@ -31,7 +31,7 @@ struct Round {
 pub async fn promote_when_ready(changer: Arc<MembershipChanger>, health: Arc<Health>) {
     let mut rounds: BTreeMap<MemberId, Round> = BTreeMap::new();
     // The first round of a member is usually slow, so only a further one is logged.
-    let (mut logged_at, mut slow_before): (Option<Instant>, Option<u64>) = (None, None);
+    let (mut logged_at, mut slow_before): (Option<Instant>, Option<MemberId>) = (None, None);
     loop {
         changer.leadership.tick_while_leading(CHECK_INTERVAL).await;
         let previous_rounds = std::mem::take(&mut rounds);
@@ -62,7 +62,7 @@ pub async fn promote_when_ready(changer: Arc<MembershipChanger>, health: Arc<Hea
                 changer.promote_joining(term, id).await;
             } else if let Some(round) = round
                 && logged_at.is_none_or(|at| began - at > LOG_INTERVAL)
-                && slow_before.replace(id.0) == Some(id.0)
+                && slow_before.replace(id) == Some(id)
             {
                 logged_at = Some(began);
                 tracing::warn!(

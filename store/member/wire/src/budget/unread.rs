@@ -297,6 +297,7 @@ mod tests {
     use futures::stream::FuturesUnordered;
     use futures::task::noop_waker;
     use mainstay_admission::RefusalCounters;
+    use mainstay_ids::StoreId;
 
     use super::*;
 
@@ -323,7 +324,11 @@ mod tests {
 
     fn connect() -> Arc<ConnectionState> {
         let host = Budget::new(RefusalCounters::default());
-        ConnectionState::new(host.of_store(Owner::Store(1), tracing::Span::none(), Box::new(|| 0)))
+        ConnectionState::new(host.of_store(
+            Owner::Store(StoreId(1)),
+            tracing::Span::none(),
+            Box::new(|| 0),
+        ))
     }
 
     fn of_stream(connection: &Arc<ConnectionState>, bytes: usize) -> UnreadBytes {
