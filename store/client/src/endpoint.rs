@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
-use mainstay_transport::{HostUrl, Resolver, Socket, root_cause, unix_host, unix_path};
+#[cfg(feature = "resolver")]
+use mainstay_transport::Resolver;
+use mainstay_transport::{HostUrl, Socket, root_cause, unix_host, unix_path};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint as Transport};
 use tower::service_fn;
-use url::Url;
 
 use crate::error::Error;
 use crate::tls::Tls;
@@ -57,42 +58,11 @@ impl Address {
             (false, true) => format!("https://{text}"),
             (false, false) => format!("http://{text}"),
         };
-        let url = match Url::parse(&with_scheme) {
-            Ok(url) => url,
-            // The rules of `Url` refuse some host names that members accept, such as `etcd.1`.
-            Err(error) => {
-                let url = HostUrl::parse(&with_scheme).map_err(|_| invalid(&error.to_string()))?;
-                return Ok(Address {
-                    target: Target::Host(url.host, url.port.unwrap_or(DEFAULT_PORT)),
-                    tls: url.tls,
-                });
-            }
-        };
-        let tls = match url.scheme() {
-            "https" => true,
-            "http" => false,
-            _ => return Err(invalid("its scheme is not http, https, unix or unixs")),
-        };
-        if !matches!(url.path(), "" | "/") || url.query().is_some() {
-            return Err(invalid("it has a path or a query"));
-        }
-        let host = match url.host() {
-            Some(url::Host::Ipv6(address)) => address.to_string(),
-            Some(host) => host.to_string(),
-            None => return Err(invalid("it has no host")),
-        };
-        // `Url::port` returns `None` also for the default port of the scheme (443 or 80). If the text ends with
-        // one of these ports, use it instead of `DEFAULT_PORT`.
-        let without_slash = with_scheme.trim_end_matches('/');
-        let port = match url.port() {
-            Some(port) => port,
-            None if without_slash.ends_with(":443") => 443,
-            None if without_slash.ends_with(":80") => 80,
-            None => DEFAULT_PORT,
-        };
+        let url =
+            HostUrl::parse(with_scheme.trim()).map_err(|error| invalid(&error.to_string()))?;
         Ok(Address {
-            target: Target::Host(host, port),
-            tls,
+            target: Target::Host(url.host, url.port.unwrap_or(DEFAULT_PORT)),
+            tls: url.tls,
         })
     }
 
@@ -116,6 +86,7 @@ impl std::fmt::Display for Address {
 pub(crate) struct Dialler {
     pub(crate) tls: Option<Arc<Tls>>,
     /// If `None`, the C library resolves host names.
+    #[cfg(feature = "resolver")]
     pub(crate) resolver: Option<Resolver>,
     /// The timeout for connecting, including the TLS handshake.
     pub(crate) timeout: Duration,
@@ -182,6 +153,7 @@ impl Dialler {
     }
 
     async fn dial_tcp(&self, host: &str, port: u16) -> io::Result<Socket> {
+        #[cfg(feature = "resolver")]
         if let Some(resolver) = &self.resolver {
             return resolver.connect(host, port).await.map(Socket::Tcp);
         }

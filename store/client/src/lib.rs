@@ -70,6 +70,7 @@ pub use mainstay_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 pub use mainstay_proto::mvccpb::event::EventType;
 pub use mainstay_proto::mvccpb::{Event, KeyValue};
 pub use mainstay_transport::ClientFiles as TlsFiles;
+#[cfg(feature = "resolver")]
 pub use mainstay_transport::Resolver;
 /// The version of this crate that [`controller::Metrics`] uses.
 pub use prometheus_client;

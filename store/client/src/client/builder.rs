@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mainstay_transport::{ClientFiles, Resolver};
+use mainstay_transport::ClientFiles;
+#[cfg(feature = "resolver")]
+use mainstay_transport::Resolver;
 use tonic::transport::Channel;
 
 use super::{Client, DEADLINE};
@@ -28,6 +30,7 @@ pub struct Builder {
     namespace: Vec<u8>,
     deadline: Option<Duration>,
     connect_timeout: Option<Duration>,
+    #[cfg(feature = "resolver")]
     resolver: Option<Resolver>,
     max_response_bytes: Option<usize>,
 }
@@ -116,6 +119,8 @@ impl Builder {
     }
 
     /// Resolves host names like a member does, without the C library. [`Resolver::system`] creates a resolver.
+    /// This method needs the Cargo feature `resolver`.
+    #[cfg(feature = "resolver")]
     pub fn resolver(mut self, resolver: Resolver) -> Builder {
         self.resolver = Some(resolver);
         self
@@ -197,6 +202,7 @@ impl Builder {
         };
         Ok(Dialler {
             tls,
+            #[cfg(feature = "resolver")]
             resolver: self.resolver.clone(),
             timeout: self.connect_timeout.unwrap_or(CONNECT_TIMEOUT),
         })

@@ -1,5 +1,6 @@
 //! The wire formats: etcd's v3 API, the messages between our members, and the contents of log
-//! entries. The types are generated from the .proto files of this crate.
+//! entries. The types are generated from the .proto files of this crate. After a change to one of them, run
+//! `UPDATE_GOLDEN=1 cargo test --package mainstay-proto-generator`.
 //!
 //! This crate contains no logic. `store/member/api` handles the requests, and `store/member/apply` executes the
 //! commands.
@@ -19,35 +20,35 @@ pub mod phases;
 mod secret;
 
 pub mod mvccpb {
-    tonic::include_proto!("mvccpb");
+    include!("../generated/mvccpb.rs");
 }
 
 pub mod authpb {
-    tonic::include_proto!("authpb");
+    include!("../generated/authpb.rs");
 }
 
 pub mod etcdserverpb {
-    tonic::include_proto!("etcdserverpb");
+    include!("../generated/etcdserverpb.rs");
 }
 
 pub mod v3lockpb {
-    tonic::include_proto!("v3lockpb");
+    include!("../generated/v3lockpb.rs");
 }
 
 pub mod v3electionpb {
-    tonic::include_proto!("v3electionpb");
+    include!("../generated/v3electionpb.rs");
 }
 
 /// Our own packages, nested as the generated code expects.
 pub mod mainstay {
     pub mod admin {
-        tonic::include_proto!("mainstay.admin");
+        include!("../generated/mainstay.admin.rs");
     }
     pub mod entry {
-        tonic::include_proto!("mainstay.entry");
+        include!("../generated/mainstay.entry.rs");
     }
     pub mod peer {
-        tonic::include_proto!("mainstay.peer");
+        include!("../generated/mainstay.peer.rs");
     }
 }
 
@@ -62,4 +63,4 @@ pub use mainstay::peer;
 pub const WITHOUT_QUORUM_HEADER: &str = "mainstay-without-quorum";
 
 /// Encoded `FileDescriptorSet` of all packages, for gRPC reflection.
-pub const FILE_DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+pub const FILE_DESCRIPTORS: &[u8] = include_bytes!("../generated/descriptors.bin");

@@ -4,8 +4,8 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use aws_lc_rs::digest::{SHA256, digest};
 use rustls::pki_types::CertificateDer;
-use sha2::{Digest, Sha256};
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
@@ -132,7 +132,7 @@ impl Certificate {
             Ok(seconds) => UNIX_EPOCH.checked_add(Duration::from_secs(seconds))?,
             Err(_) => UNIX_EPOCH,
         };
-        let digest = Sha256::digest(der);
+        let digest = digest(&SHA256, der);
         Some(Certificate {
             common_name,
             dns_names,

@@ -5,17 +5,18 @@ use std::sync::Arc;
 
 use rustls::ClientConfig;
 use rustls::crypto::aws_lc_rs;
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use crate::allowed_names::AllowedNames;
 use crate::certificate::Certificate;
-use crate::connect::perform_handshake;
 use crate::error::{Error, HandshakeError};
+use crate::handshake_limiter::HANDSHAKE_TIMEOUT;
 use crate::server_verifier::ServerVerifier;
-use crate::tls::certified_key;
-use crate::tls_files::{self, CertAndKey};
+use crate::tls_files::{self, CertAndKey, certified_key};
 use crate::trust_store::TrustStore;
 
 /// The flags `--cacert`, `--cert`, `--key` and `--insecure-skip-tls-verify`, as in etcdctl.
@@ -108,4 +109,27 @@ fn trusted_cas(bundle: Option<&Path>) -> Result<Vec<CertificateDer<'static>>, Er
             Ok(system)
         }
     }
+}
+
+/// Runs the handshake with a timeout. Also returns the parsed host name.
+pub(crate) async fn perform_handshake<S>(
+    config: Arc<ClientConfig>,
+    stream: S,
+    host: &str,
+) -> Result<(TlsStream<S>, ServerName<'static>), HandshakeError>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let name = server_name(host)?;
+    let handshake = TlsConnector::from(config).connect(name.clone(), stream);
+    match timeout(HANDSHAKE_TIMEOUT, handshake).await {
+        Ok(Ok(stream)) => Ok((stream, name)),
+        Ok(Err(error)) => Err(HandshakeError::from_io(&error)),
+        Err(_) => Err(HandshakeError::Timeout),
+    }
+}
+
+pub(crate) fn server_name(host: &str) -> Result<ServerName<'static>, HandshakeError> {
+    ServerName::try_from(host.to_owned())
+        .map_err(|_| HandshakeError::Other(format!("{host:?} is not a host name")))
 }

@@ -3,16 +3,14 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use rustls::pki_types::{ServerName, UnixTime};
+use rustls::pki_types::UnixTime;
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConnection};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use crate::certificate_monitor::{CertificateMonitor, peer_chain};
+use crate::client::{perform_handshake, server_name};
 use crate::error::HandshakeError;
-use crate::handshake_limiter::HANDSHAKE_TIMEOUT;
 use crate::tls::Tls;
 use crate::verified_stream::VerifiedStream;
 
@@ -79,27 +77,4 @@ impl Tls {
                 })
             })
     }
-}
-
-/// Runs the handshake with a timeout. Also returns the parsed host name.
-pub(crate) async fn perform_handshake<S>(
-    config: Arc<ClientConfig>,
-    stream: S,
-    host: &str,
-) -> Result<(TlsStream<S>, ServerName<'static>), HandshakeError>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
-    let name = server_name(host)?;
-    let handshake = TlsConnector::from(config).connect(name.clone(), stream);
-    match timeout(HANDSHAKE_TIMEOUT, handshake).await {
-        Ok(Ok(stream)) => Ok((stream, name)),
-        Ok(Err(error)) => Err(HandshakeError::from_io(&error)),
-        Err(_) => Err(HandshakeError::Timeout),
-    }
-}
-
-fn server_name(host: &str) -> Result<ServerName<'static>, HandshakeError> {
-    ServerName::try_from(host.to_owned())
-        .map_err(|_| HandshakeError::Other(format!("{host:?} is not a host name")))
 }

@@ -9,19 +9,18 @@ use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, Error as TlsError, InconsistentKeys, ServerConfig};
+use rustls::{ClientConfig, ServerConfig};
 use tokio::sync::watch;
 
 use crate::allowed_names::AllowedNames;
-use crate::certificate::{Certificate, CertificateRole, LoadedCertificate, public_key_of};
+use crate::certificate::{Certificate, CertificateRole, LoadedCertificate};
 use crate::client_verifier;
 use crate::error::{Error, HandshakeError};
 use crate::handshake_limiter::HandshakeLimiter;
 use crate::policy::TlsPolicy;
 use crate::resolver::Resolver;
 use crate::server_verifier::ServerVerifier;
-use crate::tls_files::{CertAndKey, FileContents, MemberTlsFiles};
+use crate::tls_files::{CertAndKey, FileContents, MemberTlsFiles, certified_key};
 use crate::trust_store::TrustStore;
 use crate::workers::Workers;
 
@@ -62,7 +61,7 @@ pub(crate) struct Inner {
 
 /// The configuration built from the files when they were last read successfully.
 pub(crate) struct LoadedConfig {
-    pub digest: [u8; 32],
+    pub digest: Vec<u8>,
     /// The next time at which a trusted CA expires or becomes valid. Then the configuration must be
     /// built again.
     pub rebuild_at: Option<SystemTime>,
@@ -225,7 +224,7 @@ impl LoadedConfig {
             None => None,
         };
         Ok(LoadedConfig {
-            digest: contents.digest,
+            digest: contents.digest.clone(),
             rebuild_at: trust.and_then(|trust| trust.next_change(SystemTime::now())),
             server: Arc::new(server),
             client,
@@ -256,27 +255,6 @@ fn client_config(
     config.alpn_protocols.clone_from(&policy.alpn);
     config.resumption = Resumption::disabled();
     Ok(config)
-}
-
-/// Loads a certificate with its key. Fails if they do not match, so that the error appears when the
-/// files are loaded and not at the first handshake.
-pub(crate) fn certified_key(
-    pair: &CertAndKey,
-    provider: &CryptoProvider,
-) -> Result<Arc<SingleCertAndKey>, Error> {
-    let mismatch = |error: &TlsError| Error::KeyMismatch {
-        cert: pair.cert_path.clone(),
-        key: pair.key_path.clone(),
-        reason: error.to_string(),
-    };
-    let key = provider.key_provider.load_private_key(pair.key.clone_key());
-    let key = key.map_err(|error| mismatch(&error))?;
-    let expected_key = pair.chain.first().and_then(|der| public_key_of(der));
-    if key.public_key().map(|public| public.to_vec()) != expected_key {
-        return Err(mismatch(&InconsistentKeys::KeyMismatch.into()));
-    }
-    let certified = CertifiedKey::new(pair.chain.clone(), key);
-    Ok(Arc::new(SingleCertAndKey::from(certified)))
 }
 
 fn list_certificates(contents: &FileContents) -> Vec<LoadedCertificate> {

@@ -3,11 +3,16 @@
 use std::fmt;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use aws_lc_rs::digest::{Context, SHA256};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::{PemObject, SectionKind};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
-use sha2::{Digest, Sha256};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{Error as TlsError, InconsistentKeys};
 
+use crate::certificate::public_key_of;
 use crate::error::{Error, unsupported};
 
 /// Largest accepted file in bytes. A larger one is certainly the wrong file.
@@ -46,7 +51,7 @@ pub(crate) struct FileContents {
     pub trusted: Option<Vec<CertificateDer<'static>>>,
     pub crls: Vec<CertificateRevocationListDer<'static>>,
     /// SHA-256 over the contents of all files. Unlike modification times, it detects every change.
-    pub digest: [u8; 32],
+    pub digest: Vec<u8>,
 }
 
 impl CertAndKey {
@@ -71,10 +76,10 @@ impl fmt::Debug for FileContents {
 
 impl FileContents {
     pub fn read(files: &MemberTlsFiles) -> Result<FileContents, Error> {
-        let mut digest = Sha256::new();
+        let mut digest = Context::new(&SHA256);
         let mut read_file = |path: &Path| -> Result<Vec<u8>, Error> {
             let bytes = read(path)?;
-            digest.update(bytes.len().to_le_bytes());
+            digest.update(&bytes.len().to_le_bytes());
             digest.update(&bytes);
             Ok(bytes)
         };
@@ -96,9 +101,30 @@ impl FileContents {
             dialling,
             trusted,
             crls,
-            digest: digest.finalize().into(),
+            digest: digest.finish().as_ref().to_vec(),
         })
     }
+}
+
+/// Loads a certificate with its key. Fails if they do not match, so that the error appears when the
+/// files are loaded and not at the first handshake.
+pub(crate) fn certified_key(
+    pair: &CertAndKey,
+    provider: &CryptoProvider,
+) -> Result<Arc<SingleCertAndKey>, Error> {
+    let mismatch = |error: &TlsError| Error::KeyMismatch {
+        cert: pair.cert_path.clone(),
+        key: pair.key_path.clone(),
+        reason: error.to_string(),
+    };
+    let key = provider.key_provider.load_private_key(pair.key.clone_key());
+    let key = key.map_err(|error| mismatch(&error))?;
+    let expected_key = pair.chain.first().and_then(|der| public_key_of(der));
+    if key.public_key().map(|public| public.to_vec()) != expected_key {
+        return Err(mismatch(&InconsistentKeys::KeyMismatch.into()));
+    }
+    let certified = CertifiedKey::new(pair.chain.clone(), key);
+    Ok(Arc::new(SingleCertAndKey::from(certified)))
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, Error> {

@@ -86,7 +86,12 @@ fn only_api_wire_and_client_use_grpc_codes_and_error_texts() -> Result<()> {
         &words,
         why,
         &["store", "operator"],
-        &["store/member/api", "store/member/wire", "store/client"],
+        &[
+            "store/member/api",
+            "store/member/wire",
+            "store/client",
+            "store/common/proto/generated",
+        ],
     )
 }
 

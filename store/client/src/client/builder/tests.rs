@@ -88,7 +88,6 @@ async fn the_connect_timeout_ends_a_handshake_without_response() {
     let builder = Client::builder()
         .endpoint(silent.local_addr().unwrap().to_string())
         .tls(files)
-        .resolver(Resolver::system().unwrap())
         .connect_timeout(Duration::from_millis(10));
     let error = builder.connect_to_first().await.unwrap_err().to_string();
     assert!(error.ends_with("the connection took too long"), "{error}");

@@ -1,6 +1,8 @@
 //! Generates the Rust types from our .proto files, without protoc.
 
-/// Messages with a password, its hash or a token. `src/secret.rs` implements `Debug` for them.
+const PROTO_FOLDER: &str = "../../store/common/proto/proto";
+
+/// Messages with a password, its hash or a token. `store/common/proto/src/secret.rs` implements `Debug` for them.
 const SECRET_MESSAGES: [&str; 7] = [
     "etcdserverpb.AuthenticateRequest",
     "etcdserverpb.AuthenticateResponse",
@@ -21,13 +23,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "v3electionpb/election.proto",
         "v3lockpb/lock.proto",
     ];
-    let descriptors = protox::compile(files, ["proto"])?;
+    let descriptors = protox::compile(files, [PROTO_FOLDER])?;
     let out = std::path::PathBuf::from(std::env::var("OUT_DIR")?);
     std::fs::write(out.join("descriptors.bin"), {
         use protox::prost::Message;
         descriptors.encode_to_vec()
     })?;
-    println!("cargo:rerun-if-changed=proto");
+    println!("cargo:rerun-if-changed={PROTO_FOLDER}");
     tonic_prost_build::configure()
         .bytes(".")
         .skip_debug(SECRET_MESSAGES)
