@@ -189,6 +189,10 @@ impl Calls {
         &self.endpoints
     }
 
+    pub(crate) fn user_name(&self) -> Option<&str> {
+        self.tokens.user_name()
+    }
+
     pub(crate) fn members(&self) -> usize {
         self.channels.len()
     }

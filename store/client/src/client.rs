@@ -175,6 +175,39 @@ impl Client {
         &self.calls
     }
 
+    /// Whether one client is a clone of the other, so that both have the same cluster and the same user.
+    pub(crate) fn shares_connections(&self, other: &Client) -> bool {
+        Arc::ptr_eq(&self.calls, &other.calls)
+    }
+
+    /// Whether a key means the same to both clients.
+    pub(crate) fn shares_keys(&self, other: &Client) -> bool {
+        self.shares_connections(other) && self.namespace == other.namespace
+    }
+
+    /// If a member has denied the permission, adds the user and the keys to the error. `access` is a phrase such as "read 'jobs/'".
+    pub(crate) fn explain_denial(
+        &self,
+        mut error: Error,
+        access: impl FnOnce() -> String,
+    ) -> Error {
+        if let Error::Refused {
+            code: tonic::Code::PermissionDenied,
+            message,
+            ..
+        } = &mut error
+        {
+            let user = self
+                .calls
+                .user_name()
+                .map_or("the certificate's user".to_owned(), |name| {
+                    format!("the user {name:?}")
+                });
+            *message = format!("{message}: {user} needs the permission to {}", access());
+        }
+        error
+    }
+
     pub(crate) fn namespace(&self) -> &Namespace {
         &self.namespace
     }

@@ -24,10 +24,11 @@ use mainstay_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::error::Error;
-use crate::fence::{Fence, key_deleted};
+use crate::fence::{Fence, KEY_LOST};
 use crate::kv::{Compare, Get, Op};
 use crate::lease::Lease;
 use crate::outage::Outage;
+use crate::reflector::Change;
 use crate::watch::WatchUpdate;
 
 pub use election::{Election, Leader, Leadership, Observer};
@@ -35,6 +36,7 @@ pub use lock::Lock;
 
 const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(1);
+const RELEASED: &str = "its owner has given up the key";
 
 /// The key of one contender. Dropping a `Contender` deletes the key if a member can be reached; otherwise
 /// the key is deleted when the lease ends. That deletion can arrive after the next call with the same lease has adopted the key.
@@ -51,6 +53,7 @@ pub(crate) struct Contender {
     written_at: AtomicI64,
     lease: i64,
     deleted: AtomicBool,
+    fence: Arc<Fence>,
 }
 
 impl Contender {
@@ -89,6 +92,7 @@ impl Contender {
         };
         Ok(Contender {
             client: client.clone(),
+            fence: Fence::new(client, &key, revision, Some(&prefix), lease),
             prefix,
             key,
             revision,
@@ -106,28 +110,43 @@ impl Contender {
     }
 
     fn fenced_client(&self) -> Client {
-        let compare =
-            Compare::created_at(&self.key, self.revision).message(self.client.namespace());
-        let mut client = self.client.clone();
-        client.fence = Some(Arc::new(Fence {
-            compare,
-            lease: self.lease,
-        }));
-        client
+        self.client.with_fence(&self.fence)
     }
 
-    /// Waits until the key or its lease is lost.
+    /// Waits until the fence ends or the lease is lost.
     async fn lost(&self, lease: &Lease) -> Error {
-        let mut key = self.client.reflect_key(&self.key);
+        while_held(lease, self.fence.ended())
+            .await
+            .unwrap_or_else(|lost| lost)
+    }
+
+    /// Ends the fence when the key is deleted, or when a restore has brought back an older key.
+    fn watch_key(&self) -> impl Future<Output = Error> + use<> {
+        let mut reflector = self.client.reflect_key(&self.key);
         let mut outage = Outage::new("watch", &self.key);
-        loop {
-            match while_held(lease, key.next()).await {
-                Err(lost) => return lost,
-                Ok(Err(error)) => outage.fail(error),
-                Ok(Ok(_)) => match key.cache().get(&self.key) {
-                    Some(kv) if kv.create_revision == self.revision => outage.end(),
-                    _ => return key_deleted(self.lease),
-                },
+        let (key, revision) = (self.key.clone(), self.revision);
+        let (fence, previous) = (self.fence.clone(), self.previous());
+        async move {
+            loop {
+                let has_older = match reflector.next().await {
+                    // After a restore, the reflector lists again.
+                    Ok(Change::Synced { .. }) if reflector.list_count() > 1 => {
+                        previous.clone().await.map(|found| found.first().is_some())
+                    }
+                    other => other.map(|_| false),
+                };
+                let exists = reflector
+                    .cache()
+                    .get(&key)
+                    .is_some_and(|kv| kv.create_revision == revision);
+                match has_older {
+                    Ok(false) if exists => outage.end(),
+                    Ok(_) => return fence.end(KEY_LOST),
+                    Err(error) => {
+                        outage.fail(error);
+                        reflector.list_again();
+                    }
+                }
             }
         }
     }
@@ -159,12 +178,13 @@ impl Contender {
         let found = while_held(lease, self.client.get(&self.key)).await??;
         match found.first() {
             Some(kv) if kv.create_revision == self.revision => Ok(()),
-            _ => Err(key_deleted(self.lease)),
+            _ => Err(self.fence.end(KEY_LOST)),
         }
     }
 
     /// Deletes the key, so that the next contender can continue.
     pub(crate) async fn leave(self) -> Result<(), Error> {
+        self.fence.end(RELEASED);
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
         let mut outage = Outage::new("delete", &self.key);
         let mut seen_at = self.written_at.load(Ordering::Relaxed);
@@ -207,6 +227,7 @@ impl Contender {
 
 impl Drop for Contender {
     fn drop(&mut self) {
+        self.fence.end(RELEASED);
         if self.deleted.load(Ordering::Relaxed) {
             return;
         }

@@ -6,17 +6,30 @@
 //! reconciled. The reconcile function does not learn which event triggered it: it must work from the
 //! state of the object alone.
 //!
+//! A [`Controller`] reconciles one kind. A [`Manager`] runs several as one service, with shared [caches](Objects) and [indexes](Index).
+//!
 //! ```no_run
 #![doc = include_str!("../examples/replicas.rs")]
 //! ```
 
+mod changes;
+mod collector;
+mod health;
+#[cfg(feature = "http")]
+mod http;
+mod index;
 mod leader_election;
+mod manager;
 mod metrics;
 mod objects;
 mod queue;
+mod reconciler;
+mod reports;
+mod run;
 mod runner;
-mod signals;
+pub(crate) mod signals;
 mod source;
+mod sweep;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -25,22 +38,24 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
 use mainstay_proto::mvccpb::KeyValue;
-use tracing::Instrument;
 
 use crate::error::Error;
 use crate::reflector::Reflector;
-use crate::resource::{KeyRole, Object, Resource, Resources, own_writes};
+use crate::reflector::shared::{Counted, SharedReflector};
+use crate::resource::{Object, Resource, Resources};
+use changes::Predicate;
+pub use changes::{Changes, ObjectChange};
+pub use health::Health;
+pub use index::Index;
 pub use leader_election::LeaderElection;
+pub use manager::Manager;
 pub use metrics::{Metrics, NotReady};
 pub use objects::Objects;
 pub use queue::{Limits, Next, Queue};
+use reports::Chore;
+use run::AfterLoss;
 use runner::Runner;
-use source::{SourceMessage, Sources};
-
-/// The default of [`Controller::concurrency`].
-const CONCURRENCY: usize = 8;
-/// How long a controller waits for running reconciles at shutdown.
-const GRACE: Duration = Duration::from_secs(30);
+use source::{Messages, Source, SourceMessage};
 
 /// When to reconcile an object again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,70 +68,116 @@ pub enum Action {
     BackOff,
 }
 
+/// The usual error policy: retry each failed reconcile after a back-off.
+pub fn back_off<R: Resource, E, X>(
+    _object: Arc<Object<R>>,
+    _error: &E,
+    _context: Arc<X>,
+) -> Action {
+    Action::BackOff
+}
+
 /// Runs a reconcile function for the objects of one kind.
+///
+/// The controllers of a process share one watch and one cache for each kind or prefix, if they use clones of one client.
 #[must_use]
 pub struct Controller<R: Resource> {
+    name: String,
     resources: Resources<R>,
     objects: Objects<R>,
-    sources: Sources,
-    limits: Limits,
-    concurrency: usize,
-    debounce: Duration,
-    metrics: Metrics,
+    /// The local copies that a reconcile may read.
+    copies: Vec<Arc<SharedReflector>>,
+    sources: Vec<Source>,
+    outside: Vec<Messages>,
+    chores: Vec<Chore>,
+    filters: Vec<Predicate<ObjectChange<R>>>,
+    selectors: Vec<Predicate<Object<R>>>,
+    on_status: bool,
+    timeout: Option<Duration>,
+    runner: Runner,
     stop: BoxFuture<'static, ()>,
     leader_election: Option<LeaderElection>,
+    _reconciles_kind: Counted,
+}
+
+/// Adds `copy` unless the list has it, and returns it.
+fn add_copy(
+    copies: &mut Vec<Arc<SharedReflector>>,
+    copy: Arc<SharedReflector>,
+) -> Arc<SharedReflector> {
+    if !copies.iter().any(|known| Arc::ptr_eq(known, &copy)) {
+        copies.push(copy.clone());
+    }
+    copy
 }
 
 impl<R: Resource> Controller<R> {
-    /// Reconciles an object when its spec or its finalizers change, but not when its status changes.
+    /// Reconciles each object at the start, and again when its spec or its finalizers change, but not when its status changes.
+    /// It also reconciles each object after it has missed events of any watched key.
     pub fn new(resources: Resources<R>) -> Controller<R> {
-        let reflector = resources.reflect();
-        let objects = Objects::new(reflector.cache(), resources.key_layout().clone());
+        let copy = resources.reflect().share();
         Controller {
-            sources: Sources::new(reflector, resources.key_layout().clone()),
+            name: R::KIND.to_owned(),
+            objects: Objects::of(copy.cache.clone()),
+            _reconciles_kind: copy.reconcilers.add(),
+            chores: vec![collector::for_kind(&resources, copy.clone())],
+            copies: vec![copy],
             resources,
-            objects,
-            limits: Limits::default(),
-            concurrency: CONCURRENCY,
-            debounce: Duration::ZERO,
-            metrics: Metrics::default(),
+            sources: Vec::new(),
+            outside: Vec::new(),
+            filters: Vec::new(),
+            selectors: Vec::new(),
+            on_status: false,
+            timeout: None,
+            runner: Runner::default(),
             stop: Box::pin(std::future::pending()),
             leader_election: None,
         }
     }
 
-    /// The local copy of the objects. Any task can read it. It stays empty while this replica waits for the leadership; for a copy
-    /// on each replica, use [`Resources::reflect`].
+    /// The name in the metrics of a [`Manager`]. The default is the kind.
+    pub fn name(mut self, name: impl Into<String>) -> Controller<R> {
+        self.name = name.into();
+        self
+    }
+
+    /// The cache of the objects. Any task can read it. Without a [`Manager`], it stays empty while this replica waits for the leadership.
     pub fn objects(&self) -> Objects<R> {
         self.objects.clone()
     }
 
     /// Also watches `children`, objects of another kind. When a child changes, the controller calls the function
     /// `owner` with the child. The function returns the name of the object to reconcile. If a child gets another owner, both
-    /// owners are reconciled. Children are not deleted with their owner: do that in a finalizer.
+    /// owners are reconciled.
+    ///
+    /// The controller deletes a child after its owner only if the child was made by [`Resources::create_owned`]. For such children,
+    /// the function is [`Object::owner_name`].
     pub fn owns<C: Resource>(
-        self,
+        mut self,
         children: &Resources<C>,
         owner: impl Fn(&Object<C>) -> Option<String> + Send + Sync + 'static,
     ) -> Controller<R> {
-        let reflector = children.reflect();
-        let child_objects = Objects::<C>::new(reflector.cache(), children.key_layout().clone());
-        let layout = children.key_layout().clone();
-        self.watches(reflector, move |kv| {
-            let Some((_, name)) = layout.parse(&kv.key) else {
-                return Vec::new();
-            };
-            // `kv` can be an old value: the child may have been deleted, or it may have another owner now.
-            let versions = [
-                child_objects.get(name),
-                child_objects.decode_single_key(name, kv),
-            ];
-            versions
-                .iter()
-                .flatten()
-                .filter_map(|child| owner(child))
-                .collect()
-        })
+        self.chores
+            .push(collector::for_kind(children, children.reflect().share()));
+        self.watches_objects(children, owner)
+    }
+
+    /// Also watches objects of another kind: `&resources`, or `resources.changes().filter(…)`. When one of them changes, the controller
+    /// calls the function `triggers` once for the old version and once for the new one. The function returns the names of the objects to
+    /// reconcile, such as [`Index::names`].
+    pub fn watches_objects<C: Resource, I: IntoIterator<Item = String>>(
+        mut self,
+        changes: impl Into<Changes<C>>,
+        triggers: impl Fn(&Object<C>) -> I + Send + Sync + 'static,
+    ) -> Controller<R> {
+        let Changes { resources, filters } = changes.into();
+        let copy = add_copy(&mut self.copies, resources.reflect().share());
+        let objects = Objects::of(copy.cache.clone());
+        self.sources
+            .push(source::of_objects(objects.clone(), filters, triggers));
+        self.chores
+            .push(reports::for_watched_kind(resources, objects, copy));
+        self
     }
 
     /// Also watches other keys. When a key changes, the controller calls the function `triggers` once for the
@@ -126,7 +187,8 @@ impl<R: Resource> Controller<R> {
         keys: Reflector,
         triggers: impl Fn(&KeyValue) -> Vec<String> + Send + Sync + 'static,
     ) -> Controller<R> {
-        self.sources.add(Arc::new(triggers), keys);
+        let copy = add_copy(&mut self.copies, keys.share());
+        self.sources.push(source::of_keys(copy, triggers));
         self
     }
 
@@ -136,52 +198,72 @@ impl<R: Resource> Controller<R> {
         mut self,
         names: impl Stream<Item = String> + Send + 'static,
     ) -> Controller<R> {
-        self.sources
-            .outside
+        self.outside
             .push(names.map(|name| SourceMessage::Names(vec![name])).boxed());
         self
     }
 
     /// Like [`Controller::reconcile_on`], but each item triggers all objects.
     pub fn reconcile_all_on(mut self, triggers: impl Stream + Send + 'static) -> Controller<R> {
-        let objects = self.objects();
-        self.sources.outside.push(
-            triggers
-                .map(move |_| SourceMessage::Names(Vec::from_iter(objects.names())))
-                .boxed(),
-        );
+        self.outside
+            .push(triggers.map(|_| SourceMessage::All).boxed());
+        self
+    }
+
+    /// Ignores the changes of the controller's own objects for which `keep` is false, such as `|change| change.changes(|site| site.spec.port)`.
+    /// The controller still reconciles each object at its start, and each object that is being deleted.
+    pub fn filter(
+        mut self,
+        keep: impl Fn(&ObjectChange<R>) -> bool + Send + Sync + 'static,
+    ) -> Controller<R> {
+        self.filters.push(Box::new(keep));
+        self
+    }
+
+    /// Reconciles only the objects for which `select` is true, whatever has triggered them. Use it to divide objects among processes.
+    pub fn only(
+        mut self,
+        select: impl Fn(&Object<R>) -> bool + Send + Sync + 'static,
+    ) -> Controller<R> {
+        self.selectors.push(Box::new(select));
         self
     }
 
     /// Waits this long after a trigger, so that the triggers within that time cause one reconcile.
     pub fn debounce(mut self, wait: Duration) -> Controller<R> {
-        self.debounce = wait;
+        self.runner.debounce = wait;
         self
     }
 
     /// Also reconciles an object when its status changes. By default status changes are ignored, because
     /// the controller itself writes them.
     pub fn reconcile_on_status(mut self) -> Controller<R> {
-        self.sources
-            .trigger_on([KeyRole::Spec, KeyRole::Finalizers, KeyRole::Status]);
+        self.on_status = true;
         self
     }
 
     /// Sets the back-off and the rate limit.
     pub fn limits(mut self, limits: Limits) -> Controller<R> {
-        self.limits = limits;
+        self.runner.limits = limits;
         self
     }
 
     /// How many objects are reconciled in parallel. The default is 8.
     pub fn concurrency(mut self, objects: usize) -> Controller<R> {
-        self.concurrency = objects.max(1);
+        self.runner.concurrency = objects.max(1);
+        self
+    }
+
+    /// Cancels a reconcile after this time, and retries it after a back-off. By default, a reconcile may take any time. After each
+    /// minute it causes a warning, and the metric `longest_running_seconds` shows its age.
+    pub fn timeout(mut self, limit: Duration) -> Controller<R> {
+        self.timeout = Some(limit);
         self
     }
 
     /// Where the controller reports its metrics and its readiness.
     pub fn metrics(mut self, metrics: Metrics) -> Controller<R> {
-        self.metrics = metrics;
+        self.runner.metrics = metrics;
         self
     }
 
@@ -203,11 +285,15 @@ impl<R: Resource> Controller<R> {
         self
     }
 
-    /// Runs until shutdown. If `reconcile` fails, `error_policy` decides when to retry. A panic in either ends the controller.
+    /// Runs until shutdown. If `reconcile` fails, `error_policy` decides when to retry. After a panic in either, the
+    /// object is retried after a back-off.
+    ///
+    /// If a spec cannot be decoded, the controller writes the error into the status key, and reconciles the object with its
+    /// [last good spec](Object::spec_error).
     ///
     /// # Errors
     /// [`Error::Refused`] if the user has no permission to read the watched keys. With leader election,
-    /// [`Error::LeaseLost`] if this replica loses the leadership: exit, or run a new controller. During other outages it retries,
+    /// [`Error::LeaseLost`] if this replica loses the leadership: exit, or use a [`Manager`]. During other outages it retries,
     /// and is [not ready](Metrics::readiness).
     pub async fn run<X, F, E>(
         self,
@@ -220,66 +306,7 @@ impl<R: Resource> Controller<R> {
         F: Future<Output = Result<Action, E>> + Send,
         E: std::fmt::Display + Send,
     {
-        let (objects, metrics) = (self.objects, self.metrics);
-        let resources = self.resources;
-        let reconcile_by_name = |name: String| {
-            let object = objects.lookup(&name);
-            let (context, metrics, resources) =
-                (context.clone(), metrics.clone(), resources.clone());
-            let (reconcile, error_policy) = (&reconcile, &error_policy);
-            let cache = &objects.cache;
-            async move {
-                match object {
-                    objects::Lookup::Found(object) => {
-                        let started = std::time::Instant::now();
-                        let span = tracing::info_span!(
-                            "reconcile",
-                            kind = R::KIND,
-                            name,
-                            generation = object.generation
-                        );
-                        let future = reconcile(object.clone(), context.clone());
-                        let result =
-                            own_writes::settle(&resources, cache, future.instrument(span)).await;
-                        metrics.record_reconcile(started.elapsed(), result.is_ok());
-                        match result {
-                            Ok(action) => action,
-                            Err(error) => {
-                                tracing::warn!(kind = R::KIND, name, %error, "reconcile failed");
-                                error_policy(object, &error, context)
-                            }
-                        }
-                    }
-                    objects::Lookup::OrphanedStatus(revision) => {
-                        match resources.delete_orphaned_status(&name, revision).await {
-                            Ok(()) => Action::AwaitChange,
-                            Err(error) => {
-                                tracing::warn!(kind = R::KIND, name, %error, "cannot delete the status of a deleted object");
-                                Action::BackOff
-                            }
-                        }
-                    }
-                    objects::Lookup::Missing => Action::AwaitChange,
-                    objects::Lookup::Unreadable(error) => {
-                        tracing::warn!(kind = R::KIND, name, %error, "object cannot be read");
-                        metrics.record_unreadable();
-                        Action::AwaitChange
-                    }
-                }
-            }
-        };
-        let runner = Runner {
-            triggers: self.sources,
-            queue: Queue::new(self.limits),
-            concurrency: self.concurrency,
-            debounce: self.debounce,
-            grace: GRACE,
-            metrics: &metrics,
-            reconcile: reconcile_by_name,
-        };
-        match self.leader_election {
-            None => runner.run(self.stop).await,
-            Some(election) => leader_election::run(election, runner, self.stop).await,
-        }
+        self.run_with(reconcile, error_policy, context, AfterLoss::Return)
+            .await
     }
 }

@@ -50,7 +50,7 @@ pub enum Error {
         revision: i64,
     },
     /// The lease has ended, or may have ended because it was not renewed in time. A lock or an election also
-    /// returns this error if its key was deleted.
+    /// returns this error if its key was deleted, or if a restore has brought back an earlier owner.
     #[error("lease {id:016x} is lost: {reason}")]
     LeaseLost { id: i64, reason: String },
     /// The response does not follow the etcd API.
@@ -105,6 +105,41 @@ impl Error {
     /// True if the server does not have this call: etcd lacks the calls of Mainstay.
     pub fn is_unimplemented(&self) -> bool {
         self.code() == Some(Code::Unimplemented)
+    }
+
+    /// A copy for each of several controllers, of an error that has ended their shared watch or election.
+    pub(crate) fn duplicate(&self) -> Error {
+        match self {
+            Error::Refused {
+                call,
+                code,
+                message,
+            } => Error::Refused {
+                call,
+                code: *code,
+                message: message.clone(),
+            },
+            Error::Malformed { call, reason } => Error::Malformed {
+                call,
+                reason: reason.clone(),
+            },
+            other => Error::Unreachable {
+                call: "Watch",
+                reason: other.to_string(),
+            },
+        }
+    }
+
+    /// Whether a retry would fail in the same way. A lease that is not found has expired, and a retry takes a new one.
+    /// A member that is full or busy can recover.
+    pub(crate) fn is_lasting(&self) -> bool {
+        let is_refusal = matches!(
+            self,
+            Error::Refused { .. } | Error::Tls(_) | Error::Malformed { .. } | Error::Value { .. }
+        );
+        is_refusal
+            && !self.is_unavailable()
+            && !matches!(self.code(), Some(Code::NotFound | Code::ResourceExhausted))
     }
 
     /// The gRPC code, if a member rejected the call.

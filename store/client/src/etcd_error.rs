@@ -18,6 +18,8 @@ pub enum EtcdError {
     LearnerNotReady,
     /// The lease has expired, was revoked, or has never existed.
     LeaseNotFound,
+    /// A put that keeps the value or the lease has found no key.
+    KeyNotFound,
     /// The member to promote is a voter.
     MemberNotLearner,
     /// The cluster has no member with this ID.
@@ -51,6 +53,7 @@ const TEXTS: &[(&str, EtcdError)] = &[
         "etcdserver: can only promote a learner member which is in sync with leader",
         EtcdError::LearnerNotReady,
     ),
+    ("etcdserver: key not found", EtcdError::KeyNotFound),
     ("requested lease not found", EtcdError::LeaseNotFound),
     (
         "etcdserver: can only promote a learner member",

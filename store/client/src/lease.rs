@@ -10,6 +10,7 @@
 //! ```
 
 mod calls;
+mod tenure;
 
 use std::time::Duration;
 
@@ -30,6 +31,7 @@ use crate::error::Error;
 use crate::error_class::ErrorClass;
 
 pub use calls::LeaseInfo;
+pub(crate) use tenure::Tenure;
 
 /// Back-off between attempts to renew when no member responds.
 const RETRY_FIRST: Duration = Duration::from_millis(50);
@@ -38,15 +40,16 @@ const RETRY_MAX: Duration = Duration::from_secs(1);
 const RENEWALS_PER_TTL: u32 = 3;
 /// A member gets at least this long for the first renewal of a stream.
 const ATTEMPT_MIN: Duration = Duration::from_millis(300);
+/// How long a process tries to revoke its lease at shutdown.
+const GIVE_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A lease that a background task renews. If the handle is dropped, the renewal stops and the lease
 /// expires. [`Lease::revoke`] ends it immediately.
 #[derive(Debug)]
 pub struct Lease {
     client: Client,
-    id: i64,
     ttl: Duration,
-    loss_reason: watch::Receiver<Option<String>>,
+    tenure: Tenure,
     renewal_task: JoinHandle<()>,
 }
 
@@ -95,7 +98,7 @@ impl Lease {
             client: client.clone(),
             id,
             ttl,
-            safe_until,
+            safe_until: safe_until.clone(),
             last_failure: "no member responds".to_owned(),
         };
         let renewal_task = tokio::spawn(async move {
@@ -107,15 +110,22 @@ impl Lease {
         });
         Lease {
             client: client.clone(),
-            id,
             ttl,
-            loss_reason,
+            tenure: Tenure {
+                id,
+                safe_until,
+                loss_reason,
+            },
             renewal_task,
         }
     }
 
     pub fn id(&self) -> i64 {
-        self.id
+        self.tenure.id
+    }
+
+    pub(crate) fn tenure(&self) -> Tenure {
+        self.tenure.clone()
     }
 
     /// The time to live that the cluster has granted.
@@ -125,26 +135,36 @@ impl Lease {
 
     /// False if the lease is lost or may be lost.
     pub fn is_held(&self) -> bool {
-        self.loss_reason.borrow().is_none()
+        self.tenure.loss().is_none()
     }
 
     /// Waits until the lease is lost and returns the reason.
     pub async fn lost(&self) -> Error {
-        let mut loss_reason = self.loss_reason.clone();
-        let reason = match loss_reason.wait_for(Option::is_some).await {
-            Ok(reason) => reason.clone().unwrap_or_default(),
-            Err(_) => "the renewal has stopped".to_owned(),
-        };
         Error::LeaseLost {
-            id: self.id,
-            reason,
+            id: self.id(),
+            reason: self.tenure.lost().await,
         }
     }
 
     /// Ends the lease and deletes its keys.
     pub async fn revoke(self) -> Result<(), Error> {
         self.renewal_task.abort();
-        revoke(&self.client, self.id).await
+        self.tenure.safe_until.send_replace(Instant::now());
+        revoke(&self.client, self.id()).await
+    }
+}
+
+impl Client {
+    /// Revokes a lease at shutdown, so that other processes need not wait for its TTL.
+    pub(crate) async fn give_up_lease(&self, id: i64) {
+        if let Err(error) = self
+            .clone()
+            .with_deadline(GIVE_UP_TIMEOUT)
+            .revoke_lease(id)
+            .await
+        {
+            tracing::warn!(%error, "cannot revoke a lease; its keys stay until it expires");
+        }
     }
 }
 

@@ -30,9 +30,13 @@
 //! - [`stores`]: many separate stores in one cluster.
 //! - [`concurrency`]: locks and elections, with the same keys as `etcdctl lock` and `etcdctl elect`.
 //! - [`reflector`]: a local copy of a range of keys.
-//! - [`resource`]: typed objects stored in keys, with status, finalizers and optimistic locking.
-//! - [`controller`]: the work queue and the reconcile loop.
+//! - [`resource`]: typed objects stored in keys, with status, finalizers, owners, leases and transactions.
+//! - [`controller`]: the reconcile loop, caches with indexes, and a manager for several controllers.
+//! - [`testing`]: a real member for your tests.
 //! - [`grpc`]: calls for which the client has no method, with its login and its retries.
+//!
+//! No Cargo feature is on by default. With `http`, a manager can serve its probes and metrics. With `resolver`, the client can resolve
+//! names without the C library.
 
 pub mod access;
 mod backoff;
@@ -57,6 +61,8 @@ pub mod reflector;
 pub mod resource;
 mod route;
 pub mod stores;
+mod tasks;
+pub mod testing;
 mod tls;
 mod token;
 pub mod watch;

@@ -5,8 +5,11 @@
 #![doc = include_str!("../examples/reflector.rs")]
 //! ```
 
+pub(crate) mod shared;
+
+use std::any::Any;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,6 +29,8 @@ use crate::watch::{Watch, WatchUpdate};
 /// Back-off between attempts to list the keys.
 const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(5);
+/// After a list, the views take this many keys at a time. Decoding is slow, and the renewal of a lease may share the thread.
+const KEYS_PER_STEP: usize = 256;
 
 /// A change of the local copy.
 #[derive(Clone, Debug, PartialEq)]
@@ -55,6 +60,14 @@ pub struct Reflector {
     backoff: Backoff,
     outage: Outage,
     list_count: u64,
+    /// The last list, until the views have all its changes.
+    unfinished_list: Option<UnfinishedList>,
+}
+
+#[derive(Debug)]
+struct UnfinishedList {
+    changed: Vec<Bytes>,
+    revision: i64,
 }
 
 /// The keys from `key` to `end` (exclusive).
@@ -76,7 +89,31 @@ pub struct Cache {
 
 #[derive(Debug, Default)]
 struct Contents {
-    keys: BTreeMap<Bytes, Arc<KeyValue>>,
+    keys: Keys,
+    views: Vec<Weak<dyn View>>,
+}
+
+pub(crate) type Keys = BTreeMap<Bytes, Arc<KeyValue>>;
+
+/// Data that is derived from a local copy, and follows its changes.
+pub(crate) trait View: Any + Send + Sync {
+    /// `keys` has the new values of the keys `changed`.
+    fn update(&self, keys: &Keys, changed: &[Bytes], origin: Origin);
+}
+
+/// How a reflector has learned of a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    List,
+    Watch,
+}
+
+impl Contents {
+    fn update_views(&self, changed: &[Bytes], origin: Origin) {
+        for view in self.views.iter().filter_map(Weak::upgrade) {
+            view.update(&self.keys, changed, origin);
+        }
+    }
 }
 
 impl Client {
@@ -117,6 +154,7 @@ impl Reflector {
             queued: VecDeque::new(),
             backoff: Backoff::new(RETRY_FIRST, RETRY_MAX),
             list_count: 0,
+            unfinished_list: None,
         }
     }
 
@@ -127,6 +165,13 @@ impl Reflector {
     /// How often the range was listed. More than once means that a watch could not continue.
     pub fn list_count(&self) -> u64 {
         self.list_count
+    }
+
+    /// Makes the next [`Change::Synced`] that of a list that begins after this call.
+    pub(crate) fn list_again(&mut self) {
+        self.watch = None;
+        self.queued
+            .retain(|change| !matches!(change, Change::Synced { .. }));
     }
 
     /// The results of [`Reflector::next`] as a stream without an end. Call [`Reflector::cache`] first.
@@ -146,6 +191,7 @@ impl Reflector {
     /// does not solve. The next call tries again.
     pub async fn next(&mut self) -> Result<Change, Error> {
         loop {
+            self.finish_list().await;
             if let Some(change) = self.queued.pop_front() {
                 return Ok(change);
             }
@@ -164,25 +210,61 @@ impl Reflector {
                 }
                 Some(Err(error)) => {
                     self.watch = None;
-                    return Err(error);
+                    return Err(self.explain_denial(error));
                 }
                 None => self.watch = None,
             }
         }
     }
 
+    fn explain_denial(&self, error: Error) -> Error {
+        let key = self.range.key.escape_ascii();
+        self.client
+            .explain_denial(error, || match self.range.end.as_deref() {
+                None => format!("read the prefix '{key}'"),
+                Some([]) => format!("read '{key}'"),
+                Some(end) => format!("read the keys from '{key}' to '{}'", end.escape_ascii()),
+            })
+    }
+
     fn apply(&mut self, revision: i64, events: Vec<Event>) {
         let mut contents = self.cache.contents.write();
-        self.cache.revision.send_replace(revision);
-        for event in events {
-            let Some(kv) = event.kv else { continue };
-            if event.r#type == EventType::Put as i32 {
+        let with_key = |event: Event| Some((event.r#type, event.kv?));
+        let mut events = events.into_iter().filter_map(with_key).peekable();
+        let mut changed = Vec::new();
+        while let Some((kind, kv)) = events.next() {
+            let ends_revision = events
+                .peek()
+                .is_none_or(|(_, next)| next.mod_revision != kv.mod_revision);
+            changed.push(kv.key.clone());
+            if kind == EventType::Put as i32 {
                 let now = Arc::new(kv);
                 let before = contents.keys.insert(now.key.clone(), now.clone());
                 self.queued.push_back(Change::Put { now, before });
             } else if let Some(before) = contents.keys.remove(&kv.key) {
                 self.queued.push_back(Change::Deleted { before });
             }
+            // A view sees each revision, and never a part of one.
+            if ends_revision {
+                contents.update_views(&changed, Origin::Watch);
+                changed.clear();
+            }
+        }
+        self.cache.revision.send_replace(revision);
+    }
+
+    async fn finish_list(&mut self) {
+        while let Some(list) = &mut self.unfinished_list {
+            let step = list
+                .changed
+                .split_off(list.changed.len().saturating_sub(KEYS_PER_STEP));
+            self.cache.contents.read().update_views(&step, Origin::List);
+            if list.changed.is_empty() {
+                self.cache.revision.send_replace(list.revision);
+                self.unfinished_list = None;
+                return;
+            }
+            tokio::task::yield_now().await;
         }
     }
 
@@ -200,7 +282,7 @@ impl Reflector {
                 self.outage.fail_after_retries(&error);
                 // Limit the request rate of callers that retry immediately.
                 tokio::time::sleep(self.backoff.next()).await;
-                Err(error)
+                Err(self.explain_denial(error))
             }
             Err(error) => {
                 self.outage.fail_after_retries(error);
@@ -235,11 +317,13 @@ impl Reflector {
         Ok(())
     }
 
-    fn replace(&mut self, listed_keys: BTreeMap<Bytes, Arc<KeyValue>>, revision: i64) {
+    fn replace(&mut self, mut listed_keys: Keys, revision: i64) {
         let mut contents = self.cache.contents.write();
+        let mut changed = Vec::new();
         for (key, before) in &contents.keys {
             if !listed_keys.contains_key(key) {
                 let before = before.clone();
+                changed.push(key.clone());
                 self.queued.push_back(Change::Deleted { before });
             }
         }
@@ -247,11 +331,16 @@ impl Reflector {
             let before = contents.keys.get(key).cloned();
             if before.as_ref() != Some(now) {
                 let now = now.clone();
+                changed.push(key.clone());
                 self.queued.push_back(Change::Put { now, before });
             }
         }
-        contents.keys = listed_keys;
-        self.cache.revision.send_replace(revision);
+        // Decoded objects refer to the memory of the old keys, so keep the keys that have not changed.
+        for key in &changed {
+            contents.keys.remove(key);
+            contents.keys.extend(listed_keys.remove_entry(key));
+        }
+        self.unfinished_list = Some(UnfinishedList { changed, revision });
         self.queued.push_back(Change::Synced { revision });
     }
 }
@@ -287,6 +376,34 @@ impl Cache {
     /// Waits until the first list is complete.
     pub async fn synced(&self) {
         self.reached(1).await;
+    }
+
+    /// Returns the view of this type. If the copy has none, it fills and keeps the result of `new`.
+    pub(crate) fn view<V: View>(&self, new: impl FnOnce() -> V) -> Arc<V> {
+        let mut contents = self.contents.write();
+        contents.views.retain(|view| view.strong_count() > 0);
+        let of_type = |view: Arc<dyn View>| (view as Arc<dyn Any + Send + Sync>).downcast().ok();
+        if let Some(view) = contents
+            .views
+            .iter()
+            .filter_map(Weak::upgrade)
+            .find_map(of_type)
+        {
+            return view;
+        }
+        let view = Arc::new(new());
+        view.update(
+            &contents.keys,
+            &Vec::from_iter(contents.keys.keys().cloned()),
+            Origin::List,
+        );
+        contents.views.push(Arc::<V>::downgrade(&view));
+        view
+    }
+
+    /// Reads several keys at one revision.
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&Keys) -> T) -> T {
+        read(&self.contents.read().keys)
     }
 
     pub(crate) async fn reached(&self, wanted: i64) {
@@ -347,6 +464,7 @@ mod tests {
     async fn the_delete_of_an_unknown_key_is_not_reported() {
         let mut reflector = reflector();
         reflector.replace(listed_keys(&[kv("p/a", 1)]), 1);
+        reflector.finish_list().await;
         reflector.queued.clear();
         let events = vec![
             event(EventType::Delete, kv("p/x", 2)),

@@ -49,6 +49,10 @@ impl Tokens {
         }
     }
 
+    pub(crate) fn user_name(&self) -> Option<&str> {
+        self.user.as_ref().map(|user| user.name.as_str())
+    }
+
     /// Returns the current token. If there is no token or it is stale, logs in over `channel` first.
     pub(crate) async fn get(self: &Arc<Self>, channel: &Channel) -> Result<Token, Status> {
         let Some(user) = &self.user else {

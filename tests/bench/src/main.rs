@@ -103,6 +103,9 @@ enum Command {
         /// Run only the controller, for this member
         #[arg(long, hide = true)]
         endpoint: Option<String>,
+        /// Also run a second controller for the same objects
+        #[arg(long, hide = true)]
+        second: bool,
     },
     /// Measure what `top` and the audit log cost
     OnCall,
@@ -175,8 +178,9 @@ fn run(options: Options) -> Result<()> {
         Some(Command::Stores(stores)) => return stores::run(stores, options.rounds),
         Some(Command::Controller {
             endpoint: Some(endpoint),
-        }) => return controller::measure(endpoint),
-        Some(Command::Controller { endpoint: None }) => {
+            second,
+        }) => return controller::measure(endpoint, *second),
+        Some(Command::Controller { endpoint: None, .. }) => {
             return controller::run(options.rounds, options.scale);
         }
         Some(Command::OnCall) => return on_call::run(options.rounds, options.scale),

@@ -1,72 +1,50 @@
-//! `mainstay-fleet`, the program that `cargo xtask demo` runs. The README of this folder explains it.
+//! `mainstay-fleet`, a job scheduler, which `cargo xtask demo` runs. The README of this folder explains it.
 
-mod controller;
 mod fleet;
-mod table;
+mod scheduler;
 mod worker;
 
-use std::process::ExitCode;
+use std::time::Duration;
 
-use anyhow::Result;
-use clap::{Parser, Subcommand};
+use clap::{Parser, ValueEnum};
 use mainstay_client::Client;
+use tokio::net::TcpListener;
 
-/// Demo: a controller starts and stops worker processes according to keys in the store.
+/// Demo: a scheduler keeps each job on one live worker. MAINSTAY_ENDPOINTS lists the members.
 #[derive(Parser)]
 struct Arguments {
-    /// Endpoints of the members: `host:port,...`.
-    #[arg(long, global = true, default_value = "127.0.0.1:2379")]
-    endpoints: String,
-    #[command(subcommand)]
     role: Role,
+    /// Each process needs its own name.
+    name: String,
+    /// The others replace a dead process after so many seconds.
+    #[arg(long, default_value_t = 3)]
+    ttl: u64,
 }
 
-#[derive(Subcommand)]
+#[derive(Clone, ValueEnum)]
 enum Role {
-    /// Run a replica of the controller.
-    Controller {
-        /// Name of this replica in the leader election.
-        #[arg(long)]
-        name: String,
-    },
-    /// Run one worker. The controller starts it.
-    Worker {
-        #[arg(long)]
-        name: String,
-        #[arg(long)]
-        job: String,
-        /// Hexadecimal ID of the lease that the worker's key is attached to.
-        #[arg(long)]
-        lease: String,
-    },
-    /// Show the kinds of workers, the workers, and recent events.
-    Table,
-    /// Stop all workers.
-    Stop,
+    Scheduler,
+    Worker,
 }
 
 #[tokio::main]
-async fn main() -> ExitCode {
+async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt()
         .with_writer(std::io::stderr)
         .with_ansi(false)
         .init();
-    match run(Arguments::parse()).await {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("{error:#}");
-            ExitCode::FAILURE
+    let Arguments { role, name, ttl } = Arguments::parse();
+    let (client, ttl) = (Client::from_env()?, Duration::from_secs(ttl));
+    match role {
+        Role::Worker => worker::run(client, name, ttl).await?,
+        Role::Scheduler => {
+            let probes = TcpListener::bind("127.0.0.1:0").await?;
+            println!(
+                "scheduler {name} serves http://{}/metrics",
+                probes.local_addr()?
+            );
+            scheduler::run(client, name, ttl, probes).await?;
         }
     }
-}
-
-async fn run(arguments: Arguments) -> Result<()> {
-    let endpoints = arguments.endpoints;
-    let client = Client::builder().endpoints(endpoints.split(',')).build()?;
-    match arguments.role {
-        Role::Controller { name } => controller::run(client, endpoints, name).await,
-        Role::Worker { name, job, lease } => worker::run(client, name, job, &lease).await,
-        Role::Table => table::run(client).await,
-        Role::Stop => fleet::stop_workers(&client).await,
-    }
+    Ok(())
 }

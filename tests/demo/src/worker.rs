@@ -1,29 +1,66 @@
-//! One worker process. It runs until its lease ends.
+//! A worker process. It runs the jobs that are assigned to its registration; here it only prints their names.
 
-use anyhow::{Context, Result, ensure};
-use mainstay_client::Client;
-use mainstay_client::kv::{Compare, Op};
-use tokio::signal::unix::{SignalKind, signal};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
 
-use crate::fleet::Worker;
+use mainstay_client::controller::{Action, Controller, Index, Manager, back_off};
+use mainstay_client::resource::Object;
+use mainstay_client::{Client, Error};
+use tokio::sync::Mutex;
 
-pub async fn run(client: Client, name: String, job: String, lease: &str) -> Result<()> {
-    let id = i64::from_str_radix(lease, 16).context("--lease is not a hexadecimal number")?;
-    let lease = client.adopt_lease(id).await?;
-    let worker = Worker {
-        job,
-        pid: Some(std::process::id()),
+use crate::fleet::{Job, Worker, WorkerId, worker_of};
+
+struct Context {
+    client: Client,
+    by_worker: Index<Job, WorkerId>,
+    running: Mutex<BTreeSet<String>>,
+}
+
+pub async fn run(client: Client, name: String, ttl: Duration) -> Result<(), Error> {
+    let registration = client.resources().register(
+        name,
+        Worker {
+            pid: std::process::id(),
+        },
+        ttl,
+    );
+    registration
+        .until_signal()
+        .run(|me| work(client.clone(), WorkerId::of(&me)))
+        .await
+}
+
+/// The library drops this future, and with it the jobs, when the registration is lost.
+async fn work(client: Client, me: WorkerId) -> Result<(), Error> {
+    println!("{} starts without jobs", me.name);
+    let (mut manager, jobs) = (Manager::new(), client.resources::<Job>());
+    let controller = Controller::new(client.resources())
+        .only(move |worker| WorkerId::of(worker) == me)
+        .watches_objects(&jobs, |job| worker_of(job).map(|worker| worker.name));
+    let context = Context {
+        client,
+        by_worker: manager.objects(&jobs).index(worker_of),
+        running: Mutex::default(),
     };
-    let key = format!("fleet/workers/{name}");
-    let put = Op::put_leased(&key, serde_json::to_vec(&worker)?, id);
-    let txn = client.txn().when(Compare::exists(&key)).then(put);
-    ensure!(txn.await?.succeeded, "the key of {name} was deleted");
-    let mut sigterm = signal(SignalKind::terminate())?;
-    tokio::select! {
-        // Either the controller revoked the lease, or the store is unreachable and another worker may
-        // have taken over. Stop in both cases.
-        error = lease.lost() => eprintln!("{name}: {error}"),
-        _ = sigterm.recv() => lease.revoke().await?,
-    }
-    Ok(())
+    manager.add(controller, run_jobs, back_off, Arc::new(context));
+    manager.run().await
+}
+
+async fn run_jobs(me: Arc<Object<Worker>>, context: Arc<Context>) -> Result<Action, Error> {
+    let wanted = BTreeSet::from_iter(context.by_worker.names(&WorkerId::of(&me)));
+    let mut running = context.running.lock().await;
+    running
+        .difference(&wanted)
+        .for_each(|job| println!("{} stops {job}", me.name));
+    wanted
+        .difference(&running)
+        .for_each(|job| println!("{} runs {job}", me.name));
+    *running = wanted;
+    context
+        .client
+        .resources()
+        .update_status(&me, running.len())
+        .await?;
+    Ok(Action::AwaitChange)
 }

@@ -1,6 +1,7 @@
 //! Suites that run real client programs and libraries.
 
 pub mod apiserver;
+pub mod controllers;
 pub mod etcd_benchmark;
 pub mod etcd_client_crate;
 pub mod etcdctl;

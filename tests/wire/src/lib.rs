@@ -92,6 +92,11 @@ pub const SUITES: &[Suite] = &[
         cases: clients::mainstay_client::cases,
     },
     Suite {
+        name: "controllers",
+        about: "managers, caches, owners, registrations and fences of `store/client`; the demo under seeded faults",
+        cases: clients::controllers::cases,
+    },
+    Suite {
         name: "languages",
         about: "client libraries of Go, Python, Java, Node and Rust, and `curl`, over TLS and as users",
         cases: clients::languages::cases,

@@ -1,13 +1,11 @@
-//! `cargo xtask demo`: a controller that starts and stops worker processes according to keys in the
-//! store. It shows how to use the client library.
+//! `cargo xtask demo`: runs the job scheduler of `tests/demo`, which shows how to use the client library.
 
-use std::fs;
+use std::fs::{self, File};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
-use mainstay_harness::background::Background;
+use anyhow::{Context, Result};
 use mainstay_harness::cluster::{Cluster, ClusterConfig};
 use mainstay_harness::{command, interrupt, process};
 use xtask::{paths, server, setup, tools};
@@ -16,8 +14,22 @@ use xtask::{paths, server, setup, tools};
 const START_LIMIT: Duration = Duration::from_secs(120);
 /// A process must exit within this time after SIGTERM.
 const STOP_LIMIT: Duration = Duration::from_secs(15);
-/// The replicas of the controller. One of them is the leader.
-const REPLICAS: [&str; 2] = ["one", "two"];
+/// The replicas of the scheduler. One of them is the leader.
+const SCHEDULERS: [&str; 2] = ["one", "two"];
+
+/// A scheduler or a worker. It prints to the terminal, and logs to a file. Dropping it kills the process.
+struct Part {
+    title: String,
+    child: Child,
+}
+
+impl Drop for Part {
+    fn drop(&mut self) {
+        // An error means that the process has already exited.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
 
 pub fn run(workers: usize) -> Result<()> {
     interrupt::listen()?;
@@ -37,67 +49,71 @@ pub fn run(workers: usize) -> Result<()> {
     })?;
     cluster.wait_until_serving(START_LIMIT)?;
     let endpoints = cluster.endpoints().join(",");
-    let mut controllers = Vec::new();
-    for name in REPLICAS {
-        let mut controller = Command::new(&fleet);
-        controller.args(["controller", "--endpoints", &endpoints, "--name", name]);
-        let log = folder.join(format!("controller-{name}.log"));
-        controllers.push(Background::start(&mut controller, &log)?);
-    }
-    let spec = format!(r#"{{"workers":{workers},"job":"paint"}}"#);
+    let start = |(role, name): (&str, String)| {
+        let log = File::create(folder.join(format!("{role}-{name}.log")))?;
+        let mut command = Command::new(&fleet);
+        // The user's variables may belong to another cluster.
+        command
+            .args([role, &name])
+            .env_clear()
+            .env("MAINSTAY_ENDPOINTS", &endpoints);
+        let child = command.stdin(Stdio::null()).stderr(log).spawn();
+        Ok(Part {
+            title: format!("{role} {name}"),
+            child: child.context("cannot start the demo")?,
+        })
+    };
+    let workers = (1..=workers).map(|number| ("worker", format!("w{number}")));
+    let schedulers = SCHEDULERS.map(|name| ("scheduler", name.to_owned()));
+    let mut parts: Vec<Part> = workers
+        .chain(schedulers)
+        .map(start)
+        .collect::<Result<_>>()?;
+    print_example_commands(&program, &parts, &cluster, &folder);
     let mut put = Command::new(&program);
-    command::output(put.args(["put", "fleet/kinds/blue", &spec, "--endpoints", &endpoints]))?;
-    print_example_commands(&program, &controllers, &cluster);
-    let result = show_table(&fleet, &endpoints);
-    println!("\nstopping the controllers, the workers and the members");
-    for controller in &mut controllers {
-        process::terminate(controller.child.id());
-        let has_exited = || Ok(controller.child.try_wait()?.is_some());
-        process::wait_uninterrupted("a controller exits", STOP_LIMIT, has_exited)?;
-    }
-    let stop_result = Command::new(&fleet)
-        .args(["stop", "--endpoints", &endpoints])
-        .status();
-    cluster.stop(None)?;
-    stop_result.context("cannot stop the workers")?;
-    result
-}
-
-/// Shows the table of workers (`mainstay-fleet table`) until the user stops the demo.
-fn show_table(fleet: &Path, endpoints: &str) -> Result<()> {
-    let mut table = Command::new(fleet)
-        .args(["table", "--endpoints", endpoints])
-        .stdin(Stdio::null())
-        .spawn()
-        .context("cannot show the table")?;
+    command::output(put.args([
+        "put",
+        "fleet/batches/blue",
+        "jobs: 6",
+        "--endpoints",
+        &endpoints,
+    ]))?;
     while !interrupt::requested() {
-        if let Some(status) = table.try_wait()? {
-            bail!("the table exited with {status}");
-        }
         std::thread::sleep(process::POLL);
     }
-    // Ctrl-C may have ended the table already.
-    let _ = table.kill();
-    table.wait().map(drop).context("cannot stop the table")
+    println!("\nstopping the schedulers, the workers and the members");
+    for part in parts.iter_mut().rev() {
+        process::terminate(part.child.id());
+        let has_exited = || Ok(part.child.try_wait()?.is_some());
+        if let Err(error) = process::wait_uninterrupted("a process exits", STOP_LIMIT, has_exited) {
+            eprintln!("{}: {error:#}", part.title);
+        }
+    }
+    cluster.stop(None).map(drop)
 }
 
-fn print_example_commands(program: &Path, controllers: &[Background], cluster: &Cluster) {
-    println!("\nthe controller runs the workers that the keys under fleet/kinds/ describe");
+fn print_example_commands(program: &Path, parts: &[Part], cluster: &Cluster, folder: &Path) {
+    println!(
+        "\nthe scheduler keeps each job of the batches under fleet/batches/ on one live worker"
+    );
     println!("to try in another terminal:");
     for line in [
-        r#"put fleet/kinds/blue '{"workers":5,"job":"paint"}'"#,
-        r#"put fleet/kinds/blue '{"workers":5,"job":"sing"}'"#,
-        r#"put fleet/kinds/green '{"workers":2}'"#,
-        "del fleet/kinds/green",
+        "put fleet/batches/green 'jobs: 4'",
+        "edit fleet/batches/blue",
+        "get fleet/batches.status/ --prefix",
+        "del fleet/batches/green",
+        "get fleet/leader/ --prefix",
     ] {
         println!("  {} {line}", program.display());
     }
-    println!("  kill -9 <the pid of a worker in the table>");
-    for (name, controller) in REPLICAS.iter().zip(controllers) {
-        println!("  kill -9 {}    # controller {name}", controller.child.id());
+    for part in parts {
+        println!("  kill -9 {}    # {}", part.child.id(), part.title);
     }
     for (member, pid) in cluster.members.iter().zip(cluster.pids()) {
         println!("  kill -9 {pid}    # member {}", member.name);
     }
-    println!("Ctrl-C stops everything\n");
+    println!(
+        "the logs are in {}. Ctrl-C stops everything\n",
+        folder.display()
+    );
 }

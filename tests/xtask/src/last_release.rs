@@ -101,9 +101,11 @@ fn files(folder: &Path) -> Result<Vec<PathBuf>> {
         .collect()
 }
 
-/// Builds today's demo, and returns the flags with which the compiler finds its libraries.
+/// Builds today's demo and server, and returns the flags with which the compiler finds their libraries.
 fn library_flags() -> Result<BTreeSet<String>> {
-    let messages = artifacts::build(builds::quick("build --workspace --bin mainstay-fleet")?)?;
+    let messages = artifacts::build(builds::quick(
+        "build --workspace --bin mainstay-fleet --bin mainstay",
+    )?)?;
     let libraries = paths::built("debug", "deps")?;
     let macros = paths::target()?.join("debug/deps");
     let mut flags = BTreeSet::from(

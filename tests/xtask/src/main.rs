@@ -42,7 +42,7 @@ struct CommandLine {
 enum Task {
     /// Run a cluster on loopback until Ctrl-C
     Up(up::Options),
-    /// Run a controller that starts worker processes according to keys in the store
+    /// Run a job scheduler with two replicas and some workers on a cluster of its own
     Demo {
         #[arg(long, default_value_t = 3)]
         workers: usize,

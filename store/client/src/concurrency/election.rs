@@ -1,16 +1,20 @@
 //! Elections: one leader at a time, with a value that all clients can read.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
-use futures::StreamExt;
 use futures::stream::BoxStream;
+use futures::{FutureExt, StreamExt};
 use mainstay_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use mainstay_proto::mvccpb::KeyValue;
 
 use super::Contender;
 use crate::client::Client;
 use crate::error::Error;
+use crate::fence::Fence;
 use crate::kv::Compare;
 use crate::lease::Lease;
+use crate::tasks::Task;
 use crate::watch::Watch;
 
 /// An election with a name. Use [`Client::election`] to create one.
@@ -21,10 +25,14 @@ pub struct Election {
 }
 
 /// The leadership that [`Election::campaign`] has won. It ends when you call [`Leadership::resign`] or drop
-/// this value, when the lease ends, or when somebody deletes its key.
+/// this value, when the lease ends, or when somebody deletes its key. A restore that brings the key back does not renew it.
 #[must_use]
 #[derive(Debug)]
-pub struct Leadership(Contender);
+pub struct Leadership {
+    contender: Contender,
+    /// Ends the fence when the key is deleted, so that a restore cannot revive the leadership.
+    _watch: Task,
+}
 
 /// The current leader and its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,7 +73,8 @@ impl Election {
     ) -> Result<Leadership, Error> {
         let contender = Contender::enter(&self.client, &self.name, value.into(), lease).await?;
         contender.wait_until_first(lease).await?;
-        Ok(Leadership(contender))
+        let _watch = Task::spawn(contender.watch_key().map(drop));
+        Ok(Leadership { contender, _watch })
     }
 
     /// The current leader, if there is one.
@@ -139,24 +148,29 @@ impl Observer {
 
 impl Leadership {
     pub fn key(&self) -> &[u8] {
-        &self.0.key
+        &self.contender.key
     }
 
     /// A transaction condition that is true while this client leads. Add it to each transaction, so that
     /// a former leader cannot write.
     pub fn fence(&self) -> Compare {
-        Compare::created_at(&self.0.key, self.0.revision)
+        Compare::fence(&self.contender.key, &self.contender.fence)
     }
 
     /// A client whose puts, deletes and transactions all have this [fence](Self::fence). After the end of the leadership, the store refuses
-    /// them with [`Error::LeaseLost`]. A transaction with conditions may have one operation less than usual.
+    /// them with [`Error::LeaseLost`]. The fence counts as two of a transaction's conditions. A transaction with a second list
+    /// ([`Txn::otherwise`](crate::kv::Txn::otherwise)) may have two operations less than usual.
     pub fn client(&self) -> Client {
-        self.0.fenced_client()
+        self.contender.fenced_client()
+    }
+
+    pub(crate) fn shared_fence(&self) -> Arc<Fence> {
+        self.contender.fence.clone()
     }
 
     /// Waits until somebody has deleted the key, or until its lease is lost, and returns the reason.
     pub async fn lost(&self, lease: &Lease) -> Error {
-        self.0.lost(lease).await
+        self.contender.lost(lease).await
     }
 
     /// Changes the value of this leader.
@@ -165,11 +179,11 @@ impl Leadership {
     /// [`Error::LeaseLost`] if this client does not lead any more. After [`Error::OutcomeUnknown`], dropping this value may
     /// leave the key until its lease ends; use [`Leadership::resign`].
     pub async fn proclaim(&self, value: impl Into<Vec<u8>>) -> Result<(), Error> {
-        self.0.replace(value.into()).await
+        self.contender.replace(value.into()).await
     }
 
     /// Ends the leadership, so that the next candidate can lead.
     pub async fn resign(self) -> Result<(), Error> {
-        self.0.leave().await
+        self.contender.leave().await
     }
 }

@@ -54,18 +54,22 @@ impl Lock {
 
     /// A transaction condition that is true while this client owns the lock.
     pub fn fence(&self) -> Compare {
-        Compare::created_at(&self.0.key, self.0.revision)
+        Compare::fence(&self.0.key, &self.0.fence)
     }
 
     /// A client whose puts, deletes and transactions all have this [fence](Self::fence). After the loss of the lock, the store refuses
-    /// them with [`Error::LeaseLost`]. A transaction with conditions may have one operation less than usual.
+    /// them with [`Error::LeaseLost`]. The fence counts as two of a transaction's conditions. A transaction with a second list
+    /// ([`Txn::otherwise`](crate::kv::Txn::otherwise)) may have two operations less than usual.
     pub fn client(&self) -> Client {
         self.0.fenced_client()
     }
 
     /// Waits until somebody has deleted the key, or until its lease is lost, and returns the reason.
     pub async fn lost(&self, lease: &Lease) -> Error {
-        self.0.lost(lease).await
+        tokio::select! {
+            lost = self.0.lost(lease) => lost,
+            lost = self.0.watch_key() => lost,
+        }
     }
 
     pub async fn unlock(self) -> Result<(), Error> {

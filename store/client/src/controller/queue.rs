@@ -3,7 +3,8 @@
 //!
 //! The queue does not read the clock: callers pass the time, so that tests need not wait.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::Action;
@@ -66,9 +67,9 @@ pub enum Next {
 pub struct Queue {
     limits: Limits,
     /// The due time and sequence number of each queued name.
-    due: HashMap<String, (Instant, u64)>,
+    due: HashMap<Arc<str>, (Instant, u64)>,
     /// The same entries in the order in which they are returned.
-    order: BTreeSet<(Instant, u64, String)>,
+    order: BTreeMap<(Instant, u64), Arc<str>>,
     /// The names that are being reconciled, with the due time of the next reconcile if there was a change
     /// in the meantime.
     running: BTreeMap<String, Option<Instant>>,
@@ -84,7 +85,7 @@ impl Queue {
         Queue {
             limits,
             due: HashMap::new(),
-            order: BTreeSet::new(),
+            order: BTreeMap::new(),
             running: BTreeMap::new(),
             failures: HashMap::new(),
             next_sequence: 0,
@@ -104,16 +105,17 @@ impl Queue {
             if *due <= at {
                 return;
             }
-            self.order.remove(&(*due, *sequence, name.to_owned()));
+            self.order.remove(&(*due, *sequence));
         }
         self.next_sequence += 1;
-        self.due.insert(name.to_owned(), (at, self.next_sequence));
-        self.order.insert((at, self.next_sequence, name.to_owned()));
+        let name = Arc::<str>::from(name);
+        self.due.insert(name.clone(), (at, self.next_sequence));
+        self.order.insert((at, self.next_sequence), name);
     }
 
     /// The next name to reconcile, or the time when one is due.
     pub fn next(&mut self, now: Instant) -> Next {
-        let Some((due, _, _)) = self.order.first() else {
+        let Some(((due, _), _)) = self.order.first_key_value() else {
             return Next::Idle;
         };
         if *due > now {
@@ -122,12 +124,12 @@ impl Queue {
         if let Some(until) = self.take_token(now) {
             return Next::Wait(until);
         }
-        let Some((_, _, name)) = self.order.pop_first() else {
+        let Some((_, name)) = self.order.pop_first() else {
             return Next::Idle;
         };
         self.due.remove(&name);
-        self.running.insert(name.clone(), None);
-        Next::Start(name)
+        self.running.insert(name.to_string(), None);
+        Next::Start(name.to_string())
     }
 
     /// Takes a token of the rate limit. If none is left, returns the time when the next one is available.
@@ -186,6 +188,10 @@ impl Queue {
         self.due.len()
     }
 
+    pub(super) fn is_waiting(&self, name: &str) -> bool {
+        self.due.contains_key(name)
+    }
+
     pub fn running(&self) -> usize {
         self.running.len()
     }
@@ -193,6 +199,8 @@ impl Queue {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use proptest::prelude::*;
 
     use super::*;

@@ -1,28 +1,45 @@
 //! The loop of a controller: reads triggers, starts the reconciles that are due, and reports finished
 //! ones to the queue.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures::StreamExt;
-use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, Stream, StreamExt};
 
-use super::queue::{Next, Queue};
-use super::source::{SourceMessage, Triggers};
+use super::queue::{Limits, Next, Queue};
+use super::source::SourceMessage;
+use super::sweep::Sweep;
 use super::{Action, Metrics, NotReady};
 use crate::error::Error;
 
-pub(super) struct Runner<'m, T, B> {
-    pub(super) triggers: T,
-    pub(super) queue: Queue,
+/// The default of [`Controller::concurrency`](super::Controller::concurrency).
+const CONCURRENCY: usize = 8;
+/// How long a controller waits for running reconciles at shutdown.
+const GRACE: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Debug)]
+pub(super) struct Runner {
+    pub(super) limits: Limits,
     pub(super) concurrency: usize,
     pub(super) debounce: Duration,
     pub(super) grace: Duration,
-    pub(super) metrics: &'m Metrics,
-    /// Reconciles the object with the given name.
-    pub(super) reconcile: B,
+    pub(super) metrics: Metrics,
+}
+
+impl Default for Runner {
+    fn default() -> Runner {
+        Runner {
+            limits: Limits::default(),
+            concurrency: CONCURRENCY,
+            debounce: Duration::ZERO,
+            grace: GRACE,
+            metrics: Metrics::default(),
+        }
+    }
 }
 
 /// Resets the gauges when a run ends, also if the run is cancelled because the lease is lost.
@@ -30,56 +47,81 @@ pub(super) struct ResetOnDrop<'m>(pub(super) &'m Metrics);
 
 impl Drop for ResetOnDrop<'_> {
     fn drop(&mut self) {
-        self.0.set_leading(false);
-        self.0.set_depth(0, 0);
+        self.0.set_leading(None);
+        self.0.set_waiting(0);
         self.0.set_readiness(Err(NotReady::NotRunning));
     }
 }
 
-impl<T, B, F> Runner<'_, T, B>
-where
-    T: Triggers,
-    B: Fn(String) -> F,
-    F: Future<Output = Action>,
-{
-    pub(super) async fn run(self, stop: BoxFuture<'static, ()>) -> Result<(), Error> {
-        self.metrics.set_leading(true);
-        let _reset = ResetOnDrop(self.metrics);
-        self.run_inner(stop).await
+/// The state of some local copies, according to their messages.
+pub(super) struct CopyStates {
+    unsynced: BTreeSet<usize>,
+    outages: BTreeMap<usize, String>,
+}
+
+impl CopyStates {
+    pub(super) fn new(copies: usize) -> CopyStates {
+        CopyStates {
+            unsynced: (0..copies).collect(),
+            outages: BTreeMap::new(),
+        }
     }
 
-    async fn run_inner(self, mut stop: BoxFuture<'static, ()>) -> Result<(), Error> {
-        let Runner {
-            triggers,
-            mut queue,
-            concurrency,
-            debounce,
-            grace,
-            metrics,
-            reconcile,
-        } = self;
-        let mut unsynced: Vec<usize> = (0..triggers.source_count()).collect();
-        let mut triggers = triggers.stream();
-        let start = |name: String| {
-            let outcome = reconcile(name.clone());
-            async move { (name, outcome.await) }
-        };
+    pub(super) fn note(&mut self, message: &SourceMessage) {
+        match message {
+            SourceMessage::Synced(index) => drop(self.unsynced.remove(index)),
+            SourceMessage::Outage(index, Some(failure)) => {
+                drop(self.outages.insert(*index, failure.clone()))
+            }
+            SourceMessage::Outage(index, None) => drop(self.outages.remove(index)),
+            SourceMessage::Names(_) | SourceMessage::All | SourceMessage::Failed(_) => {}
+        }
+    }
+
+    pub(super) fn readiness(&self) -> Result<(), NotReady> {
+        match self.outages.values().next() {
+            Some(failure) => Err(NotReady::Retrying(failure.clone())),
+            None if self.unsynced.is_empty() => Ok(()),
+            None => Err(NotReady::Starting),
+        }
+    }
+}
+
+impl Runner {
+    /// Calls `reconcile` for the triggered names until `stop` completes. It starts when each of the `copies` has sent
+    /// [`SourceMessage::Synced`], because otherwise the first reconciles would see only part of the state.
+    pub(super) async fn run<F: Future<Output = Action>>(
+        &self,
+        triggers: impl Stream<Item = SourceMessage>,
+        copies: usize,
+        all_names: impl Fn() -> Vec<Arc<str>>,
+        reconcile: impl Fn(String) -> F,
+        stop: impl Future<Output = ()>,
+    ) -> Result<(), Error> {
+        let metrics = &self.metrics;
+        metrics.set_leading(Some(self.concurrency));
+        let _reset = ResetOnDrop(metrics);
+        let (mut triggers, mut stop) = (pin!(triggers), pin!(stop));
+        let (mut queue, mut sweep) = (Queue::new(self.limits), Sweep::new(all_names));
+        let mut states = CopyStates::new(copies);
         let mut running = FuturesUnordered::new();
-        let mut outages: BTreeMap<usize, String> = BTreeMap::new();
         let result = loop {
             // With many objects, this loop need not wait for a long time. The renewal of the lease may share its thread.
             tokio::task::consume_budget().await;
-            metrics.set_readiness(match outages.values().next() {
-                Some(failure) => Err(NotReady::Retrying(failure.clone())),
-                None if unsynced.is_empty() => Ok(()),
-                None => Err(NotReady::Starting),
-            });
+            if stop.as_mut().now_or_never().is_some() {
+                break Ok(());
+            }
+            metrics.set_readiness(states.readiness());
             let mut due = None;
-            // Start no reconcile until each source has a complete local copy of its keys. Otherwise the
-            // first reconciles would see only part of the state.
-            while unsynced.is_empty() && running.len() < concurrency {
+            while states.unsynced.is_empty() {
+                sweep.feed(&mut queue);
+                if running.len() >= self.concurrency {
+                    break;
+                }
                 match queue.next(Instant::now()) {
-                    Next::Start(name) => running.push(start(name)),
+                    Next::Start(name) => {
+                        running.push(reconcile(name.clone()).map(|action| (name, action)))
+                    }
                     Next::Wait(until) => {
                         due = Some(until);
                         break;
@@ -87,38 +129,34 @@ where
                     Next::Idle => break,
                 }
             }
-            metrics.set_depth(queue.waiting(), queue.running());
-            tokio::select! {
-                biased;
+            metrics.set_waiting(queue.waiting() + sweep.waiting());
+            let message = tokio::select! {
                 () = &mut stop => break Ok(()),
+                () = sleep_until(due) => continue,
                 Some((name, action)) = running.next() => {
                     queue.done(&name, action, Instant::now());
+                    continue;
                 }
-                message = triggers.next() => match message {
-                    Some(SourceMessage::Names(names)) => {
-                        let at = Instant::now() + debounce;
-                        names.iter().for_each(|name| queue.add(name, at));
-                    }
-                    Some(SourceMessage::Synced(index)) => unsynced.retain(|source| *source != index),
-                    Some(SourceMessage::Outage(index, Some(failure))) => {
-                        metrics.record_store_error();
-                        outages.insert(index, failure);
-                    }
-                    Some(SourceMessage::Outage(index, None)) => drop(outages.remove(&index)),
-                    Some(SourceMessage::Failed(error)) => break Err(error),
-                    None => break Ok(()),
-                },
-                () = sleep_until(due) => {}
+                message = triggers.next() => message,
+            };
+            let Some(message) = message else { break Ok(()) };
+            states.note(&message);
+            let at = Instant::now() + self.debounce;
+            match message {
+                SourceMessage::Names(names) => names.iter().for_each(|name| queue.add(name, at)),
+                SourceMessage::All | SourceMessage::Synced(_) => sweep.request(at),
+                SourceMessage::Outage(_, Some(_)) => metrics.record_store_error(),
+                SourceMessage::Outage(_, None) => {}
+                SourceMessage::Failed(error) => break Err(error),
             }
         };
-        drop(triggers);
         // Start nothing new, and wait for the running reconciles.
         let all_finished = async { while running.next().await.is_some() {} };
-        if tokio::time::timeout(grace, all_finished).await.is_err() {
-            tracing::warn!(
-                ?grace,
-                "shutdown: reconciles that did not finish in time were cancelled"
-            );
+        if tokio::time::timeout(self.grace, all_finished)
+            .await
+            .is_err()
+        {
+            tracing::warn!(grace = ?self.grace, "shutdown: reconciles that did not finish in time were cancelled");
         }
         result
     }

@@ -3,7 +3,7 @@
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Waits for SIGTERM (sent by the kubelet and by supervisors) or SIGINT (Ctrl-C).
-pub(super) async fn wait_for_signal() {
+pub(crate) async fn wait_for_signal() {
     let signals = (
         signal(SignalKind::terminate()),
         signal(SignalKind::interrupt()),

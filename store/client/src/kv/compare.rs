@@ -1,9 +1,12 @@
 //! The conditions of a transaction.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use mainstay_proto::etcdserverpb::Compare as Message;
 use mainstay_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 
+use crate::fence::Fence;
 use crate::keys::{KeyRange, Namespace};
 
 /// A condition on one key, or on each key of a range. If the key does not exist, its revisions, its version and its lease all count
@@ -14,6 +17,8 @@ pub struct Compare {
     result: CompareResult,
     target: CompareTarget,
     operand: TargetUnion,
+    /// If set, its conditions take the place of the other fields.
+    fence: Option<Arc<Fence>>,
 }
 
 impl Compare {
@@ -28,6 +33,15 @@ impl Compare {
             result,
             target,
             operand,
+            fence: None,
+        }
+    }
+
+    /// The fence of this key is in force.
+    pub(crate) fn fence(key: &[u8], fence: &Arc<Fence>) -> Compare {
+        Compare {
+            fence: Some(fence.clone()),
+            ..Compare::exists(key)
         }
     }
 
@@ -106,6 +120,13 @@ impl Compare {
     pub fn until(mut self, end: impl AsRef<[u8]>) -> Compare {
         self.keys = self.keys.until(end.as_ref());
         self
+    }
+
+    pub(super) fn messages(&self, namespace: &Namespace) -> Vec<Message> {
+        match &self.fence {
+            Some(fence) => fence.conditions(),
+            None => vec![self.message(namespace)],
+        }
     }
 
     pub(crate) fn message(&self, namespace: &Namespace) -> Message {

@@ -148,7 +148,7 @@ impl Get {
         self
     }
 
-    pub(super) fn request(&self) -> RangeRequest {
+    pub(crate) fn request(&self) -> RangeRequest {
         let keys = self.client.namespace().keys(&self.keys);
         RangeRequest {
             key: keys.key,

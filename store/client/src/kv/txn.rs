@@ -189,7 +189,7 @@ impl Txn {
         let compares = self.compares.iter();
         TxnRequest {
             compare: compares
-                .map(|compare| compare.message(self.client.namespace()))
+                .flat_map(|compare| compare.messages(self.client.namespace()))
                 .collect(),
             success: self.then.iter().map(Step::request).collect(),
             failure: self.otherwise.iter().map(Step::request).collect(),
@@ -230,21 +230,22 @@ impl Txn {
             });
         }
         let Some(fence) = fence.filter(|_| !self.is_read()) else {
-            return self.call(self.request()).await;
+            return self.call(|| self.request()).await;
         };
-        fence
-            .send(self.request(), |request| self.call(request))
-            .await
+        fence.check()?;
+        let response = self.call(|| fence.wrap(self.request())).await?;
+        fence.unwrap(response, !self.otherwise.is_empty())
     }
 
-    async fn call(&self, request: TxnRequest) -> Result<TxnMessage, Error> {
+    /// Each attempt builds its own request, because a fence can end between two attempts.
+    async fn call(&self, request: impl Fn() -> TxnRequest) -> Result<TxnMessage, Error> {
         let kind = if self.is_read() {
             CallKind::Read
         } else {
             CallKind::Write
         };
         let send = |channel| {
-            let (mut kv, request) = (self.client.kv(channel), request.clone());
+            let (mut kv, request) = (self.client.kv(channel), request());
             async move { kv.txn(request).await }
         };
         self.client

@@ -2,21 +2,21 @@
 //! if two clients change an object at the same time, one of them gets [`Error::Conflict`].
 
 use std::marker::PhantomData;
-use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
-use super::object::{FinalizerRecord, StatusRecord, value_error};
-use super::{Format, KeyLayout, KeyRole, Object, ObjectKeys, Resource, own_writes};
+use super::batch::{deletion, encode_spec};
+use super::decode::value_error;
+use super::records::{FinalizerRecord, SavedSpec};
+use super::{Batch, KeyLayout, KeyRole, Object, ObjectKeys, Resource, own_writes};
 use crate::client::Client;
 use crate::controller::Objects;
 use crate::error::Error;
-use crate::kv::{Compare, Op, OpResponse, Txn};
+use crate::kv::{Compare, Op, OpResponse, Put, Txn};
 use crate::reflector::Reflector;
 
 /// Reads and writes the objects of one kind.
 #[derive(Debug)]
 pub struct Resources<R: Resource> {
-    pub(super) client: Client,
+    pub(crate) client: Client,
     key_layout: KeyLayout,
     kind: PhantomData<fn() -> R>,
 }
@@ -50,7 +50,7 @@ impl<R: Resource> Resources<R> {
 
     /// Decodes objects from a local copy. `reflector` must come from [`Resources::reflect`].
     pub fn objects(&self, reflector: &Reflector) -> Objects<R> {
-        Objects::new(reflector.cache(), self.key_layout.clone())
+        Objects::of(reflector.cache())
     }
 
     pub(crate) fn key_layout(&self) -> &KeyLayout {
@@ -62,115 +62,116 @@ impl<R: Resource> Resources<R> {
         self.read(name).await?.object(name)
     }
 
-    async fn read(&self, name: &str) -> Result<ObjectKeys, Error> {
-        let roles = [KeyRole::Spec, KeyRole::Status, KeyRole::Finalizers];
-        let gets = roles.map(|role| Op::get(self.key_layout.key(role, name)));
-        let txn = gets.into_iter().fold(self.client.txn(), Txn::then);
-        let response = txn.await?;
-        let mut found = response
-            .responses
-            .into_iter()
-            .map(|response| match response {
-                OpResponse::Get(found) => found.kvs.into_iter().next().map(Arc::new),
-                _ => None,
-            });
-        let mut next_kv = || found.next().flatten();
-        Ok(ObjectKeys {
-            spec: next_kv(),
-            status: next_kv(),
-            finalizers: next_kv(),
+    pub(super) async fn read(&self, name: &str) -> Result<ObjectKeys, Error> {
+        let gets = KeyRole::ALL.map(|role| Op::get(self.key_layout.key(role, name)));
+        let response = gets.into_iter().fold(self.client.txn(), Txn::then).await;
+        let response = response.map_err(|error| self.explain_denial(error, "read"))?;
+        let mut keys = ObjectKeys::default();
+        for (role, response) in KeyRole::ALL.into_iter().zip(response.responses) {
+            if let OpResponse::Get(found) = response
+                && let Some(kv) = found.kvs.into_iter().next()
+            {
+                keys.set(role, kv);
+            }
+        }
+        Ok(keys)
+    }
+
+    pub(super) fn explain_denial(&self, error: Error, verb: &str) -> Error {
+        self.client.explain_denial(error, || {
+            format!("{verb} the prefixes '{0}/' and '{0}.'", R::KIND)
         })
     }
 
-    /// Creates the object or replaces its spec. Returns the new generation.
+    /// Creates the object or replaces its spec. Returns the new generation. An existing object keeps its lease and its owner.
+    ///
+    /// While an object with this name is being deleted, this creates its successor, which appears when the old object is gone.
     pub async fn put(&self, name: &str, spec: &R) -> Result<i64, Error> {
-        let (key, value) = self.encode_spec(name, spec)?;
-        Ok(self.client.put(key, value).await?.revision)
+        self.client.batch().put(name, spec).await
     }
 
     /// Creates an object.
     ///
     /// # Errors
-    /// [`Error::Conflict`] if the object exists already.
+    /// [`Error::Conflict`] if the object exists already, or is still being deleted.
     pub async fn create(&self, name: &str, spec: &R) -> Result<i64, Error> {
-        let (key, value) = self.encode_spec(name, spec)?;
-        let txn = self.client.txn().when(Compare::missing(&key));
-        self.commit(name, txn.then(Op::put(key, value))).await
+        self.client.batch().create(name, spec).await
     }
 
-    /// Replaces the spec.
+    /// Creates a child of `owner`, which may have any kind within the client's namespace. When the owner is gone, with all its finalizers,
+    /// a controller deletes the child. That is a controller that reconciles the child's kind or [`owns`](crate::controller::Controller::owns) it.
+    /// It need not run when the owner is deleted.
+    ///
+    /// # Errors
+    /// [`Error::Conflict`] if the child exists already, or if the owner was deleted. In a reconcile, [`Error::Value`] if the
+    /// controller and its manager would not delete the child.
+    pub async fn create_owned<O: Resource>(
+        &self,
+        name: &str,
+        spec: &R,
+        owner: &Object<O>,
+    ) -> Result<i64, Error> {
+        self.client.batch().create_owned(name, spec, owner).await
+    }
+
+    /// Makes sure that `owner` has this child with this spec, and writes only if it has not. Returns the child's generation.
+    ///
+    /// # Errors
+    /// Those of [`Resources::create_owned`], and [`Error::Conflict`] if an object with this name exists that is no child of `owner`.
+    pub async fn ensure_owned<O: Resource>(
+        &self,
+        name: &str,
+        spec: &R,
+        owner: &Object<O>,
+    ) -> Result<i64, Error> {
+        let keys = self.read(name).await?;
+        let is_child = keys.live_owner() == Some(owner.reference());
+        let Some(kv) = keys.get(KeyRole::Spec).filter(|_| is_child) else {
+            return self.create_owned(name, spec, owner).await;
+        };
+        let value = encode_spec(name, spec)?;
+        if kv.value == value {
+            return Ok(kv.mod_revision);
+        }
+        let put = self.client.put(&kv.key, value).keep_lease();
+        self.if_unchanged(KeyRole::Spec, name, &keys)
+            .change::<R>(name, put)
+            .await
+    }
+
+    /// Replaces the spec. The object keeps its lease and its owner.
     ///
     /// # Errors
     /// [`Error::Conflict`] if the spec has changed since `object` was read.
     pub async fn replace(&self, object: &Object<R>, spec: &R) -> Result<i64, Error> {
-        let (key, value) = self.encode_spec(&object.name, spec)?;
-        let unchanged = Compare::unchanged_since(&key, object.generation);
-        let txn = self.client.txn().when(unchanged);
-        self.commit(&object.name, txn.then(Op::put(key, value)))
-            .await
-    }
-
-    fn encode_spec(&self, name: &str, spec: &R) -> Result<(String, Vec<u8>), Error> {
-        if name.is_empty() {
-            return Err(value_error(
-                R::KIND,
-                "the name of the object is empty".to_owned(),
-            ));
-        }
-        let value = R::Format::encode(spec).map_err(|reason| value_error(name, reason))?;
-        Ok((self.key_layout.key(KeyRole::Spec, name), value))
+        self.client.batch().replace(object, spec).await
     }
 
     /// Deletes the object. If it has finalizers, it disappears when the last one is removed.
     pub async fn delete(&self, name: &str) -> Result<(), Error> {
-        let key = |role| self.key_layout.key(role, name);
-        let txn = self
-            .client
-            .txn()
-            .when(Compare::missing(key(KeyRole::Finalizers)));
-        let txn = txn.then(Op::delete(key(KeyRole::Spec)));
-        let txn = txn.then(Op::delete(key(KeyRole::Status)));
-        txn.otherwise(Op::delete(key(KeyRole::Spec))).await?;
+        let response = deletion(&self.client, &self.key_layout, name).await;
+        let response = response.map_err(|error| self.explain_denial(error, "read and write"))?;
+        if matches!(response.responses.first(), Some(OpResponse::Delete(spec)) if spec.count > 0) {
+            own_writes::note(
+                &self.client,
+                &self.key_layout.key(KeyRole::Spec, name),
+                response.revision,
+            );
+        }
         Ok(())
     }
 
     /// Writes the status together with the generation of `object`. Writes nothing if both are unchanged. You can call it again
-    /// with the same object.
+    /// with the same object. With an object from a [cache](Objects), a second call works only within one reconcile.
     ///
     /// # Errors
     /// [`Error::Conflict`] if another client has changed the status, or if the object does not exist any more.
     pub async fn update_status(&self, object: &Object<R>, status: R::Status) -> Result<(), Error> {
-        let written = object.written_revision.load(Relaxed);
-        if written == 0 && object.is_observed() && object.status.as_ref() == Some(&status) {
+        let batch = self.client.batch().update_status(object, status);
+        if batch.changes_nothing() {
             return Ok(());
         }
-        let record = StatusRecord {
-            observed_generation: object.generation,
-            status,
-        };
-        let value = serde_json::to_vec(&record);
-        let value = value.map_err(|error| value_error(&object.name, error.to_string()))?;
-        let key = self.key_layout.key(KeyRole::Status, &object.name);
-        let txn = self.client.txn().when(self.still_exists(object));
-        let txn = txn.when(Compare::unchanged_since(
-            &key,
-            object.status_revision.max(written),
-        ));
-        let revision = self
-            .commit(&object.name, txn.then(Op::put(key, value)))
-            .await?;
-        object.written_revision.fetch_max(revision, Relaxed);
-        own_writes::note(self, revision);
-        Ok(())
-    }
-
-    /// The condition that the object still exists and was not replaced by another one with the same name.
-    fn still_exists(&self, object: &Object<R>) -> Compare {
-        let key = |role| self.key_layout.key(role, &object.name);
-        match object.is_being_deleted() {
-            true => Compare::unchanged_since(key(KeyRole::Finalizers), object.finalizers_revision),
-            false => Compare::created_at(key(KeyRole::Spec), object.created),
-        }
+        batch.await.map(drop)
     }
 
     /// Adds a finalizer: the object cannot disappear until you call [`Resources::remove_finalizer`]. Also saves
@@ -179,32 +180,43 @@ impl<R: Resource> Resources<R> {
     /// # Errors
     /// [`Error::Conflict`] if the object has changed since it was read.
     pub async fn add_finalizer(&self, object: &Object<R>, finalizer: &str) -> Result<bool, Error> {
-        let keys = self.read(&object.name).await?;
-        let old_record = keys.finalizer_record()?;
-        let conflict = || self.conflict(&object.name);
-        let spec = keys.spec.filter(|kv| kv.mod_revision == object.generation);
-        let spec = spec.ok_or_else(conflict)?;
-        let mut record = FinalizerRecord::new(object.created, object.generation, &spec.value);
-        if let Some(old_record) = old_record {
-            let same_spec =
-                old_record.generation == record.generation && old_record.created == record.created;
-            if same_spec && old_record.finalizers.iter().any(|name| name == finalizer) {
-                return Ok(false);
-            }
-            if old_record.created != record.created {
-                return Err(conflict());
-            }
-            record.finalizers = old_record.finalizers;
+        let name = &object.name;
+        let keys = self.read(name).await?;
+        let old = keys
+            .finalizer_record()
+            .map_err(|reason| value_error(name, reason))?;
+        if keys.revision(KeyRole::Spec) != object.spec_revision()
+            || old
+                .as_ref()
+                .is_some_and(|old| old.created != object.created)
+        {
+            return Err(Error::Conflict {
+                key: self.key_layout.key(KeyRole::Spec, name),
+            });
         }
-        if !record.finalizers.iter().any(|name| name == finalizer) {
-            record.finalizers.push(finalizer.to_owned());
+        let has_spec = old
+            .as_ref()
+            .is_some_and(|old| old.saved.generation == object.generation);
+        let mut finalizers = old.map_or_else(Vec::new, |old| old.finalizers);
+        match finalizers.iter().any(|known| known == finalizer) {
+            true if has_spec => return Ok(false),
+            true => {}
+            false => finalizers.push(finalizer.to_owned()),
         }
-        let finalizers_revision = keys.finalizers.map_or(0, |kv| kv.mod_revision);
-        let put = self.put_finalizers(&object.name, &record)?;
-        let spec_key = self.key_layout.key(KeyRole::Spec, &object.name);
-        let txn = self.if_finalizers_unchanged(&object.name, finalizers_revision);
-        let txn = txn.when(Compare::unchanged_since(spec_key, object.generation));
-        self.commit(&object.name, txn.then(put)).await?;
+        let saved = SavedSpec::new(object.generation, &object.spec_bytes);
+        let put = self.put_finalizers(
+            name,
+            &FinalizerRecord {
+                finalizers,
+                created: object.created,
+                saved,
+            },
+        )?;
+        let batch = self.if_unchanged(KeyRole::Finalizers, name, &keys);
+        batch
+            .when(self.key_layout.is_unchanged(KeyRole::Spec, name, &keys))
+            .change::<R>(name, put)
+            .await?;
         Ok(true)
     }
 
@@ -212,75 +224,41 @@ impl<R: Resource> Resources<R> {
     pub async fn remove_finalizer(&self, object: &Object<R>, finalizer: &str) -> Result<(), Error> {
         let name = &object.name;
         let keys = self.read(name).await?;
-        let Some((kv, mut record)) = keys.finalizers.as_deref().zip(keys.finalizer_record()?)
-        else {
+        let record = keys
+            .finalizer_record()
+            .map_err(|reason| value_error(name, reason))?;
+        let Some(mut record) = record.filter(|record| record.created == object.created) else {
             return Ok(());
         };
-        if record.created != object.created {
-            return Ok(());
-        }
         record.finalizers.retain(|known| known != finalizer);
-        let txn = self.if_finalizers_unchanged(name, kv.mod_revision);
-        let spec = keys.spec.as_deref();
-        let spec = spec.filter(|spec| spec.create_revision == record.created);
+        let batch = self.if_unchanged(KeyRole::Finalizers, name, &keys);
+        let is_alive = keys
+            .get(KeyRole::Spec)
+            .is_some_and(|spec| spec.create_revision == record.created);
         let key = |role| self.key_layout.key(role, name);
-        let txn = match (record.finalizers.is_empty(), spec) {
-            (false, _) => txn.then(self.put_finalizers(name, &record)?),
-            (true, Some(spec)) => txn
-                .when(Compare::created_at(
-                    key(KeyRole::Spec),
-                    spec.create_revision,
-                ))
-                .then(Op::delete(key(KeyRole::Finalizers))),
-            (true, None) => txn
-                .then(Op::delete(key(KeyRole::Finalizers)))
-                .then(Op::delete(key(KeyRole::Status))),
+        let delete = |role| self.client.delete(key(role));
+        let batch = match (record.finalizers.is_empty(), is_alive) {
+            (false, _) => batch.change::<R>(name, self.put_finalizers(name, &record)?),
+            (true, true) => batch
+                .when(Compare::created_at(key(KeyRole::Spec), record.created))
+                .change::<R>(name, delete(KeyRole::Finalizers)),
+            (true, false) => batch
+                .change::<R>(name, delete(KeyRole::Finalizers))
+                .then_do(delete(KeyRole::Status)),
         };
-        own_writes::note(self, self.commit(name, txn).await?);
-        Ok(())
+        batch.await.map(drop)
     }
 
-    /// Deletes the status key of an object that does not exist any more, if the key still has this revision.
-    pub(crate) async fn delete_orphaned_status(
-        &self,
-        name: &str,
-        revision: i64,
-    ) -> Result<(), Error> {
-        let key = |role| self.key_layout.key(role, name);
-        let txn = self.client.txn().when(Compare::missing(key(KeyRole::Spec)));
-        let txn = txn.when(Compare::missing(key(KeyRole::Finalizers)));
-        let txn = txn.when(Compare::unchanged_since(key(KeyRole::Status), revision));
-        txn.then(Op::delete(key(KeyRole::Status))).await?;
-        Ok(())
-    }
-
-    fn if_finalizers_unchanged(&self, name: &str, revision: i64) -> Txn {
-        let key = self.key_layout.key(KeyRole::Finalizers, name);
+    fn if_unchanged(&self, role: KeyRole, name: &str, keys: &ObjectKeys) -> Batch {
         self.client
-            .txn()
-            .when(Compare::unchanged_since(key, revision))
+            .batch()
+            .guard::<R>(name, self.key_layout.is_unchanged(role, name, keys))
     }
 
-    fn put_finalizers(&self, name: &str, record: &FinalizerRecord) -> Result<Op, Error> {
-        let value = serde_json::to_vec(record);
-        let value = value.map_err(|error| value_error(name, error.to_string()))?;
-        Ok(Op::put(
-            self.key_layout.key(KeyRole::Finalizers, name),
-            value,
-        ))
-    }
-
-    async fn commit(&self, name: &str, txn: Txn) -> Result<i64, Error> {
-        let response = txn.await?;
-        match response.succeeded {
-            true => Ok(response.revision),
-            false => Err(self.conflict(name)),
-        }
-    }
-
-    fn conflict(&self, name: &str) -> Error {
-        Error::Conflict {
-            key: self.key_layout.key(KeyRole::Spec, name),
-        }
+    fn put_finalizers(&self, name: &str, record: &FinalizerRecord) -> Result<Put, Error> {
+        let value = serde_json::to_vec(record).map_err(|error| value_error(name, error))?;
+        Ok(self
+            .client
+            .put(self.key_layout.key(KeyRole::Finalizers, name), value))
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use futures::StreamExt;
 
-use super::object::value_error;
+use super::decode::value_error;
 use super::{Format, KeyRole, Object, ObjectKeys, Resource, Resources};
 use crate::controller::Action;
 use crate::error::Error;
@@ -17,7 +17,11 @@ impl<R: Resource> Resources<R> {
         let (from, to) = self.key_layout().range();
         let mut pages = self.client.get(from).until(to).pages();
         let mut objects: BTreeMap<String, ObjectKeys> = BTreeMap::new();
-        while let Some(page) = pages.next().await? {
+        while let Some(page) = pages
+            .next()
+            .await
+            .map_err(|error| self.explain_denial(error, "read"))?
+        {
             for kv in page {
                 if let Some((role, name)) = self.key_layout().parse(&kv.key) {
                     objects.entry(name.to_owned()).or_default().set(role, kv);

@@ -8,7 +8,7 @@ use super::{etcdctl, words};
 use crate::flags::help;
 
 const GROUPS: [(&str, &[&str]); 5] = [
-    ("Keys", &["get", "put", "del", "watch", "history"]),
+    ("Keys", &["get", "put", "edit", "del", "watch", "history"]),
     ("Cluster", &["doctor", "top", "usage", "store", "inspect"]),
     ("Backup", &["snapshot", "archive"]),
     ("Migration", &["migrate", "import"]),

@@ -5,7 +5,6 @@ pub mod cluster;
 pub mod controllers;
 pub mod deposed;
 pub mod examples;
-pub mod fleet;
 pub mod helpers;
 pub mod keys;
 pub mod leases;
@@ -223,7 +222,6 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         deposed::planted,
         plain
     );
-    case!("fleet", fleet::recovers, plain);
     case!("examples", examples::all, plain);
     case!("examples over TLS, as users", examples::users, with_tls);
     // The following cases create a network, so the test program must run as root.

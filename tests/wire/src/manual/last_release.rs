@@ -1,6 +1,8 @@
 //! Runs the programs of the last release that `cargo xtask last-release` has compiled against today's client library. They must
 //! pass the checks of today's programs.
 
+mod fleet;
+
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
@@ -9,7 +11,7 @@ use anyhow::Result;
 use super::computer::{self, Computer};
 use super::controller;
 use super::examples::{README_PROGRAMS, STORE, follow_texts, readme};
-use crate::clients::mainstay_client::{Fixture, examples, fleet};
+use crate::clients::mainstay_client::{Fixture, examples};
 use crate::support::case::{Case, case};
 use crate::support::cluster::{Cluster, Plan};
 use crate::support::options::{Flags, Options};

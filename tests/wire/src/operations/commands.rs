@@ -6,6 +6,7 @@ mod help;
 mod on_call;
 mod scene;
 mod story;
+mod writes;
 
 use self::story::Story;
 use crate::support::case::{Case, case};
@@ -24,6 +25,7 @@ pub fn cases(_: &Flags) -> Vec<Case> {
             .iter()
             .chain(everyday::STORIES)
             .chain(on_call::STORIES)
+            .chain(writes::STORIES)
             .map(of_story),
     );
     cases.push(of_story(&everyday::VARIABLES).needs("root", Network::is_possible()));

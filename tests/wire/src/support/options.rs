@@ -23,7 +23,7 @@ pub struct Flags {
     /// Also fail if a login is slow while other clients guess passwords; needs an idle machine (auth)
     #[arg(long)]
     pub timed: bool,
-    /// Number of seeds (mainstay-client, random, json, within-limits, memory-mix, old-data, stores)
+    /// Number of seeds (mainstay-client, controllers, random, json, within-limits, memory-mix, old-data, stores)
     #[arg(long, default_value_t = 20)]
     pub seeds: u64,
     /// First seed (random, json, memory-mix, old-data)
@@ -84,8 +84,8 @@ pub struct Options {
     pub peers: PathBuf,
     /// Folder with the programs of `tests/wire/clients`.
     pub clients: PathBuf,
-    /// Folder with the built examples of `store/client`. The program of `tests/demo` is in the parent
-    /// folder.
+    /// Folder with the built examples of `store/client`. In the suite `last-release`, the program of that
+    /// release's demo is in the parent folder.
     pub examples: PathBuf,
 }
 
@@ -127,10 +127,7 @@ impl Options {
             }
         };
         let examples = match env_path("MAINSTAY_EXAMPLES") {
-            None if needs(&["mainstay-client"]) => {
-                server::test_program("mainstay-fleet")?;
-                server::examples()?
-            }
+            None if needs(&["mainstay-client"]) => server::examples()?,
             folder => folder.unwrap_or_default(),
         };
         let subject = match flags.etcd_as_subject {

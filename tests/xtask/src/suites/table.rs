@@ -77,7 +77,7 @@ pub const SUITES: &[Suite] = &[
     suite(Full, "simulation", 20, 100, "mainstay-simulation stories && mainstay-simulation search --seeds 25 --jobs 1")
         .long("mainstay-simulation stories && mainstay-simulation search --new --seeds 5000 && mainstay-simulation-planted planted"),
     suite(Full, "node-search", 30, 100, "xtask step node-search 0..1000").after("build"),
-    suite(Full, "mainstay-client", 15, 45, "mainstay-wire mainstay-client --seeds 1 --skip etcd --skip reflector --skip fleet")
+    suite(Full, "mainstay-client", 15, 45, "mainstay-wire mainstay-client --seeds 1 --skip etcd --skip reflector")
         .long("mainstay-wire mainstay-client --long --seeds 3")
         .after("etcd")
         .long_after("api-server")
@@ -112,6 +112,7 @@ pub const SUITES: &[Suite] = &[
         .long("mainstay-wire old-data --seeds 100").after("etcd").with(&[Micromamba]),
     demanding(Full, "diagnostics", 30, 100, "mainstay-wire diagnostics").long("mainstay-wire diagnostics --long")
         .after("etcd api-server").root_part("the doctor").with(&[Ip, Strace]),
+    suite(Ci, "controllers", 15, 80, "mainstay-wire controllers --seeds 1").long("mainstay-wire controllers --long --seeds 3").after("etcd"),
     suite(Ci, "commands", 15, 50, "mainstay-wire commands").after("etcd").root_part("the default endpoint"),
     suite(Ci, "histories", 15, 50, "mainstay-chaos histories --skip search && mainstay-wire histories")
         .after("etcd api-server").root_part("a full volume"),

@@ -1,7 +1,6 @@
 //! Tests of the controller's loop. Each test sends the messages of the sources, and decides when each reconcile ends.
 
-use futures::FutureExt;
-use futures::stream::{BoxStream, SelectAll, select_all};
+use futures::stream::select_all;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::registry::Registry;
 use tokio::sync::{mpsc, oneshot};
@@ -9,22 +8,6 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Code;
 
 use super::*;
-use crate::controller::queue::Limits;
-
-struct Script {
-    sources: Vec<mpsc::UnboundedReceiver<SourceMessage>>,
-}
-
-impl Triggers for Script {
-    fn source_count(&self) -> usize {
-        self.sources.len()
-    }
-
-    fn stream(self) -> SelectAll<BoxStream<'static, SourceMessage>> {
-        let sources = self.sources.into_iter();
-        select_all(sources.map(|source| UnboundedReceiverStream::new(source).boxed()))
-    }
-}
 
 /// The name of a started reconcile, and the sender that ends it.
 type StartedReconcile = (String, oneshot::Sender<Action>);
@@ -37,26 +20,25 @@ struct TestRun {
 }
 
 fn start(sources: usize, concurrency: usize, grace: Duration) -> TestRun {
-    let (senders, receivers) = (0..sources).map(|_| mpsc::unbounded_channel()).unzip();
+    let (senders, receivers): (_, Vec<_>) = (0..sources).map(|_| mpsc::unbounded_channel()).unzip();
     let (report_start, started) = mpsc::unbounded_channel::<StartedReconcile>();
     let (stop, stopped) = oneshot::channel();
     let task = tokio::spawn(async move {
-        let metrics = Metrics::default();
         let runner = Runner {
-            triggers: Script { sources: receivers },
-            queue: Queue::new(Limits::default()),
             concurrency,
             grace,
-            debounce: Duration::ZERO,
-            metrics: &metrics,
-            reconcile: |name: String| {
-                let (end, action) = oneshot::channel();
-                report_start.send((name, end)).unwrap();
-                async move { action.await.unwrap() }
-            },
+            ..Runner::default()
         };
-        let stop = Box::pin(async move { stopped.await.unwrap_or(()) });
-        runner.run(stop).await
+        let triggers = select_all(receivers.into_iter().map(UnboundedReceiverStream::new));
+        let reconcile = |name: String| {
+            let (end, action) = oneshot::channel();
+            report_start.send((name, end)).unwrap();
+            async move { action.await.unwrap() }
+        };
+        let stop = async move { stopped.await.unwrap_or(()) };
+        runner
+            .run(triggers, sources, Vec::new, reconcile, stop)
+            .await
     });
     TestRun {
         sources: senders,
@@ -185,19 +167,18 @@ async fn a_cancelled_run_resets_its_metrics() {
         encode(&mut text, &registry).unwrap();
         text.contains("\nleading 1\n")
     };
-    let (_source, messages) = mpsc::unbounded_channel();
     let runner = Runner {
-        triggers: Script {
-            sources: vec![messages],
-        },
-        queue: Queue::new(Limits::default()),
-        concurrency: 1,
-        grace: Duration::ZERO,
-        debounce: Duration::ZERO,
-        metrics: &metrics,
-        reconcile: |_: String| std::future::ready(Action::AwaitChange),
+        metrics: metrics.clone(),
+        ..Runner::default()
     };
-    let mut run = Box::pin(runner.run(Box::pin(std::future::pending())));
+    let reconcile = |_| std::future::ready(Action::AwaitChange);
+    let mut run = Box::pin(runner.run(
+        futures::stream::pending(),
+        1,
+        Vec::new,
+        reconcile,
+        std::future::pending(),
+    ));
     assert!((&mut run).now_or_never().is_none());
     assert!(is_leading());
     drop(run);

@@ -1,7 +1,8 @@
-//! `mainstay get`, `put`, `del`, `watch` and `history`. `store/tools/values` has their output.
+//! `mainstay get`, `put`, `edit`, `del`, `watch` and `history`. `store/tools/values` has their output.
 
 mod cluster;
 mod consistency;
+mod edit;
 mod source;
 mod write;
 
@@ -35,6 +36,8 @@ pub enum Action {
     /// Writes one key.
     #[command(alias = "set")]
     Put(write::Put),
+    /// Opens a value in your editor, and writes it unless somebody has changed the key meanwhile.
+    Edit(edit::Edit),
     /// Deletes one key, or all keys with a prefix.
     #[command(aliases = ["delete", "rm"])]
     Del(write::Del),
@@ -83,6 +86,7 @@ pub async fn run(action: Action) -> Result<()> {
             source,
         } => get(&flags, &target, source.open(&target).await?).await,
         Action::Put(put) => put.run().await,
+        Action::Edit(edit) => edit.run().await,
         Action::Del(del) => del.run().await,
         Action::Watch {
             keys,

@@ -17,6 +17,8 @@ use super::{Fixture, poll, wait_for};
 /// The folder of the examples, and the prefix of their keys.
 const SOURCES: &str = "store/client/examples";
 const PREFIX: &str = "examples/";
+/// The keys that the example `manager` creates for an object.
+const CHILDREN: &str = "examples/seats";
 const ROOT: Account = ("root", "secret");
 /// A user with only the permissions that the example `client` needs.
 const SHOP: Account = ("shop", "its password");
@@ -47,10 +49,21 @@ const CONTROLLERS: &[ControllerExample] = &[
         object: "prices: [3, 4]",
         status: "7",
     },
+    ControllerExample {
+        program: "manager",
+        kind: "examples/teams",
+        object: "[ada, bo]",
+        status: "2",
+    },
 ];
 
 /// Runs all examples without TLS and authentication.
 pub async fn all(fixture: &mut Fixture<'_>) -> Result<()> {
+    let names = names(&paths::checkout()?)?;
+    for ControllerExample { program, .. } in CONTROLLERS {
+        let exists = names.iter().any(|name| name == program);
+        ensure!(exists, "the example {program} does not exist");
+    }
     all_of(fixture, &paths::checkout()?).await
 }
 
@@ -100,12 +113,7 @@ async fn run_all(
     client: &Client,
     account: impl Fn(&str) -> Option<Account>,
 ) -> Result<()> {
-    let names = names(sources)?;
-    for ControllerExample { program, .. } in CONTROLLERS {
-        let exists = names.iter().any(|name| name == program);
-        ensure!(exists, "the example {program} does not exist");
-    }
-    for name in names {
+    for name in names(sources)? {
         let start = |log: &str| start(fixture, &name, log, account(&name));
         let mut controllers = CONTROLLERS.iter();
         match controllers.find(|controller| controller.program == name) {
@@ -182,7 +190,11 @@ async fn check_status(client: &Client, controller: &ControllerExample, name: &st
         last_value.is_none(),
         "{status_key} of a deleted object is {last_value:?}"
     );
-    Ok(())
+    poll("the deletion of the children", async || {
+        let children = client.get(CHILDREN).prefix().count_only().await?;
+        Ok((children.count == 0).then_some(()))
+    })
+    .await
 }
 
 /// The value of a key after its next event; `None` if it was deleted.

@@ -148,13 +148,25 @@ pub async fn fences(fixture: &mut Fixture<'_>) -> Result<()> {
                 txn.then(Op::put(format!("{number}"), ""))
             });
             largest.clone().await?;
-            // With conditions of its own, the transaction has no room for the fence, and must not be sent without it.
-            let too_large = largest.when(Compare::exists("0")).await;
+            ensure!(largest.clone().when(Compare::exists("0")).await?.succeeded);
+            let failed = largest.clone().when(Compare::missing("0")).await?;
+            ensure!(!failed.succeeded && failed.responses.is_empty());
+            // With a second list, the transaction has no room for the fence, and must not be sent without it.
+            let too_large = largest
+                .when(Compare::exists("0"))
+                .otherwise(Op::get("0"))
+                .await;
             ensure!(matches!(too_large, Err(Error::Refused { .. })));
-            let fitting = (1..128).fold(client.txn(), |txn, number| {
+            let fitting = (2..128).fold(client.txn(), |txn, number| {
                 txn.then(Op::put(format!("{number}"), ""))
             });
-            ensure!(fitting.when(Compare::exists("0")).await?.succeeded);
+            ensure!(
+                fitting
+                    .when(Compare::exists("0"))
+                    .otherwise(Op::get("0"))
+                    .await?
+                    .succeeded
+            );
             report.send(client.with_current_fence())?;
             Ok(Action::AwaitChange)
         }

@@ -19,6 +19,8 @@ pub const STORIES: &[Story] = &[
             COLORS,
             Run("echo 'size: large' >config.yaml"),
             Examples("put"),
+            Examples("edit"),
+            Formats("edit", "EDITOR=\"echo $N >\" mainstay edit owner $FORMAT"),
             Examples("get"),
             Examples("history"),
             Examples("watch"),

@@ -74,7 +74,7 @@ impl Scene {
         let mut prelude = format!(
             "unset \"${{!MAINSTAY_@}}\"; PATH={programs:?}:$PATH URL={url} SPARE_URL={spare} FOLDER=unsaved\n\
              FROZEN={frozen:?}\n\
-             export ETCDCTL_ENDPOINTS={}\n",
+             export VISUAL= EDITOR='echo edited >' ETCDCTL_ENDPOINTS={}\n",
             cluster.endpoints()
         );
         if let Some(it) = &cluster.certificates {

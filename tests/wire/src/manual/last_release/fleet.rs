@@ -1,4 +1,4 @@
-//! Tests the fleet of workers that `cargo xtask demo` runs. A worker, the leading controller and the leader of the
+//! Tests the demo of the last release, a fleet of worker processes. A worker, the leading controller and the leader of the
 //! store are killed one after another, and the fleet must recover each time.
 
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use mainstay_harness::process;
 use mainstay_proto::etcdserverpb::StatusRequest;
 use serde::Deserialize;
 
-use super::{Fixture, needs_retry, poll, put_with_retries};
+use crate::clients::mainstay_client::{Fixture, needs_retry, poll, put_with_retries};
 
 #[derive(Deserialize)]
 struct Worker {
