@@ -226,6 +226,21 @@ fn only_tests_enable_test_util() -> Result<()> {
     Ok(())
 }
 
+/// A user of the client compiles no more crates than a user of kube with its runtime. Within this workspace, kube has a few more
+/// features than that user gets, so the limit is a number: kube 5.0 with the feature `runtime` needs 150.
+#[test]
+fn the_client_is_no_heavier_than_kube() -> Result<()> {
+    const CRATES_OF_KUBE: usize = 150;
+    let arguments = "tree --locked --package=mainstay-client --edges=normal,build --prefix=none";
+    let mut cargo = std::process::Command::new(env!("CARGO"));
+    let output = cargo.args(arguments.split(' ')).output()?;
+    assert!(output.status.success(), "{output:?}");
+    let lines = String::from_utf8(output.stdout)?;
+    let crates = std::collections::BTreeSet::from_iter(lines.lines().map(|line| line.trim_end_matches(" (*)")));
+    assert!(crates.len() <= CRATES_OF_KUBE, "{crates:?}");
+    Ok(())
+}
+
 /// The output of the planner depends only on its arguments.
 #[test]
 fn the_planner_depends_on_no_io_crate() -> Result<()> {

@@ -22,19 +22,21 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
 fn follow(options: &Options) -> Result<()> {
     let page = paths::read(PAGE)?;
     let (making, _) = parts(&page)?;
+    let steps = "\nmv ../main.rs src\ncargo rustc -- --deny warnings\ncargo test";
     let folder = tempfile::tempdir()?;
     let target = paths::cache()?.join("guide");
     fs::write(
         folder.path().join("main.rs"),
-        blocks(making, "rust").concat(),
+        blocks(&page, "rust").concat(),
     )?;
     let mut shell = Command::new("sh");
     paths::prepare_for_cargo(&mut shell)?;
     shell
         .arg("-ec")
-        .arg(blocks(making, "sh").concat() + "\nmv ../main.rs src\ncargo rustc -- --deny warnings");
+        .arg(blocks(making, "sh").concat() + steps);
     shell
         .env("MAINSTAY", paths::checkout()?)
+        .env("MAINSTAY_TEST_PROGRAM", options.subject())
         .env("CARGO_TARGET_DIR", &target);
     tasks::run_command(shell.current_dir(folder.path()))?;
     run_replicas(options, &page, &target.join("debug/sites"))
