@@ -12,6 +12,8 @@ use prost::{
     encoding::{encode_varint, encoded_len_varint},
 };
 
+use crate::group::Scopes;
+
 /// Estimated memory of an event in addition to its encoded bytes. It counts towards the size limit of the hub's
 /// ring of encoded events.
 const EVENT_OVERHEAD: usize = 160;
@@ -38,6 +40,13 @@ pub(crate) struct Revision {
 }
 
 impl Revision {
+    /// Whether one of these watches needs an event of which this has only the key.
+    pub(crate) fn lacks_event_for(&self, scopes: &Scopes) -> bool {
+        let is_missing =
+            |event: &Event| event.without_prev.is_empty() && scopes.contains(&event.key);
+        self.events.iter().any(is_missing)
+    }
+
     /// Stands in the ring for a revision that is too large for it (`held.rs`).
     pub(crate) fn left_out(main: i64) -> Revision {
         Revision {
@@ -55,9 +64,9 @@ impl Revision {
 #[derive(Debug)]
 pub(crate) struct Event {
     pub delete: bool,
-    /// A slice of `without_prev`.
+    /// A slice of `without_prev`, if that is not empty.
     pub key: Bytes,
-    /// The event without the previous record.
+    /// The event without the previous record. Empty for [`Event::only_key`].
     without_prev: Bytes,
     with_prev: WithPrev,
     sub: u32,
@@ -111,15 +120,13 @@ impl Collected {
 pub(crate) fn encode(changes: Vec<Change>) -> Vec<Revision> {
     let mut revisions = Vec::new();
     for change in changes {
-        push(&mut revisions, &change);
+        push(&mut revisions, change.revision, Event::encode(&change));
     }
     revisions
 }
 
-/// Encodes a change that follows the changes in `revisions`, and adds it to them.
-pub(crate) fn push(revisions: &mut Vec<Revision>, change: &Change) {
-    let main = change.revision;
-    let event = Event::encode(change);
+/// Adds an event that follows those in `revisions`.
+pub(crate) fn push(revisions: &mut Vec<Revision>, main: i64, event: Event) {
     let bytes = event.bytes();
     match revisions.last_mut() {
         Some(last) if last.main == main => {
@@ -158,6 +165,17 @@ impl Event {
         }
     }
 
+    /// Stands in a window for a long event. No watch of its key may collect it: see [`Revision::lacks_event_for`].
+    pub(crate) fn only_key(change: &Change) -> Event {
+        Event {
+            delete: change.delete,
+            key: Bytes::copy_from_slice(&change.kv.key),
+            without_prev: Bytes::new(),
+            with_prev: WithPrev::Absent,
+            sub: u32::try_from(change.sub).unwrap_or(u32::MAX),
+        }
+    }
+
     /// The event for one watch. `revision` is the main revision of the event.
     pub(crate) fn collect(&self, revision: i64, want_prev: bool) -> Collected {
         let (encoded, prev) = match &self.with_prev {
@@ -179,7 +197,7 @@ impl Event {
             WithPrev::Encoded(bytes) => bytes.len(),
             WithPrev::Absent | WithPrev::Unread => 0,
         };
-        EVENT_OVERHEAD + self.without_prev.len() + with_prev
+        EVENT_OVERHEAD + self.without_prev.len().max(self.key.len()) + with_prev
     }
 }
 

@@ -27,13 +27,15 @@ const CROWD_WATCHES_MIN: usize = 64;
 /// If the live watches of such keys would need more responses at once, their stream does not keep up.
 const CROWD_RESPONSES_MAX: usize = 1024;
 
+/// The ids of the watches of a group, by key or range. A read of the history has a clone while it runs.
+pub(crate) type Scopes = Arc<Matcher<Vec<i64>>>;
+
 /// Watches that get their events together, from one walk over the revisions.
 #[derive(Debug, Default)]
 pub(crate) struct Group {
     pub id: u64,
     pub watches: HashSet<i64>,
-    /// The ids of the watches, by key or range.
-    by_scope: Matcher<Vec<i64>>,
+    by_scope: Scopes,
     /// The number of watches of a range.
     ranges: usize,
 }
@@ -72,13 +74,16 @@ impl Group {
 
     pub(crate) fn join(&mut self, watch_id: i64, watcher: &mut Watcher) {
         watcher.group = self.id;
-        self.by_scope.entry(&watcher.scope).push(watch_id);
+        Arc::make_mut(&mut self.by_scope)
+            .entry(&watcher.scope)
+            .push(watch_id);
         self.watches.insert(watch_id);
         self.ranges += usize::from(is_range(watcher));
     }
 
     pub(crate) fn leave(&mut self, watch_id: i64, watcher: &Watcher) {
-        let Some(ids) = self.by_scope.get_mut(&watcher.scope) else {
+        let by_scope = Arc::make_mut(&mut self.by_scope);
+        let Some(ids) = by_scope.get_mut(&watcher.scope) else {
             return;
         };
         let Some(at) = ids.iter().position(|id| *id == watch_id) else {
@@ -86,10 +91,21 @@ impl Group {
         };
         ids.swap_remove(at);
         if ids.is_empty() {
-            self.by_scope.remove(&watcher.scope);
+            by_scope.remove(&watcher.scope);
         }
         self.watches.remove(&watch_id);
         self.ranges -= usize::from(is_range(watcher));
+    }
+
+    pub(crate) fn scopes(&self) -> Scopes {
+        self.by_scope.clone()
+    }
+
+    pub(crate) fn is_concerned_by(&self, revision: &Revision) -> bool {
+        revision
+            .events
+            .iter()
+            .any(|event| self.by_scope.contains(&event.key))
     }
 
     /// At least the number of events that the watches of ranges get of this revision, or a number that is too high to collect.

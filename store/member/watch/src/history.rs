@@ -1,6 +1,7 @@
 //! Reads revisions from the store when they are no longer in the hub's ring of recent revisions. Each read
 //! returns a window of consecutive revisions, which all streams share. A window has no previous
-//! records (`unread.rs`).
+//! records (`unread.rs`). Of a long value that its first reader does not watch, it has only the key. Otherwise each stream would
+//! wait for memory for the values of other streams.
 
 use std::{
     collections::VecDeque,
@@ -19,7 +20,8 @@ use mainstay_mvcc::Store;
 
 use crate::{
     Options,
-    event::{self, Revision},
+    event::{self, Event, Revision},
+    group::Scopes,
     large_revision::Outline,
     options::Shared,
     positions::Positions,
@@ -37,6 +39,12 @@ pub(crate) const WINDOW_BYTES_MAX: usize = 1 << 20;
 /// A revision whose events need more memory than this is in no window (`large_revision.rs`).
 pub(crate) const SHARED_REVISION_BYTES_MAX: usize = 2 << 20;
 
+/// A window keeps a shorter value even if its first reader does not watch it, because the next stream may.
+const SHARED_VALUE_BYTES_MAX: usize = 64 << 10;
+
+/// A window ends after so many bytes of values that it leaves out, because other reads wait meanwhile.
+const SKIPPED_BYTES_MAX: usize = 16 << 20;
+
 /// Estimated memory of a window without events.
 const WINDOW_OVERHEAD: usize = 4 << 10;
 
@@ -50,6 +58,24 @@ pub(crate) struct Window {
     /// Set if the only revision of the window is left out because of its size.
     pub too_large: Option<Arc<Outline>>,
     bytes: usize,
+}
+
+impl Window {
+    /// The revisions from this one on.
+    pub(crate) fn since(&self, from: i64) -> &[Arc<Revision>] {
+        let begin = self
+            .revisions
+            .partition_point(|revision| revision.main < from);
+        self.revisions.get(begin..).unwrap_or(&[])
+    }
+
+    /// Whether these watches can pass the revision `from` with this window.
+    fn serves(&self, from: i64, scopes: &Scopes) -> bool {
+        let is_incomplete =
+            |first: &Arc<Revision>| first.main == from && first.lacks_event_for(scopes);
+        (self.from..=self.to).contains(&from)
+            && !self.since(from).first().is_some_and(is_incomplete)
+    }
 }
 
 /// Why a window could not be read.
@@ -132,17 +158,18 @@ impl History {
         self: &Arc<Self>,
         store: Store,
         (from, to): (i64, i64),
+        scopes: Scopes,
         (bytes_max, cache_bytes_max): (usize, usize),
         mut needed: usize,
     ) -> Result<(Arc<Window>, Grant), Error> {
         loop {
-            let (history, store) = (self.clone(), store.clone());
+            let (history, store, scopes) = (self.clone(), store.clone(), scopes.clone());
             let read = move |grant| {
                 // Another stream may have read this window while our stream waited for its turn.
-                if let Some(window) = history.cached(from) {
+                if let Some(window) = history.cached(from, &scopes) {
                     return Ok(Read::Done(window, grant));
                 }
-                let window = Arc::new(load(&store, from, to, bytes_max)?);
+                let window = Arc::new(load(&store, from, to, bytes_max, &scopes)?);
                 let bytes = window.bytes;
                 history.bytes_total.fetch_add(bytes as u64, Relaxed);
                 history.cache.lock().push_back(window.clone());
@@ -199,9 +226,9 @@ impl History {
         self.cache.lock().clear();
     }
 
-    pub(crate) fn cached(&self, from: i64) -> Option<Arc<Window>> {
-        let holds = |window: &&Arc<Window>| window.from <= from && from <= window.to;
-        self.cache.lock().iter().find(holds).cloned()
+    pub(crate) fn cached(&self, from: i64, scopes: &Scopes) -> Option<Arc<Window>> {
+        let serves = |window: &&Arc<Window>| window.serves(from, scopes);
+        self.cache.lock().iter().find(serves).cloned()
     }
 
     /// Keeps `newest_bytes` too, if the budget has them. Otherwise each stream that waits for this window would read it again.
@@ -230,22 +257,38 @@ pub(crate) fn window_end(from: i64) -> i64 {
     from.saturating_add(WINDOW_REVISIONS - 1 - from.rem_euclid(WINDOW_REVISIONS))
 }
 
-fn load(store: &Store, from: i64, mut to: i64, memory_max: usize) -> Result<Window, Error> {
+fn load(
+    store: &Store,
+    from: i64,
+    mut to: i64,
+    memory_max: usize,
+    scopes: &Scopes,
+) -> Result<Window, Error> {
     let mut revisions: Vec<Revision> = Vec::new();
-    let mut bytes_read = 0;
+    let (mut bytes_read, mut bytes_skipped) = (0, 0);
     let mut memory = 0;
     store.visit_history(from, to, |change| {
         if let Some(last) = revisions.last()
             && last.main != change.revision
         {
             memory += last.bytes;
-            if bytes_read > WINDOW_BYTES_MAX || memory > memory_max {
+            if bytes_read > WINDOW_BYTES_MAX
+                || bytes_skipped > SKIPPED_BYTES_MAX
+                || memory > memory_max
+            {
                 to = last.main;
                 return ControlFlow::Break(());
             }
         }
-        bytes_read += change.kv.key.len() + change.kv.value.len();
-        event::push(&mut revisions, &change);
+        let (key, value) = (&change.kv.key, &change.kv.value);
+        let event = if value.len() > SHARED_VALUE_BYTES_MAX && !scopes.contains(key) {
+            bytes_skipped += value.len();
+            Event::only_key(&change)
+        } else {
+            bytes_read += key.len() + value.len();
+            Event::encode(&change)
+        };
+        event::push(&mut revisions, change.revision, event);
         if let Some(last) = revisions.pop_if(|last| last.bytes > SHARED_REVISION_BYTES_MAX) {
             to = last.main - 1;
             return ControlFlow::Break(());
@@ -286,10 +329,11 @@ mod tests {
         let delete = writer.long_delete(b"0", b"1", 1).expect("keys");
         let main = delete.commit(b"").expect("a commit").revision;
 
-        let before = load(&store, main - 1, main, usize::MAX).expect("a window");
+        let before =
+            load(&store, main - 1, main, usize::MAX, &Scopes::default()).expect("a window");
         assert!(before.bytes < 10_000, "{} bytes", before.bytes);
         assert_eq!((before.revisions.len(), before.to), (1, main - 1));
-        let window = load(&store, main, main, usize::MAX).expect("a window");
+        let window = load(&store, main, main, usize::MAX, &Scopes::default()).expect("a window");
         assert!(window.bytes < 50_000, "{} bytes", window.bytes);
         assert!(window.too_large.is_some());
     }

@@ -26,7 +26,7 @@ impl End {
 /// A treap (a search tree that is also a heap of random ranks), ordered by the start and then the end
 /// of the intervals. Each node also stores the greatest end in its subtree.
 /// Finding the k intervals that contain a key usually costs O(log n + k).
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Intervals<V> {
     root: Link<V>,
     /// The ranks of nodes are hashes, so that the tree stays balanced for every order of
@@ -36,7 +36,7 @@ pub(crate) struct Intervals<V> {
 
 type Link<V> = Option<Box<Node<V>>>;
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Node<V> {
     start: Bytes,
     end: End,

@@ -49,7 +49,7 @@ impl Scope {
 }
 
 /// A map from scopes to values: single keys in a hash map, ranges in an interval tree.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Matcher<V> {
     keys: HashMap<Bytes, V>,
     ranges: Intervals<V>,

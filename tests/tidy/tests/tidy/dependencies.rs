@@ -236,7 +236,9 @@ fn the_client_is_no_heavier_than_kube() -> Result<()> {
     let output = cargo.args(arguments.split(' ')).output()?;
     assert!(output.status.success(), "{output:?}");
     let lines = String::from_utf8(output.stdout)?;
-    let crates = std::collections::BTreeSet::from_iter(lines.lines().map(|line| line.trim_end_matches(" (*)")));
+    let crates = std::collections::BTreeSet::from_iter(
+        lines.lines().map(|line| line.trim_end_matches(" (*)")),
+    );
     assert!(crates.len() <= CRATES_OF_KUBE, "{crates:?}");
     Ok(())
 }

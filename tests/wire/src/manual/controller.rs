@@ -31,9 +31,7 @@ fn follow(options: &Options) -> Result<()> {
     )?;
     let mut shell = Command::new("sh");
     paths::prepare_for_cargo(&mut shell)?;
-    shell
-        .arg("-ec")
-        .arg(blocks(making, "sh").concat() + steps);
+    shell.arg("-ec").arg(blocks(making, "sh").concat() + steps);
     shell
         .env("MAINSTAY", paths::checkout()?)
         .env("MAINSTAY_TEST_PROGRAM", options.subject())

@@ -88,6 +88,9 @@ impl Rereadable for Parked {
 
 /// The memory that the group needs for this revision.
 fn list_bytes(group: &Group, revision: &Revision) -> usize {
+    if !group.is_concerned_by(revision) {
+        return 0;
+    }
     let is_counted = revision.counted.lock().strong_count() > 0;
     let bytes = if is_counted { 0 } else { revision.bytes };
     bytes + group.matches(revision) * size_of::<Collected>()

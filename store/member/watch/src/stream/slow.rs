@@ -9,7 +9,7 @@ use tracing::error;
 use super::{Stream, memory};
 use crate::{
     event::Revision,
-    group::Group,
+    group::{Group, Scopes},
     history::{Error, Read, Window, window_end},
     large_revision::Wanted,
     positions::Position,
@@ -79,7 +79,12 @@ impl Stream {
                 unread: Vec::new(),
             }));
         }
-        let window = self.window(next, to).await?;
+        let scopes = self
+            .slow_groups
+            .get(&next)
+            .map(Group::scopes)
+            .unwrap_or_default();
+        let window = self.window(next, to, &scopes).await?;
         if let Some(outline) = window.too_large.clone() {
             let (store, watches) = (
                 self.hub.store(),
@@ -99,21 +104,17 @@ impl Stream {
                 unread,
             }));
         }
-        let begin = window
-            .revisions
-            .partition_point(|revision| revision.main < next);
-        let rest = window.revisions.get(begin..).unwrap_or(&[]);
+        let rest = window.since(next);
         let mut bytes = 0;
         let fitting = rest.iter().take_while(|revision| {
             let fits = bytes <= bytes_max;
             bytes += revision.bytes;
-            fits
+            fits && !revision.lacks_event_for(&scopes)
         });
         let revisions: Vec<_> = fitting.cloned().collect();
-        let to = match revisions.last() {
-            Some(last) if revisions.len() < rest.len() => last.main,
-            _ => window.to,
-        };
+        let to = rest
+            .get(revisions.len())
+            .map_or(window.to, |left| left.main - 1);
         Ok(Some(ReadRevisions {
             revisions,
             to,
@@ -121,24 +122,24 @@ impl Stream {
         }))
     }
 
-    async fn window(&mut self, next: i64, to: i64) -> Result<Arc<Window>, Error> {
+    async fn window(&mut self, next: i64, to: i64, scopes: &Scopes) -> Result<Arc<Window>, Error> {
         let (hub, stream) = (&self.hub, self.mailbox.stream);
         let history = &hub.history;
         let begin = || Position::new(history.positions.clone(), stream);
         let position = self.position.get_or_insert_with(begin);
         position.move_to(next);
-        let window = match history.cached(next) {
+        let window = match history.cached(next, scopes) {
             Some(window) => window,
             None => {
                 // The stream holds no memory while it waits.
                 let needed = self.grants.lists.split_off(usize::MAX).bytes();
-                let is_cached = || history.cached(next).is_some();
+                let is_cached = || history.cached(next, scopes).is_some();
                 position.wait_for_turn(hub.published(), is_cached).await;
                 let cache_bytes_max = hub.cache_bytes_max(crate::hub::Cache::History);
                 let limits = (READ_AHEAD * hub.collect_bytes_max(), cache_bytes_max);
                 let window;
                 (window, self.grants.lists) = history
-                    .window(hub.store(), (next, to), limits, needed)
+                    .window(hub.store(), (next, to), scopes.clone(), limits, needed)
                     .await?;
                 window
             }

@@ -2,6 +2,7 @@
 
 use futures::future::join_all;
 use mainstay_proto::etcdserverpb::WatchCreateRequest;
+use mainstay_proto::mvccpb::KeyValue;
 
 use crate::support::{Client, Harness, all_from, key, options, range, revision};
 
@@ -54,17 +55,76 @@ async fn streams_share_revisions_that_are_larger_than_the_cache() {
         let mut client = Client::new(&harness);
         let request = WatchCreateRequest {
             start_revision: 2,
-            ..key("quiet")
+            ..key("busy")
         };
         client.create(request).await;
         assert!(client.next().await.created);
-        assert_eq!(client.next().await.events.len(), 1);
+        for _ in 0..COUNT {
+            assert_eq!(client.next().await.events.len(), 1);
+        }
     };
     join_all((0..20).map(resume)).await;
     let times = harness.hub.stats().history_bytes_total as usize / (COUNT * value.len());
     assert!(times <= 3, "read {times} times");
     harness.hub.trim_caches();
     assert_eq!(harness.hub.unsent_bytes(), 0);
+}
+
+/// The first stream leaves windows in the cache that lack the values of the others.
+#[tokio::test]
+async fn long_values_take_memory_only_for_the_streams_that_watch_them() {
+    const ROUNDS: usize = 20;
+    let mut harness = Harness::new(options());
+    let long = "v".repeat(200_000);
+    for round in 0..ROUNDS {
+        let mut writes = vec![
+            ("a", Some(&*long)),
+            ("b", Some(&*long)),
+            ("short", Some("v")),
+        ];
+        writes.rotate_left(round % 3);
+        match round % 2 {
+            0 => harness.write(&writes),
+            _ => harness.commit(&[writes]),
+        };
+    }
+    for (request, keys) in [
+        (key("short"), "short"),
+        (key("b"), "b"),
+        (all_from(2), "a b short"),
+        (key("a"), "a"),
+    ] {
+        let mut client = Client::new(&harness);
+        client
+            .create(WatchCreateRequest {
+                start_revision: 2,
+                ..request
+            })
+            .await;
+        assert!(client.next().await.created);
+        let is_watched = |kv: &&KeyValue| keys.split(' ').any(|key| kv.key == key);
+        let expected = Vec::from_iter(
+            harness
+                .changes
+                .iter()
+                .map(|change| &change.kv)
+                .filter(is_watched)
+                .cloned(),
+        );
+        let mut received = Vec::new();
+        while received.len() < expected.len() {
+            received.extend(
+                client
+                    .next()
+                    .await
+                    .events
+                    .into_iter()
+                    .flat_map(|event| event.kv),
+            );
+        }
+        assert!(received == expected, "{keys}");
+        assert!(keys != "short" || harness.hub.stats().history_bytes_total < long.len() as u64);
+    }
 }
 
 #[tokio::test]
