@@ -19,7 +19,7 @@ impl Resource for Team {
     type Format = Yaml;
 }
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 struct Seat {
     person: String,
 }
@@ -39,18 +39,19 @@ struct Context {
 }
 
 async fn seat_people(team: Arc<Object<Team>>, context: Arc<Context>) -> Result<Action, Error> {
-    for person in &team.spec.0 {
-        let name = format!("{}/{person}", team.name);
-        let seat = Seat {
-            person: person.clone(),
-        };
-        context.seats.ensure_owned(&name, &seat, &team).await?;
-    }
-    for seat in context.by_team.get(&team.name) {
-        if !team.spec.0.contains(&seat.spec.person) {
-            context.seats.delete(&seat.name).await?;
-        }
-    }
+    let seat = |person: &String| {
+        (
+            format!("{}/{person}", team.name),
+            Seat {
+                person: person.clone(),
+            },
+        )
+    };
+    let (existing, wanted) = (
+        context.by_team.get(&team.name),
+        team.spec.0.iter().map(seat),
+    );
+    context.seats.set_children(&team, existing, wanted).await?;
     context
         .teams
         .update_status(&team, team.spec.0.len())
@@ -92,7 +93,7 @@ async fn main() -> Result<(), Error> {
     // A new or deleted seat changes the count in the other seats of that person.
     let new_specs = seats
         .changes()
-        .filter(|change| change.changes(|seat| seat.generation));
+        .filter(|change| change.differs(|seat| seat.generation));
     let counter = Controller::new(seats)
         .watches_objects(new_specs, move |seat| by_person.names(&seat.spec.person));
     manager.add(counter, count_seats, back_off, context);

@@ -33,6 +33,7 @@ mod sweep;
 
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -93,6 +94,8 @@ pub struct Controller<R: Resource> {
     filters: Vec<Predicate<ObjectChange<R>>>,
     selectors: Vec<Predicate<Object<R>>>,
     on_status: bool,
+    /// How often the functions of [`Controller::watches_objects`] were called.
+    lookups: Arc<AtomicU64>,
     timeout: Option<Duration>,
     runner: Runner,
     stop: BoxFuture<'static, ()>,
@@ -128,6 +131,7 @@ impl<R: Resource> Controller<R> {
             filters: Vec::new(),
             selectors: Vec::new(),
             on_status: false,
+            lookups: Arc::default(),
             timeout: None,
             runner: Runner::default(),
             stop: Box::pin(std::future::pending()),
@@ -159,22 +163,43 @@ impl<R: Resource> Controller<R> {
     ) -> Controller<R> {
         self.chores
             .push(collector::for_kind(children, children.reflect().share()));
-        self.watches_objects(children, owner)
+        self.add_watch(children.changes(), move |change| {
+            source::of_both_versions(change, &owner)
+        })
     }
 
     /// Also watches objects of another kind: `&resources`, or `resources.changes().filter(…)`. When one of them changes, the controller
     /// calls the function `triggers` once for the old version and once for the new one. The function returns the names of the objects to
     /// reconcile, such as [`Index::names`].
+    ///
+    /// An index lacks what a running reconcile is about to write. So a reconcile runs again if it has written an object of the
+    /// controller's kind while such a change arrived.
     pub fn watches_objects<C: Resource, I: IntoIterator<Item = String>>(
-        mut self,
+        self,
         changes: impl Into<Changes<C>>,
         triggers: impl Fn(&Object<C>) -> I + Send + Sync + 'static,
     ) -> Controller<R> {
-        let Changes { resources, filters } = changes.into();
+        let lookups = self.lookups.clone();
+        self.add_watch(changes.into(), move |change| {
+            lookups.fetch_add(1, Ordering::Relaxed);
+            source::of_both_versions(change, &triggers)
+        })
+    }
+
+    /// Like [`Controller::watches_objects`], but each change triggers all objects.
+    pub fn watches_all<C: Resource>(self, changes: impl Into<Changes<C>>) -> Controller<R> {
+        self.add_watch(changes.into(), |_| SourceMessage::All)
+    }
+
+    fn add_watch<C: Resource>(
+        mut self,
+        Changes { resources, filters }: Changes<C>,
+        message: impl Fn(&ObjectChange<C>) -> SourceMessage + Send + Sync + 'static,
+    ) -> Controller<R> {
         let copy = add_copy(&mut self.copies, resources.reflect().share());
         let objects = Objects::of(copy.cache.clone());
         self.sources
-            .push(source::of_objects(objects.clone(), filters, triggers));
+            .push(source::of_objects(objects.clone(), filters, message));
         self.chores
             .push(reports::for_watched_kind(resources, objects, copy));
         self
@@ -210,7 +235,7 @@ impl<R: Resource> Controller<R> {
         self
     }
 
-    /// Ignores the changes of the controller's own objects for which `keep` is false, such as `|change| change.changes(|site| site.spec.port)`.
+    /// Ignores the changes of the controller's own objects for which `keep` is false, such as `|change| change.differs(|site| site.spec.port)`.
     /// The controller still reconciles each object at its start, and each object that is being deleted.
     pub fn filter(
         mut self,
@@ -221,6 +246,7 @@ impl<R: Resource> Controller<R> {
     }
 
     /// Reconciles only the objects for which `select` is true, whatever has triggered them. Use it to divide objects among processes.
+    /// An object that has left the selection is judged by the spec that its finalizer has saved once it is deleted, so its cleanup still runs.
     pub fn only(
         mut self,
         select: impl Fn(&Object<R>) -> bool + Send + Sync + 'static,

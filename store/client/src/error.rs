@@ -59,8 +59,8 @@ pub enum Error {
     /// A value could not be decoded or encoded.
     #[error("{key}: {reason}")]
     Value { key: String, reason: String },
-    /// Another client has written the key since it was read.
-    #[error("{key} was changed by another client")]
+    /// Another client has created, changed or deleted the key. For a [batch](crate::resource::Batch), `key` names the keys that it may be.
+    #[error("{key} was created, changed or deleted by another request")]
     Conflict { key: String },
 }
 

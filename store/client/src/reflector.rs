@@ -19,6 +19,7 @@ use mainstay_proto::mvccpb::event::EventType;
 use mainstay_proto::mvccpb::{Event, KeyValue};
 use parking_lot::RwLock;
 use tokio::sync::watch;
+use tokio_stream::wrappers::WatchStream;
 
 use crate::backoff::Backoff;
 use crate::client::Client;
@@ -399,6 +400,14 @@ impl Cache {
         );
         contents.views.push(Arc::<V>::downgrade(&view));
         view
+    }
+
+    /// Has an item for the first list, and for each later revision of the copy.
+    pub(crate) fn updates(&self) -> BoxStream<'static, ()> {
+        let revisions = WatchStream::new(self.revision.subscribe());
+        revisions
+            .filter_map(|revision| std::future::ready((revision > 0).then_some(())))
+            .boxed()
     }
 
     /// Reads several keys at one revision.

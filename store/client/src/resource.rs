@@ -26,6 +26,7 @@
 
 mod api;
 mod batch;
+mod children;
 mod decode;
 mod format;
 mod helpers;
@@ -44,12 +45,31 @@ pub use batch::Batch;
 pub use format::{Format, Json, Raw, Yaml};
 pub(crate) use layout::{KeyLayout, KeyRole, ObjectKeys};
 pub use object::Object;
-pub use records::OwnerReference;
+pub use records::ObjectRef;
 pub(crate) use records::SpecError;
 pub use registration::Registration;
 pub(crate) use upkeep::Stored;
 
-/// A kind of object. The implementing type is the spec.
+/// Implements [`Resource`] in one line.
+///
+/// ```
+/// #[derive(Clone, serde::Serialize, serde::Deserialize)]
+/// struct Site { hosts: Vec<String> }
+///
+/// mainstay_client::impl_resource!(Site, kind: "sites", status: usize, format: Yaml);
+/// ```
+#[macro_export]
+macro_rules! impl_resource {
+    ($spec:ty, kind: $kind:expr, status: $status:ty, format: $format:ident) => {
+        impl $crate::resource::Resource for $spec {
+            const KIND: &'static str = $kind;
+            type Status = $status;
+            type Format = $crate::resource::$format;
+        }
+    };
+}
+
+/// A kind of object. The implementing type is the spec. See also [`impl_resource!`](crate::impl_resource).
 pub trait Resource: Clone + Send + Sync + Sized + 'static {
     /// The prefix of the keys, without the final slash.
     const KIND: &'static str;

@@ -7,7 +7,10 @@
 //! # Ok(()) }
 //! ```
 
+mod link;
+
 use std::ffi::OsString;
+use std::fmt::Debug;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::net::TcpListener;
@@ -18,16 +21,51 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use crate::client::Client;
+pub use link::Link;
 
 /// The path of the program. The default is `mainstay` in `PATH`.
 const PROGRAM_VARIABLE: &str = "MAINSTAY_TEST_PROGRAM";
 /// Another test can take a free port before the member listens on it.
 const ATTEMPTS: u32 = 3;
 const START_LIMIT: Duration = Duration::from_secs(60);
+/// How long [`eventually`] waits.
+const WAIT_LIMIT: Duration = Duration::from_secs(30);
 const PROBE_LIMIT: Duration = Duration::from_secs(2);
 const PROBE_PAUSE: Duration = Duration::from_millis(10);
 /// How much of the log an error shows.
 const LOG_LINES: usize = 5;
+
+/// Repeats `read` until `is_wanted` accepts its result, and returns that result. Failed reads are repeated too.
+///
+/// ```no_run
+/// # use mainstay_client::{resource::{Resource, Resources}, testing::eventually};
+/// # async fn example<R: Resource + std::fmt::Debug>(sites: Resources<R>) where R::Status: std::fmt::Debug {
+/// eventually(|| sites.list(), |sites| sites.len() == 2).await;
+/// eventually(|| sites.reported_error("shop"), Option::is_some).await;
+/// # }
+/// ```
+///
+/// # Panics
+/// After 30 seconds, with the last result.
+pub async fn eventually<T: Debug, E: Debug, F>(
+    mut read: impl FnMut() -> F,
+    is_wanted: impl Fn(&T) -> bool,
+) -> T
+where
+    F: IntoFuture<Output = Result<T, E>>,
+{
+    let deadline = tokio::time::Instant::now() + WAIT_LIMIT;
+    loop {
+        match read().await {
+            Ok(value) if is_wanted(&value) => return value,
+            last => assert!(
+                tokio::time::Instant::now() < deadline,
+                "after {WAIT_LIMIT:?}, the result is still {last:#?}"
+            ),
+        }
+        tokio::time::sleep(PROBE_PAUSE).await;
+    }
+}
 
 /// A cluster of one member, with free ports on the loopback address and a temporary directory. Tests can run many at once.
 /// Dropping it kills the member and deletes its data.
@@ -88,10 +126,14 @@ impl Member {
         })
     }
 
-    /// A client of this member. All results are clones of one client. For several replicas that share nothing, build each a client
-    /// from the [endpoint](Member::endpoint).
+    /// A client of this member. All results are clones of one client. For several replicas that share nothing, see [`Member::link`].
     pub fn client(&self) -> Client {
         self.client.clone()
+    }
+
+    /// A new way to this member, which you can cut.
+    pub async fn link(&self) -> io::Result<Link> {
+        Link::to(self.endpoint.trim_start_matches("http://").to_owned()).await
     }
 
     /// The URL for clients, such as for the variable `MAINSTAY_ENDPOINTS` of a process that your test starts.

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mainstay_client::controller::{Action, Controller, Index, Manager, back_off};
-use mainstay_client::resource::Object;
+use mainstay_client::resource::{Object, ObjectRef};
 use mainstay_client::{Client, Error};
 use tokio::sync::Mutex;
 
-use crate::fleet::{Job, Worker, WorkerId, worker_of};
+use crate::fleet::{Job, Worker, worker_of};
 
 struct Context {
     client: Client,
-    by_worker: Index<Job, WorkerId>,
+    by_worker: Index<Job, ObjectRef>,
     running: Mutex<BTreeSet<String>>,
 }
 
@@ -27,16 +27,16 @@ pub async fn run(client: Client, name: String, ttl: Duration) -> Result<(), Erro
     );
     registration
         .until_signal()
-        .run(|me| work(client.clone(), WorkerId::of(&me)))
+        .run(|me| work(client.clone(), me.reference()))
         .await
 }
 
 /// The library drops this future, and with it the jobs, when the registration is lost.
-async fn work(client: Client, me: WorkerId) -> Result<(), Error> {
+async fn work(client: Client, me: ObjectRef) -> Result<(), Error> {
     println!("{} starts without jobs", me.name);
     let (mut manager, jobs) = (Manager::new(), client.resources::<Job>());
     let controller = Controller::new(client.resources())
-        .only(move |worker| WorkerId::of(worker) == me)
+        .only(move |worker| worker.reference() == me)
         .watches_objects(&jobs, |job| worker_of(job).map(|worker| worker.name));
     let context = Context {
         client,
@@ -48,7 +48,7 @@ async fn work(client: Client, me: WorkerId) -> Result<(), Error> {
 }
 
 async fn run_jobs(me: Arc<Object<Worker>>, context: Arc<Context>) -> Result<Action, Error> {
-    let wanted = BTreeSet::from_iter(context.by_worker.names(&WorkerId::of(&me)));
+    let wanted = BTreeSet::from_iter(context.by_worker.names(&me.reference()));
     let mut running = context.running.lock().await;
     running
         .difference(&wanted)

@@ -19,24 +19,25 @@ pub struct ObjectChange<R: Resource> {
 impl<R: Resource> ObjectChange<R> {
     /// True if `part` differs between the two versions. Also true if the object was created, deleted or replaced, or has begun to wait for
     /// its finalizers.
-    pub fn changes<T: PartialEq>(&self, part: impl Fn(&Object<R>) -> T) -> bool {
-        self.differs(|before, now| {
+    pub fn differs<T: PartialEq>(&self, part: impl Fn(&Object<R>) -> T) -> bool {
+        self.is_other(|before, now| {
             before.created == now.created
                 && before.is_being_deleted() == now.is_being_deleted()
                 && part(before) == part(now)
         })
     }
 
-    /// True unless only the status has changed.
-    pub(super) fn changes_wish(&self) -> bool {
-        self.differs(Object::wants_same)
+    pub(super) fn changes_more_than_status(&self) -> bool {
+        self.is_other(Object::has_same_spec)
     }
 
     pub(super) fn is_visible(&self) -> bool {
-        self.has_other_error || self.changes_wish() || self.differs(Object::has_same_status)
+        self.has_other_error
+            || self.changes_more_than_status()
+            || self.is_other(Object::has_same_status)
     }
 
-    fn differs(&self, is_same: impl Fn(&Object<R>, &Object<R>) -> bool) -> bool {
+    fn is_other(&self, is_same: impl Fn(&Object<R>, &Object<R>) -> bool) -> bool {
         match (&self.before, &self.now) {
             (Some(before), Some(now)) => !is_same(before, now),
             (before, now) => before.is_some() || now.is_some(),
@@ -70,7 +71,7 @@ impl<R: Resource> From<&Resources<R>> for Changes<R> {
 }
 
 impl<R: Resource> Changes<R> {
-    /// Leaves out the changes for which `keep` is false. For example, `|change| change.changes(|worker| worker.generation)` leaves
+    /// Leaves out the changes for which `keep` is false. For example, `|change| change.differs(|worker| worker.generation)` leaves
     /// out changes of the status.
     pub fn filter(
         mut self,

@@ -18,7 +18,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::reflector::Change;
 use crate::reflector::shared::SharedReflector;
-use crate::resource::{KeyLayout, KeyRole, OwnerReference, Resource, Resources, Stored};
+use crate::resource::{KeyLayout, KeyRole, ObjectRef, Resource, Resources, Stored};
 
 /// Deletions are small, and the store writes those together that arrive together.
 const CONCURRENCY: usize = 32;
@@ -197,9 +197,12 @@ impl Collector {
         let reference = child.keys.live_owner();
         self.owners.lock().set(name, reference.as_ref());
         let Some(reference) = reference else {
-            return Ok(
-                child.keys.leftovers().is_empty() || child.delete_leftovers(&self.client).await?
-            );
+            // The status of an object without an owner is left to a controller of its kind.
+            let is_ours = |role: &KeyRole| {
+                *role == KeyRole::Owner || !self.children.copy.reconcilers.is_zero()
+            };
+            let has_work = child.keys.leftovers().iter().any(is_ours);
+            return Ok(!has_work || child.delete_leftovers(&self.client).await?);
         };
         let owners = self.follow(&reference.kind);
         // If the copy is older than the owner, it will report a deletion later.
@@ -252,7 +255,7 @@ impl Collector {
 }
 
 impl Owners {
-    fn set(&mut self, child: &str, owner: Option<&OwnerReference>) {
+    fn set(&mut self, child: &str, owner: Option<&ObjectRef>) {
         if let Some(old) = self.of_child.remove(child)
             && let Some(siblings) = self.children.get_mut(&old)
         {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use futures::{Stream, StreamExt};
 use parking_lot::RwLock;
 use prometheus_client::metrics::gauge::Gauge;
 
@@ -11,7 +12,7 @@ use super::changes::ObjectChange;
 use super::index::IndexUpdate;
 use crate::reflector::shared::Subscribers;
 use crate::reflector::{Cache, Keys, Origin, View};
-use crate::resource::{KeyLayout, Object, ObjectKeys, Resource, SpecError};
+use crate::resource::{KeyLayout, Object, ObjectKeys, ObjectRef, Resource, SpecError};
 
 /// The objects of one kind, read from a local copy without a request. Each version of an object is decoded once.
 ///
@@ -92,6 +93,18 @@ impl<R: Resource> Objects<R> {
     /// missing if there is none.
     pub fn get(&self, name: &str) -> Option<Arc<Object<R>>> {
         self.view.contents.read().objects.get(name).cloned()
+    }
+
+    /// The object that this refers to; `None` also if a later object has its name.
+    pub fn resolve(&self, reference: &ObjectRef) -> Option<Arc<Object<R>>> {
+        self.get(&reference.name)
+            .filter(|object| object.created == reference.created && reference.kind == R::KIND)
+    }
+
+    /// Has an item when the cache is complete, and then whenever it may have changed. Changes that you have not taken yet become one item.
+    /// So a process can follow its work without a controller: read an [index](Objects::index) after each item, and compare.
+    pub fn updates(&self) -> impl Stream<Item = ()> + Send + Unpin + use<R> {
+        futures::stream::iter(self.cache.as_ref().map(Cache::updates)).flatten()
     }
 
     /// All objects, ordered by name.

@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use tracing::Instrument;
@@ -19,6 +20,7 @@ pub(super) struct Reconciler<'c, R: Resource, C, P, X> {
     pub(super) objects: &'c Objects<R>,
     pub(super) copies: &'c [Arc<SharedReflector>],
     pub(super) selectors: &'c [Predicate<Object<R>>],
+    pub(super) lookups: &'c AtomicU64,
     pub(super) metrics: &'c Metrics,
     pub(super) timeout: Option<Duration>,
     pub(super) reconcile: C,
@@ -60,7 +62,21 @@ where
             name,
             generation = object.generation
         );
-        own_writes::settle(self.copies, self.call(object).instrument(span)).await
+        let lookups = self.lookups.load(Relaxed);
+        let call = async {
+            (
+                self.call(object).await,
+                own_writes::has_written(self.resources),
+            )
+        };
+        let ((action, has_written), is_settled) =
+            own_writes::settle(self.copies, call.instrument(span)).await;
+        // The function of a watch may have looked for this object in an index that lacked the write, or may still do so.
+        let may_be_missed = self.lookups.load(Relaxed) != lookups || (!is_settled && lookups > 0);
+        match has_written && may_be_missed && action != Action::BackOff {
+            true => Action::RequeueAfter(Duration::ZERO),
+            false => action,
+        }
     }
 
     async fn call(&self, object: Arc<Object<R>>) -> Action {

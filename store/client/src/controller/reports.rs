@@ -25,7 +25,10 @@ pub(super) async fn report_error<R: Resource>(
     let Some((keys, error)) = objects.unreported(name) else {
         return Action::AwaitChange;
     };
-    match own_writes::settle(copies, resources.report(name, &keys, error.as_ref())).await {
+    match own_writes::settle(copies, resources.report(name, &keys, error.as_ref()))
+        .await
+        .0
+    {
         Ok(()) => Action::AwaitChange,
         Err(Error::Conflict { .. }) => Action::BackOff,
         Err(error) => {
@@ -53,9 +56,7 @@ pub(super) fn for_watched_kind<R: Resource>(
                 return std::future::pending().await;
             }
             // A change of the status is no trigger. Otherwise two programs with different types would undo each other's report for ever.
-            let changes = source::of_changes(objects.clone(), |change| {
-                Vec::from_iter(change.has_other_error.then(|| change.name.to_string()))
-            });
+            let changes = source::of_itself(objects.clone(), |change| change.has_other_error);
             let triggers = select(changes(), source::follow(&copies, term));
             let report = |name: String| {
                 let (resources, objects, copies) = (&resources, &objects, &copies);

@@ -56,6 +56,7 @@ impl<R: Resource> Controller<R> {
             objects: &objects,
             copies: &copies,
             selectors: &self.selectors,
+            lookups: &self.lookups,
             metrics,
             timeout: self.timeout,
             reconcile,

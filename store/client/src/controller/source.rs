@@ -47,19 +47,23 @@ pub(super) fn follow(copies: &[Arc<SharedReflector>], term: Option<i64>) -> Sele
     select_all(copies.iter().enumerate().map(one))
 }
 
-/// If `names_of` panics, nobody knows which objects the change concerns, so all are reconciled.
+/// If `message` panics, nobody knows which objects the change concerns, so all are reconciled.
 fn triggers<T>(
+    watched: &'static str,
     changes: impl Stream<Item = T> + Send + 'static,
-    names_of: impl Fn(T) -> Vec<String> + Send + 'static,
+    message: impl Fn(T) -> SourceMessage + Send + 'static,
 ) -> Messages {
-    let message = move |change| match contain(|| names_of(change)) {
-        Ok(names) => SourceMessage::Names(names),
-        Err(error) => {
-            tracing::error!(error, "a filter or the function of a watch has failed");
+    let contained = move |change| {
+        contain(|| message(change)).unwrap_or_else(|error| {
+            tracing::error!(
+                watched,
+                error,
+                "a filter or the function of a watch has failed"
+            );
             SourceMessage::All
-        }
+        })
     };
-    changes.map(message).boxed()
+    changes.map(contained).boxed()
 }
 
 /// Calls `names_of` for the old and the new value of each key.
@@ -70,63 +74,75 @@ pub(super) fn of_keys(
     let names_of = Arc::new(names_of);
     Box::new(move || {
         let names_of = names_of.clone();
-        triggers(copy.changes.subscribe(), move |change| match change {
-            Change::Put { now, before } => [Some(now), before]
-                .iter()
-                .flatten()
-                .flat_map(|kv| names_of(kv))
-                .collect(),
-            Change::Deleted { before } => names_of(&before),
-            Change::Synced { .. } => Vec::new(),
+        triggers("keys", copy.changes.subscribe(), move |change| {
+            let values = match change {
+                Change::Put { now, before } => [Some(now), before],
+                Change::Deleted { before } => [None, Some(before)],
+                Change::Synced { .. } => [None, None],
+            };
+            SourceMessage::Names(
+                values
+                    .iter()
+                    .flatten()
+                    .flat_map(|kv| names_of(kv))
+                    .collect(),
+            )
         })
     })
 }
 
-/// Calls `names_of` for the old and the new version of each object whose change passes the filters.
-pub(super) fn of_objects<R: Resource, I: IntoIterator<Item = String>>(
+/// Calls `message` for each change that passes the filters.
+pub(super) fn of_objects<R: Resource>(
     objects: Objects<R>,
     filters: Vec<Predicate<ObjectChange<R>>>,
-    names_of: impl Fn(&Object<R>) -> I + Send + Sync + 'static,
+    message: impl Fn(&ObjectChange<R>) -> SourceMessage + Send + Sync + 'static,
 ) -> Source {
-    of_changes(objects, move |change| {
-        match filters.iter().all(|keep| keep(change)) {
-            true => [&change.now, &change.before]
-                .into_iter()
-                .flatten()
-                .flat_map(|object| names_of(object))
-                .collect(),
-            false => Vec::new(),
-        }
+    let message =
+        Arc::new(
+            move |change: ObjectChange<R>| match filters.iter().all(|keep| keep(&change)) {
+                true => message(&change),
+                false => SourceMessage::Names(Vec::new()),
+            },
+        );
+    Box::new(move || {
+        let message = message.clone();
+        triggers(R::KIND, objects.view.changes.subscribe(), move |change| {
+            message(change)
+        })
     })
 }
 
-/// Triggers the changed object itself. No filter keeps it from reporting an error or from running its finalizers.
+/// Calls `names_of` for the old and the new version of the object.
+pub(super) fn of_both_versions<R: Resource, I: IntoIterator<Item = String>>(
+    change: &ObjectChange<R>,
+    names_of: impl Fn(&Object<R>) -> I,
+) -> SourceMessage {
+    let versions = [&change.now, &change.before].into_iter().flatten();
+    SourceMessage::Names(versions.flat_map(|object| names_of(object)).collect())
+}
+
+/// Triggers the changed object itself if `is_trigger` says so.
+pub(super) fn of_itself<R: Resource>(
+    objects: Objects<R>,
+    is_trigger: impl Fn(&ObjectChange<R>) -> bool + Send + Sync + 'static,
+) -> Source {
+    of_objects(objects, vec![Box::new(is_trigger)], |change| {
+        SourceMessage::Names(vec![change.name.to_string()])
+    })
+}
+
+/// No filter keeps an object from reporting an error or from running its finalizers.
 pub(super) fn of_own_objects<R: Resource>(
     objects: Objects<R>,
     filters: Vec<Predicate<ObjectChange<R>>>,
     on_status: bool,
 ) -> Source {
-    of_changes(objects, move |change| {
+    of_itself(objects, move |change| {
         let is_being_deleted = change
             .now
             .as_ref()
             .is_some_and(|object| object.is_being_deleted());
         let passes = || is_being_deleted || filters.iter().all(|keep| keep(change));
-        let is_trigger =
-            change.has_other_error || ((on_status || change.changes_wish()) && passes());
-        Vec::from_iter(is_trigger.then(|| change.name.to_string()))
-    })
-}
-
-pub(super) fn of_changes<R: Resource>(
-    objects: Objects<R>,
-    names_of: impl Fn(&ObjectChange<R>) -> Vec<String> + Send + Sync + 'static,
-) -> Source {
-    let names_of = Arc::new(names_of);
-    Box::new(move || {
-        let names_of = names_of.clone();
-        triggers(objects.view.changes.subscribe(), move |change| {
-            names_of(&change)
-        })
+        change.has_other_error || ((on_status || change.changes_more_than_status()) && passes())
     })
 }

@@ -3,7 +3,7 @@
 
 use std::marker::PhantomData;
 
-use super::batch::{deletion, encode_spec};
+use super::batch::deletion;
 use super::decode::value_error;
 use super::records::{FinalizerRecord, SavedSpec};
 use super::{Batch, KeyLayout, KeyRole, Object, ObjectKeys, Resource, own_writes};
@@ -62,6 +62,14 @@ impl<R: Resource> Resources<R> {
         self.read(name).await?.object(name)
     }
 
+    /// The error that a controller has written into the status key, because it cannot decode the spec.
+    pub async fn reported_error(&self, name: &str) -> Result<Option<String>, Error> {
+        let record = self.read(name).await?.status_record::<R>();
+        Ok(record
+            .and_then(|record| record.error)
+            .map(|error| error.message))
+    }
+
     pub(super) async fn read(&self, name: &str) -> Result<ObjectKeys, Error> {
         let gets = KeyRole::ALL.map(|role| Op::get(self.key_layout.key(role, name)));
         let response = gets.into_iter().fold(self.client.txn(), Txn::then).await;
@@ -114,31 +122,6 @@ impl<R: Resource> Resources<R> {
         self.client.batch().create_owned(name, spec, owner).await
     }
 
-    /// Makes sure that `owner` has this child with this spec, and writes only if it has not. Returns the child's generation.
-    ///
-    /// # Errors
-    /// Those of [`Resources::create_owned`], and [`Error::Conflict`] if an object with this name exists that is no child of `owner`.
-    pub async fn ensure_owned<O: Resource>(
-        &self,
-        name: &str,
-        spec: &R,
-        owner: &Object<O>,
-    ) -> Result<i64, Error> {
-        let keys = self.read(name).await?;
-        let is_child = keys.live_owner() == Some(owner.reference());
-        let Some(kv) = keys.get(KeyRole::Spec).filter(|_| is_child) else {
-            return self.create_owned(name, spec, owner).await;
-        };
-        let value = encode_spec(name, spec)?;
-        if kv.value == value {
-            return Ok(kv.mod_revision);
-        }
-        let put = self.client.put(&kv.key, value).keep_lease();
-        self.if_unchanged(KeyRole::Spec, name, &keys)
-            .change::<R>(name, put)
-            .await
-    }
-
     /// Replaces the spec. The object keeps its lease and its owner.
     ///
     /// # Errors
@@ -161,7 +144,7 @@ impl<R: Resource> Resources<R> {
         Ok(())
     }
 
-    /// Writes the status together with the generation of `object`. Writes nothing if both are unchanged. You can call it again
+    /// Writes the status together with the generation of `object`. Sends no request if `object` already has both. You can call it again
     /// with the same object. With an object from a [cache](Objects), a second call works only within one reconcile.
     ///
     /// # Errors
@@ -249,7 +232,7 @@ impl<R: Resource> Resources<R> {
         batch.await.map(drop)
     }
 
-    fn if_unchanged(&self, role: KeyRole, name: &str, keys: &ObjectKeys) -> Batch {
+    pub(super) fn if_unchanged(&self, role: KeyRole, name: &str, keys: &ObjectKeys) -> Batch {
         self.client
             .batch()
             .guard::<R>(name, self.key_layout.is_unchanged(role, name, keys))

@@ -1,5 +1,6 @@
 //! Changes several objects in one transaction.
 
+use std::collections::HashSet;
 use std::future::IntoFuture;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
@@ -9,7 +10,7 @@ use futures::future::BoxFuture;
 
 use super::decode::value_error;
 use super::records::StatusRecord;
-use super::{Format, KeyLayout, KeyRole, Object, OwnerReference, Resource, own_writes};
+use super::{Format, KeyLayout, KeyRole, Object, ObjectRef, Resource, own_writes};
 use crate::client::Client;
 use crate::error::Error;
 use crate::kv::{Compare, Op, Step};
@@ -26,10 +27,10 @@ use crate::kv::{Compare, Op, Step};
 /// ```
 ///
 /// A member takes 128 conditions and 128 operations by default. A change needs at most three of each, so 40 changes always fit.
-/// A batch may change the spec and the status of an object once each.
+/// A batch may change the spec and the status of an object once each, and a deletion changes both.
 ///
 /// # Errors
-/// [`Error::Conflict`] if a condition is false. Then nothing has changed.
+/// [`Error::Conflict`] if a condition is false, and [`Error::Value`] if a change is invalid. Then nothing has changed.
 #[must_use = "a batch is sent by .await"]
 #[derive(Debug)]
 pub struct Batch {
@@ -40,6 +41,7 @@ pub struct Batch {
     guarded: Vec<String>,
     /// One key for each object that changes.
     changed: Vec<String>,
+    claimed: HashSet<String>,
     statuses: Vec<StatusWrite>,
     /// The first change that cannot be sent.
     error: Option<Error>,
@@ -61,6 +63,7 @@ impl Client {
             steps: Vec::new(),
             guarded: Vec::new(),
             changed: Vec::new(),
+            claimed: HashSet::new(),
             statuses: Vec::new(),
             error: None,
         }
@@ -103,6 +106,7 @@ impl Batch {
             .lease(lease);
         self.guard::<R>(name, Compare::missing(key::<R>(KeyRole::Spec, name)))
             .when(Compare::missing(key::<R>(KeyRole::Finalizers, name)))
+            .claim::<R>(KeyRole::Spec, name)
             .change::<R>(name, put)
     }
 
@@ -126,7 +130,7 @@ impl Batch {
     fn encode_reference<R: Resource>(
         &self,
         name: &str,
-        owner: &OwnerReference,
+        owner: &ObjectRef,
     ) -> Result<Vec<u8>, Error> {
         let key = key::<R>(KeyRole::Owner, name);
         if own_writes::lacks_collector(&self.client, &key) {
@@ -142,7 +146,7 @@ impl Batch {
             let key = key::<R>(KeyRole::Spec, name);
             let put = batch.client.put(&key, value);
             let txn = batch.client.txn().when(Compare::missing(&key));
-            batch.change::<R>(
+            batch.claim::<R>(KeyRole::Spec, name).change::<R>(
                 name,
                 txn.then_do(put.clone()).otherwise_do(put.keep_lease()),
             )
@@ -151,12 +155,21 @@ impl Batch {
 
     /// Replaces the spec, which must not have changed since `object` was read. The object keeps its lease and its owner.
     pub fn replace<R: Resource>(self, object: &Object<R>, spec: &R) -> Batch {
-        self.try_with(encode_spec(&object.name, spec), |batch, value| {
-            let put = batch
-                .client
-                .put(key::<R>(KeyRole::Spec, &object.name), value)
-                .keep_lease();
-            batch.if_unchanged(object).change::<R>(&object.name, put)
+        self.overwrite(object, object.generation, spec)
+    }
+
+    /// Replaces the spec if its key has this mod revision.
+    pub(super) fn overwrite<R: Resource>(
+        self,
+        object: &Object<R>,
+        revision: i64,
+        spec: &R,
+    ) -> Batch {
+        let (name, key) = (&object.name, key::<R>(KeyRole::Spec, &object.name));
+        self.try_with(encode_spec(name, spec), |batch, value| {
+            let put = batch.client.put(&key, value).keep_lease();
+            let batch = batch.guard::<R>(name, Compare::unchanged_since(key, revision));
+            batch.claim::<R>(KeyRole::Spec, name).change::<R>(name, put)
         })
     }
 
@@ -192,17 +205,23 @@ impl Batch {
                 read_revision: object.status_revision,
                 written_revision,
             });
-            batch.change::<R>(&object.name, put)
+            batch
+                .claim::<R>(KeyRole::Status, &object.name)
+                .change::<R>(&object.name, put)
         })
     }
 
-    /// Deletes this object, which must still exist. If it has finalizers, it disappears when the last one is removed.
+    /// Deletes this object, which must still exist, even if its spec has changed: see [`Batch::if_unchanged`]. If it has finalizers, it disappears when the last one is removed.
     pub fn delete<R: Resource>(self, object: &Object<R>) -> Batch {
         let deletion = deletion(&self.client, &KeyLayout::of(R::KIND), &object.name);
         match object.is_being_deleted() {
             // The spec key may belong to a new object.
             true => self.if_exists(object),
-            false => self.if_exists(object).change::<R>(&object.name, deletion),
+            false => self
+                .if_exists(object)
+                .claim::<R>(KeyRole::Spec, &object.name)
+                .claim::<R>(KeyRole::Status, &object.name)
+                .change::<R>(&object.name, deletion),
         }
     }
 
@@ -254,6 +273,15 @@ impl Batch {
     pub(super) fn change<R: Resource>(mut self, name: &str, step: impl Into<Step>) -> Batch {
         self.changed.push(key::<R>(KeyRole::Spec, name));
         self.then_do(step)
+    }
+
+    /// The store refuses a transaction that writes a key twice, but does not name the key.
+    fn claim<R: Resource>(mut self, role: KeyRole, name: &str) -> Batch {
+        if let Some(key) = self.claimed.replace(key::<R>(role, name)) {
+            let reason = "a batch can change this key only once; use `replace`, or two batches";
+            self.error.get_or_insert(value_error(&key, reason));
+        }
+        self
     }
 
     fn try_with<T>(

@@ -7,7 +7,7 @@ use mainstay_proto::mvccpb::KeyValue;
 use serde::de::IgnoredAny;
 
 use super::records::{FinalizerRecord, SavedSpec, SpecError, StatusRecord, decode_or_warn};
-use super::{Format, KeyRole, Object, ObjectKeys, OwnerReference, Resource};
+use super::{Format, KeyRole, Object, ObjectKeys, ObjectRef, Resource};
 use crate::error::Error;
 use crate::tasks::contain;
 
@@ -197,7 +197,7 @@ impl ObjectKeys {
     }
 
     /// A status of another type counts as missing, but the error beside it still counts.
-    fn status_record<R: Resource>(&self) -> Option<StatusRecord<R::Status>> {
+    pub(super) fn status_record<R: Resource>(&self) -> Option<StatusRecord<R::Status>> {
         let kv = self.get(KeyRole::Status)?;
         decode_or_warn(kv).or_else(|| {
             let untyped: StatusRecord<IgnoredAny> = serde_json::from_slice(&kv.value).ok()?;
@@ -231,7 +231,7 @@ impl ObjectKeys {
 
     /// The owner of the object with this create revision. A reference is written together with its object, so an older reference
     /// belongs to an earlier object with the same name.
-    pub(super) fn owner_of(&self, created: i64) -> Option<OwnerReference> {
+    pub(super) fn owner_of(&self, created: i64) -> Option<ObjectRef> {
         self.get(KeyRole::Owner)
             .filter(|kv| kv.mod_revision >= created)
             .and_then(decode_or_warn)

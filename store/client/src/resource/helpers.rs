@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use futures::StreamExt;
 
 use super::decode::value_error;
-use super::{Format, KeyRole, Object, ObjectKeys, Resource, Resources};
+use super::{Format, KeyRole, Object, ObjectKeys, Resource, Resources, own_writes};
 use crate::controller::Action;
 use crate::error::Error;
 use crate::outage::Outage;
@@ -45,13 +45,14 @@ impl<R: Resource> Resources<R> {
             R::Format::encode(&spec)
         };
         let key = self.key_layout().key(KeyRole::Spec, name);
-        self.client
-            .update(key, |old| {
-                changed(old)
-                    .map(Some)
-                    .map_err(|reason| value_error(name, reason))
-            })
+        let update = self.client.update(&key, |old| {
+            changed(old)
+                .map(Some)
+                .map_err(|reason| value_error(name, reason))
+        });
+        update
             .await
+            .inspect(|generation| own_writes::note(&self.client, &key, *generation))
     }
 
     /// Waits until the condition holds, and returns the object at that time. `None` stands for a missing object. It can miss a

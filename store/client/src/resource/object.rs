@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicI64;
 use bytes::Bytes;
 
 use super::records::SpecError;
-use super::{OwnerReference, Resource};
+use super::{ObjectRef, Resource};
 
 /// An object with its spec and status.
 #[derive(Clone, Debug)]
@@ -25,7 +25,7 @@ pub struct Object<R: Resource> {
     pub finalizers: Vec<String>,
     pub(super) deleting: bool,
     pub(super) lease: i64,
-    pub(super) owner: Option<Box<OwnerReference>>,
+    pub(super) owner: Option<Box<ObjectRef>>,
     pub(super) spec_error: Option<Box<SpecError>>,
     /// The stored form of `spec`.
     pub(super) spec_bytes: Bytes,
@@ -118,7 +118,7 @@ impl<R: Resource> Object<R> {
     }
 
     /// The owner that was given to [`Resources::create_owned`](super::Resources::create_owned).
-    pub fn owner(&self) -> Option<&OwnerReference> {
+    pub fn owner(&self) -> Option<&ObjectRef> {
         self.owner.as_deref()
     }
 
@@ -133,8 +133,9 @@ impl<R: Resource> Object<R> {
         self.owner() == Some(&owner.reference())
     }
 
-    pub(super) fn reference(&self) -> OwnerReference {
-        OwnerReference {
+    /// [`Objects::resolve`](crate::controller::Objects::resolve) finds the object again.
+    pub fn reference(&self) -> ObjectRef {
+        ObjectRef {
             kind: R::KIND.to_owned(),
             name: self.name.clone(),
             created: self.created,
@@ -157,7 +158,7 @@ impl<R: Resource> Object<R> {
     }
 
     /// Whether the two versions have the same spec, owner and finalizers.
-    pub(crate) fn wants_same(&self, other: &Object<R>) -> bool {
+    pub(crate) fn has_same_spec(&self, other: &Object<R>) -> bool {
         let revisions = |object: &Self| {
             (
                 object.created,

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::{KeyRole, Resource, Resources};
 use crate::client::Client;
 use crate::reflector::shared::SharedReflector;
 
@@ -66,11 +67,20 @@ pub(super) fn lacks_collector(client: &Client, key: &str) -> bool {
     in_reconcile(|writes| !writes.copies.iter().any(|(copy, _)| collects(copy)))
 }
 
-/// Runs a reconcile, and waits until the local copies have its writes.
+/// Whether the current reconcile has written an object of this kind.
+pub(crate) fn has_written<R: Resource>(resources: &Resources<R>) -> bool {
+    let key = resources.key_layout().key(KeyRole::Spec, "");
+    let is_written = |(copy, revision): &(Arc<SharedReflector>, i64)| {
+        *revision > 0 && copy.contains(&resources.client, key.as_bytes())
+    };
+    in_reconcile(|writes| writes.copies.iter().any(is_written))
+}
+
+/// Runs a reconcile, and waits until the local copies have its writes. The second result is false if that has taken too long.
 pub(crate) async fn settle<T>(
     copies: &[Arc<SharedReflector>],
     reconcile: impl Future<Output = T>,
-) -> T {
+) -> (T, bool) {
     let writes = Writes {
         copies: copies.iter().map(|copy| (copy.clone(), 0)).collect(),
         statuses: HashMap::new(),
@@ -88,7 +98,8 @@ pub(crate) async fn settle<T>(
             .is_err()
         {
             tracing::debug!(revision, "the local copy lacks the controller's own write");
+            return (result, false);
         }
     }
-    result
+    (result, true)
 }

@@ -70,14 +70,15 @@ pub(super) struct FinalizerRecord {
     pub(super) saved: SavedSpec,
 }
 
-/// The owner of an object. When the owner is gone, a controller deletes the object.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// Refers to one object, and not to a later one with the same name. It can be part of a spec or a status, and a key of an index.
+/// [`Object::reference`](super::Object::reference) makes one.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct OwnerReference {
-    /// The owner's [`KIND`](super::Resource::KIND).
+pub struct ObjectRef {
+    /// The object's [`KIND`](super::Resource::KIND).
     pub kind: String,
     pub name: String,
-    /// The owner's create revision. A later object with the same name is not the owner.
+    /// The object's create revision.
     pub created: i64,
 }
 

@@ -77,7 +77,9 @@ impl<R: Resource> Registration<R> {
     ///
     /// If the lease is lost or somebody deletes the object, the future of `work` is dropped, and the store refuses its writes, as it
     /// does for a [deposed leader](crate::controller::LeaderElection). Then the object is created again with its latest spec, and
-    /// `work` is called again. The new object has another [`Object::created`], so store that number with whatever you assign to it.
+    /// `work` is called again. The new object has another [`Object::reference`], so assign work to that reference, and not to the name.
+    ///
+    /// Within `work`, a controller with an election has the fence of that election instead.
     ///
     /// While another process has an object with this name, this waits and logs warnings. So does it during an outage.
     ///

@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use super::batch::deletion;
 use super::decode::value_error;
 use super::records::{SpecError, decode_or_warn};
-use super::{KeyLayout, KeyRole, ObjectKeys, OwnerReference, Resource, Resources};
+use super::{KeyLayout, KeyRole, ObjectKeys, ObjectRef, Resource, Resources};
 use crate::CompareResult;
 use crate::client::Client;
 use crate::error::Error;
@@ -13,7 +13,7 @@ use crate::kv::{Compare, Op};
 
 impl ObjectKeys {
     /// The owner of the object, while its spec key exists.
-    pub(crate) fn live_owner(&self) -> Option<OwnerReference> {
+    pub(crate) fn live_owner(&self) -> Option<ObjectRef> {
         self.owner_of(self.get(KeyRole::Spec)?.create_revision)
     }
 
@@ -21,7 +21,7 @@ impl ObjectKeys {
     pub(crate) fn leftovers(&self) -> Vec<KeyRole> {
         let is_left = |role: &KeyRole| match (role, self.get(*role)) {
             // Another program may use keys with this prefix for something else.
-            (KeyRole::Owner, Some(kv)) => decode_or_warn::<OwnerReference>(kv).is_some(),
+            (KeyRole::Owner, Some(kv)) => decode_or_warn::<ObjectRef>(kv).is_some(),
             (_, kv) => kv.is_some(),
         };
         match self.is_gone() {

@@ -15,7 +15,7 @@ use std::time::Duration;
 use anyhow::Result;
 use mainstay_client::controller::{Action, Controller, Metrics, back_off};
 use mainstay_client::prometheus_client::{encoding::text::encode, registry::Registry};
-use mainstay_client::resource::{Object, Resource, Yaml};
+use mainstay_client::resource::{Object, Resource};
 use mainstay_client::testing::Member;
 use mainstay_client::{Client, Error};
 use tokio::task::JoinSet;
@@ -34,11 +34,7 @@ macro_rules! kind {
             to: String,
         }
 
-        impl Resource for $name {
-            const KIND: &'static str = $kind;
-            type Status = String;
-            type Format = Yaml;
-        }
+        mainstay_client::impl_resource!($name, kind: $kind, status: String, format: Yaml);
 
         impl From<&str> for $name {
             fn from(to: &str) -> $name {
@@ -68,6 +64,7 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         caches::an_index_follows_whole_transactions,
         caches::filters_and_selectors_leave_out_reconciles,
         caches::readers_of_one_object_do_not_overwrite_each_other,
+        caches::a_change_during_a_reconcile_reaches_it_through_an_index,
         failures::a_typo_is_reported_and_the_object_stays_managed,
         failures::a_typo_in_a_watched_kind_is_reported,
         failures::panics_are_retried,
@@ -79,11 +76,14 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         managers::probes_and_metrics_are_served,
         owners::children_end_with_their_owner,
         owners::children_end_although_no_controller_ran,
+        owners::children_match_the_wanted_set,
         owners::children_wait_for_finalizers,
         owners::no_child_is_created_twice_or_without_a_collector,
         registrations::an_object_is_registered_again,
+        registrations::a_process_that_is_cut_off_loses_its_work_and_returns,
         registrations::a_name_is_not_taken_from_a_live_process,
         writes::create_refuses_an_object_that_is_being_deleted,
+        writes::an_equal_child_is_not_written_again,
         writes::a_batch_changes_all_or_nothing,
         writes::a_new_spec_keeps_the_lease_and_the_owner,
     );

@@ -4,8 +4,11 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use mainstay_client::Error;
-use mainstay_client::controller::{Controller, Metrics};
+use mainstay_client::controller::{Action, Controller, Manager, Metrics, back_off};
+use mainstay_client::resource::Object;
 use mainstay_client::testing::Member;
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
 
 use super::{Route, Site, echo, get, until, until_status};
 
@@ -83,9 +86,9 @@ pub async fn filters_and_selectors_leave_out_reconciles(member: &mut Member) -> 
     );
     let new_specs = routes
         .changes()
-        .filter(|change| change.changes(|route| route.generation));
+        .filter(|change| change.differs(|route| route.generation));
     let controller = Controller::new(sites.clone())
-        .filter(|change| change.changes(|site| site.spec.to.len()))
+        .filter(|change| change.differs(|site| site.spec.to.len()))
         .only(|site| site.name != "foreign")
         .watches_objects(new_specs, |route| [route.spec.to.clone()])
         .concurrency(1)
@@ -127,4 +130,46 @@ pub async fn readers_of_one_object_do_not_overwrite_each_other(member: &mut Memb
     let result = sites.update_status(&second, "second".to_owned()).await;
     ensure!(matches!(result, Err(Error::Conflict { .. })), "{result:?}");
     Ok(())
+}
+
+/// The reconcile chooses a route, and that route is deleted before the choice is in the status and in the index.
+pub async fn a_change_during_a_reconcile_reaches_it_through_an_index(
+    member: &mut Member,
+) -> Result<()> {
+    let (client, mut manager) = (member.client(), Manager::new());
+    let (sites, routes) = (client.resources::<Site>(), client.resources::<Route>());
+    client
+        .batch()
+        .create("shop", &Site::from("a"))
+        .create("doomed", &Route::from("a"))
+        .await?;
+    let (cache, by_route) = (
+        manager.objects(&routes),
+        manager.objects(&sites).index(|site| site.status.clone()),
+    );
+    let looked_up = Arc::new(Notify::new());
+    let notifier = looked_up.clone();
+    let controller = Controller::new(sites.clone()).watches_objects(&routes, move |route| {
+        notifier.notify_one();
+        by_route.names(&route.name)
+    });
+    let reconcile = move |site: Arc<Object<Site>>, looked_up: Arc<Notify>| {
+        let (choice, sites, routes) = (cache.all().pop(), sites.clone(), routes.clone());
+        async move {
+            if let Some(route) = &choice {
+                routes.delete(&route.name).await?;
+                looked_up.notified().await;
+            }
+            sites
+                .update_status(
+                    &site,
+                    choice.map_or("none".to_owned(), |route| route.name.clone()),
+                )
+                .await?;
+            Ok::<_, Error>(Action::AwaitChange)
+        }
+    };
+    manager.add(controller, reconcile, back_off, looked_up);
+    let _running = JoinSet::from_iter([manager.run()]);
+    until_status(&client, "shop", "none").await
 }

@@ -39,6 +39,8 @@ enum Fault {
     FreezeScheduler,
     KillWorker,
     FreezeWorker,
+    /// The leases expire one after the other, so jobs are assigned to workers that are about to disappear.
+    KillAllWorkers,
     Restore,
 }
 
@@ -112,6 +114,7 @@ pub async fn run(options: &Options, seed: u64) -> Result<()> {
         FreezeScheduler,
         KillWorker,
         FreezeWorker,
+        KillAllWorkers,
         Restore,
     ]
     .repeat(rounds);
@@ -233,6 +236,11 @@ impl<'o> Run<'o> {
             Fault::FreezeScheduler => self.schedulers[scheduler].set_frozen(true)?,
             Fault::KillWorker => self.workers[worker] = self.start_part("worker")?,
             Fault::FreezeWorker => self.workers[worker].set_frozen(true)?,
+            Fault::KillAllWorkers => {
+                self.workers = (0..WORKERS)
+                    .map(|_| self.start_part("worker"))
+                    .collect::<Result<_>>()?
+            }
             Fault::Restore => return self.restore(scheduler, worker).await,
         }
         self.replace_batch().await?;
@@ -241,7 +249,7 @@ impl<'o> Run<'o> {
             Fault::FreezeMember => self.cluster.members[member].resume()?,
             Fault::FreezeScheduler => self.schedulers[scheduler].set_frozen(false)?,
             Fault::FreezeWorker => self.workers[worker].set_frozen(false)?,
-            Fault::KillScheduler | Fault::KillWorker | Fault::Restore => {}
+            Fault::KillScheduler | Fault::KillWorker | Fault::KillAllWorkers | Fault::Restore => {}
         }
         self.cluster.wait_ready().await?;
         self.settle().await
@@ -259,7 +267,7 @@ impl<'o> Run<'o> {
         if backup.exists() {
             std::fs::remove_file(&backup)?;
         }
-        command::output(save.args(["--endpoints", &self.cluster.endpoints()])).await?;
+        command::output(save.args(["--endpoints", &self.cluster.members[0].client_url()])).await?;
         self.schedulers[scheduler].set_frozen(true)?;
         self.workers[worker] = self.start_part("worker")?;
         self.replace_batch().await?;

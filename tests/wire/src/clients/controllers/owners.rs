@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, ensure};
 use mainstay_client::controller::{Action, Controller, Manager, Metrics, back_off};
 use mainstay_client::resource::Object;
-use mainstay_client::testing::Member;
+use mainstay_client::testing::{Member, eventually};
 use mainstay_client::{Client, Error};
 use tokio::task::JoinSet;
 
@@ -210,4 +210,48 @@ pub async fn a_restore_brings_back_owner_and_child(member: &mut Member) -> Resul
         .get("shop")
         .context("the child of a restored owner was deleted")
         .map(drop)
+}
+
+/// The spec of a site is the number of its routes, and their spec.
+pub async fn children_match_the_wanted_set(member: &mut Member) -> Result<()> {
+    let (client, mut manager) = (member.client(), Manager::new());
+    let routes = client.resources::<Route>();
+    let by_site = manager.objects(&routes).index(Object::owner_name);
+    let controller = Controller::new(client.resources()).owns(&routes, Object::owner_name);
+    let reconcile = move |site: Arc<Object<Site>>, client: Arc<Client>| {
+        let (existing, count) = (by_site.get(&site.name), site.spec.to.parse().unwrap());
+        let wanted = Vec::from_iter(
+            (0..count).map(|number: usize| (number.to_string(), Route::from(&*site.spec.to))),
+        );
+        async move {
+            client
+                .resources()
+                .set_children(&site, existing, wanted)
+                .await
+                .map(|()| Action::AwaitChange)
+        }
+    };
+    manager.add(controller, reconcile, back_off, Arc::new(client.clone()));
+    let _running = JoinSet::from_iter([manager.run()]);
+    routes.create("foreign", &"x".into()).await?;
+    for count in [100, 150, 3, 0] {
+        client.put("sites/shop", format!("to: '{count}'")).await?;
+        for has_drifted in [false, true] {
+            if has_drifted && count > 0 {
+                client.delete("routes/1").await?;
+                client.put("routes/2", "{").await?;
+            }
+            let is_right = |route: &&Object<Route>| route.spec.to == count.to_string();
+            eventually(
+                || routes.list(),
+                |all| {
+                    all.len() == count + 1 && all.iter().flatten().filter(is_right).count() == count
+                },
+            )
+            .await;
+        }
+    }
+    client.put("routes/foreign", "{").await?;
+    eventually(|| routes.reported_error("foreign"), Option::is_some).await;
+    Ok(())
 }

@@ -1,15 +1,18 @@
 //! Objects that live on a lease.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use mainstay_client::resource::Object;
-use mainstay_client::testing::Member;
+use futures::StreamExt;
+use mainstay_client::controller::{Controller, Manager, back_off};
+use mainstay_client::resource::{Object, ObjectRef};
+use mainstay_client::testing::{Member, eventually};
 use mainstay_client::{Client, Error};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
-use super::{LONG, Running, Site, get, keys, poll, wait_for};
+use super::{LONG, Route, Running, Site, get, keys, poll, wait_for};
 
 /// One call of the work. `cancelled` closes when the work is dropped.
 struct Work {
@@ -132,5 +135,77 @@ pub async fn a_name_is_not_taken_from_a_live_process(member: &mut Member) -> Res
         matches!(ended, Some(Ok(Err(Error::Value { .. })))),
         "{ended:?}"
     );
+    Ok(())
+}
+
+/// Each route is assigned to the only site, which is a process that reports its routes.
+pub async fn a_process_that_is_cut_off_loses_its_work_and_returns(
+    member: &mut Member,
+) -> Result<()> {
+    let (client, link) = (member.client(), member.link().await?);
+    let (routes, mut manager) = (client.resources::<Route>(), Manager::new());
+    let sites = manager.objects(&client.resources::<Site>());
+    let cache = sites.clone();
+    let assign = move |route: Arc<Object<Route>>, client: Arc<Client>| {
+        let site = serde_json::json!(cache.all().pop().map(|site| site.reference())).to_string();
+        async move {
+            client
+                .resources()
+                .update_status(&route, site)
+                .await
+                .map(|()| mainstay_client::controller::Action::AwaitChange)
+        }
+    };
+    let controller = Controller::new(routes.clone()).watches_all(&client.resources::<Site>());
+    manager.add(controller, assign, back_off, Arc::new(client.clone()));
+    let _scheduler = JoinSet::from_iter([manager.run()]);
+
+    let (report, mut reports) = mpsc::unbounded_channel();
+    let linked = link.client();
+    let work = move |me: Arc<Object<Site>>| {
+        let (mut manager, report) = (Manager::new(), report.clone());
+        let cache = manager.objects(&linked.resources::<Route>());
+        let by_site =
+            cache.index(|route| serde_json::from_str::<ObjectRef>(route.status.as_ref()?).ok());
+        let follow = cache.updates().for_each(move |()| {
+            report
+                .send((me.reference(), by_site.count(&me.reference())))
+                .unwrap();
+            std::future::ready(())
+        });
+        async { tokio::join!(manager.run(), follow).0 }
+    };
+    let registration =
+        link.client()
+            .resources()
+            .register("w1", Site::from("a"), Duration::from_secs(4));
+    let _process = JoinSet::from_iter([registration.run(work)]);
+    client
+        .batch()
+        .create("a", &Route::from("a"))
+        .create("b", &Route::from("b"))
+        .await?;
+    let mut with_all_routes = async |other_than: Option<&ObjectRef>| loop {
+        let (me, count) = wait_for("a report", reports.recv())
+            .await?
+            .context("the process has ended")?;
+        if count == 2 && Some(&me) != other_than {
+            return anyhow::Ok(me);
+        }
+    };
+    let first = with_all_routes(None).await?;
+    link.cut();
+    eventually(
+        || routes.get("a"),
+        |route| {
+            route
+                .as_ref()
+                .is_some_and(|route| route.status.as_deref() == Some("null"))
+        },
+    )
+    .await;
+    link.heal();
+    let second = with_all_routes(Some(&first)).await?;
+    ensure!(sites.resolve(&first).is_none() && sites.resolve(&second).is_some());
     Ok(())
 }

@@ -1,8 +1,11 @@
 //! Writes of objects.
 
+use std::collections::HashMap;
+
 use anyhow::{Result, ensure};
 use mainstay_client::Error;
 use mainstay_client::kv::Compare;
+use mainstay_client::resource::{Json, Resource};
 use mainstay_client::testing::Member;
 
 use super::{LONG, Route, Site, get, keys};
@@ -59,6 +62,11 @@ pub async fn a_batch_changes_all_or_nothing(member: &mut Member) -> Result<()> {
         changes().create("", &Site::from("no name")).await,
         Err(Error::Value { .. })
     ));
+    let twice = changes().create("old", &Route::from("again")).await;
+    ensure!(
+        matches!(&twice, Err(Error::Value { key, .. }) if key == "routes/old"),
+        "{twice:?}"
+    );
     ensure!(keys(&client, "").await? == ["routes/old", "sites/shop"]);
     let revision = changes().await?;
     let all = client.get("").prefix().await?.kvs;
@@ -107,5 +115,33 @@ pub async fn a_new_spec_keeps_the_lease_and_the_owner(member: &mut Member) -> Re
     routes.create_owned("one", &"a".into(), &site).await?;
     routes.put("one", &"b".into()).await?;
     ensure!(get::<Route>(&client, "one").await?.is_owned_by(&site));
+    Ok(())
+}
+
+pub async fn an_equal_child_is_not_written_again(member: &mut Member) -> Result<()> {
+    #[derive(Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+    struct Labels(HashMap<u8, u8>);
+
+    impl Resource for Labels {
+        const KIND: &'static str = "labels";
+        type Status = ();
+        type Format = Json;
+    }
+
+    let client = member.client();
+    client
+        .resources::<Site>()
+        .create("shop", &"a".into())
+        .await?;
+    let site = get::<Site>(&client, "shop").await?;
+    let ensure_with = async |value| {
+        let labels = Labels((0..50).map(|key| (key, value)).collect());
+        client
+            .resources()
+            .ensure_owned("child", &labels, &site)
+            .await
+    };
+    let first = ensure_with(1).await?;
+    ensure!(ensure_with(1).await? == first && ensure_with(2).await? > first);
     Ok(())
 }

@@ -127,6 +127,7 @@ fn without_habits_of_editors(saved: &str, old: &str) -> String {
     };
     let without_break = text
         .strip_suffix("\r\n")
+        .filter(|_| !old.ends_with('\r'))
         .or_else(|| text.strip_suffix('\n'));
     without_break
         .filter(|_| !old.ends_with('\n'))
@@ -142,6 +143,7 @@ fn a_saved_file_keeps_the_form_of_the_old_value() {
         ("a: 1\n", "a: 2\n", "a: 2\n"),
         ("\u{feff}a\r\n", "\u{feff}b\r\n", "\u{feff}b\r\n"),
         ("blue", "red\n\n", "red\n"),
+        ("a\r", "a\r\n", "a\r"),
     ] {
         assert_eq!(without_habits_of_editors(saved, old), new);
     }
