@@ -201,5 +201,8 @@ pub async fn lower_revision(fixture: &mut Fixture<'_>) -> Result<()> {
     }
     fixture.cluster.start_all().await?;
     fixture.client()?.put("numbers/a", "7").await?;
-    wait_for_status(&numbers, "a", 1).await
+    // The new list and the put can each cause a reconcile, so their number is not fixed.
+    let is_observed = numbers.wait_for("a", |number| number.is_some_and(Object::is_observed));
+    wait_for("a reconcile of the new object", is_observed).await??;
+    Ok(())
 }
