@@ -51,3 +51,13 @@ fn the_examples_are_parts_of_files_that_tests_run() -> Result<()> {
     }
     Ok(())
 }
+
+/// The suite `mainstay-client` runs that example.
+#[test]
+fn the_guide_to_services_quotes_its_example() -> Result<()> {
+    let page = read("docs/use/service.md")?;
+    let (_, rest) = page.split_once("```rust\n").context("no code")?;
+    let (block, _) = rest.split_once("```").context("the code has no end")?;
+    assert!(read("store/client/examples/manager.rs")?.contains(block));
+    Ok(())
+}
