@@ -9,7 +9,7 @@ use crate::paths;
 /// Features of dependencies that only some tests enable. Without this list, the programs and the tests would each have
 /// their own build of these crates, and of all that depend on them.
 const SHARED_FEATURES: &str =
-    "--features=kube/cel,parking_lot/arc_lock,tokio/test-util,tonic/default";
+    "--features=kube/cel,mainstay-client/http,parking_lot/arc_lock,tokio/test-util,tonic/default";
 
 /// The build of `cargo xtask up`, of the tests of the crates, and of `.ci/run`. It is hardly optimised, and leaves out
 /// jemalloc, which takes more than a minute to compile. It can plant faults, so these need no build of their own.

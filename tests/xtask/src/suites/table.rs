@@ -114,7 +114,8 @@ pub const SUITES: &[Suite] = &[
         .after("etcd api-server").root_part("the doctor").with(&[Ip, Strace]),
     suite(Ci, "controllers", 15, 80, "mainstay-wire controllers --seeds 1").long("mainstay-wire controllers --long --seeds 3").after("etcd"),
     suite(Ci, "commands", 15, 50, "mainstay-wire commands").after("etcd").root_part("the default endpoint"),
-    suite(Ci, "histories", 15, 50, "mainstay-chaos histories --skip search && mainstay-wire histories")
+    // The first run also builds the servers of two earlier releases.
+    suite(Ci, "histories", 40, 50, "mainstay-chaos histories --skip search && mainstay-wire histories")
         .after("etcd api-server").root_part("a full volume"),
     suite(Full, "admin-mistakes", 10, 40, "mainstay-wire admin-mistakes").after("etcd old-servers"),
     suite(Ci, "member", 15, 50, "mainstay-wire member").long("mainstay-wire member --long").after("etcd")
