@@ -9,13 +9,17 @@ use crate::paths;
 /// Features of dependencies that only some tests enable. Without this list, the programs and the tests would each have
 /// their own build of these crates, and of all that depend on them.
 const SHARED_FEATURES: &str =
-    "--features=kube/cel,mainstay-client/http,parking_lot/arc_lock,tokio/test-util,tonic/default";
+    "--features=kube/cel,parking_lot/arc_lock,tokio/test-util,tonic/default";
+
+/// The same for our own crates. Earlier releases lack these features.
+const OWN_FEATURES: &str = "--features=mainstay-client/http";
 
 /// The build of `cargo xtask up`, of the tests of the crates, and of `.ci/run`. It is hardly optimised, and leaves out
 /// jemalloc, which takes more than a minute to compile. It can plant faults, so these need no build of their own.
 pub fn quick(arguments: &str) -> Result<Command> {
     let mut cargo = with_shared_features(arguments)?;
     cargo.args([
+        OWN_FEATURES,
         "--profile=test",
         "--no-default-features",
         "--features=planted-faults",
@@ -25,7 +29,7 @@ pub fn quick(arguments: &str) -> Result<Command> {
 
 /// The build for load and for images: the profile `dev`.
 pub fn optimised(arguments: &str) -> Result<Command> {
-    with_shared_features(arguments)
+    with_shared_features(&format!("{arguments} {OWN_FEATURES}"))
 }
 
 /// A cargo command that reuses the compiled dependencies. The words of `arguments` are separated by spaces.
