@@ -51,7 +51,7 @@ async fn seat_people(team: Arc<Object<Team>>, context: Arc<Context>) -> Result<A
         context.by_team.get(&team.name),
         team.spec.0.iter().map(seat),
     );
-    context.seats.set_children(&team, existing, wanted).await?;
+    context.seats.set_children(&team, &existing, wanted).await?;
     context
         .teams
         .update_status(&team, team.spec.0.len())

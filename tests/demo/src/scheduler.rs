@@ -68,7 +68,7 @@ async fn create_jobs(batch: Arc<Object<Batch>>, context: Arc<Context>) -> Result
     let assigned = existing.iter().filter_map(|job| worker_of(job)).count();
     let job = |number| (format!("{}.{number}", batch.name), Job { number });
     let (jobs, wanted) = (client.resources(), (0..batch.spec.jobs).map(job));
-    jobs.set_children(&batch, existing, wanted).await?;
+    jobs.set_children(&batch, &existing, wanted).await?;
     client.resources().update_status(&batch, assigned).await?;
     Ok(Action::AwaitChange)
 }

@@ -3,7 +3,7 @@
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::RwLock;
 
@@ -11,13 +11,33 @@ use super::Objects;
 use crate::resource::{Object, Resource};
 use crate::tasks::contain;
 
-/// The objects of a cache, grouped by keys that you define with [`Objects::index`]. A lookup costs what it returns.
+/// The objects of a cache, grouped by keys that you define with [`Objects::index`]. A lookup costs at most what it returns.
 pub struct Index<R: Resource, K = String> {
     objects: Objects<R>,
     table: Arc<Table<R, K>>,
 }
 
-type Group<R> = BTreeMap<Arc<str>, Arc<Object<R>>>;
+/// The objects with one key.
+struct Group<R: Resource> {
+    by_name: BTreeMap<Arc<str>, Arc<Object<R>>>,
+    /// The result of [`Index::get`], until the group changes.
+    listed: OnceLock<Arc<[Arc<Object<R>>]>>,
+}
+
+impl<R: Resource> Group<R> {
+    fn new() -> Group<R> {
+        Group {
+            by_name: BTreeMap::new(),
+            listed: OnceLock::new(),
+        }
+    }
+
+    fn change(&mut self) -> &mut BTreeMap<Arc<str>, Arc<Object<R>>> {
+        self.listed.take();
+        &mut self.by_name
+    }
+}
+
 type KeysOf<R, K> = Box<dyn Fn(&Object<R>) -> Vec<K> + Send + Sync>;
 
 struct Table<R: Resource, K> {
@@ -86,12 +106,17 @@ impl<R: Resource> Objects<R> {
 }
 
 impl<R: Resource, K: Hash + Eq> Index<R, K> {
-    /// The objects with this key, ordered by name.
-    pub fn get<Q: Hash + Eq + ?Sized>(&self, key: &Q) -> Vec<Arc<Object<R>>>
+    /// The objects with this key, ordered by name. Callers share the list until one of these objects changes.
+    pub fn get<Q: Hash + Eq + ?Sized>(&self, key: &Q) -> Arc<[Arc<Object<R>>]>
     where
         K: Borrow<Q>,
     {
-        self.read(key, |group| group.values().cloned().collect())
+        self.read(key, |group| {
+            group
+                .listed
+                .get_or_init(|| group.by_name.values().cloned().collect())
+                .clone()
+        })
     }
 
     /// The names of the objects with this key, in order.
@@ -100,7 +125,7 @@ impl<R: Resource, K: Hash + Eq> Index<R, K> {
         K: Borrow<Q>,
     {
         self.read(key, |group| {
-            group.keys().map(|name| name.to_string()).collect()
+            group.by_name.keys().map(|name| name.to_string()).collect()
         })
     }
 
@@ -109,7 +134,7 @@ impl<R: Resource, K: Hash + Eq> Index<R, K> {
     where
         K: Borrow<Q>,
     {
-        self.read(key, BTreeMap::len)
+        self.read(key, |group| group.by_name.len())
     }
 
     fn read<Q: Hash + Eq + ?Sized, T: Default>(
@@ -158,8 +183,8 @@ impl<R: Resource, K: Hash + Eq + Send + Sync> IndexUpdate<R> for Table<R, K> {
             .unwrap_or_default()
         {
             if let Some(group) = groups.get_mut(&key) {
-                group.remove(name);
-                if group.is_empty() {
+                group.change().remove(name);
+                if group.by_name.is_empty() {
                     groups.remove(&key);
                 }
             }
@@ -168,7 +193,8 @@ impl<R: Resource, K: Hash + Eq + Send + Sync> IndexUpdate<R> for Table<R, K> {
         for key in self.keys_of(object) {
             groups
                 .entry(key)
-                .or_default()
+                .or_insert_with(Group::new)
+                .change()
                 .insert(name.clone(), object.clone());
         }
     }

@@ -52,7 +52,7 @@ impl<R: Resource + PartialEq> Resources<R> {
     }
 
     /// Makes `wanted` the only children of this kind that `owner` has: creates the missing ones, corrects specs, and deletes the others.
-    /// `existing` has the children in your cache, such as `index.get(&owner.name)` for an index of [`Object::owner_name`]. Objects of
+    /// `existing` has the children in your cache, such as `&index.get(&owner.name)` for an index of [`Object::owner_name`]. Objects of
     /// other owners in that list are left alone.
     ///
     /// Each 40 changes are one transaction. If nothing differs, this sends no request.
@@ -62,7 +62,7 @@ impl<R: Resource + PartialEq> Resources<R> {
     pub async fn set_children<O: Resource>(
         &self,
         owner: &Object<O>,
-        existing: Vec<Arc<Object<R>>>,
+        existing: &[Arc<Object<R>>],
         wanted: impl IntoIterator<Item = (String, R)>,
     ) -> Result<(), Error> {
         let wanted = BTreeMap::from_iter(wanted);

@@ -53,6 +53,8 @@ pub async fn an_index_follows_whole_transactions(member: &mut Member) -> Result<
         early.names("left") == ["a"] && late.names(&'t') == ["a", "b"] && late.count(&'x') == 0
     );
 
+    ensure!(early.get("left")[0].name == "a" && late.get(&'t').len() == 2);
+
     let swap = client
         .batch()
         .put("a", &Site::from("right"))
@@ -72,7 +74,7 @@ pub async fn an_index_follows_whole_transactions(member: &mut Member) -> Result<
     while cache.len() == 3 {
         reflector.next().await?;
     }
-    ensure!(early.count("left") == 0 && late.names(&'t') == ["a"]);
+    ensure!(early.count("left") == 0 && late.get(&'t').len() == 1);
     Ok(())
 }
 

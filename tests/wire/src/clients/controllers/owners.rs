@@ -226,7 +226,7 @@ pub async fn children_match_the_wanted_set(member: &mut Member) -> Result<()> {
         async move {
             client
                 .resources()
-                .set_children(&site, existing, wanted)
+                .set_children(&site, &existing, wanted)
                 .await
                 .map(|()| Action::AwaitChange)
         }
