@@ -93,7 +93,11 @@ pub async fn one_store(options: &Options) -> Result<()> {
         hosting.refused(&line, "add --from-store a").await?;
     }
     let mut own_save = hosting.program("snapshot save own.db");
-    command::output(own_save.args(hosting.act_as("a")?.command_flags())).await?;
+    let cluster = hosting.act_as("a")?;
+    // A backup comes from one member.
+    let (all, first) = (cluster.endpoints(), cluster.members[0].client_url());
+    let flags = cluster.command_flags().into_iter();
+    command::output(own_save.args(flags.map(|flag| flag.replace(&all, &first)))).await?;
     hosting
         .refused("restore b own.db --replace", "add --from-store a")
         .await?;
