@@ -74,7 +74,8 @@ pub async fn an_index_follows_whole_transactions(member: &mut Member) -> Result<
     while cache.len() == 3 {
         reflector.next().await?;
     }
-    ensure!(early.count("left") == 0 && late.get(&'t').len() == 1);
+    ensure!(early.count("left") == 0 && late.names(&'t') == ["a"]);
+    ensure!(late.get(&'t').len() == 1);
     Ok(())
 }
 
