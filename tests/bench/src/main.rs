@@ -15,6 +15,7 @@ mod chart;
 mod client;
 mod controller;
 mod failover;
+mod gateway;
 mod kubernetes;
 mod large;
 mod library;
@@ -25,9 +26,11 @@ mod page;
 mod product;
 mod readings;
 mod report;
+mod requests;
 mod rounds;
 mod stores;
 mod threads;
+mod wide;
 mod workloads;
 
 use std::path::PathBuf;
@@ -56,10 +59,10 @@ struct Options {
     #[arg(long, global = true, default_value_t = 1.0)]
     scale: f64,
     /// Compare with this build of Mainstay instead of etcd, to see the effect of a change
-    #[arg(long, value_name = "PROGRAM", conflicts_with = "chart")]
+    #[arg(long, global = true, value_name = "PROGRAM")]
     against: Option<PathBuf>,
     /// Draw the main results into this SVG file
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", conflicts_with = "against")]
     chart: Option<PathBuf>,
     /// List the workloads
     #[arg(long, global = true)]
@@ -111,11 +114,20 @@ enum Command {
     OnCall,
     /// Measure the CPU time that each server thread needs per request
     Threads,
+    /// Measure the CPU time for each kind of request at two sizes; `--rows` also takes groups, such as `watch.resume`
+    Wide(wide::Options),
 }
 
 impl Options {
     fn is_selected(&self, row: &str) -> bool {
         self.rows.is_empty() || self.rows.iter().any(|selected| selected == row)
+    }
+
+    fn print_report(&self, report: &str) {
+        match self.against {
+            Some(_) => println!("\n{}", report.replace("etcd 3.7.1", "reference")),
+            None => println!("\n{report}"),
+        }
     }
 }
 
@@ -130,7 +142,9 @@ fn main() -> ExitCode {
 }
 
 fn run(options: Options) -> Result<()> {
-    let mut workloads: Vec<&Workload> = match options.command {
+    ensure!(options.scale > 0.0, "--scale must be greater than zero");
+    let mut workloads: Vec<&Workload> = match &options.command {
+        Some(Command::Wide(wide)) => return wide::run(&options, wide),
         Some(
             Command::Archive
             | Command::Failover(_)
@@ -156,7 +170,6 @@ fn run(options: Options) -> Result<()> {
     }
     let names: Vec<&str> = workloads.iter().map(|workload| workload.name).collect();
     tasks::check_names("row", &options.rows, &names)?;
-    ensure!(options.scale > 0.0, "--scale must be greater than zero");
     interrupt::listen()?;
     workloads.retain(|workload| options.is_selected(workload.name));
     let plan = Plan {
@@ -190,6 +203,7 @@ fn run(options: Options) -> Result<()> {
             None if *alone => return plan.measure().map(drop),
             None => kubernetes::table(&plan.measure()?, plan.scale),
         },
+        Some(Command::Wide(_)) => unreachable!("`wide` has rows of its own, and has run above"),
         Some(Command::Page { tables }) => return page::run(tables),
         Some(Command::Ordinary) => ordinary::table(&plan.measure()?, plan.scale),
         Some(Command::Threads) => threads::table(&plan.measure()?, plan.scale),
@@ -201,9 +215,6 @@ fn run(options: Options) -> Result<()> {
             report::table(&rounds, plan.scale)
         }
     };
-    match &options.against {
-        Some(_) => println!("\n{}", report.replace("etcd 3.7.1", "reference")),
-        None => println!("\n{report}"),
-    }
+    options.print_report(&report);
     Ok(())
 }

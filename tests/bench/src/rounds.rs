@@ -1,6 +1,6 @@
 //! Runs workloads against etcd and Mainstay, round after round.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use xtask::paths;
@@ -8,6 +8,24 @@ use xtask::paths;
 use crate::product::{Product, RunningCluster};
 use crate::readings::Readings;
 use crate::workloads::{ClusterSetup, Workload};
+
+/// etcd, or the `reference` that takes its place, and Mainstay.
+pub fn products(reference: Option<&Path>) -> Result<[Product; 2]> {
+    let (name, program) = match reference {
+        Some(program) => ("reference", program.to_owned()),
+        None => ("etcd", paths::peers()?.join("etcd")),
+    };
+    Ok([Product { name, program }, Product::mainstay()?])
+}
+
+/// The indexes of the products. Their order alternates, so that a machine that gets slower does not favour one product.
+pub fn order(round: u32) -> [usize; 2] {
+    if round.is_multiple_of(2) {
+        [0, 1]
+    } else {
+        [1, 0]
+    }
+}
 
 /// What one run measures.
 pub struct Plan {
@@ -26,11 +44,7 @@ impl Plan {
     /// Returns the readings of each round. In each element, etcd comes first.
     pub fn measure(&self) -> Result<Vec<[Readings; 2]>> {
         let peers = paths::peers()?;
-        let (name, program) = match &self.reference {
-            Some(program) => ("reference", program.clone()),
-            None => ("etcd", peers.join("etcd")),
-        };
-        let products = [Product { name, program }, Product::mainstay()?];
+        let products = products(self.reference.as_deref())?;
         let mut rounds = Vec::new();
         for round in 0..self.rounds {
             let mut readings = [Readings::default(), Readings::default()];
@@ -38,8 +52,7 @@ impl Plan {
                 let mut workloads = self.workloads.clone();
                 workloads.retain(|workload| workload.setup == setup);
                 for workloads in workloads.chunk_by(|_, _| setup != ClusterSetup::Unshared) {
-                    // Alternate the order, so that a machine that gets slower does not favour one product.
-                    for index in if round % 2 == 0 { [0, 1] } else { [1, 0] } {
+                    for index in order(round) {
                         if index == 0 && self.is_alone {
                             continue;
                         }
