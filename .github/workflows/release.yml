@@ -56,7 +56,7 @@ jobs:
       - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
           persist-credentials: false
-      - name: Install the build dependencies of RocksDB
+      - name: Install the build dependencies of RocksDB, and of the load for profile-guided optimisation
         run: sudo apt-get update && sudo apt-get install --yes libclang-dev g++ make protobuf-compiler
       - run: cargo xtask dist build ${{ matrix.architecture }}
       - name: Check that each program starts on this architecture

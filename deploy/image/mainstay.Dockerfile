@@ -3,16 +3,17 @@
 # The replacement for etcd's image (docs/etcd-image.md):
 #   docker build --file deploy/image/mainstay.Dockerfile --target kubeadm --tag localhost/mainstay/etcd:3.7.0-mainstay.0.4.0 .
 FROM docker.io/library/rust:1.95-bookworm AS build
-# bindgen needs clang for the RocksDB bindings.
-RUN apt-get update && apt-get install --yes --no-install-recommends clang libclang-dev
+# bindgen needs clang for the RocksDB bindings. The program that sends the load for profile-guided optimisation needs protoc.
+RUN apt-get update && apt-get install --yes --no-install-recommends clang libclang-dev protobuf-compiler libprotobuf-dev
 WORKDIR /src
 COPY . .
-# Some ARM kernels use pages of 64 KiB. A jemalloc built for smaller pages aborts there.
-ENV AARCH64_UNKNOWN_LINUX_GNU_JEMALLOC_SYS_WITH_LG_PAGE=16
+# `--build-arg DIST_FLAGS=--no-pgo` compiles the server only once, and does not run it. Use that under emulation.
+ARG DIST_FLAGS=
 # .cargo/config.toml links the program statically. Each job of RocksDB needs up to 2 GB.
 RUN jobs=$(awk -v cores="$(nproc)" '/MemTotal/ { n = int($2 / 2000000); print (n < 1 ? 1 : n < cores ? n : cores) }' /proc/meminfo) \
-    && cargo build --jobs "$jobs" --release --locked --package mainstay-server --bin mainstay \
-    && sh deploy/image/files.sh mainstay target/*/release/mainstay /out/mainstay
+    && architecture=$(dpkg --print-architecture) \
+    && CARGO_BUILD_JOBS="$jobs" CARGO_TARGET_DIR=/src/target cargo xtask dist build "$architecture" mainstay $DIST_FLAGS \
+    && sh deploy/image/files.sh mainstay "dist/$architecture/mainstay" /out/mainstay
 
 FROM docker.io/library/golang:1.26-bookworm AS build-with-go
 WORKDIR /src

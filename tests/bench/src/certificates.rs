@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use mainstay_client::TlsFiles;
 use mainstay_pki::{Authority, CertFiles, Leaf, write_atomically};
 
 /// A certificate authority, one certificate for all members, and one for the client.
@@ -27,6 +28,14 @@ impl Certificates {
 
     pub fn member_flags(&self) -> Vec<String> {
         mainstay_pki::member_flags(&self.ca, &self.member)
+    }
+
+    pub fn client_files(&self) -> TlsFiles {
+        TlsFiles {
+            trusted_ca: Some(self.ca.clone()),
+            pair: Some((self.client.cert.clone(), self.client.key.clone())),
+            skip_verify: false,
+        }
     }
 
     /// Flags for `benchmark` and `etcdctl`.

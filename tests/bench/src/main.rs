@@ -30,6 +30,7 @@ mod requests;
 mod rounds;
 mod stores;
 mod threads;
+mod train;
 mod wide;
 mod workloads;
 
@@ -64,6 +65,10 @@ struct Options {
     /// Draw the main results into this SVG file
     #[arg(long, value_name = "FILE", conflicts_with = "against")]
     chart: Option<PathBuf>,
+    /// Measure the build of the packages, which has profile-guided optimisation, instead of a plain release build
+    // `cargo xtask bench` reads this flag, and builds the server.
+    #[arg(long = "pgo", global = true)]
+    _pgo: bool,
     /// List the workloads
     #[arg(long, global = true)]
     list: bool,
@@ -116,6 +121,9 @@ enum Command {
     Threads,
     /// Measure the CPU time for each kind of request at two sizes; `--rows` also takes groups, such as `watch.resume`
     Wide(wide::Options),
+    /// Send the load from which profile-guided optimisation learns
+    #[command(hide = true)]
+    Train,
 }
 
 impl Options {
@@ -155,7 +163,8 @@ fn run(options: Options) -> Result<()> {
             | Command::OnCall
             | Command::Page { .. }
             | Command::Large(_)
-            | Command::Stores(_),
+            | Command::Stores(_)
+            | Command::Train,
         ) => Vec::new(),
         Some(Command::Kubernetes { .. }) => kubernetes::LOADS.iter().collect(),
         Some(Command::Ordinary) => ordinary::LOADS.iter().collect(),
@@ -204,6 +213,7 @@ fn run(options: Options) -> Result<()> {
             None => kubernetes::table(&plan.measure()?, plan.scale),
         },
         Some(Command::Wide(_)) => unreachable!("`wide` has rows of its own, and has run above"),
+        Some(Command::Train) => return train::run(options.scale),
         Some(Command::Page { tables }) => return page::run(tables),
         Some(Command::Ordinary) => ordinary::table(&plan.measure()?, plan.scale),
         Some(Command::Threads) => threads::table(&plan.measure()?, plan.scale),

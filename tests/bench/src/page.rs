@@ -8,7 +8,10 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use mainstay_harness::command;
 use procfs::{CpuInfo, Current};
+use xtask::server::PgoStep;
 use xtask::{paths, tasks};
+
+use crate::product::Product;
 
 const PAGE: &str = "docs/performance.md";
 const README: &str = "README.md";
@@ -66,10 +69,28 @@ fn describe_origin() -> Result<String> {
     let cpu = CpuInfo::current()?;
     let model = cpu.model_name(0).unwrap_or("an unknown processor");
     Ok(format!(
-        "at commit {}, on {} cores of {model}",
+        "with {}, at commit {}, on {} cores of {model}",
+        describe_build()?,
         commit.trim(),
         cpu.num_cores()
     ))
+}
+
+/// `MAINSTAY_BIN` may name any program, so it is compared with the last builds.
+fn describe_build() -> Result<&'static str> {
+    let measured = std::fs::read(Product::mainstay()?.program)?;
+    for (program, description) in [
+        (PgoStep::Optimised.program()?, "the PGO build"),
+        (
+            paths::built("release", "mainstay")?,
+            "a release build without PGO",
+        ),
+    ] {
+        if program.exists() && std::fs::read(program)? == measured {
+            return Ok(description);
+        }
+    }
+    Ok("an unknown build")
 }
 
 /// Runs this program with other arguments. Shows its output, and returns it.

@@ -51,6 +51,7 @@ pub struct RunningCluster {
     pub client: Client,
     pub cluster: Cluster,
     config: ClusterConfig,
+    pub certificates: Option<Certificates>,
     pub scale: f64,
 }
 
@@ -104,6 +105,7 @@ impl RunningCluster {
             client,
             cluster,
             config,
+            certificates,
             scale,
         };
         if setup == ClusterSetup::MillionKeys {

@@ -3,13 +3,16 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use xtask::tools::{self, Tool};
 use xtask::{paths, peers, server, setup, tasks};
 
+use crate::dist;
+
 /// Builds etcd and Mainstay and passes all arguments to `mainstay-bench`.
 ///
-/// If `MAINSTAY_BIN` is set, that server is measured instead of a fresh release build.
+/// If `MAINSTAY_BIN` is set, that server is measured instead of a fresh release build. `--pgo` selects the build of the
+/// packages.
 pub fn run(arguments: &[String]) -> Result<()> {
     setup::install_missing(
         &[
@@ -19,9 +22,12 @@ pub fn run(arguments: &[String]) -> Result<()> {
         .concat(),
     )?;
     let folder = peers::ensure(peers::ETCD)?;
-    let program = match std::env::var_os("MAINSTAY_BIN") {
-        Some(program) => PathBuf::from(program),
-        None => server::release_build()?,
+    let wants_pgo = arguments.iter().any(|argument| argument == "--pgo");
+    let program = match (std::env::var_os("MAINSTAY_BIN"), wants_pgo) {
+        (Some(_), true) => bail!("MAINSTAY_BIN and --pgo both choose the server; omit one of them"),
+        (Some(program), false) => PathBuf::from(program),
+        (None, true) => dist::pgo_server()?,
+        (None, false) => server::release_build()?,
     };
     let mut command = bench_command(arguments)?;
     command.env("MAINSTAY_PEERS", folder);

@@ -3,6 +3,7 @@
 //! `build` compiles the programs for one architecture. `pack` makes images, archives, Debian packages and checksums of everything that
 //! was built. `push` uploads the images and the charts to a registry. `.github/workflows/release.yml` runs all three.
 
+mod pgo;
 mod publish;
 mod sbom;
 
@@ -30,9 +31,12 @@ const ARCHITECTURES: &[(&str, &str, &str)] = &[
     ("arm64", "aarch64-unknown-linux-gnu", "aarch64-linux-gnu"),
 ];
 
-/// Programs and the packages that contain them.
-const PROGRAMS: [(&str, &str); 3] = [
-    ("mainstay", "mainstay-server"),
+/// A program, and the package that contains it.
+type Program = (&'static str, &'static str);
+
+const SERVER: Program = ("mainstay", "mainstay-server");
+const PROGRAMS: [Program; 3] = [
+    SERVER,
     ("mainstay-operator", "mainstay-operator"),
     ("kubectl-mainstay", "kubectl-mainstay"),
 ];
@@ -44,6 +48,17 @@ const SUMS: &str = "SHA256SUMS";
 /// The version of the workspace, which every crate has.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
+#[derive(Clone, Copy, clap::Args)]
+pub struct Optimisation {
+    /// Compile the server once, without profile-guided optimisation
+    #[arg(long)]
+    no_pgo: bool,
+}
+
+impl Optimisation {
+    pub const PLAIN: Optimisation = Optimisation { no_pgo: true };
+}
+
 #[derive(Subcommand)]
 pub enum Task {
     /// Compile the programs for one architecture
@@ -52,6 +67,8 @@ pub enum Task {
         architecture: String,
         /// Only these programs
         programs: Vec<String>,
+        #[command(flatten)]
+        optimisation: Optimisation,
     },
     /// Make images, archives, Debian packages and checksums of everything that was built
     Pack {
@@ -59,7 +76,7 @@ pub enum Task {
         tag: Option<String>,
     },
     /// Compile the server for this machine, and make its archive and its Debian package
-    Server,
+    Server(Optimisation),
     /// Upload the images and the charts
     Push { registry: String },
 }
@@ -69,13 +86,14 @@ pub fn run(task: &Task) -> Result<()> {
         Task::Build {
             architecture,
             programs,
-        } => build(architecture, programs),
+            optimisation,
+        } => build(architecture, programs, *optimisation),
         Task::Pack { tag: Some(tag) } if *tag != format!("v{VERSION}") => {
             bail!("the tag {tag} does not match the version in Cargo.toml; expected v{VERSION}")
         }
         Task::Pack { .. } => pack(),
-        Task::Server => {
-            build(LOCAL_ARCHITECTURE, &["mainstay".to_owned()])?;
+        Task::Server(optimisation) => {
+            build(LOCAL_ARCHITECTURE, &["mainstay".to_owned()], *optimisation)?;
             let (folder, architecture) = (folder()?, LOCAL_ARCHITECTURE);
             let program = folder.join(architecture).join("mainstay");
             let archive = pack_archive(&program, "mainstay", architecture, &folder)?;
@@ -95,27 +113,56 @@ fn folder() -> Result<PathBuf> {
 }
 
 /// Compiles the named programs, or all, and copies them to `dist/<architecture>`.
-pub fn build(architecture: &str, names: &[String]) -> Result<()> {
+pub fn build(architecture: &str, names: &[String], optimisation: Optimisation) -> Result<()> {
     setup::install_missing(tools::SERVER)?;
-    let row = ARCHITECTURES.iter().find(|row| row.0 == architecture);
-    let (_, target, compiler) = row.context("unknown architecture")?;
     tasks::check_names("program", names, &PROGRAMS.map(|(name, _)| name))?;
     let output = folder()?.join(architecture);
     fs::create_dir_all(&output).with_context(|| format!("cannot create {}", output.display()))?;
-    for (name, package) in PROGRAMS {
+    for program @ (name, _) in PROGRAMS {
         if !names.is_empty() && !names.iter().any(|wanted| wanted == name) {
             continue;
         }
-        compile(name, package, target, compiler)?;
-        let built = paths::target()?.join(target).join("release").join(name);
+        let plain = || compile(program, architecture);
+        let (built, remark) = if program != SERVER {
+            (plain()?, "")
+        } else if optimisation.no_pgo {
+            (plain()?, ", without profile-guided optimisation")
+        } else if architecture != LOCAL_ARCHITECTURE {
+            (
+                plain()?,
+                ", without profile-guided optimisation, because this machine cannot run it",
+            )
+        } else {
+            (pgo_server()?, ", with profile-guided optimisation")
+        };
         fs::copy(&built, output.join(name))
             .with_context(|| format!("cannot copy {}", built.display()))?;
+        eprintln!("built {name} for {architecture}{remark}");
         println!("{}", output.join(name).display());
     }
     Ok(())
 }
 
-fn compile(name: &str, package: &str, target: &str, compiler: &str) -> Result<()> {
+/// Builds the server for this machine with profile-guided optimisation, and returns its path.
+pub fn pgo_server() -> Result<PathBuf> {
+    pgo::build(|| cargo_build(SERVER, LOCAL_ARCHITECTURE))
+}
+
+/// Makes a plain release build, and returns the path of the program.
+fn compile(program @ (name, _): Program, architecture: &str) -> Result<PathBuf> {
+    tasks::run_command(&mut cargo_build(program, architecture)?)?;
+    let (target, _) = target_and_compiler(architecture)?;
+    Ok(paths::target()?.join(target).join("release").join(name))
+}
+
+fn target_and_compiler(architecture: &str) -> Result<(&'static str, &'static str)> {
+    let row = ARCHITECTURES.iter().find(|row| row.0 == architecture);
+    let (_, target, compiler) = row.context("unknown architecture")?;
+    Ok((target, compiler))
+}
+
+fn cargo_build((name, package): Program, architecture: &str) -> Result<Command> {
+    let (target, compiler) = target_and_compiler(architecture)?;
     let mut command = paths::cargo(&["build", "--release", "--locked", "--target", target])?;
     command.args(["--package", package, "--bin", name]);
     if target != paths::TARGET {
@@ -133,7 +180,7 @@ fn compile(name: &str, package: &str, target: &str, compiler: &str) -> Result<()
         // Some ARM kernels use pages of 64 KiB. A jemalloc built for smaller pages aborts there.
         command.env("JEMALLOC_SYS_WITH_LG_PAGE", "16");
     }
-    tasks::run_command(&mut command)
+    Ok(command)
 }
 
 /// Fills `dist/release`. Packs the built programs as images and archives, and packs the charts. Then writes the lists of

@@ -140,7 +140,7 @@ fn start_node(
     let has_word = |wanted: &str| words().any(|word| word == wanted);
     if has_word("--platform") && has_word("arm64") {
         setup::install_missing(&[Tool::Qemu])?;
-        dist::build("arm64", &["mainstay".to_owned()])?;
+        dist::build("arm64", &["mainstay".to_owned()], dist::Optimisation::PLAIN)?;
     }
     let mut peer_names = peers::NODE.to_vec();
     if command == "operator"

@@ -85,6 +85,27 @@ pub fn release_build() -> Result<PathBuf> {
     paths::built("release", "mainstay")
 }
 
+/// The two builds of profile-guided optimisation, which `dist/pgo.rs` makes.
+#[derive(Clone, Copy)]
+pub enum PgoStep {
+    Instrumented,
+    Optimised,
+}
+
+impl PgoStep {
+    /// Cargo's target directory for this build.
+    pub fn folder(self) -> Result<PathBuf> {
+        Ok(paths::target()?.join(match self {
+            PgoStep::Instrumented => "pgo/instrumented",
+            PgoStep::Optimised => "pgo/optimised",
+        }))
+    }
+
+    pub fn program(self) -> Result<PathBuf> {
+        Ok(self.folder()?.join(paths::TARGET).join("release/mainstay"))
+    }
+}
+
 fn run(mut cargo: Command) -> Result<()> {
     let status = progress::run(&mut cargo, &paths::cache()?)?;
     if !status.success() {
