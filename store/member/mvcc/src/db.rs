@@ -37,6 +37,8 @@ use crate::{
 
 /// Read-ahead when a whole database is read, in bytes.
 const READAHEAD_BYTES: usize = 2 * 1024 * 1024;
+/// Read-ahead for many records in their order. Without it, each block costs a system call.
+const SCAN_READAHEAD_BYTES: usize = 128 << 10;
 /// Name of a table file that is still being written, in the directory of the database.
 const TABLE_NEW: &str = "table.new";
 
@@ -242,6 +244,7 @@ impl Db {
     ) -> impl Iterator<Item = Result<Record, Error>> + '_ {
         let mut options = ReadOptions::default();
         options.fill_cache(false);
+        options.set_readahead_size(SCAN_READAHEAD_BYTES);
         self.records_with(from, to, options)
     }
 

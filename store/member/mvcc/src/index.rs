@@ -1,50 +1,74 @@
-//! The index in memory: every key that has a record, with its newest state and the starting point
-//! for reads at older revisions.
+//! The index in memory: every key that has a record, with all its versions but without their values. So a read at any revision
+//! knows which records it needs, and a compaction knows which it removes.
 //!
-//! Deleted keys stay in the index until compaction removes their tombstone, because a read at a
-//! revision before the deletion starts from the tombstone.
+//! If memory is short, the index forgets the oldest versions. A read before them then follows the links between the records.
+//! Deleted keys stay in the index until compaction removes their tombstone.
 
 pub(crate) mod bounds;
+mod history;
 mod keys;
+mod latest;
 pub(crate) mod leaf;
+pub(crate) mod run;
+pub(crate) mod summary;
 pub(crate) mod tree;
-pub(crate) mod version_list;
-pub(crate) mod versions;
 
 use std::ops::ControlFlow;
 
-pub(crate) use leaf::Latest;
+pub(crate) use latest::Latest;
 
-use tree::Tree;
-use version_list::Version;
-use versions::{ReadStart, Versions};
-
-use crate::{
-    format::{record::Record, revision::Revision},
-    index::bounds::Bounds,
+use self::{
+    bounds::Bounds,
+    leaf::{Prune, Slot},
+    summary::Summary,
+    tree::{Span, Tree, Update},
+};
+use crate::format::{
+    progress::Progress,
+    revision::{NEVER_COMPACTED, Revision},
 };
 
-/// The memory of a key in addition to its text: its state and its position in the leaf.
-const KEY_OVERHEAD_BYTES: u64 = (size_of::<Latest>() + size_of::<u32>()) as u64;
+/// The memory of a key in addition to its text: its state, and the positions of its text and its versions in the leaf.
+const KEY_OVERHEAD_BYTES: u64 = (size_of::<Latest>() + 2 * size_of::<u32>()) as u64;
+/// This many bytes of versions take as long to save and to load as one key.
+const VERSION_BYTES_PER_KEY: u64 = 32;
+/// The number of keys and versions that are pruned each time the lock of the index is taken.
+const PRUNE_WORK: usize = 1024;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Index {
-    /// The sum of the lengths of the keys in `tree`.
-    key_bytes: u64,
     /// The deleted keys that have outlived a compaction to the newest revision.
     leftovers: u64,
+    /// Versions that were superseded up to this main revision may be missing, although their records exist.
+    forgotten_through: i64,
     pub tree: Tree,
-    pub versions: Versions,
+}
+
+/// What the index knows of a key at a revision.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum KeyState {
+    Exists(Latest),
+    /// The index has only later versions. The links of the oldest one lead to the others.
+    Before(Revision),
+}
+
+impl Default for Index {
+    fn default() -> Index {
+        Index::new(Tree::default(), NEVER_COMPACTED)
+    }
+}
+
+/// Leaves have room for a few more keys and versions, and the allocator rounds sizes up.
+pub(crate) fn allocated(used_bytes: u64) -> u64 {
+    used_bytes + used_bytes / 4
 }
 
 impl Index {
-    /// `key_bytes` is the sum of the lengths of the keys in `tree`.
-    pub fn new(tree: Tree, versions: Versions, key_bytes: u64) -> Index {
+    pub fn new(tree: Tree, forgotten_through: i64) -> Index {
         Index {
-            key_bytes,
             leftovers: 0,
+            forgotten_through,
             tree,
-            versions,
         }
     }
 
@@ -52,16 +76,29 @@ impl Index {
         self.tree.get(key)
     }
 
-    /// The estimated memory in bytes, without the lists of versions.
+    /// The estimated memory in bytes.
     pub fn bytes(&self) -> u64 {
-        let used = self.key_bytes + self.tree.len() * KEY_OVERHEAD_BYTES;
-        // Leaves have room for a few more keys, and the allocator rounds sizes up.
-        used + used / 4
+        self.key_bytes() + self.version_bytes()
     }
 
-    /// Like [`Index::bytes`], without the deleted keys that a client cannot remove before its next write.
-    pub fn bytes_without_leftovers(&self) -> u64 {
-        let bytes = self.bytes();
+    /// The part of [`Index::bytes`] for the keys with their newest versions.
+    pub fn key_bytes(&self) -> u64 {
+        allocated(self.tree.totals().key_bytes + self.tree.len() * KEY_OVERHEAD_BYTES)
+    }
+
+    /// The part of [`Index::bytes`] that can be forgotten.
+    pub fn version_bytes(&self) -> u64 {
+        allocated(self.tree.totals().version_bytes)
+    }
+
+    /// The number of keys without older versions whose checkpoint would be as large.
+    pub fn size_in_keys(&self) -> u64 {
+        self.tree.len() + self.tree.totals().version_bytes / VERSION_BYTES_PER_KEY
+    }
+
+    /// Like [`Index::key_bytes`], without the deleted keys that a client cannot remove before its next write.
+    pub fn key_bytes_without_leftovers(&self) -> u64 {
+        let bytes = self.key_bytes();
         bytes - bytes / self.tree.len().max(1) * self.leftovers.min(self.deleted_keys())
     }
 
@@ -74,101 +111,83 @@ impl Index {
         self.tree.len() - self.tree.live_count()
     }
 
+    pub fn forgotten_through(&self) -> i64 {
+        self.forgotten_through
+    }
+
+    /// Whether the index has the versions that are valid at `upto`, and all later ones.
+    pub fn knows(&self, upto: Revision) -> bool {
+        Revision::last_of(self.forgotten_through) <= upto
+    }
+
     /// Adds a record of a key. Does nothing if the index already has this record or a newer one, so
     /// records can be replayed over a checkpoint that already contains some of them.
     pub fn add(&mut self, key: &[u8], latest: Latest) {
-        let mut record_count = None;
-        let before = self.tree.set(key, |before| match before {
-            Some(known) if known.revision() >= latest.revision() => *known,
-            before => {
-                let count = before
-                    .map_or(0, |known| known.record_count)
-                    .saturating_add(1);
-                record_count = Some(count);
-                let deleted = before.filter(|_| latest.is_tombstone());
-                Latest {
-                    record_count: count,
-                    value_len: deleted.map_or(latest.value_len, |known| known.value_len),
-                    ..latest
-                }
+        self.add_after(key, latest, None);
+    }
+
+    /// Like [`Index::add`], for a record whose previous record `needed` must exist. If the index lacks that one, the store is
+    /// damaged. Reads before this record then follow the links, and so report the damage.
+    pub fn add_after(&mut self, key: &[u8], latest: Latest, needed: Option<Revision>) {
+        self.tree.set(key, |before| {
+            let known = before.map(Latest::revision);
+            if known >= Some(latest.revision()) {
+                Update::Keep
+            } else if needed.is_some() && needed != known {
+                self.forgotten_through = self.forgotten_through.max(latest.main);
+                Update::Replace(latest.after(before))
+            } else {
+                Update::Add(latest.after(before))
             }
         });
-        if before.is_none() {
-            self.key_bytes += key.len() as u64;
-        }
-        if let Some(record_count) = record_count {
-            let version = Version {
-                revision: latest.revision(),
-                tombstone: latest.is_tombstone(),
-            };
-            self.versions.add(key, record_count, version);
-        }
     }
 
-    /// Marks the existing keys in `from..end` as deleted, in key order. Stops after `limit` keys. Each
-    /// tombstone gets `next_revision` as its revision, and then the sub revision of `next_revision` grows by 1.
-    /// Returns the last deleted key if the limit was reached.
-    pub fn add_tombstones(
+    /// Takes out some versions that `goal` removes, and adds their revisions to `removed`. Begins at the key `from`, and returns
+    /// the key at which the next call continues.
+    pub fn remove(
         &mut self,
-        (from, end): (&[u8], Option<&[u8]>),
-        limit: usize,
-        next_revision: &mut Revision,
+        goal: Progress,
+        from: &[u8],
+        removed: &mut Vec<Revision>,
     ) -> Option<Vec<u8>> {
-        let versions = &mut self.versions;
-        self.tree.delete_range(from, end, limit, |key, known| {
-            let revision = *next_revision;
-            next_revision.sub = next_revision.sub.saturating_add(1);
-            let record_count = known.record_count.saturating_add(1);
-            let version = Version {
-                revision,
-                tombstone: true,
-            };
-            versions.add(key, record_count, version);
-            Latest {
-                main: revision.main,
-                sub: revision.sub,
-                value_len: known.value_len,
-                record_count,
-                ..Latest::default()
-            }
-        })
+        let keys_before = self.tree.len();
+        let step = Prune {
+            goal,
+            removed: Some(removed),
+            work_left: PRUNE_WORK,
+        };
+        let next_key = self.tree.prune(from, step);
+        self.leftovers = self.leftovers.saturating_sub(keys_before - self.tree.len());
+        next_key
     }
 
-    /// Call this when a compaction removes a record that is not the newest one of its key.
-    pub fn forget_version(&mut self, key: &[u8], revision: Revision) {
-        if self.tree.get(key).is_some() {
-            self.tree.set(key, |known| {
-                let known = known.copied().unwrap_or_default();
-                Latest {
-                    record_count: known.record_count.saturating_sub(1),
-                    ..known
-                }
-            });
-            self.versions.forget(key, revision);
-        }
+    /// Gives up the older half of the revisions between `compact` and `newest` that it still knows. [`Index::forget`] then frees
+    /// their versions.
+    pub fn begin_to_forget(&mut self, compact: i64, newest: i64) {
+        let known_from = self.forgotten_through.max(compact);
+        let middle = newest - (newest - known_from) / 2;
+        self.forgotten_through = self.forgotten_through.max(middle.min(newest));
     }
 
-    /// Call this when a compaction removes a tombstone. The key is removed too, unless it was
-    /// written again later.
-    pub fn forget_tombstone(&mut self, key: &[u8], revision: Revision) {
-        match self.tree.get(key) {
-            Some(latest) if latest.is_tombstone() && latest.revision() == revision => {
-                self.tree.remove(key);
-                self.key_bytes -= key.len() as u64;
-                self.leftovers = self.leftovers.saturating_sub(1);
-                self.versions.forget(key, revision);
-            }
-            _ => self.forget_version(key, revision),
-        }
+    /// Like [`Index::remove`], for the versions that [`Index::begin_to_forget`] has given up.
+    pub fn forget(&mut self, from: &[u8]) -> Option<Vec<u8>> {
+        let step = Prune {
+            goal: Progress {
+                superseded_through: self.forgotten_through,
+                tombstones_below: NEVER_COMPACTED,
+            },
+            removed: None,
+            work_left: PRUNE_WORK,
+        };
+        self.tree.prune(from, step)
     }
 
-    /// The record at which a read of `key` at `upto` starts. The newest record of the key must be after `upto`.
-    pub fn start(&self, key: &[u8], latest: &Latest, upto: Revision) -> ReadStart {
-        match self.versions.start(key, latest.revision(), upto.main) {
-            ReadStart::Exact(version) if version.revision > upto => {
-                ReadStart::Follow(version.revision)
-            }
-            start => start,
+    /// `None` if the key did not exist at `upto`.
+    pub fn state(&self, slot: Slot<'_>, upto: Revision) -> Option<KeyState> {
+        match slot.at_revision(upto) {
+            Some(version) => (!version.is_tombstone()).then_some(KeyState::Exists(version)),
+            None if self.knows(upto) => None,
+            None => Some(KeyState::Before(slot.history().oldest().0.revision())),
         }
     }
 
@@ -198,18 +217,20 @@ impl Index {
             Bounds::Span { from, end } => self.tree.walk(from, *end, live_only, visit),
         }
     }
-}
 
-impl Latest {
-    pub fn of(record: &Record) -> Latest {
-        Latest {
-            main: record.revision.main,
-            sub: record.revision.sub,
-            create: record.create,
-            version: if record.tombstone { 0 } else { record.version },
-            lease: record.lease,
-            value_len: u32::try_from(record.value.len()).unwrap_or(u32::MAX),
-            record_count: 0,
+    /// See [`Tree::walk_where`].
+    pub fn walk_where(
+        &self,
+        bounds: &Bounds<'_>,
+        enter: impl Fn(&Summary) -> bool,
+        visit: impl FnMut(Slot<'_>) -> ControlFlow<()>,
+    ) {
+        match *bounds {
+            Bounds::Empty => {}
+            Bounds::One(key) => {
+                let _ = self.tree.slot(key).map(visit);
+            }
+            Bounds::Span { from, end } => self.tree.walk_where(Span { from, end }, &enter, visit),
         }
     }
 }

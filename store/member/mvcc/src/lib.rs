@@ -35,9 +35,11 @@ pub use open::inspect::{Inspector, RecordInfo};
 pub use options::{
     BlockCache, CACHE_BYTES, CompactionObserver, EarlyFlush, Options, WRITE_BUFFER_BYTES,
 };
+pub use read::changes::ChangeList;
 pub use read::held::{Hold, Position};
 pub use read::history::Change;
 pub use read::kept::KeptRecords;
+pub use read::key_set::KeySet;
 pub use read::keys::{KeyMeta, RangeSize};
 pub use read::listing::{ListFormat, Listing};
 pub use read::part_hash::PartHash;

@@ -36,6 +36,9 @@ use crate::{
     write::{batch::Writer, long_delete},
 };
 
+/// While records are replayed, the versions may always have this part of the memory of the keys.
+const FORGOTTEN_DIVISOR: u64 = 32;
+
 impl Store {
     /// Opens or creates the default store in `options.dir`. Removes replaced databases and snapshots that
     /// were not installed. The store must not be open elsewhere.
@@ -74,8 +77,11 @@ fn open_store(
     };
     long_delete::remove_unfinished(&db, &state)?;
     let progress = removal::progress(&db)?;
+    let version_bytes_max = options
+        .version_bytes_max
+        .saturating_sub(background.database.version_bytes());
     let checkpoint = match options.checkpoint {
-        true => read_checkpoint(&database, &db, &state, progress)?,
+        true => read_checkpoint(&database, &db, &state, progress, version_bytes_max)?,
         false => None,
     };
     let checkpoint_revision = checkpoint.as_ref().map(|checkpoint| checkpoint.from);
@@ -84,9 +90,17 @@ fn open_store(
         // file needs.
         remove_checkpoint(&database)?;
     }
-    let checkpoint_keys = checkpoint.as_ref().map_or(0, |it| it.index.tree.len());
-    let (mut index, record_count, record_bytes) =
-        build_index(&db, &state, checkpoint, options.background_threads)?;
+    let checkpoint_keys = checkpoint.as_ref().map_or(0, |it| it.index.size_in_keys());
+    let (mut index, record_count, record_bytes) = build_index(
+        &db,
+        &state,
+        checkpoint,
+        options.background_threads,
+        version_bytes_max,
+    )?;
+    if checkpoint_revision.is_some() {
+        drop_removed_versions(&mut index, progress);
+    }
     if state.compact == state.revision {
         index.mark_leftovers();
     }
@@ -129,18 +143,20 @@ fn open_store(
 
 /// Reads the index checkpoint. Returns `None` if it cannot be used. A usable checkpoint is undamaged,
 /// belongs to this database, and is not newer than the last flush. Also, all tombstones that were written
-/// after the checkpoint must still exist.
+/// after the checkpoint must still exist, and all removals before it must be durable.
 fn read_checkpoint(
     database: &Path,
     db: &Db,
     state: &State,
     progress: Progress,
+    version_bytes_max: u64,
 ) -> Result<Option<Checkpoint>, Error> {
-    match checkpoint::read(database, &db.identity()?, progress.tombstones_below) {
+    match checkpoint::read(database, &db.identity()?, version_bytes_max) {
         Ok(None) => Ok(None),
         Ok(Some(checkpoint))
             if checkpoint.to > state.revision
-                || progress.tombstones_below > checkpoint.from + 1 =>
+                || progress.tombstones_below > checkpoint.from + 1
+                || progress.is_behind(checkpoint.removed) =>
         {
             tracing::warn!(
                 checkpoint = checkpoint.from,
@@ -157,6 +173,14 @@ fn read_checkpoint(
     }
 }
 
+/// A checkpoint still has the versions whose records were removed after it.
+fn drop_removed_versions(index: &mut Index, progress: Progress) {
+    let mut next_key = Some(Vec::new());
+    while let Some(from) = next_key {
+        next_key = index.remove(progress, &from, &mut Vec::new());
+    }
+}
+
 /// Builds the index from the checkpoint and the records after it, or from all records. Also returns
 /// the number of records that it has read, and their bytes.
 fn build_index(
@@ -164,6 +188,7 @@ fn build_index(
     state: &State,
     checkpoint: Option<Checkpoint>,
     threads: usize,
+    version_bytes_max: u64,
 ) -> Result<(Index, u64, u64), Error> {
     let (mut index, from) = match checkpoint {
         Some(checkpoint) => (checkpoint.index, checkpoint.from),
@@ -174,7 +199,19 @@ fn build_index(
         last = record.latest.revision().main;
         record_count += 1;
         record_bytes += (record.key.len() + record.value_bytes) as u64;
-        index.add(&record.key, record.latest);
+        index.add_after(
+            &record.key,
+            record.latest,
+            record.needed_previous(state.compact),
+        );
+        // Each pass frees about half. The minimum keeps a store without memory for versions from a pass for each record.
+        if index.version_bytes() > version_bytes_max.max(index.key_bytes() / FORGOTTEN_DIVISOR) {
+            index.begin_to_forget(state.compact.min(last), last);
+            let mut next_key = Some(Vec::new());
+            while let Some(from) = next_key {
+                next_key = index.forget(&from);
+            }
+        }
     })?;
     // In a restored etcd backup, compaction may have removed the last record.
     let compacted_away = last < state.revision && state.revision == state.compact;

@@ -22,6 +22,8 @@ pub struct Options {
     pub record_cache_bytes: usize,
     /// While the indexes of all stores are larger, those of a snapshot may not fit beside them.
     pub doubled_index_bytes_max: u64,
+    /// The memory for older versions while the indexes are loaded. After that, see [`crate::Store::limit_versions`].
+    pub version_bytes_max: u64,
     /// Size of a memtable in bytes. RocksDB flushes a full one.
     pub write_buffer_bytes: usize,
     pub early_flush: EarlyFlush,
@@ -48,6 +50,7 @@ impl Options {
             cache: BlockCache::new(CACHE_BYTES),
             record_cache_bytes: CACHE_BYTES,
             doubled_index_bytes_max: u64::MAX,
+            version_bytes_max: u64::MAX,
             write_buffer_bytes: WRITE_BUFFER_BYTES,
             early_flush: EarlyFlush::default(),
             background_threads: 2,

@@ -75,7 +75,7 @@ impl Store {
         self.inner().logical_bytes.load(Ordering::Acquire)
     }
 
-    /// The memory of the index of keys in bytes, estimated from the number and the length of the keys.
+    /// The estimated memory of the index in bytes, with its keys and their versions.
     pub fn index_bytes(&self) -> u64 {
         self.inner().shared.read().index.bytes()
     }
@@ -84,17 +84,17 @@ impl Store {
     /// needs up to three times as much there as in the index.
     pub fn list_bytes(&self) -> usize {
         let records = self.inner().logical_bytes() + self.own_removal_backlog().bytes;
-        (records + 3 * self.index_bytes()) as usize
+        (records + 3 * self.inner().shared.read().index.key_bytes()) as usize
     }
 
-    /// The part of [`Store::index_bytes`] that counts against a limit. Deleted keys that only a further write and
+    /// The part of [`Store::index_bytes`] that counts against a limit. Older versions do not, because the index can forget them. Deleted keys that only a further write and
     /// compaction can remove must not prevent that write. After it, they count again beyond a fifth of the index.
     pub fn needed_index_bytes(&self) -> u64 {
         let shared = self.inner().shared.read();
-        let needed = shared.index.bytes_without_leftovers();
+        let needed = shared.index.key_bytes_without_leftovers();
         match shared.compact == shared.revision {
             true => needed,
-            false => needed.max(shared.index.bytes() / 5 * 4),
+            false => needed.max(shared.index.key_bytes() / 5 * 4),
         }
     }
 

@@ -6,6 +6,7 @@ mod compaction;
 #[cfg(test)]
 mod compaction_tests;
 mod deleted_stores;
+mod forgetting;
 pub(crate) mod full_volume;
 mod reclaim;
 pub(crate) mod removal;

@@ -16,7 +16,7 @@ use crate::group::Scopes;
 
 /// Estimated memory of an event in addition to its encoded bytes. It counts towards the size limit of the hub's
 /// ring of encoded events.
-const EVENT_OVERHEAD: usize = 160;
+pub(crate) const EVENT_OVERHEAD: usize = 160;
 
 /// Protobuf tag of `WatchResponse.events`: field 11, length-delimited.
 const EVENTS_TAG: u8 = 11 << 3 | 2;

@@ -10,7 +10,8 @@ use crate::{
     matcher::{Matcher, Scope},
     response::{Outgoing, WatchEvents},
     unread::UnreadEvents,
-    watcher::Watcher,
+    watched::Watched,
+    watcher::{LIVE, Watcher},
 };
 
 /// Maximum number of references to events (56 bytes each) collected at a time, for all watches of a
@@ -38,6 +39,8 @@ pub(crate) struct Group {
     by_scope: Scopes,
     /// The number of watches of a range.
     ranges: usize,
+    /// Set while the group is slow and has the same watches.
+    watched: Option<Arc<Watched>>,
 }
 
 /// Result of [`Group::collect`].
@@ -74,6 +77,7 @@ impl Group {
 
     pub(crate) fn join(&mut self, watch_id: i64, watcher: &mut Watcher) {
         watcher.group = self.id;
+        self.watched = None;
         Arc::make_mut(&mut self.by_scope)
             .entry(&watcher.scope)
             .push(watch_id);
@@ -82,6 +86,7 @@ impl Group {
     }
 
     pub(crate) fn leave(&mut self, watch_id: i64, watcher: &Watcher) {
+        self.watched = None;
         let by_scope = Arc::make_mut(&mut self.by_scope);
         let Some(ids) = by_scope.get_mut(&watcher.scope) else {
             return;
@@ -97,8 +102,19 @@ impl Group {
         self.ranges -= usize::from(is_range(watcher));
     }
 
-    pub(crate) fn scopes(&self) -> Scopes {
-        self.by_scope.clone()
+    pub(crate) fn watched(&mut self, watchers: &HashMap<i64, Watcher>) -> Arc<Watched> {
+        let own = self.watches.iter().filter_map(|id| watchers.get(id));
+        let build = || Arc::new(Watched::new(self.by_scope.clone(), own));
+        self.watched.get_or_insert_with(build).clone()
+    }
+
+    /// Makes this the group of live watches.
+    pub(crate) fn into_live(self) -> Group {
+        Group {
+            id: LIVE,
+            watched: None,
+            ..self
+        }
     }
 
     pub(crate) fn is_concerned_by(&self, revision: &Revision) -> bool {

@@ -1,11 +1,11 @@
 //! Reads revisions from the store when they are no longer in the hub's ring of recent revisions. Each read
-//! returns a window of consecutive revisions, which all streams share. A window has no previous
-//! records (`unread.rs`). Of a long value that its first reader does not watch, it has only the key. Otherwise each stream would
-//! wait for memory for the values of other streams.
+//! returns a window of consecutive revisions, which the streams that watch the same keys share.
+
+mod lists;
+mod window;
 
 use std::{
     collections::VecDeque,
-    ops::ControlFlow,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -16,66 +16,31 @@ use mainstay_admission::{
     Owner, Rank,
     memory::{Account, Grant, Loan, SHORT_BYTES},
 };
-use mainstay_mvcc::Store;
+use mainstay_mvcc::{ChangeList, Store};
 
+use self::lists::Lists;
+pub(crate) use self::window::{
+    SHARED_REVISION_BYTES_MAX, WINDOW_BYTES_MAX, WINDOW_REVISIONS, Window, window_end,
+};
 use crate::{
     Options,
-    event::{self, Event, Revision},
-    group::Scopes,
-    large_revision::Outline,
     options::Shared,
     positions::Positions,
     sync::{parking_lot::Mutex, run_in_own_task, spawn_blocking},
+    watched::Watched,
 };
 
-/// A window ends before a revision that is a multiple of this number, so that streams at nearby
-/// revisions can share the window.
-pub(crate) const WINDOW_REVISIONS: i64 = 1000;
-
-/// A window ends when its keys and values exceed this number of bytes. Its last revision is still complete.
-/// Many gRPC clients accept at most 4 MiB. This limit keeps responses well below that size.
-pub(crate) const WINDOW_BYTES_MAX: usize = 1 << 20;
-
-/// A revision whose events need more memory than this is in no window (`large_revision.rs`).
-pub(crate) const SHARED_REVISION_BYTES_MAX: usize = 2 << 20;
-
-/// A window keeps a shorter value even if its first reader does not watch it, because the next stream may.
-const SHARED_VALUE_BYTES_MAX: usize = 64 << 10;
-
-/// A window ends after so many bytes of values that it leaves out, because other reads wait meanwhile.
-const SKIPPED_BYTES_MAX: usize = 16 << 20;
-
-/// Estimated memory of a window without events.
-const WINDOW_OVERHEAD: usize = 4 << 10;
-
-/// Consecutive encoded revisions.
-#[derive(Debug)]
-pub(crate) struct Window {
-    pub from: i64,
-    /// The last revision of the window, inclusive.
-    pub to: i64,
-    pub revisions: Vec<Arc<Revision>>,
-    /// Set if the only revision of the window is left out because of its size.
-    pub too_large: Option<Arc<Outline>>,
-    bytes: usize,
-}
-
-impl Window {
-    /// The revisions from this one on.
-    pub(crate) fn since(&self, from: i64) -> &[Arc<Revision>] {
-        let begin = self
-            .revisions
-            .partition_point(|revision| revision.main < from);
-        self.revisions.get(begin..).unwrap_or(&[])
-    }
-
-    /// Whether these watches can pass the revision `from` with this window.
-    fn serves(&self, from: i64, scopes: &Scopes) -> bool {
-        let is_incomplete =
-            |first: &Arc<Revision>| first.main == from && first.lacks_event_for(scopes);
-        (self.from..=self.to).contains(&from)
-            && !self.since(from).first().is_some_and(is_incomplete)
-    }
+/// Which window a stream needs.
+#[derive(Clone)]
+pub(crate) struct WindowRequest {
+    pub store: Store,
+    pub watched: Arc<Watched>,
+    /// The first revision, and the last one that the window may have. That one must already be published.
+    pub revisions: (i64, i64),
+    /// All changes in these revisions, if they are so few that no other stream needs to share them.
+    pub few: Option<Arc<ChangeList>>,
+    pub bytes_max: usize,
+    pub cache_bytes_max: usize,
 }
 
 /// Why a window could not be read.
@@ -122,6 +87,7 @@ impl<T> Read<T> {
 /// clients restart, because their watches begin at nearly the same revision.
 pub(crate) struct History {
     cache: Mutex<VecDeque<Arc<Window>>>,
+    lists: Mutex<Lists>,
     /// What the newest window needs beyond the size of the cache.
     oversize: Mutex<Grant>,
     read_lock: Arc<tokio::sync::Mutex<()>>,
@@ -139,6 +105,7 @@ impl History {
         let events = Account::new(&options.memory, owner);
         History {
             cache: Mutex::default(),
+            lists: Mutex::default(),
             oversize: Mutex::new(events.grant()),
             read_lock: Arc::default(),
             shared: options.shared.clone(),
@@ -149,39 +116,70 @@ impl History {
     }
 
     pub(crate) fn cache_bytes(&self) -> usize {
-        self.cache.lock().iter().map(|window| window.bytes).sum()
+        let of_windows: usize = self.cache.lock().iter().map(|window| window.bytes).sum();
+        of_windows + self.lists.lock().bytes()
     }
 
-    /// Returns a window that contains revision `from`. If no such window is cached, reads one that ends at
-    /// revision `to` or earlier. `to` must already be published. A read comes with a grant of at least `needed` bytes.
+    /// Returns a window that contains the first revision of the request. A read comes with a grant of at least `needed` bytes.
     pub(crate) async fn window(
         self: &Arc<Self>,
-        store: Store,
-        (from, to): (i64, i64),
-        scopes: Scopes,
-        (bytes_max, cache_bytes_max): (usize, usize),
+        request: WindowRequest,
         mut needed: usize,
     ) -> Result<(Arc<Window>, Grant), Error> {
         loop {
-            let (history, store, scopes) = (self.clone(), store.clone(), scopes.clone());
-            let read = move |grant| {
-                // Another stream may have read this window while our stream waited for its turn.
-                if let Some(window) = history.cached(from, &scopes) {
-                    return Ok(Read::Done(window, grant));
-                }
-                let window = Arc::new(load(&store, from, to, bytes_max, &scopes)?);
-                let bytes = window.bytes;
-                history.bytes_total.fetch_add(bytes as u64, Relaxed);
-                history.cache.lock().push_back(window.clone());
-                history.trim(cache_bytes_max, bytes);
-                history.positions.window_read.notify_waiters();
-                Ok(Read::within(grant, window, bytes))
-            };
+            let (history, request) = (self.clone(), request.clone());
+            let read = move |grant| history.read(&request, grant);
             match self.in_turn(needed, read).await? {
                 Read::Done(window, grant) => return Ok((window, grant)),
                 Read::Needs(bytes) => needed = needed.max(bytes),
             }
         }
+    }
+
+    fn read(&self, request: &WindowRequest, grant: Grant) -> Result<Read<Arc<Window>>, Error> {
+        let WindowRequest {
+            store,
+            watched,
+            revisions,
+            bytes_max,
+            ..
+        } = request;
+        let is_shared = request.few.is_none();
+        // Another stream may have read this window while our stream waited for its turn.
+        if is_shared && let Some(window) = self.cached(revisions.0, watched) {
+            return Ok(Read::Done(window, grant));
+        }
+        let list = request.few.clone().or_else(|| self.list(request));
+        let window = Arc::new(Window::load(
+            store,
+            *revisions,
+            list.as_deref(),
+            *bytes_max,
+            watched,
+        )?);
+        let bytes = window.bytes;
+        self.bytes_total.fetch_add(bytes as u64, Relaxed);
+        if is_shared {
+            self.cache.lock().push_back(window.clone());
+            self.trim(request.cache_bytes_max, bytes);
+            self.positions.window_read.notify_waiters();
+        }
+        Ok(Read::within(grant, window, bytes))
+    }
+
+    fn list(&self, request: &WindowRequest) -> Option<Arc<ChangeList>> {
+        let WindowRequest {
+            store,
+            watched,
+            revisions,
+            ..
+        } = request;
+        let cached = self.lists.lock().get(watched, revisions.0);
+        cached.or_else(|| {
+            let list = lists::search(store, watched, *revisions, request.cache_bytes_max)?;
+            self.lists.lock().add(watched, &list);
+            Some(list)
+        })
     }
 
     /// Waits for `needed` bytes, and only then for the reads of other streams. `read` runs on the blocking pool.
@@ -224,15 +222,20 @@ impl History {
 
     pub(crate) fn clear(&self) {
         self.cache.lock().clear();
+        *self.lists.lock() = Lists::default();
     }
 
-    pub(crate) fn cached(&self, from: i64, scopes: &Scopes) -> Option<Arc<Window>> {
-        let serves = |window: &&Arc<Window>| window.serves(from, scopes);
+    pub(crate) fn cached(&self, from: i64, watched: &Watched) -> Option<Arc<Window>> {
+        let serves = |window: &&Arc<Window>| window.serves(from, watched);
         self.cache.lock().iter().find(serves).cloned()
     }
 
     /// Keeps `newest_bytes` too, if the budget has them. Otherwise each stream that waits for this window would read it again.
     pub(crate) fn trim(&self, cache_bytes_max: usize, newest_bytes: usize) {
+        let mut lists = self.lists.lock();
+        lists.trim(cache_bytes_max);
+        let cache_bytes_max = cache_bytes_max - lists.bytes();
+        drop(lists);
         let mut cache = self.cache.lock();
         let mut oversize = self.oversize.lock();
         oversize.try_resize(newest_bytes.saturating_sub(cache_bytes_max));
@@ -249,100 +252,5 @@ impl History {
 impl Drop for History {
     fn drop(&mut self) {
         self.shared.hubs.fetch_sub(1, Relaxed);
-    }
-}
-
-/// The last revision of the window that contains `from`.
-pub(crate) fn window_end(from: i64) -> i64 {
-    from.saturating_add(WINDOW_REVISIONS - 1 - from.rem_euclid(WINDOW_REVISIONS))
-}
-
-fn load(
-    store: &Store,
-    from: i64,
-    mut to: i64,
-    memory_max: usize,
-    scopes: &Scopes,
-) -> Result<Window, Error> {
-    let mut revisions: Vec<Revision> = Vec::new();
-    let (mut bytes_read, mut bytes_skipped) = (0, 0);
-    let mut memory = 0;
-    store.visit_history(from, to, |change| {
-        if let Some(last) = revisions.last()
-            && last.main != change.revision
-        {
-            memory += last.bytes;
-            if bytes_read > WINDOW_BYTES_MAX
-                || bytes_skipped > SKIPPED_BYTES_MAX
-                || memory > memory_max
-            {
-                to = last.main;
-                return ControlFlow::Break(());
-            }
-        }
-        let (key, value) = (&change.kv.key, &change.kv.value);
-        let event = if value.len() > SHARED_VALUE_BYTES_MAX && !scopes.contains(key) {
-            bytes_skipped += value.len();
-            Event::only_key(&change)
-        } else {
-            bytes_read += key.len() + value.len();
-            Event::encode(&change)
-        };
-        event::push(&mut revisions, change.revision, event);
-        if let Some(last) = revisions.pop_if(|last| last.bytes > SHARED_REVISION_BYTES_MAX) {
-            to = last.main - 1;
-            return ControlFlow::Break(());
-        }
-        ControlFlow::Continue(())
-    })?;
-    let bytes: usize = revisions.iter().map(|revision| revision.bytes).sum();
-    let outline = (to < from)
-        .then(|| Outline::read(&store.keep_records(), from))
-        .transpose()?;
-    Ok(Window {
-        from,
-        to: to.max(from),
-        revisions: revisions.into_iter().map(Arc::new).collect(),
-        bytes: WINDOW_OVERHEAD + bytes + outline.as_ref().map_or(0, Outline::bytes),
-        too_large: outline.map(Arc::new),
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_large_revision_is_in_no_window() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let options = mainstay_mvcc::Options::new(dir.path());
-        let (store, mut writer) = Store::open(options).expect("a store");
-        let key = |number: usize| format!("{number:01000}");
-        let mut batch = writer.begin();
-        for number in 0..10_000 {
-            let mut mutation = batch.mutate();
-            let put = mutation.put(key(number).as_bytes(), "v".into(), 0, false);
-            put.expect("a put");
-            mutation.finish();
-        }
-        batch.commit(Default::default()).expect("a commit");
-        let delete = writer.long_delete(b"0", b"1", 1).expect("keys");
-        let main = delete.commit(b"").expect("a commit").revision;
-
-        let before =
-            load(&store, main - 1, main, usize::MAX, &Scopes::default()).expect("a window");
-        assert!(before.bytes < 10_000, "{} bytes", before.bytes);
-        assert_eq!((before.revisions.len(), before.to), (1, main - 1));
-        let window = load(&store, main, main, usize::MAX, &Scopes::default()).expect("a window");
-        assert!(window.bytes < 50_000, "{} bytes", window.bytes);
-        assert!(window.too_large.is_some());
-    }
-
-    #[test]
-    fn windows_end_before_multiples_of_their_size() {
-        assert_eq!(window_end(1), 999);
-        assert_eq!(window_end(999), 999);
-        assert_eq!(window_end(1000), 1999);
-        assert_eq!(window_end(i64::MAX), i64::MAX);
     }
 }

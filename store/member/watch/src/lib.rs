@@ -32,6 +32,7 @@ mod stats;
 mod stream;
 mod sync;
 mod unread;
+mod watched;
 mod watcher;
 
 pub use control::{StreamControl, StreamEnded};

@@ -38,6 +38,15 @@ impl Scope {
         }
     }
 
+    /// Like [`Scope::range`]. The result shares the bytes of the scope.
+    pub(crate) fn to_range(&self) -> (Bytes, Bytes) {
+        match self {
+            Scope::Key(key) => (key.clone(), Bytes::new()),
+            Scope::Range(start, End::Never) => (start.clone(), Bytes::from_static(b"\0")),
+            Scope::Range(start, End::Before(end)) => (start.clone(), end.clone()),
+        }
+    }
+
     /// Converts back to key and range end.
     pub(crate) fn range(&self) -> (&[u8], &[u8]) {
         match self {

@@ -59,8 +59,8 @@ impl PendingRevisions {
             };
             let to = self
                 .fetched_to
-                .min(from.saturating_add(WINDOW_REVISIONS - 1));
-            return ring.slice(from, to, bytes_max);
+                .min(from.saturating_add(WINDOW_REVISIONS as i64 - 1));
+            return ring.slice(from..=to, bytes_max);
         }
         let mut bytes = 0;
         let mut revisions = Vec::new();

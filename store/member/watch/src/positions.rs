@@ -2,12 +2,14 @@
 //!
 //! After a failover many watches resume, each at another revision. If all began to read at once, they would never
 //! need the same window at the same time. So a stream waits for a fast stream that is a little behind it. The lowest
-//! stream then collects the others on its way.
+//! stream then collects the others on its way. Only streams that can share their windows wait for each other.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
+
+use crate::watched::Fingerprint;
 
 /// Others wait only for a stream that passes each window within this time. So slow clients delay nobody.
 const WINDOW_TIME: Duration = Duration::from_millis(250);
@@ -16,8 +18,8 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// A stream that lacks fewer revisions than this never waits.
 const REMAINING_MIN: i64 = 16;
 
-/// The next revision of a stream, and the number of the stream.
-type Key = (i64, u64);
+/// The keys of a stream's windows, or `None` for all keys; the next revision of the stream; and the number of the stream.
+type Key = (Option<Fingerprint>, i64, u64);
 
 #[derive(Debug, Default)]
 pub(crate) struct Positions {
@@ -42,15 +44,15 @@ impl Position {
     pub fn new(positions: Arc<Positions>, stream: u64) -> Position {
         Position {
             positions,
-            key: (0, stream),
+            key: (None, 0, stream),
             window: None,
             is_fast: true,
             patience: PATIENCE,
         }
     }
 
-    /// Call this before the stream asks for the revision `next`.
-    pub fn move_to(&mut self, next: i64) {
+    /// Call this before the stream asks for the revision `next` of these keys.
+    pub fn move_to(&mut self, keys: Option<Fingerprint>, next: i64) {
         let now = Instant::now();
         if let Some((got_at, _)) = self.window.take_if(|(_, last)| next > *last) {
             self.is_fast = now - got_at < WINDOW_TIME;
@@ -58,7 +60,7 @@ impl Position {
         let since = self.window.map_or(now, |(got_at, _)| got_at);
         let mut streams = self.positions.streams.lock();
         streams.remove(&self.key);
-        self.key.0 = next;
+        (self.key.0, self.key.1) = (keys, next);
         if self.is_fast {
             streams.insert(self.key, since + WINDOW_TIME);
         }
@@ -67,7 +69,7 @@ impl Position {
     /// Call this when the stream has a window that ends with the revision `last`.
     pub fn got_window(&mut self, last: i64) {
         self.window.get_or_insert_with(|| (Instant::now(), last));
-        self.move_to(self.key.0);
+        self.move_to(self.key.0, self.key.1);
     }
 
     /// Waits until `is_cached`, or until this stream should read its window itself. The history ends at `newest`.
@@ -81,19 +83,19 @@ impl Position {
             let began = Instant::now();
             drop(tokio::time::timeout(WINDOW_TIME / 4, window_read).await);
             self.patience = self.patience.saturating_sub(began.elapsed());
-            self.move_to(self.key.0);
+            self.move_to(self.key.0, self.key.1);
         }
     }
 
     /// Whether a fast stream is behind this one, by less than this one still has to read.
     fn is_followed(&self, newest: i64) -> bool {
-        let (next, now) = (self.key.0, Instant::now());
+        let ((keys, next, _), now) = (self.key, Instant::now());
         let remaining = newest.saturating_sub(next);
         if remaining < REMAINING_MIN {
             return false;
         }
         let streams = self.positions.streams.lock();
-        let behind = streams.range((next.saturating_sub(remaining), 0)..(next, 0));
+        let behind = streams.range((keys, next.saturating_sub(remaining), 0)..(keys, next, 0));
         behind.rev().any(|(_, until)| now < *until)
     }
 }

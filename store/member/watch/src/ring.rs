@@ -76,11 +76,15 @@ impl Ring {
             .filter(|revision| !revision.is_left_out)
     }
 
-    /// The revisions `from..=to`, in order. Stops early when their total size exceeds `bytes_max`.
-    pub(crate) fn slice(&self, from: i64, to: i64, bytes_max: usize) -> Vec<Arc<Revision>> {
+    /// These revisions, in order. Stops early at one that the ring lacks, and when their total size exceeds `bytes_max`.
+    pub(crate) fn slice(
+        &self,
+        mains: impl Iterator<Item = i64>,
+        bytes_max: usize,
+    ) -> Vec<Arc<Revision>> {
         let mut bytes = 0;
         let mut slice = Vec::new();
-        for main in from..=to {
+        for main in mains {
             let Some(revision) = self.get(main) else {
                 break;
             };
@@ -117,9 +121,9 @@ mod tests {
         }
         assert!(ring.serves(7) && !ring.serves(6));
         let mains = |slice: Vec<Arc<Revision>>| slice.iter().map(|r| r.main).collect::<Vec<_>>();
-        assert_eq!(mains(ring.slice(7, 100, 1000)), [7, 8, 9]);
-        assert_eq!(mains(ring.slice(7, 8, 1000)), [7, 8]);
-        assert_eq!(mains(ring.slice(7, 9, 5)), [7]);
+        assert_eq!(mains(ring.slice(7..=100, 1000)), [7, 8, 9]);
+        assert_eq!(mains(ring.slice(7..=8, 1000)), [7, 8]);
+        assert_eq!(mains(ring.slice(7..=9, 5)), [7]);
         assert!(ring.get(6).is_none() && ring.get(10).is_none());
         assert!(ring.get(i64::MIN).is_none());
     }

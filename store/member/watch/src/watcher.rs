@@ -51,6 +51,10 @@ impl Watcher {
         }
     }
 
+    pub(crate) fn wants_puts(&self) -> bool {
+        !self.no_put
+    }
+
     pub(crate) fn wants(&self, revision: i64, delete: bool) -> bool {
         revision >= self.min_revision && !(if delete { self.no_delete } else { self.no_put })
     }

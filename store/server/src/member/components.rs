@@ -131,6 +131,7 @@ fn store_options(settings: &Settings, dir: &DataDir) -> mainstay_mvcc::Options {
         cache: mainstay_mvcc::BlockCache::new(sizes.blocks),
         record_cache_bytes: sizes.records,
         doubled_index_bytes_max: settings.memory.shares().second_index() as u64,
+        version_bytes_max: settings.memory.shares().versions() as u64,
         write_buffer_bytes: sizes.write_buffer,
         background_threads: (mainstay_threads::cores() / 2).clamp(STORE_THREADS.0, STORE_THREADS.1),
         open_files_max: crate::process::open_files::OpenFiles::of_this_process().store,

@@ -81,6 +81,8 @@ pub struct Plan {
     pub grant_max: usize,
     /// Connections that hold this much must close, because the index or the sockets have grown, or the limit has fallen.
     pub excess: usize,
+    /// What neither the index nor the clients use of their common share.
+    pub spare_resident: usize,
 }
 
 /// The memory that is not handed out yet.
@@ -189,5 +191,8 @@ pub fn plan(usage: &Usage, held: &Held) -> Plan {
         backlog_max: for_backlog.max(shares.reserve()),
         grant_max,
         excess: staying.saturating_sub(counted_max),
+        spare_resident: shares
+            .resident_max()
+            .saturating_sub(usage.index + held_clients),
     }
 }

@@ -86,6 +86,10 @@ shares! {
     resident_max = part(9, 16);
     /// The index, unless the other parts need more.
     index = part(1, 2);
+    /// Older versions in the index, if keys and clients leave enough.
+    versions = part(1, 8);
+    /// The same if they leave nothing. It comes from the margin.
+    versions_min = part(1, 64);
     /// What the index leaves to clients.
     clients_min = part(1, 16);
     /// Always kept for waiting calls, and again for the backlog.
@@ -158,6 +162,13 @@ impl Shares {
         const LEAST: Rule = part(1, 256);
         const MOST: Rule = part(1, 4);
         BLOCK_CACHE_BYTES.clamp(LEAST.of(cache), MOST.of(cache))
+    }
+
+    /// The memory for older versions. They stay within what the keys leave of the index's limit, and take half of what keys
+    /// and clients leave of their share.
+    pub fn versions_within(self, beside_keys: usize, beside_clients: usize) -> usize {
+        let spare = beside_keys.min(beside_clients / 2);
+        spare.clamp(self.versions_min(), self.versions())
     }
 
     /// The default of `--max-index-bytes`. On a small member it is what the least of all other parts leave.

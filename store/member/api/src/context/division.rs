@@ -48,6 +48,10 @@ impl Context {
             memory.cache_bytes(observed.sizes.records),
             plan.write_buffer,
         );
+        let index_max = observed.sizes.index_max.unwrap_or(u64::MAX);
+        let beside_keys = index_max.saturating_sub(tenants.needed_index_bytes()) as usize;
+        let beside_clients = plan.spare_resident + store.all_version_bytes() as usize;
+        store.limit_versions(memory.shares().versions_within(beside_keys, beside_clients) as u64);
         hubs().for_each(|hub| hub.trim_caches());
         memory.reclaim();
         plan

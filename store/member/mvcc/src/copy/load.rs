@@ -15,7 +15,10 @@ use crate::{
         schema::{self, DEFAULT_STORE},
         state::State,
     },
-    index::{Latest, tree::Tree},
+    index::{
+        Latest,
+        tree::{Tree, Update},
+    },
     options::Options,
 };
 
@@ -159,7 +162,8 @@ impl Loader {
             key,
         };
         self.update_freed(&record);
-        self.newest.set(&record.key, |_| Latest::of(&record));
+        self.newest
+            .set(&record.key, |_| Update::Replace(Latest::of(&record)));
         let mut row = Vec::new();
         record.encode(&mut row);
         self.put(&schema::record_key(revision), row)

@@ -12,6 +12,11 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
+    pub fn is_behind(self, other: Progress) -> bool {
+        self.superseded_through < other.superseded_through
+            || self.tombstones_below < other.tombstones_below
+    }
+
     pub fn encode(&self) -> Vec<u8> {
         [
             self.superseded_through.to_le_bytes(),

@@ -30,6 +30,17 @@ impl<'a> Bounds<'a> {
         }
     }
 
+    /// The same bounds from the key `next` on, which they must contain.
+    pub fn continued<'b>(self, next: Option<&'b [u8]>) -> Bounds<'b>
+    where
+        'a: 'b,
+    {
+        match (self, next) {
+            (Bounds::Span { end, .. }, Some(from)) => Bounds::Span { from, end },
+            _ => self,
+        }
+    }
+
     pub fn contains(&self, key: &[u8]) -> bool {
         match self {
             Bounds::Empty => false,

@@ -1,9 +1,9 @@
-//! Sorted keys in one buffer, for a node of the index.
+//! Byte strings in one buffer, for a node of the index: its sorted keys, or the older versions of these keys.
 //!
 //! A key costs its length plus four bytes. A binary search touches only a few cache lines, while
 //! separately allocated keys would cost a cache miss at every step.
 
-use std::cmp::Ordering;
+use std::{cmp::Ordering, ops::Range};
 
 /// Number of elements by which full vectors grow. Doubling would leave a third of the memory
 /// unused.
@@ -55,24 +55,44 @@ impl Keys {
         if self.ends.len() == self.ends.capacity() {
             self.ends.reserve_exact(GROW_KEYS);
         }
-        if self.bytes.len() + key.len() > self.bytes.capacity() {
-            self.bytes.reserve_exact(key.len() * GROW_KEYS);
-        }
-        let start = self.start(at);
-        self.bytes.splice(start..start, key.iter().copied());
-        self.ends.insert(at, start as u32);
-        for end in self.ends.iter_mut().skip(at) {
-            *end += key.len() as u32;
-        }
+        self.ends.insert(at, self.start(at) as u32);
+        self.replace_start(at, 0, key);
     }
 
     pub fn remove(&mut self, at: usize) {
-        let (start, len) = (self.start(at), self.key(at).len());
-        self.bytes.drain(start..start + len);
+        self.truncate(at, 0);
         self.ends.remove(at);
-        for end in self.ends.iter_mut().skip(at) {
-            *end -= len as u32;
+    }
+
+    /// Replaces the first `len` bytes of the string at position `at`.
+    pub fn replace_start(&mut self, at: usize, len: usize, new: &[u8]) {
+        let start = self.start(at);
+        self.splice(at, start..start + len, new);
+    }
+
+    /// Shortens the string at position `at` to `len` bytes.
+    pub fn truncate(&mut self, at: usize, len: usize) {
+        let start = self.start(at);
+        self.splice(at, start + len..start + self.key(at).len(), &[]);
+    }
+
+    /// Replaces a range of `bytes` that lies in the string at position `at`.
+    fn splice(&mut self, at: usize, old: Range<usize>, new: &[u8]) {
+        if self.bytes.len() + new.len() > self.bytes.capacity() {
+            let growth = (new.len() * GROW_KEYS).max(self.bytes.len() / GROW_KEYS);
+            self.bytes.reserve_exact(growth);
         }
+        for end in self.ends.iter_mut().skip(at) {
+            *end = end
+                .wrapping_add(new.len() as u32)
+                .wrapping_sub(old.len() as u32);
+        }
+        self.bytes.splice(old, new.iter().copied());
+    }
+
+    pub fn release_spare(&mut self) {
+        self.bytes
+            .shrink_to(self.bytes.len() + self.bytes.len() / 4);
     }
 
     /// Removes the key at position `at` and all later keys, and returns them.
@@ -87,8 +107,7 @@ impl Keys {
                 .map(|end| end - start as u32)
                 .collect(),
         };
-        self.bytes
-            .shrink_to(self.bytes.len() + self.bytes.len() / 4);
+        self.release_spare();
         self.ends.shrink_to(self.ends.len() + GROW_KEYS);
         right
     }

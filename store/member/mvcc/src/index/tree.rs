@@ -1,27 +1,32 @@
-//! An ordered map from key to [`Latest`] that can count a range quickly: a B+tree whose inner nodes
-//! store the number of existing keys under each child. So the cost of counting a range depends only on
-//! the height of the tree.
+//! An ordered map from a key to its versions: a B+tree whose inner nodes have a [`Summary`] of each child. So the cost of
+//! counting a range depends only on the height of the tree, and a read of the past enters only the children that concern it.
 
+mod builder;
+mod count;
 mod delete;
+mod prune;
 
 use std::ops::ControlFlow;
 
+use parking_lot::Mutex;
+
+pub(crate) use self::{builder::TreeBuilder, count::Counted};
 use super::{
+    Latest,
     keys::{Keys, separator},
-    leaf::{LEAF_KEYS_MAX, Latest, Leaf},
+    leaf::{LEAF_KEYS_MAX, Leaf, Slot, Totals},
+    run::Run,
+    summary::Summary,
 };
+use crate::format::revision::Revision;
 
 /// An inner node with more children than this is split.
 const CHILDREN_MAX: usize = 64;
-/// A node with fewer keys or children than this is merged with its neighbour, unless the result would be nearly full.
-const MERGE_BELOW: usize = LEAF_KEYS_MAX / 4;
-/// Keys per leaf, and children per inner node, after a bulk load. A few more fit before the first split.
-const LOAD_KEYS: usize = 56;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Tree {
     root: Node,
-    len: u64,
+    totals: Totals,
 }
 
 #[derive(Debug)]
@@ -36,31 +41,55 @@ struct Inner {
     /// the children 0 to i.
     separators: Keys,
     children: Vec<Node>,
-    /// Number of existing keys under each child.
-    live_counts: Vec<u64>,
+    summaries: Vec<Summary>,
+    /// The last old revision at which all keys of this node were counted, and their number (`count.rs`).
+    counted: Mutex<Option<(Revision, u64)>>,
 }
 
-/// Result of setting a key in a subtree.
+/// How [`Tree::set`] changes a key.
+pub(crate) enum Update {
+    Keep,
+    /// Adds a version that is newer than all others.
+    Add(Latest),
+    /// Like `Add`, but the key loses its other versions.
+    Replace(Latest),
+}
+
+/// Result of changing a key in a subtree.
 struct SetResult {
     before: Option<Latest>,
-    now_live: bool,
+    added: Latest,
     /// The new node after a split, and the separator before it.
     split: Option<(Box<[u8]>, Node)>,
 }
 
-impl Default for Tree {
-    fn default() -> Tree {
-        Tree {
-            root: Node::Leaf(Leaf::default()),
-            len: 0,
-        }
+/// The keys in `from..end`, or in `from..` without an `end`. Below a node, a bound is left out if it excludes no key.
+#[derive(Clone, Copy)]
+pub(crate) struct Span<'a> {
+    pub from: &'a [u8],
+    pub end: Option<&'a [u8]>,
+}
+
+impl Span<'_> {
+    fn is_whole(self) -> bool {
+        self.from.is_empty() && self.end.is_none()
+    }
+}
+
+impl Default for Node {
+    fn default() -> Node {
+        Node::Leaf(Leaf::default())
     }
 }
 
 impl Tree {
     /// Number of keys, including deleted keys that still have a tombstone.
     pub fn len(&self) -> u64 {
-        self.len
+        self.totals.keys
+    }
+
+    pub fn totals(&self) -> Totals {
+        self.totals
     }
 
     pub fn live_count(&self) -> u64 {
@@ -68,53 +97,28 @@ impl Tree {
     }
 
     pub fn get(&self, key: &[u8]) -> Option<&Latest> {
+        self.slot(key).map(|slot| slot.latest)
+    }
+
+    pub fn slot(&self, key: &[u8]) -> Option<Slot<'_>> {
         let mut node = &self.root;
         loop {
             match node {
-                Node::Leaf(leaf) => return leaf.get(leaf.find(key).ok()?),
+                Node::Leaf(leaf) => return leaf.slot(leaf.find(key).ok()?),
                 Node::Inner(inner) => node = inner.children.get(inner.child_of(key))?,
             }
         }
     }
 
-    /// Calls `update` with the previous state of a key, and stores the result as the new state. Returns
-    /// the previous state.
-    pub fn set(
-        &mut self,
-        key: &[u8],
-        update: impl FnOnce(Option<&Latest>) -> Latest,
-    ) -> Option<Latest> {
-        let result = self.root.set(key, update);
-        if let Some((separator, right)) = result.split {
-            let left = std::mem::replace(&mut self.root, Node::Inner(Inner::default()));
-            let live_counts = vec![left.live_count(), right.live_count()];
-            let children = vec![left, right];
-            let mut separators = Keys::default();
-            separators.insert(0, &separator);
-            self.root = Node::Inner(Inner {
-                separators,
-                children,
-                live_counts,
-            });
+    /// Calls `update` with the newest version of a key, and changes the key as the result says.
+    pub fn set(&mut self, key: &[u8], update: impl FnOnce(Option<&Latest>) -> Update) {
+        let result = self.root.set(key, update, &mut self.totals);
+        if let Some((separator, right)) = result.and_then(|result| result.split) {
+            let mut root = Inner::default();
+            root.push(&[], std::mem::take(&mut self.root));
+            root.push(&separator, right);
+            self.root = Node::Inner(root);
         }
-        self.len += u64::from(result.before.is_none());
-        result.before
-    }
-
-    pub fn remove(&mut self, key: &[u8]) -> Option<Latest> {
-        let removed = self.root.remove(key)?;
-        self.len -= 1;
-        while let Node::Inner(inner) = &mut self.root {
-            match inner.children.len() {
-                0 => self.root = Node::Leaf(Leaf::default()),
-                1 => match inner.children.pop() {
-                    Some(only) => self.root = only,
-                    None => break,
-                },
-                _ => break,
-            }
-        }
-        Some(removed)
     }
 
     /// Number of existing keys less than `key`.
@@ -129,7 +133,7 @@ impl Tree {
                 }
                 Node::Inner(inner) => {
                     let at = inner.child_of(key);
-                    keys_before += inner.live_counts.iter().take(at).sum::<u64>();
+                    keys_before += inner.live_counts().take(at).sum::<u64>();
                     match inner.children.get(at) {
                         Some(child) => node = child,
                         None => return keys_before,
@@ -158,15 +162,16 @@ impl Tree {
                     return Some(leaf.key(at));
                 }
                 Node::Inner(inner) => {
-                    let at = inner.live_counts.iter().position(|&count| {
-                        match rank.checked_sub(count) {
-                            Some(rest) => {
-                                rank = rest;
-                                false
-                            }
-                            None => true,
-                        }
-                    })?;
+                    let at =
+                        inner
+                            .live_counts()
+                            .position(|count| match rank.checked_sub(count) {
+                                Some(rest) => {
+                                    rank = rest;
+                                    false
+                                }
+                                None => true,
+                            })?;
                     node = inner.children.get(at)?;
                 }
             }
@@ -182,7 +187,24 @@ impl Tree {
         live_only: bool,
         mut visit: impl FnMut(&[u8], &Latest) -> ControlFlow<()>,
     ) {
-        let _ = self.root.walk(from, end, live_only, &mut visit);
+        let enter = |summary: &Summary| !live_only || summary.live > 0;
+        self.walk_where(Span { from, end }, &enter, |slot| {
+            match live_only && slot.latest.is_tombstone() {
+                true => ControlFlow::Continue(()),
+                false => visit(slot.key(), slot.latest),
+            }
+        });
+    }
+
+    /// Visits the keys of the span in order, until `visit` returns `Break`. It may leave out those of a subtree for whose
+    /// summary `enter` is false.
+    pub fn walk_where(
+        &self,
+        span: Span<'_>,
+        enter: &impl Fn(&Summary) -> bool,
+        mut visit: impl FnMut(Slot<'_>) -> ControlFlow<()>,
+    ) {
+        let _ = self.root.walk(span, enter, &mut visit);
     }
 
     #[cfg(test)]
@@ -192,13 +214,21 @@ impl Tree {
     }
 }
 
-type Visit<'a> = dyn FnMut(&[u8], &Latest) -> ControlFlow<()> + 'a;
-
 impl Node {
     fn live_count(&self) -> u64 {
         match self {
             Node::Leaf(leaf) => leaf.live_count(),
-            Node::Inner(inner) => inner.live_counts.iter().sum(),
+            Node::Inner(inner) => inner.live_counts().sum(),
+        }
+    }
+
+    fn summary(&self) -> Summary {
+        match self {
+            Node::Leaf(leaf) => leaf.summary(),
+            Node::Inner(inner) => {
+                let summaries = inner.summaries.iter().copied();
+                summaries.fold(Summary::EMPTY, Summary::merge)
+            }
         }
     }
 
@@ -209,63 +239,33 @@ impl Node {
         }
     }
 
-    fn set(&mut self, key: &[u8], update: impl FnOnce(Option<&Latest>) -> Latest) -> SetResult {
+    /// `None` if nothing has changed.
+    fn set(
+        &mut self,
+        key: &[u8],
+        update: impl FnOnce(Option<&Latest>) -> Update,
+        totals: &mut Totals,
+    ) -> Option<SetResult> {
         match self {
-            Node::Leaf(leaf) => leaf_set(leaf, key, update),
-            Node::Inner(inner) => inner.set(key, update),
-        }
-    }
-
-    fn remove(&mut self, key: &[u8]) -> Option<Latest> {
-        match self {
-            Node::Leaf(leaf) => {
-                let at = leaf.find(key).ok()?;
-                Some(leaf.remove(at))
-            }
-            Node::Inner(inner) => inner.remove(key),
+            Node::Leaf(leaf) => leaf_set(leaf, key, update, totals),
+            Node::Inner(inner) => inner.set(key, update, totals),
         }
     }
 
     fn walk(
         &self,
-        from: &[u8],
-        end: Option<&[u8]>,
-        live_only: bool,
-        visit: &mut Visit<'_>,
+        span: Span<'_>,
+        enter: &impl Fn(&Summary) -> bool,
+        visit: &mut impl FnMut(Slot<'_>) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
         match self {
-            Node::Leaf(leaf) => {
-                let (Ok(first) | Err(first)) = leaf.find(from);
-                for at in first..leaf.len() {
-                    let key = leaf.key(at);
-                    if end.is_some_and(|end| key >= end) {
-                        return ControlFlow::Break(());
-                    }
-                    match leaf.get(at) {
-                        Some(latest) if !(live_only && latest.is_tombstone()) => {
-                            visit(key, latest)?
-                        }
-                        _ => {}
-                    }
-                }
-                ControlFlow::Continue(())
-            }
-            Node::Inner(inner) => inner.walk(from, end, live_only, visit),
-        }
-    }
-
-    /// Moves the content of `right`, the right neighbour of this node, into this node.
-    fn merge(&mut self, separator: &[u8], right: Node) {
-        match (self, right) {
-            (Node::Leaf(left), Node::Leaf(right)) => left.append(&right),
-            (Node::Inner(left), Node::Inner(right)) => {
-                left.separators.insert(left.separators.len(), separator);
-                left.separators.append(&right.separators);
-                left.children.extend(right.children);
-                left.live_counts.extend(right.live_counts);
-            }
-            // All leaves have the same depth, so neighbours are both leaves or both inner nodes.
-            _ => unreachable!("neighbours of different depth"),
+            Node::Leaf(leaf) => leaf
+                .slots(leaf.positions(span.from, span.end))
+                .try_for_each(visit),
+            Node::Inner(inner) => inner
+                .parts(span)
+                .filter(|(at, _)| enter(&inner.summaries[*at]))
+                .try_for_each(|(at, part)| inner.children[at].walk(part, enter, visit)),
         }
     }
 
@@ -276,7 +276,7 @@ impl Node {
             Node::Inner(inner) => {
                 inner.children.iter().map(|c| c.allocated()).sum::<usize>()
                     + inner.separators.allocated()
-                    + inner.live_counts.capacity() * 8
+                    + inner.summaries.capacity() * size_of::<Summary>()
                     + inner.children.capacity() * size_of::<Node>()
             }
         }
@@ -286,25 +286,34 @@ impl Node {
 fn leaf_set(
     leaf: &mut Leaf,
     key: &[u8],
-    update: impl FnOnce(Option<&Latest>) -> Latest,
-) -> SetResult {
-    let at = match leaf.find(key) {
+    update: impl FnOnce(Option<&Latest>) -> Update,
+    totals: &mut Totals,
+) -> Option<SetResult> {
+    let found = leaf.find(key);
+    let before = found.ok().and_then(|at| leaf.get(at)).copied();
+    let update = update(before.as_ref());
+    let (Update::Add(added) | Update::Replace(added)) = update else {
+        return None;
+    };
+    let at = match found {
         Ok(at) => {
-            let before = leaf.get(at).copied();
-            let latest = update(before.as_ref());
-            if let Some(slot) = leaf.get_mut(at) {
-                *slot = latest;
+            match update {
+                Update::Replace(_) => leaf.replace_versions(at, added, totals),
+                _ => leaf.add_version(at, added, totals),
             }
-            return SetResult {
+            return Some(SetResult {
                 before,
-                now_live: !latest.is_tombstone(),
+                added,
                 split: None,
-            };
+            });
         }
         Err(at) => at,
     };
-    let latest = update(None);
-    leaf.insert(at, key, latest);
+    let run = Run {
+        newest: added,
+        older: &[],
+    };
+    leaf.insert(at, key, run, totals);
     let split = leaf.is_too_large().then(|| {
         // A key inserted at the end is often followed by greater ones. Leave this leaf full and
         // start a new one.
@@ -319,11 +328,11 @@ fn leaf_set(
             Node::Leaf(right),
         )
     });
-    SetResult {
-        before: None,
-        now_live: !latest.is_tombstone(),
+    Some(SetResult {
+        before,
+        added,
         split,
-    }
+    })
 }
 
 impl Inner {
@@ -334,23 +343,55 @@ impl Inner {
         }
     }
 
-    fn set(&mut self, key: &[u8], update: impl FnOnce(Option<&Latest>) -> Latest) -> SetResult {
+    fn live_counts(&self) -> impl Iterator<Item = u64> {
+        self.summaries.iter().map(|summary| summary.live)
+    }
+
+    /// The positions of the children that may have keys of the span, each with its part of the span.
+    fn parts<'a>(&self, span: Span<'a>) -> impl Iterator<Item = (usize, Span<'a>)> + use<'a> {
+        let first = self.child_of(span.from);
+        let last = span
+            .end
+            .map_or(self.separators.len(), |end| self.child_of(end));
+        let begins_inside = first == 0 || self.separators.key(first - 1) != span.from;
+        (first..self.children.len().min(last + 1)).map(move |at| {
+            let from = match at == first && begins_inside {
+                true => span.from,
+                false => &[],
+            };
+            let end = span.end.filter(|_| at == last);
+            (at, Span { from, end })
+        })
+    }
+
+    /// Adds a child after all others. The first child needs no separator.
+    fn push(&mut self, separator: &[u8], child: Node) {
+        if !self.children.is_empty() {
+            self.separators.insert(self.separators.len(), separator);
+        }
+        self.summaries.push(child.summary());
+        self.children.push(child);
+    }
+
+    fn set(
+        &mut self,
+        key: &[u8],
+        update: impl FnOnce(Option<&Latest>) -> Update,
+        totals: &mut Totals,
+    ) -> Option<SetResult> {
         let at = self.child_of(key);
-        let mut result = self.children[at].set(key, update);
-        let was_live = result.before.as_ref().is_some_and(|l| !l.is_tombstone());
-        self.live_counts[at] =
-            self.live_counts[at] + u64::from(result.now_live) - u64::from(was_live);
+        let mut result = self.children[at].set(key, update, totals)?;
+        self.summaries[at].add(result.before.as_ref(), &result.added);
         if let Some((separator, right)) = result.split.take() {
-            let moved = right.live_count();
-            self.live_counts[at] -= moved;
-            self.live_counts.insert(at + 1, moved);
+            self.summaries[at] = self.children[at].summary();
+            self.summaries.insert(at + 1, right.summary());
             self.children.insert(at + 1, right);
             self.separators.insert(at, &separator);
             if self.children.len() > CHILDREN_MAX {
                 result.split = Some(self.split(at + 2 == self.children.len()));
             }
         }
-        result
+        Some(result)
     }
 
     fn split(&mut self, at_end: bool) -> (Box<[u8]>, Node) {
@@ -359,139 +400,16 @@ impl Inner {
         let mut separators = self.separators.split_off(middle - 1);
         let separator = Box::from(separators.key(0));
         separators.remove(0);
-        let children = self.children.split_off(middle);
-        let live_counts = self.live_counts.split_off(middle);
-        (
-            separator,
-            Node::Inner(Inner {
-                separators,
-                children,
-                live_counts,
-            }),
-        )
-    }
-
-    fn remove(&mut self, key: &[u8]) -> Option<Latest> {
-        let at = self.child_of(key);
-        let child = self.children.get_mut(at)?;
-        let removed = child.remove(key)?;
-        self.live_counts[at] -= u64::from(!removed.is_tombstone());
-        if child.len() == 0 {
-            self.children.remove(at);
-            self.live_counts.remove(at);
-            if self.separators.len() > 0 {
-                self.separators.remove(at.saturating_sub(1));
-            }
-        } else if child.len() < MERGE_BELOW {
-            self.merge_small(at);
-        }
-        Some(removed)
-    }
-
-    /// Merges a small child with a neighbour, if the result is small enough.
-    fn merge_small(&mut self, at: usize) {
-        let fits =
-            |left: usize, right: usize| match (self.children.get(left), self.children.get(right)) {
-                (Some(l), Some(r)) => l.len() + r.len() <= LEAF_KEYS_MAX * 3 / 4,
-                _ => false,
-            };
-        let left = if fits(at, at + 1) {
-            at
-        } else if at > 0 && fits(at - 1, at) {
-            at - 1
-        } else {
-            return;
+        let right = Inner {
+            separators,
+            children: self.children.split_off(middle),
+            summaries: self.summaries.split_off(middle),
+            counted: Mutex::default(),
         };
-        let right = self.children.remove(left + 1);
-        self.children[left].merge(self.separators.key(left), right);
-        self.separators.remove(left);
-        let moved = self.live_counts.remove(left + 1);
-        self.live_counts[left] += moved;
-    }
-
-    fn walk(
-        &self,
-        from: &[u8],
-        end: Option<&[u8]>,
-        live_only: bool,
-        visit: &mut Visit<'_>,
-    ) -> ControlFlow<()> {
-        let first = self.child_of(from);
-        for (at, child) in self.children.iter().enumerate().skip(first) {
-            let lower = at.checked_sub(1).map(|i| self.separators.key(i));
-            if let (Some(lower), Some(end)) = (lower, end)
-                && lower >= end
-            {
-                return ControlFlow::Break(());
-            }
-            if live_only && self.live_counts.get(at) == Some(&0) {
-                continue;
-            }
-            child.walk(if at == first { from } else { &[] }, end, live_only, visit)?;
-        }
-        ControlFlow::Continue(())
-    }
-}
-
-/// Builds a tree from sorted keys, without searches.
-#[derive(Debug, Default)]
-pub(crate) struct TreeBuilder {
-    /// Complete leaves, each with its first key.
-    leaves: Vec<(Box<[u8]>, Leaf)>,
-    leaf: Leaf,
-    len: u64,
-}
-
-impl TreeBuilder {
-    /// Keys must arrive in ascending order; the caller checks this.
-    pub fn push(&mut self, key: &[u8], latest: Latest) {
-        if self.leaf.len() >= LOAD_KEYS || self.leaf.is_too_large() {
-            self.close_leaf();
-        }
-        self.leaf.push(key, latest);
-        self.len += 1;
-    }
-
-    fn close_leaf(&mut self) {
-        let leaf = std::mem::take(&mut self.leaf);
-        self.leaves.push((Box::from(leaf.key(0)), leaf));
-    }
-
-    pub fn finish(mut self) -> Tree {
-        if self.leaf.len() > 0 || self.leaves.is_empty() {
-            self.close_leaf();
-        }
-        let leaves = self.leaves.into_iter();
-        let mut level: Vec<(Box<[u8]>, Node)> =
-            leaves.map(|(key, leaf)| (key, Node::Leaf(leaf))).collect();
-        while level.len() > 1 {
-            let mut parents: Vec<(Box<[u8]>, Node)> = Vec::new();
-            let mut inner = Inner::default();
-            let mut first_key: Option<Box<[u8]>> = None;
-            for (child_key, child) in level {
-                match first_key {
-                    None => first_key = Some(child_key),
-                    Some(_) => inner.separators.insert(inner.separators.len(), &child_key),
-                }
-                inner.live_counts.push(child.live_count());
-                inner.children.push(child);
-                if inner.children.len() == LOAD_KEYS {
-                    let node = Node::Inner(std::mem::take(&mut inner));
-                    parents.push((first_key.take().unwrap_or_default(), node));
-                }
-            }
-            if let Some(first_key) = first_key {
-                parents.push((first_key, Node::Inner(inner)));
-            }
-            level = parents;
-        }
-        let root = level
-            .pop()
-            .map_or_else(|| Node::Leaf(Leaf::default()), |(_, node)| node);
-        Tree {
-            root,
-            len: self.len,
-        }
+        self.children.shrink_to_fit();
+        self.summaries.shrink_to_fit();
+        self.counted = Mutex::default();
+        (separator, Node::Inner(right))
     }
 }
 

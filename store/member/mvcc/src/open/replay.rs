@@ -20,6 +20,17 @@ pub(crate) struct Replayed {
     pub key: Box<[u8]>,
     pub latest: Latest,
     pub value_bytes: usize,
+    prev: Option<Revision>,
+    follows_value: bool,
+}
+
+impl Replayed {
+    /// The previous record of the key, if a compaction to `compact` keeps it.
+    pub fn needed_previous(&self, compact: i64) -> Option<Revision> {
+        let is_kept = |prev: &Revision| self.follows_value || prev.main >= compact;
+        self.prev
+            .filter(|prev| self.latest.main > compact && is_kept(prev))
+    }
 }
 
 type Chunk = Result<Vec<Replayed>, Error>;
@@ -69,6 +80,8 @@ fn read(db: &Db, first: i64, last: i64, sender: &SyncSender<Chunk>) {
             key: record.key.as_ref().into(),
             latest: Latest::of(&record),
             value_bytes: record.value.len(),
+            prev: record.prev,
+            follows_value: record.follows_value(),
         });
         if bytes >= CHUNK_BYTES {
             bytes = 0;

@@ -188,10 +188,10 @@ fn digest(
 }
 
 /// Finds the newest record of each key that exists at the revision `main`. Returns the sorted revisions of these
-/// records, but only those at or below `compact`. Returns `None` if no key exists at `main`.
+/// records, but only those at or below `compact`. Returns `None` if no key exists at `main`, or nothing is compacted.
 fn find_survivors(inner: &Inner, main: i64, compact: i64) -> Result<Option<Vec<Revision>>, Error> {
     let (mut revisions, mut has_keys) = (Vec::new(), false);
-    if main < EMPTY_STORE {
+    if main < EMPTY_STORE || compact <= 0 {
         return Ok(None);
     }
     let all = Bounds::Span {

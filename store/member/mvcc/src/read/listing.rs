@@ -80,6 +80,16 @@ impl Store {
         })
     }
 
+    /// Whether the keys of the result can be in memory at once. Otherwise a sorted list reads them from the records.
+    fn keys_fit(&self, request: &RangeRequest, format: ListFormat) -> bool {
+        let size = self.estimate(&request.key, &request.range_end);
+        let limit = u64::try_from(request.limit).ok().filter(|limit| *limit > 0);
+        // A sort keeps up to twice the limit.
+        let keys = size.keys.min(limit.map_or(u64::MAX, |limit| 2 * limit));
+        let key_memory = KEY_MEMORY as u64 + size.key_bytes / size.keys.max(1);
+        keys * key_memory <= format.index_bytes_max as u64
+    }
+
     pub(super) fn list_with(
         &self,
         reader: &Reader<'_>,
@@ -100,6 +110,15 @@ impl Store {
                 add(&entry);
                 chunk.add(hit, entry, reader.memory)
             })?;
+            (selected.count, selected.more)
+        } else if request.keys_only && self.keys_fit(request, format) {
+            let selected = selection.run(|hit| Ok(hit.without_value()))?;
+            for hit in selected.items {
+                let entry = Entry::new(&hit, true);
+                add(&entry);
+                // The encoded key takes the place of the hit, which is larger.
+                chunk.push(hit, entry);
+            }
             (selected.count, selected.more)
         } else {
             let selected = selection.run(|hit| Ok(Entry::new(&hit, request.keys_only)))?;

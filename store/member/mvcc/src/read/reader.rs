@@ -18,7 +18,7 @@ pub(crate) use self::hit::Hit;
 use crate::{
     error::Error,
     format::{record::Record, revision::Revision},
-    index::{Latest, bounds::Bounds, versions::ReadStart},
+    index::{KeyState, Latest, bounds::Bounds, summary::Summary},
     shared::{
         inner::Inner,
         pending::{Pending, PendingWrite},
@@ -31,12 +31,15 @@ use crate::{
 const CHUNK_KEYS: usize = 1024;
 
 /// Reads the committed state. For reads through a batch, it also sees the batch's uncommitted writes.
+#[derive(Clone, Copy)]
 pub(crate) struct Reader<'a> {
     pub inner: &'a Inner,
     pub batch: Option<BatchState<'a>>,
     /// The position of all reads, if a [`crate::Hold`] keeps it.
     pub held: Option<Revision>,
     pub memory: &'a dyn ReadMemory,
+    /// A scan may leave out keys whose newest record is before this main revision.
+    pub written_since: i64,
 }
 
 /// The uncommitted state of a batch, for reads through the batch.
@@ -67,12 +70,11 @@ impl ReadRevision {
     }
 }
 
-/// A key found in the index. An older record of it may have to be read.
-struct IndexEntry {
-    key: Bytes,
-    latest: Latest,
-    /// Where to start the search for the older record. Set if the newest record is after the revision of the read.
-    start: Option<ReadStart>,
+/// The keys that were found while the lock of the index was held once.
+struct Found {
+    keys: Vec<(Bytes, KeyState)>,
+    /// Where the search continues. `None` at the end.
+    next_key: Option<Vec<u8>>,
 }
 
 impl Store {
@@ -88,6 +90,7 @@ impl<'a> Reader<'a> {
             batch,
             held: None,
             memory: &Uncounted,
+            written_since: 0,
         }
     }
 
@@ -252,113 +255,101 @@ impl<'a> Reader<'a> {
     ) -> Result<(), Error> {
         let mut taken = 0;
         let mut next_key: Option<Vec<u8>> = None;
-        loop {
-            let bounds = match (&next_key, bounds) {
-                (Some(from), Bounds::Span { end, .. }) => Bounds::Span { from, end: *end },
-                _ => *bounds,
-            };
-            let keys_max = CHUNK_KEYS.min(limit - taken);
-            let found = self.find(&bounds, upto, keys_max);
+        while taken < limit {
+            let found = self.find(&bounds.continued(next_key.as_deref()), upto, limit - taken);
             self.inner.ensure_index()?;
-            let key_bytes = found.iter().map(|entry| entry.key.len() as u64);
-            let work = work::of_visits(found.len() as u64, key_bytes.sum());
-            self.count_work(work);
-            self.memory.visit(work)?;
-            let last = found.last().map(|f| f.key.clone());
-            let may_have_more = found.len() == keys_max && matches!(bounds, Bounds::Span { .. });
-            for key in found {
-                if let Some(hit) = self.resolve(key, upto)? {
+            let key_bytes = found.keys.iter().map(|(key, _)| key.len() as u64);
+            self.count_visits(found.keys.len() as u64, key_bytes.sum())?;
+            for (key, state) in found.keys {
+                if let Some(hit) = self.resolve(key, state, upto)? {
                     taken += 1;
                     if take(hit)?.is_break() {
                         return Ok(());
                     }
                 }
             }
-            match last {
-                Some(last) if may_have_more && taken < limit => {
-                    next_key = Some([&last[..], &[0]].concat())
-                }
-                _ => return Ok(()),
+            next_key = found.next_key;
+            if next_key.is_none() {
+                break;
             }
         }
+        Ok(())
     }
 
-    /// Returns the first of the last `limit` keys of a range, and the number of keys in the whole
-    /// range. Returns `None` if the range has at most `limit` keys. Also returns `None` if the read is not
-    /// at the latest committed revision, because the index knows the positions of keys only at that revision.
+    fn count_visits(&self, keys: u64, key_bytes: u64) -> Result<(), Error> {
+        let work = work::of_visits(keys, key_bytes);
+        self.count_work(work);
+        self.memory.visit(work)
+    }
+
+    /// Returns a key from which on the range has at least `limit` keys, and usually not many more. Returns `None` if
+    /// that would leave out no key.
     pub fn tail(
         &self,
         bounds: &Bounds<'_>,
         read_revision: &ReadRevision,
         limit: usize,
-    ) -> Option<(Vec<u8>, u64)> {
-        let (Bounds::Span { from, end }, None) = (bounds, &self.batch) else {
-            return None;
+    ) -> Result<Option<Vec<u8>>, Error> {
+        let Bounds::Span { from, end } = *bounds else {
+            return Ok(None);
         };
-        let shared = self.inner.shared.read();
-        let tree = &shared.index.tree;
-        let count = tree.count(from, *end);
-        let skipped = count
-            .checked_sub(limit as u64)
-            .filter(|skipped| *skipped > 0)?;
-        let first = tree.nth(tree.rank(from) + skipped)?;
-        shared
-            .is_newest(read_revision.upto)
-            .then(|| (first.to_vec(), count))
+        // The index knows the positions of keys only at the newest revision.
+        let before_last = |keys: u64| {
+            let tree = &self.inner.shared.read().index.tree;
+            let skipped = tree
+                .count(from, end)
+                .checked_sub(keys)
+                .filter(|it| *it > 0)?;
+            tree.nth(tree.rank(from) + skipped).map(<[u8]>::to_vec)
+        };
+        let mut newest_keys = limit as u64;
+        while let Some(first) = before_last(newest_keys) {
+            if self.count(&bounds.continued(Some(&first)), read_revision)? >= limit as u64 {
+                return Ok(Some(first));
+            }
+            newest_keys *= 2;
+        }
+        Ok(None)
     }
 
     /// Up to `keys_max` keys of the index that may exist at `upto`.
-    fn find(&self, bounds: &Bounds<'_>, upto: Revision, keys_max: usize) -> Vec<IndexEntry> {
-        let mut found = Vec::with_capacity(if matches!(bounds, Bounds::One(_)) {
-            1
-        } else {
-            16
-        });
-        if keys_max == 0 {
-            return found;
-        }
-        let shared = self.inner.shared.read();
-        // If the index has nothing newer than `upto`, a key with a tombstone does not exist at `upto`.
-        // So the walk can skip these keys.
-        let live_only = shared.is_newest(upto);
-        shared.index.walk(bounds, live_only, |key, latest| {
-            let start = (latest.revision() > upto).then(|| shared.index.start(key, latest, upto));
-            found.push(IndexEntry {
-                key: Bytes::copy_from_slice(key),
-                latest: *latest,
-                start,
-            });
-            match found.len() < keys_max {
-                true => ControlFlow::Continue(()),
-                false => ControlFlow::Break(()),
+    fn find(&self, bounds: &Bounds<'_>, upto: Revision, keys_max: usize) -> Found {
+        let (mut keys, mut next_key, mut visited) = (Vec::new(), None, 0);
+        let index = &self.inner.shared.read().index;
+        let enter = |summary: &Summary| {
+            summary.newest >= self.written_since
+                && (summary.may_have_keys_at(upto) || !index.knows(upto))
+        };
+        index.walk_where(bounds, enter, |slot| {
+            if keys.len() == keys_max || visited == CHUNK_KEYS {
+                next_key = Some(slot.key().to_vec());
+                return ControlFlow::Break(());
             }
+            visited += 1;
+            if slot.latest.main >= self.written_since
+                && let Some(state) = index.state(slot, upto)
+            {
+                keys.push((Bytes::copy_from_slice(slot.key()), state));
+            }
+            ControlFlow::Continue(())
         });
-        found
+        Found { keys, next_key }
     }
 
     /// The state of the key at `upto`, if it existed then.
-    fn resolve(&self, found: IndexEntry, upto: Revision) -> Result<Option<Hit>, Error> {
-        let IndexEntry { key, latest, start } = found;
-        let Some(start) = start else {
-            return Ok((!latest.is_tombstone()).then_some(Hit {
+    fn resolve(&self, key: Bytes, state: KeyState, upto: Revision) -> Result<Option<Hit>, Error> {
+        Ok(match state {
+            KeyState::Exists(latest) => Some(Hit {
                 key,
                 latest,
                 value: None,
-            }));
-        };
-        let record = match start {
-            ReadStart::Exact(version) if version.tombstone => None,
-            ReadStart::Exact(version) => Some(self.must_read(&key, version.revision, upto)?),
-            ReadStart::Follow(newer) => self.follow(&key, newer, upto)?,
-        };
-        Ok(record.map(|record| {
-            let latest = Latest::of(&record);
-            Hit {
+            }),
+            KeyState::Before(newer) => self.follow(&key, newer, upto)?.map(|record| Hit {
+                latest: Latest::of(&record),
                 key: record.key,
-                latest,
                 value: Some(record.value),
-            }
-        }))
+            }),
+        })
     }
 
     /// Follows the links in `Record::prev` from `newer`, which is after `upto`, back to the record that is

@@ -96,22 +96,34 @@ impl<'a> Selection<'a> {
         if self.is_plain() {
             return self.first(keep);
         }
-        if self.is_by_key()
-            && let Some((from, count)) = self.reader.tail(&self.bounds, self.at, self.limit)
-        {
-            let tail = Selection {
-                bounds: Bounds::new(&from, &self.request.range_end),
-                limit: usize::MAX,
-                ..self
-            };
-            let mut items = tail.first(keep)?.items;
-            items.reverse();
-            return Ok(Selected {
-                items,
-                count: count as i64,
-                more: true,
-            });
+        let tail = match self.is_by_key() {
+            true => self.reader.tail(&self.bounds, self.at, self.limit)?,
+            false => None,
+        };
+        let candidates = self.bounds.continued(tail.as_deref());
+        let count = self.count()?;
+        let (items, matches) = Selection {
+            bounds: candidates,
+            ..self
         }
+        .sorted(keep)?;
+        let matches = if tail.is_some() {
+            count as usize
+        } else {
+            matches
+        };
+        Ok(Selected {
+            items,
+            count,
+            more: matches > self.limit,
+        })
+    }
+
+    /// The first keys in the requested order, and the number of all keys that pass the filters.
+    fn sorted<T: Item>(
+        &self,
+        keep: impl FnMut(Hit) -> Result<T, Error>,
+    ) -> Result<(Vec<T>, usize), Error> {
         match self.request.sort_target() {
             SortTarget::Key => self.best(keep, |_, position| Ok(position)),
             SortTarget::Version => self.best(keep, |hit, _| Ok(hit.latest.version)),
@@ -155,7 +167,7 @@ impl<'a> Selection<'a> {
         &self,
         mut keep: impl FnMut(Hit) -> Result<T, Error>,
         rank: impl Fn(&Hit, i64) -> Result<R, Error>,
-    ) -> Result<Selected<T>, Error> {
+    ) -> Result<(Vec<T>, usize), Error> {
         let memory = self.reader.memory;
         let bytes = |(rank, item): &(R, T)| rank.bytes() + item.bytes();
         let cut_to_limit = |ranked: &mut Vec<(R, T)>| {
@@ -168,31 +180,31 @@ impl<'a> Selection<'a> {
             ranked.truncate(self.limit);
         };
         let mut ranked = Vec::new();
-        let mut count = 0;
         let mut matches = 0;
-        self.reader
-            .for_each(&self.bounds, self.at, usize::MAX, |hit| {
-                count += 1;
-                if passes_filters(self.request, &hit) {
-                    matches += 1;
-                    let entry = (rank(&hit, count)?, keep(hit)?);
-                    memory.take(bytes(&entry))?;
-                    ranked.push(entry);
-                }
-                if ranked.len() / 2 >= self.limit {
-                    cut_to_limit(&mut ranked);
-                }
-                Ok(())
-            })?;
+        let reader = Reader {
+            written_since: self
+                .request
+                .min_mod_revision
+                .max(self.request.min_create_revision),
+            ..*self.reader
+        };
+        reader.for_each(&self.bounds, self.at, usize::MAX, |hit| {
+            if passes_filters(self.request, &hit) {
+                matches += 1;
+                let entry = (rank(&hit, matches as i64)?, keep(hit)?);
+                memory.take(bytes(&entry))?;
+                ranked.push(entry);
+            }
+            if ranked.len() / 2 >= self.limit {
+                cut_to_limit(&mut ranked);
+            }
+            Ok(())
+        })?;
         cut_to_limit(&mut ranked);
         let of_ranks = ranked.iter().map(|(rank, _)| rank.bytes()).sum();
         memory.keep(memory.taken().saturating_sub(of_ranks));
         let items = ranked.into_iter().map(|(_, item)| item).collect();
-        Ok(Selected {
-            items,
-            count,
-            more: matches > self.limit,
-        })
+        Ok((items, matches))
     }
 }
 

@@ -48,6 +48,8 @@ pub(crate) enum Task {
     /// Writes an index checkpoint, which completes the requests up to this number.
     Checkpoint(u64),
     Rewrite,
+    /// The index forgets its oldest versions.
+    Forget,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,6 +83,7 @@ struct Work {
     rewrite: Rewrite,
     /// Called when no rewrite is running or due.
     rewrite_waiters: Waiters,
+    must_forget: bool,
     /// Only checkpoints are still written.
     closing: bool,
     stop: bool,
@@ -119,6 +122,10 @@ impl Work {
     fn checkpoint(&mut self, _: &Compactor) -> Option<Task> {
         let is_requested = self.checkpoints_written < self.checkpoints_requested;
         is_requested.then_some(Task::Checkpoint(self.checkpoints_requested))
+    }
+
+    fn forget(&mut self, _: &Compactor) -> Option<Task> {
+        (!self.closing && self.must_forget).then_some(Task::Forget)
     }
 
     fn rewrite(&mut self, _: &Compactor) -> Option<Task> {
@@ -234,6 +241,12 @@ impl Compactor {
         work.checkpoints_requested += 1;
         self.doorbell.ring();
         work.checkpoints_requested
+    }
+
+    /// A request that comes while the task runs is dropped, because it is based on the memory before.
+    pub fn request_forgetting(&self) {
+        self.work.lock().must_forget = true;
+        self.doorbell.ring();
     }
 
     pub fn submit(&self, revision: i64, previous_compact: i64, freed_bytes: u64) {
@@ -368,7 +381,12 @@ impl Compactor {
             return None;
         }
         // The kinds take turns. Otherwise a steady stream of compactions would keep deleted keys and garbage for ever.
-        let kinds = [Work::take_job, Work::checkpoint, Work::rewrite];
+        let kinds = [
+            Work::take_job,
+            Work::checkpoint,
+            Work::rewrite,
+            Work::forget,
+        ];
         (0..kinds.len()).find_map(|_| {
             let kind = kinds[work.turn];
             work.turn = (work.turn + 1) % kinds.len();
@@ -398,6 +416,7 @@ impl Compactor {
                 work.rewrite.request_check();
             }
             (Ok(_), Task::Checkpoint(request_number)) => work.checkpoints_written = request_number,
+            (Ok(_), Task::Forget) => work.must_forget = false,
             (Ok(_), _) => {}
             (Err(error), _) => {
                 tracing::error!(%error, "the store's background work failed");

@@ -169,6 +169,14 @@ impl Database {
         self.turns.lock().stores.values().cloned().collect()
     }
 
+    /// The memory of the older versions in the indexes of all stores.
+    pub fn version_bytes(&self) -> u64 {
+        self.stores()
+            .iter()
+            .map(|store| store.version_bytes())
+            .sum()
+    }
+
     /// No record of this revision or a later one has been removed from the store. `None` if the store is not open.
     pub fn first_whole_revision(&self, store: StoreId) -> Option<i64> {
         let turns = self.turns.lock();

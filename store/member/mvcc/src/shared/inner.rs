@@ -78,6 +78,15 @@ impl Inner {
         u64::try_from(self.logical_bytes.load(Ordering::Acquire)).unwrap_or(0)
     }
 
+    pub fn version_bytes(&self) -> u64 {
+        self.shared.read().index.version_bytes()
+    }
+
+    /// See [`Index::size_in_keys`].
+    pub fn index_size_in_keys(&self) -> u64 {
+        self.shared.read().index.size_in_keys()
+    }
+
     pub fn database(&self) -> &Database {
         &self.compactor.doorbell.database
     }
@@ -98,7 +107,7 @@ impl Inner {
     }
 
     /// Makes a whole commit visible: first the records go into the index, then the revision is raised.
-    /// The records must already be in the database, because readers follow the link from a record to the previous one.
+    /// The records must already be in the database, because readers that find them in the index read them.
     pub fn publish(&self, state: &State, writes: &[PendingWrite]) {
         let mut shared = self.shared.write();
         for (number, chunk) in writes.chunks(PUBLISH_RECORDS).enumerate() {

@@ -6,6 +6,9 @@
 //!
 //! - A checkpoint that is newer than the last flush is not used.
 //! - No tombstone after that revision is removed before the next checkpoint (`removal.rs`).
+//!
+//! A compaction finds its records in the index. So a checkpoint is not used either if it lacks versions whose removal a crash has
+//! undone.
 
 use std::{
     fs::{self, File},
@@ -19,21 +22,20 @@ use mainstay_ids::StoreId;
 use crate::{
     db::directory,
     error::Error,
-    format::{revision::Revision, schema::DEFAULT_STORE, varint},
+    format::{progress::Progress, schema::DEFAULT_STORE, varint},
     index::{
-        Index, Latest,
-        bounds::Bounds,
-        tree::TreeBuilder,
-        version_list::{Version, VersionList},
-        versions::Versions,
+        self, Index, Latest,
+        run::Run,
+        tree::{Span, TreeBuilder},
     },
     shared::inner::Inner,
+    upkeep::removal,
 };
 
 /// First bytes of the file. The last two are the version of the format.
-const MAGIC: &[u8; 10] = b"MVCCINDX01";
-/// Keys in one block of the file. The index lock is held for one block at a time.
-const BLOCK_KEYS: usize = 2048;
+const MAGIC: &[u8; 10] = b"MVCCINDX02";
+/// A block of the file ends after this many bytes. The index lock is held for one block at a time.
+const BLOCK_BYTES: usize = 64 << 10;
 /// Maximum length of a block in bytes. The size limit of requests also limits the length of keys, so
 /// real blocks are far smaller.
 const BLOCK_BYTES_MAX: u32 = 1 << 30;
@@ -45,6 +47,15 @@ pub(crate) struct Checkpoint {
     pub from: i64,
     /// The newest main revision that `index` may contain.
     pub to: i64,
+    /// The records that were removed when the checkpoint was written.
+    pub removed: Progress,
+}
+
+/// A run of versions in the index. A run keeps its number while a checkpoint is written, because nothing is pruned meanwhile.
+#[derive(Default)]
+struct RunPosition {
+    key: Vec<u8>,
+    number: usize,
 }
 
 fn path(database: &Path) -> PathBuf {
@@ -80,24 +91,29 @@ pub(crate) fn write(inner: &Inner, database: &Path) -> Result<i64, Error> {
     let mut head = from.to_le_bytes().to_vec();
     head.extend_from_slice(&inner.db.identity()?);
     put_block(&mut file, &head)?;
-    let mut next_key: Vec<u8> = Vec::new();
-    loop {
-        let (block, last) = encode_block(inner, &next_key);
-        let Some(last) = last else { break };
-        put_block(&mut file, &block)?;
-        next_key = last;
-        next_key.push(0);
+    let mut next = Some(RunPosition::default());
+    while let Some(first) = next {
+        let block;
+        (block, next) = encode_block(inner, &first);
+        if !block.is_empty() {
+            put_block(&mut file, &block)?;
+        }
     }
-    // An empty block ends the keys. The last block has the newest revision in the checkpoint.
+    // An empty block ends the keys.
     put_block(&mut file, &[])?;
-    let newest = inner.shared.read().newest_indexed.main;
-    put_block(&mut file, &newest.to_le_bytes())?;
+    let (newest, forgotten_through) = {
+        let shared = inner.shared.read();
+        (shared.newest_indexed.main, shared.index.forgotten_through())
+    };
+    let mut tail = [newest, forgotten_through].map(i64::to_le_bytes).concat();
+    tail.extend(removal::progress(&inner.db)?.encode());
+    put_block(&mut file, &tail)?;
     file.into_inner()
         .map_err(|error| error.into_error())?
         .sync_all()?;
     // A flush for each checkpoint of each store would make many tiny files. Without one, a crash costs the next start a
-    // read of all records of this store.
-    if inner.db.prefix.store() == DEFAULT_STORE {
+    // read of all records of this store. The close of a store can interrupt a removal, of which the progress row says nothing.
+    if inner.db.prefix.store() == DEFAULT_STORE || inner.compactor.stopped() {
         inner.db.flush()?;
     }
     fs::rename(&temporary_path, &target)?;
@@ -107,49 +123,34 @@ pub(crate) fn write(inner: &Inner, database: &Path) -> Result<i64, Error> {
     Ok(from)
 }
 
-/// Encodes a block of keys that starts at `from`. Also returns the last key.
-fn encode_block(inner: &Inner, from: &[u8]) -> (Vec<u8>, Option<Vec<u8>>) {
-    let (mut block, mut last, mut keys) = (Vec::new(), None::<Vec<u8>>, 0);
-    // The lists of versions, each with its position in the block. They can be long, so they are
-    // encoded after the lock is released.
-    let mut lists = Vec::new();
-    let shared = inner.shared.read();
-    let index = &shared.index;
-    index.walk(&Bounds::Span { from, end: None }, false, |key, latest| {
-        encode(&mut block, last.as_deref().unwrap_or_default(), key, latest);
-        let list = index.versions.list(key);
-        varint::put(&mut block, list.map_or(0, VersionList::len) as u64);
-        lists.extend(list.map(|list| (block.len(), list.clone())));
-        let previous = last.get_or_insert_default();
-        previous.clear();
-        previous.extend_from_slice(key);
-        keys += 1;
-        match keys < BLOCK_KEYS {
-            true => ControlFlow::Continue(()),
-            false => ControlFlow::Break(()),
+/// Encodes a block that begins with the run `first`. Also returns where the next block begins.
+fn encode_block(inner: &Inner, first: &RunPosition) -> (Vec<u8>, Option<RunPosition>) {
+    let (mut block, mut previous_key, mut next) = (Vec::new(), Vec::new(), None);
+    let span = Span {
+        from: &first.key,
+        end: None,
+    };
+    let tree = &inner.shared.read().index.tree;
+    tree.walk_where(span, &|_| true, |slot| {
+        let key = slot.key();
+        let first_number = if key == first.key { first.number } else { 0 };
+        for (number, run) in (first_number..).zip(slot.history().runs(first_number)) {
+            if block.len() >= BLOCK_BYTES {
+                let key = key.to_vec();
+                next = Some(RunPosition { key, number });
+                return ControlFlow::Break(());
+            }
+            encode(&mut block, &previous_key, key, run);
+            key.clone_into(&mut previous_key);
         }
+        ControlFlow::Continue(())
     });
-    drop(shared);
-    (insert_lists(&block, &lists), last)
+    (block, next)
 }
 
-fn insert_lists(block: &[u8], lists: &[(usize, VersionList)]) -> Vec<u8> {
-    let (mut out, mut copied) = (Vec::with_capacity(block.len()), 0);
-    for (position, list) in lists {
-        out.extend_from_slice(block.get(copied..*position).unwrap_or_default());
-        copied = *position;
-        for version in list.iter() {
-            let Revision { main, sub } = version.revision;
-            varint::put(&mut out, main.unsigned_abs());
-            varint::put(&mut out, u64::from(sub) << 1 | u64::from(version.tombstone));
-        }
-    }
-    out.extend_from_slice(block.get(copied..).unwrap_or_default());
-    out
-}
-
-/// Encodes a key without the prefix that it shares with the previous key of its block.
-fn encode(out: &mut Vec<u8>, previous_key: &[u8], key: &[u8], latest: &Latest) {
+/// Encodes a key without the prefix that it shares with the previous key of its block, and a run of its versions.
+fn encode(out: &mut Vec<u8>, previous_key: &[u8], key: &[u8], run: Run<'_>) {
+    let latest = run.newest;
     let prefix_len = previous_key
         .iter()
         .zip(key)
@@ -166,6 +167,8 @@ fn encode(out: &mut Vec<u8>, previous_key: &[u8], key: &[u8], latest: &Latest) {
     varint::put(out, latest.sub.into());
     varint::put(out, latest.value_len.into());
     varint::put(out, latest.record_count.into());
+    varint::put(out, run.older.len() as u64);
+    out.extend_from_slice(run.older);
 }
 
 fn put_block(file: &mut impl Write, block: &[u8]) -> Result<(), Error> {
@@ -194,12 +197,12 @@ fn take_block(file: &mut impl Read) -> Result<Vec<u8>, Error> {
     Ok(block)
 }
 
-/// Reads the checkpoint of `database`, if there is one. Tombstones below `removed_below` are
-/// skipped: their records are already removed, so no later compaction would remove them from the index.
+/// Reads the checkpoint of `database`, if there is one. It forgets the older versions that
+/// exceed `version_bytes_max`.
 pub(crate) fn read(
     database: &Path,
     identity: &[u8],
-    removed_below: i64,
+    version_bytes_max: u64,
 ) -> Result<Option<Checkpoint>, Error> {
     let mut file = match File::open(path(database)) {
         Ok(file) => BufReader::with_capacity(1 << 20, file),
@@ -219,8 +222,7 @@ pub(crate) fn read(
             "the index checkpoint belongs to another database",
         ));
     }
-    let (mut tree, mut versions, mut last) = (TreeBuilder::default(), Versions::default(), None);
-    let mut key_bytes = 0;
+    let (mut tree, mut is_full) = (TreeBuilder::default(), false);
     loop {
         let block = take_block(&mut file)?;
         if block.is_empty() {
@@ -229,29 +231,31 @@ pub(crate) fn read(
         let mut input = block.as_slice();
         let mut key = Vec::new();
         while !input.is_empty() {
-            let (latest, list) = decode(&mut input, &mut key)?;
-            if last.as_ref().is_some_and(|last: &Vec<u8>| *last >= key) {
+            let run = decode(&mut input, &mut key)?;
+            if tree.last_key() > Some(&key) {
                 return Err(Error::corrupt(
                     "the keys of the index checkpoint are out of order",
                 ));
             }
-            last.get_or_insert_with(Vec::new).clone_from(&key);
-            if !(latest.is_tombstone() && latest.main < removed_below) {
-                tree.push(&key, latest);
-                key_bytes += key.len() as u64;
-                versions.restore(&key, list);
+            is_full |= index::allocated(tree.totals().version_bytes) > version_bytes_max;
+            match is_full {
+                true => tree.push_only(&key, run),
+                false => tree.push(&key, run),
             }
         }
     }
-    let to = take_fixed_i64(&mut take_block(&mut file)?.as_slice())?;
+    let tail = take_block(&mut file)?;
+    let mut tail = tail.as_slice();
+    let (to, forgotten_through) = (take_fixed_i64(&mut tail)?, take_fixed_i64(&mut tail)?);
     Ok(Some(Checkpoint {
-        index: Index::new(tree.finish(), versions, key_bytes),
+        index: Index::new(tree.finish(), if is_full { to } else { forgotten_through }),
         from,
         to,
+        removed: Progress::decode(Some(tail))?,
     }))
 }
 
-fn decode(input: &mut &[u8], key: &mut Vec<u8>) -> Result<(Latest, VersionList), Error> {
+fn decode<'a>(input: &mut &'a [u8], key: &mut Vec<u8>) -> Result<Run<'a>, Error> {
     let prefix_len = usize::try_from(varint::take(input)?).unwrap_or(usize::MAX);
     let suffix_len = usize::try_from(varint::take(input)?).unwrap_or(usize::MAX);
     if prefix_len > key.len() {
@@ -261,7 +265,7 @@ fn decode(input: &mut &[u8], key: &mut Vec<u8>) -> Result<(Latest, VersionList),
     }
     key.truncate(prefix_len);
     key.extend_from_slice(varint::take_bytes(input, suffix_len)?);
-    let latest = Latest {
+    let newest = Latest {
         main: varint::take_i64(input)?,
         create: varint::take_i64(input)?,
         version: varint::take_i64(input)?,
@@ -270,19 +274,9 @@ fn decode(input: &mut &[u8], key: &mut Vec<u8>) -> Result<(Latest, VersionList),
         value_len: varint::take_u32(input)?,
         record_count: varint::take_u32(input)?,
     };
-    let mut list = VersionList::default();
-    // If the number of versions is damaged, the loop ends with an error at the end of the block.
-    for _ in 0..varint::take(input)? {
-        let main = varint::take_i64(input)?;
-        let packed = varint::take(input)?;
-        let sub = u32::try_from(packed >> 1).unwrap_or(u32::MAX);
-        let revision = Revision::new(main, sub);
-        list.push(Version {
-            revision,
-            tombstone: packed & 1 == 1,
-        });
-    }
-    Ok((latest, list))
+    let older_len = usize::try_from(varint::take(input)?).unwrap_or(usize::MAX);
+    let older = varint::take_bytes(input, older_len)?;
+    Ok(Run { newest, older })
 }
 
 fn take_fixed_i64(input: &mut &[u8]) -> Result<i64, Error> {

@@ -16,7 +16,7 @@ use crate::{
         inner::Inner,
     },
     upkeep::{
-        checkpoint, full_volume, reclaim,
+        checkpoint, forgetting, full_volume, reclaim,
         removal::{progress, remove},
     },
 };
@@ -46,6 +46,10 @@ pub(crate) fn run_next(inner: &Inner, options: &Options) -> bool {
         }
         Task::Checkpoint(_) => write_checkpoint(inner),
         Task::Rewrite => rewrite(inner).map(|()| true),
+        Task::Forget => {
+            forgetting::forget_half(inner);
+            Ok(true)
+        }
     };
     let removed_records = inner.counters.compacted() - removed_before;
     inner.compactor.finish_task(task, result, removed_records);
@@ -64,7 +68,7 @@ fn write_checkpoint(inner: &Inner) -> Result<bool, Error> {
         inner
             .compactor
             .checkpoint_schedule
-            .finish(inner.shared.read().index.tree.len());
+            .finish(inner.index_size_in_keys());
         return Ok(true);
     }
     let checkpoint_revision = checkpoint::write(inner, database)?;
@@ -72,7 +76,7 @@ fn write_checkpoint(inner: &Inner) -> Result<bool, Error> {
         .compactor
         .checkpoint_revision
         .store(checkpoint_revision, Ordering::Release);
-    let keys = inner.shared.read().index.tree.len();
+    let keys = inner.index_size_in_keys();
     inner.compactor.checkpoint_schedule.finish(keys);
     let progress = progress(&inner.db)?;
     // Records that were superseded up to `superseded_through` are already removed. So the tombstones below

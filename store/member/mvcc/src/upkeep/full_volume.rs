@@ -79,6 +79,6 @@ pub(super) fn is_rewrite_due(inner: &Inner, free: u64) -> Result<bool, Error> {
 
 /// A failed checkpoint would stop the store.
 pub(super) fn has_room_for_checkpoint(inner: &Inner) -> bool {
-    let keys = inner.shared.read().index.tree.len();
+    let keys = inner.index_size_in_keys();
     free_bytes(inner).is_none_or(|free| free > MIB + keys * CHECKPOINT_KEY_BYTES)
 }

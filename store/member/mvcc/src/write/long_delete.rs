@@ -21,7 +21,7 @@ use crate::{
         schema::{self, record_key},
         state::State,
     },
-    index::{Latest, bounds::Bounds},
+    index::{Latest, bounds::Bounds, tree::Span},
     shared::inner::{Inner, PUBLISH_RECORDS},
     write::batch::Writer,
 };
@@ -243,15 +243,7 @@ impl Inner {
             });
             let mut shared = self.shared.write();
             for key in keys {
-                let Revision { main, sub } = next;
-                shared.index.add(
-                    &key,
-                    Latest {
-                        main,
-                        sub,
-                        ..Latest::default()
-                    },
-                );
+                shared.index.add(&key, Latest::tombstone(next));
                 (shared.newest_indexed, next) = (next, next.next());
             }
         }
@@ -265,11 +257,14 @@ impl Inner {
         let mut shared = self.shared.write();
         // Only the writer adds and deletes keys, so the range still has exactly the keys whose
         // tombstones were written.
-        while let Some(last_key) =
-            shared
-                .index
-                .add_tombstones((&next_key, end), PUBLISH_RECORDS, &mut next)
-        {
+        while let Some(last_key) = shared.index.tree.delete_range(
+            Span {
+                from: &next_key,
+                end,
+            },
+            PUBLISH_RECORDS,
+            &mut next,
+        ) {
             shared.newest_indexed = Revision::new(next.main, next.sub.saturating_sub(1));
             next_key = last_key;
             next_key.push(0);

@@ -27,12 +27,12 @@ fn fill(dir: &Path, with_checkpoint: bool) {
     }
 }
 
-fn record_key(main: i64) -> Vec<u8> {
+pub fn record_key(main: i64) -> Vec<u8> {
     [b"r".as_slice(), &main.to_be_bytes(), &[0; 4]].concat()
 }
 
 /// Changes rows directly in RocksDB.
-fn tamper(dir: &Path, change: impl FnOnce(&mainstay_rocksdb::DB)) {
+pub fn tamper(dir: &Path, change: impl FnOnce(&mainstay_rocksdb::DB)) {
     let mut options = mainstay_rocksdb::Options::default();
     options.set_avoid_unnecessary_blocking_io(true);
     let rocks = mainstay_rocksdb::DB::open(&options, dir.join("db-000001")).unwrap();

@@ -4,6 +4,7 @@ mod concurrent;
 mod damage;
 mod etcd_hash;
 mod model;
+mod old_reads;
 mod record_cache;
 mod restart;
 mod size;

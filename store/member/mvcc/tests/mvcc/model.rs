@@ -25,6 +25,7 @@ fn run(steps: &[Step], requests: &[(RangeRequest, u8)]) {
         .wait_compacted(harness.reference.compact)
         .unwrap();
     harness.check(requests);
+    harness.check_removal();
 }
 
 proptest! {
@@ -42,7 +43,7 @@ proptest! {
         run(&steps, &requests);
     }
 
-    /// With only three keys, each key gets so many versions that the index keeps a list of its versions.
+    /// With only three keys, each key gets so many versions that they form several runs in the index.
     #[test]
     fn keys_with_many_versions_agree_with_the_reference_store(
         steps in vec(step(3), 40..80),

@@ -33,7 +33,7 @@ fn compact(store: &Store, writer: &mut Writer) {
 }
 
 /// Number of records in a closed store.
-fn count_records(dir: &Path) -> usize {
+pub fn count_records(dir: &Path) -> usize {
     let rocks = mainstay_rocksdb::DB::open_default(dir.join("db-000001")).unwrap();
     let rows = rocks
         .iterator(mainstay_rocksdb::IteratorMode::Start)

@@ -1,19 +1,22 @@
 //! Events for slow watches, which need older revisions: from the hub's ring if it still has them,
-//! otherwise from the history of the store.
+//! otherwise from the history of the store. The index of the store tells which revisions concern the watches.
 
-use std::{collections::btree_map::Entry, sync::Arc};
+use std::{collections::btree_map::Entry, ops::RangeInclusive, sync::Arc};
 
 use mainstay_admission::memory::SHORT_BYTES;
+use mainstay_mvcc::ChangeList;
 use tracing::error;
 
 use super::{Stream, memory};
 use crate::{
-    event::Revision,
-    group::{Group, Scopes},
-    history::{Error, Read, Window, window_end},
+    event::{EVENT_OVERHEAD, Revision},
+    group::Group,
+    history::{Error, Read, WINDOW_REVISIONS, Window, WindowRequest, window_end},
+    hub::Cache,
     large_revision::Wanted,
     positions::Position,
     response::{Outgoing, empty_response},
+    ring::Ring,
     stats::add,
     unread::UnreadEvents,
     watcher::LIVE,
@@ -22,12 +25,43 @@ use crate::{
 /// A window has at most this many of the batches that a stream may collect now.
 const READ_AHEAD: usize = 16;
 
+/// A stream reads this many bytes of events alone, and leaves them out of the cache.
+const UNSHARED_BYTES_MAX: usize = 32 << 10;
+
 /// The revisions that were read for a group. They have no gap up to revision `to`.
 struct ReadRevisions {
     revisions: Vec<Arc<Revision>>,
     to: i64,
     /// The events of a revision that is too large for `revisions`.
     unread: Vec<UnreadEvents>,
+}
+
+impl ReadRevisions {
+    /// The first of these revisions. `None` if the ring lacks the first one.
+    fn of_all(ring: &Ring, mains: RangeInclusive<i64>, bytes_max: usize) -> Option<ReadRevisions> {
+        let revisions = ring.slice(mains, bytes_max);
+        Some(ReadRevisions {
+            to: revisions.last()?.main,
+            revisions,
+            unread: Vec::new(),
+        })
+    }
+
+    /// The first revisions that have a listed change. `None` if the ring lacks the first one.
+    fn of_listed(ring: &Ring, list: &ChangeList, bytes_max: usize) -> Option<ReadRevisions> {
+        let revisions = ring.slice(list.revisions(), bytes_max);
+        let left = list.revisions().nth(revisions.len());
+        (left.is_none() || !revisions.is_empty()).then(|| ReadRevisions {
+            to: left.map_or(*list.covers().end(), |left| left - 1),
+            revisions,
+            unread: Vec::new(),
+        })
+    }
+}
+
+/// Whether reading these changes costs a stream less than sharing them.
+fn is_short(list: &ChangeList) -> bool {
+    list.record_bytes() + list.change_count() * EVENT_OVERHEAD <= UNSHARED_BYTES_MAX
 }
 
 impl Stream {
@@ -65,26 +99,34 @@ impl Stream {
 
     /// `None` if the watchdog has dropped the result.
     async fn read(&mut self, next: i64) -> Result<Option<ReadRevisions>, Error> {
-        let to = window_end(next).min(self.hub.published());
-        let bytes_max = self.hub.collect_bytes_max();
-        let revisions = self.hub.with_ring(|ring| match ring.serves(next) {
-            true => ring.slice(next, to, bytes_max),
-            false => Vec::new(),
+        let (published, bytes_max) = (self.hub.published(), self.hub.collect_bytes_max());
+        let Some(group) = self.slow_groups.get_mut(&next) else {
+            return Ok(None);
+        };
+        // A search on this thread must be short.
+        let watched =
+            (group.watches.len() <= WINDOW_REVISIONS).then(|| group.watched(&self.watchers));
+        let few = watched.and_then(|watched| {
+            let store = self.hub.store();
+            store.few_changes(&watched.keys, (next, published), WINDOW_REVISIONS)
         });
-        if let Some(last) = revisions.last() {
-            let to = last.main;
-            return Ok(Some(ReadRevisions {
-                revisions,
-                to,
-                unread: Vec::new(),
-            }));
+        let from_ring = self.hub.with_ring(|ring| match &few {
+            Some(few) => ReadRevisions::of_listed(ring, few, bytes_max),
+            None => ReadRevisions::of_all(ring, next..=window_end(next).min(published), bytes_max),
+        });
+        if from_ring.is_some() {
+            return Ok(from_ring);
         }
-        let scopes = self
-            .slow_groups
-            .get(&next)
-            .map(Group::scopes)
-            .unwrap_or_default();
-        let window = self.window(next, to, &scopes).await?;
+        let watched = group.watched(&self.watchers);
+        let request = WindowRequest {
+            store: self.hub.store(),
+            watched: watched.clone(),
+            revisions: (next, published),
+            few: few.filter(is_short).map(Arc::new),
+            bytes_max: READ_AHEAD * bytes_max,
+            cache_bytes_max: self.hub.cache_bytes_max(Cache::History),
+        };
+        let window = self.window(request).await?;
         if let Some(outline) = window.too_large.clone() {
             let (store, watches) = (
                 self.hub.store(),
@@ -109,7 +151,7 @@ impl Stream {
         let fitting = rest.iter().take_while(|revision| {
             let fits = bytes <= bytes_max;
             bytes += revision.bytes;
-            fits && !revision.lacks_event_for(&scopes)
+            fits && !revision.lacks_event_for(&watched.scopes)
         });
         let revisions: Vec<_> = fitting.cloned().collect();
         let to = rest
@@ -122,29 +164,31 @@ impl Stream {
         }))
     }
 
-    async fn window(&mut self, next: i64, to: i64, scopes: &Scopes) -> Result<Arc<Window>, Error> {
-        let (hub, stream) = (&self.hub, self.mailbox.stream);
-        let history = &hub.history;
-        let begin = || Position::new(history.positions.clone(), stream);
-        let position = self.position.get_or_insert_with(begin);
-        position.move_to(next);
-        let window = match history.cached(next, scopes) {
-            Some(window) => window,
-            None => {
-                // The stream holds no memory while it waits.
-                let needed = self.grants.lists.split_off(usize::MAX).bytes();
-                let is_cached = || history.cached(next, scopes).is_some();
-                position.wait_for_turn(hub.published(), is_cached).await;
-                let cache_bytes_max = hub.cache_bytes_max(crate::hub::Cache::History);
-                let limits = (READ_AHEAD * hub.collect_bytes_max(), cache_bytes_max);
-                let window;
-                (window, self.grants.lists) = history
-                    .window(hub.store(), (next, to), scopes.clone(), limits, needed)
-                    .await?;
-                window
+    async fn window(&mut self, request: WindowRequest) -> Result<Arc<Window>, Error> {
+        let (history, stream) = (&self.hub.history, self.mailbox.stream);
+        let (watched, (next, published)) = (request.watched.clone(), request.revisions);
+        let mut position = None;
+        if request.few.is_none() {
+            let begin = || Position::new(history.positions.clone(), stream);
+            let is_listed = request.store.knows_changes(next);
+            let position = position.insert(self.position.get_or_insert_with(begin));
+            position.move_to(is_listed.then_some(watched.fingerprint), next);
+            if let Some(window) = history.cached(next, &watched) {
+                position.got_window(window.to);
+                return Ok(window);
             }
-        };
-        position.got_window(window.to);
+        }
+        // The stream holds no memory while it waits.
+        let needed = self.grants.lists.split_off(usize::MAX).bytes();
+        if let Some(position) = &mut position {
+            let is_cached = || history.cached(next, &watched).is_some();
+            position.wait_for_turn(published, is_cached).await;
+        }
+        let window;
+        (window, self.grants.lists) = history.window(request, needed).await?;
+        if let Some(position) = position {
+            position.got_window(window.to);
+        }
         Ok(window)
     }
 
@@ -219,7 +263,7 @@ impl Stream {
     /// Makes the watches of a group live, because they have caught up with the published events. They miss no
     /// later event: the hub adds the matches of every watch to the mailbox, even while the watch is slow.
     fn promote(&mut self, next: i64) {
-        let Some(mut group) = self.slow_groups.remove(&next) else {
+        let Some(group) = self.slow_groups.remove(&next) else {
             return;
         };
         add(
@@ -239,8 +283,7 @@ impl Stream {
             }
         }
         if no_live_watches {
-            group.id = LIVE;
-            self.live_group = group;
+            self.live_group = group.into_live();
         }
     }
 

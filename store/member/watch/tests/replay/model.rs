@@ -32,6 +32,8 @@ enum Step {
     Pull(usize),
     /// Compacts to the revision that is this far before the current one.
     Compact(i64),
+    /// The index of the store forgets its older versions.
+    Forget,
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -48,6 +50,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => Just(Step::Progress),
         3 => (0usize..6).prop_map(Step::Pull),
         1 => (0i64..6).prop_map(Step::Compact),
+        1 => Just(Step::Forget),
     ]
 }
 
@@ -157,6 +160,7 @@ impl TestRun {
                     self.receive(&response);
                 }
             }
+            Step::Forget => self.harness.store.limit_versions(0),
             Step::Compact(back) => {
                 let to = self.harness.store.revision() - back;
                 if to > self.harness.store.compact_revision().max(1) {

@@ -1,7 +1,7 @@
 //! Many streams that resume at different revisions, as after a failover.
 
 use futures::future::join_all;
-use mainstay_proto::etcdserverpb::WatchCreateRequest;
+use mainstay_proto::etcdserverpb::{WatchCreateRequest, watch_create_request::FilterType};
 use mainstay_proto::mvccpb::KeyValue;
 
 use crate::support::{Client, Harness, all_from, key, options, range, revision};
@@ -9,13 +9,13 @@ use crate::support::{Client, Harness, all_from, key, options, range, revision};
 const REVISIONS: i64 = 1600;
 const VALUE_BYTES: usize = 64 << 10;
 
-/// The clock stands still while a window is read, so the speed of the machine does not matter.
-#[tokio::test(start_paused = true)]
-async fn streams_that_resume_read_the_history_together() {
+/// Resumes 1,000 streams that watch one key. Returns how many times the history of the other keys would fit into what they read.
+async fn resume_beside_a_busy_key(version_bytes_max: u64) -> f64 {
     let mut harness = Harness::new(options());
     let value = "v".repeat(VALUE_BYTES);
     harness.write(&vec![("busy", Some(value.as_str())); REVISIONS as usize]);
     let last = harness.write(&[("quiet", Some("v"))]);
+    let harness = harness.restart(options(), version_bytes_max);
     // This client stops reading in the middle of the history.
     let mut stalled = Client::new(&harness);
     stalled.create(all_from(2)).await;
@@ -34,9 +34,73 @@ async fn streams_that_resume_read_the_history_together() {
         assert_eq!(events[0].kv.as_ref().map(|kv| kv.mod_revision), Some(last));
     };
     join_all((0..1000).map(resume)).await;
-    let read = harness.hub.stats().history_bytes_total as f64;
-    let times = read / (REVISIONS as f64 * VALUE_BYTES as f64);
-    assert!((1.0..=2.0).contains(&times), "read {times:.1} times");
+    harness.hub.stats().history_bytes_total as f64 / (REVISIONS as f64 * VALUE_BYTES as f64)
+}
+
+#[tokio::test(start_paused = true)]
+async fn streams_that_resume_read_no_other_keys() {
+    let times = resume_beside_a_busy_key(u64::MAX).await;
+    assert!(times < 0.1, "read {times:.2} times");
+}
+
+/// The clock stands still while a window is read, so the speed of the machine does not matter.
+#[tokio::test(start_paused = true)]
+async fn streams_read_the_history_together_if_the_index_has_forgotten_it() {
+    let times = resume_beside_a_busy_key(0).await;
+    assert!((0.9..=2.0).contains(&times), "read {times:.1} times");
+}
+
+/// The changes need several windows, and with the small cache also several searches.
+#[tokio::test]
+async fn a_resumed_range_gets_its_changes_among_those_of_other_keys() {
+    const WRITES: usize = 6000;
+    let other = "o".repeat(2000);
+    let keys = Vec::from_iter((0..WRITES).map(|number| format!("b/{}", number * 37 % 700)));
+    let mut harness = Harness::new(options());
+    let revisions = keys.iter().enumerate().map(|(number, key)| {
+        let own = (&**key, (number % 5 > 0).then_some("v"));
+        vec![("a", Some(&*other)), own, ("c", Some("v"))]
+    });
+    harness.commit(&Vec::from_iter(revisions));
+    harness.compact(500);
+    for (history_bytes_max, version_bytes_max, filters) in [
+        (32 << 20, u64::MAX, vec![]),
+        (100_000, u64::MAX, vec![]),
+        (32 << 20, u64::MAX, vec![FilterType::Noput.into()]),
+        (32 << 20, 40_000, vec![]),
+    ] {
+        let options = mainstay_watch::Options {
+            history_bytes_max,
+            ..options()
+        };
+        harness = harness.restart(options, version_bytes_max);
+        let wanted = harness.changes.iter().filter(|change| {
+            change.revision >= 500
+                && change.kv.key[0] == b'b'
+                && (change.delete || filters.is_empty())
+        });
+        let expected = Vec::from_iter(wanted.map(|change| change.kv.clone()));
+        let mut client = Client::new(&harness);
+        let request = WatchCreateRequest {
+            start_revision: 500,
+            filters,
+            ..range("b/", "b0")
+        };
+        client.create(request).await;
+        assert!(client.next().await.created);
+        let mut received = Vec::new();
+        while received.len() < expected.len() {
+            let events = client.next().await.events;
+            assert!(events.len() <= 1000);
+            received.extend(events.into_iter().flat_map(|event| event.kv));
+        }
+        assert!(received == expected);
+        let read = harness.hub.stats().history_bytes_total as usize;
+        assert!(
+            read < WRITES * other.len() / 5 || version_bytes_max < u64::MAX,
+            "{read} bytes"
+        );
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -70,7 +134,7 @@ async fn streams_share_revisions_that_are_larger_than_the_cache() {
     assert_eq!(harness.hub.unsent_bytes(), 0);
 }
 
-/// The first stream leaves windows in the cache that lack the values of the others.
+/// The index has forgotten the changes, and the first stream leaves windows in the cache that lack the values of the others.
 #[tokio::test]
 async fn long_values_take_memory_only_for_the_streams_that_watch_them() {
     const ROUNDS: usize = 20;
@@ -88,6 +152,7 @@ async fn long_values_take_memory_only_for_the_streams_that_watch_them() {
             _ => harness.commit(&[writes]),
         };
     }
+    let harness = harness.restart(options(), 0);
     for (request, keys) in [
         (key("short"), "short"),
         (key("b"), "b"),

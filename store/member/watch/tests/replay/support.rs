@@ -15,7 +15,7 @@ pub struct Harness {
     pub writer: Writer,
     /// All changes so far, each with the previous record of its key.
     pub changes: Vec<Change>,
-    _dir: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 pub fn options() -> Options {
@@ -41,8 +41,12 @@ pub fn options() -> Options {
 
 impl Harness {
     pub fn new(options: Options) -> Harness {
-        let dir = tempfile::tempdir().expect("a directory");
+        Harness::open(tempfile::tempdir().expect("a directory"), options, u64::MAX)
+    }
+
+    fn open(dir: tempfile::TempDir, options: Options, version_bytes_max: u64) -> Harness {
         let store_options = mainstay_mvcc::Options {
+            version_bytes_max,
             checkpoint: false,
             cache: mainstay_mvcc::BlockCache::new(1 << 20),
             write_buffer_bytes: 4 << 20,
@@ -55,7 +59,7 @@ impl Harness {
             store,
             writer,
             changes: Vec::new(),
-            _dir: dir,
+            dir,
         }
     }
 
@@ -112,6 +116,22 @@ impl Harness {
         let mut batch = self.writer.begin();
         batch.compact(revision).expect("a compaction");
         batch.commit(Bytes::new()).expect("a commit");
+    }
+
+    /// Starts the store and the hub again. The index then has at most `version_bytes_max` of older versions.
+    pub fn restart(self, options: Options, version_bytes_max: u64) -> Harness {
+        let Harness {
+            hub,
+            store,
+            writer,
+            changes,
+            dir,
+        } = self;
+        drop((hub, store, writer));
+        Harness {
+            changes,
+            ..Harness::open(dir, options, version_bytes_max)
+        }
     }
 
     /// Copies the new changes from the store to `self.changes`, before a compaction can remove them.

@@ -62,11 +62,18 @@ fn disk(context: &Context, text: &mut MetricsText) {
 }
 
 fn index(context: &Context, text: &mut MetricsText) {
+    let version_bytes = context.store().all_version_bytes();
+    let all_bytes = context.applied_state.tenants().index_bytes();
     text.gauge(
         "mainstay_index_bytes",
         "Estimated memory of the index of keys.",
     )
-    .value(context.applied_state.tenants().index_bytes());
+    .value(all_bytes.saturating_sub(version_bytes));
+    text.gauge(
+        "mainstay_index_versions_bytes",
+        "Estimated memory of the older versions of keys in the index. They do not count for its limit.",
+    )
+    .value(version_bytes);
     text.gauge(
         "mainstay_index_limit_bytes",
         "Above this memory of the index of keys, the member raises NOSPACE. 0 if there is no limit.",

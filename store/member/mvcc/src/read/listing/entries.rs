@@ -77,11 +77,16 @@ impl Chunk {
             self.next.get_or_insert(hit.key);
             return Ok(());
         }
+        self.push(hit, entry);
+        memory.take(self.bytes() - before)
+    }
+
+    /// Like [`Chunk::add`], without a limit.
+    pub fn push(&mut self, hit: Hit, entry: Entry) {
         self.entries.push(entry);
         if self.encodes_keys {
             let kv = hit.latest.keys_only_kv(hit.key);
             encoding::message::encode(self.format.field, &kv, &mut self.encoded);
         }
-        memory.take(self.bytes() - before)
     }
 }

@@ -3,7 +3,14 @@
 use std::ops::ControlFlow;
 
 use super::{ReadRevision, Reader};
-use crate::{error::Error, format::revision::Revision, index::bounds::Bounds, work};
+use crate::{
+    error::Error,
+    format::revision::Revision,
+    index::{
+        bounds::Bounds,
+        tree::{Counted, Span},
+    },
+};
 
 impl Reader<'_> {
     /// Number of existing keys in the bounds.
@@ -22,55 +29,39 @@ impl Reader<'_> {
     }
 
     fn count_committed(&self, bounds: &Bounds<'_>, upto: Revision) -> Result<u64, Error> {
-        let (count, newest_indexed, is_newest) = {
-            let shared = self.inner.shared.read();
-            (
-                shared.index.count(bounds),
-                shared.newest_indexed,
-                shared.is_newest(upto),
-            )
-        };
-        self.inner.ensure_index()?;
-        if is_newest {
-            return Ok(count);
-        }
-        match bounds {
-            Bounds::Empty => Ok(0),
-            // If there are fewer changes since `upto` than keys, read the changes instead of the keys.
-            Bounds::Span { .. } if newest_indexed.main.abs_diff(upto.main) < count => {
-                self.count_back(bounds, upto, count, newest_indexed)
-            }
-            _ => {
-                let mut count = 0;
-                self.scan(bounds, upto, usize::MAX, |_| {
+        let (mut count, mut next_key) = (0, None::<Vec<u8>>);
+        loop {
+            let rest = bounds.continued(next_key.as_deref());
+            let step = self.count_in_index(&rest, upto);
+            self.inner.ensure_index()?;
+            let Some(step) = step else {
+                self.scan(&rest, upto, usize::MAX, |_| {
                     count += 1;
                     Ok(ControlFlow::Continue(()))
                 })?;
-                Ok(count)
+                return Ok(count);
+            };
+            self.count_visits(step.visited as u64, 0)?;
+            count += step.keys;
+            next_key = step.next_key;
+            if next_key.is_none() {
+                return Ok(count);
             }
         }
     }
 
-    /// Computes the number of keys at `upto`. Starts with `count`, the number of keys at the
-    /// revision `newest`, and undoes the changes between the two revisions.
-    fn count_back(
-        &self,
-        bounds: &Bounds<'_>,
-        upto: Revision,
-        count: u64,
-        newest: Revision,
-    ) -> Result<u64, Error> {
-        let mut count = count as i64;
-        for record in self.inner.db.records(upto.next(), newest) {
-            let record = record?;
-            self.memory.visit(work::of_record(record.value.len()))?;
-            if bounds.contains(&record.key) {
-                let (existed, exists) = (record.follows_value(), !record.tombstone);
-                count += i64::from(existed) - i64::from(exists);
+    /// Counts the first keys of the bounds. `None` if only a scan can tell.
+    fn count_in_index(&self, bounds: &Bounds<'_>, upto: Revision) -> Option<Counted> {
+        let shared = self.inner.shared.read();
+        match *bounds {
+            _ if shared.is_newest(upto) => Some(Counted {
+                keys: shared.index.count(bounds),
+                ..Counted::default()
+            }),
+            Bounds::Span { from, end } if shared.index.knows(upto) => {
+                Some(shared.index.tree.count_at(Span { from, end }, upto))
             }
+            _ => None,
         }
-        // `count` can be negative only if a compaction has removed records. `ensure_not_compacted` detects
-        // such a compaction at the end of the read.
-        Ok(u64::try_from(count).unwrap_or(0))
     }
 }

@@ -55,7 +55,7 @@ pub(crate) fn prepare_to_close(inner: &Inner) -> Result<(), Error> {
     }
     inner.db.flush()?;
     for store in &stores {
-        let keys = store.shared.read().index.tree.len();
+        let keys = store.index_size_in_keys();
         if store.compactor.checkpoint_schedule.is_useful_at_close(keys) {
             checkpoint_index(store)?;
         }

@@ -1,7 +1,9 @@
 //! Compares all reads of the store with those of the reference store.
 
+use std::ops::ControlFlow;
+
 use bytes::Bytes;
-use mainstay_mvcc::{Error, ListFormat, PinnedRead, RangeResult, work::Uncounted};
+use mainstay_mvcc::{Error, KeySet, ListFormat, PinnedRead, RangeResult, work::Uncounted};
 use mainstay_proto::{
     etcdserverpb::{RangeRequest, RangeResponse},
     mvccpb::KeyValue,
@@ -25,6 +27,7 @@ impl Harness {
             check_range(reference, &request, store.range(&request));
             check_range(reference, &request, self.list(&request));
             self.check_pinned_read(&request);
+            self.check_changes(&request, &requests[0].0);
         }
         let alive = reference.at(reference.revision);
         assert_eq!(store.stats().keys, alive.len() as i64);
@@ -59,7 +62,7 @@ impl Harness {
     fn list(&self, request: &RangeRequest) -> Result<RangeResult, Error> {
         let format = ListFormat {
             field: 2,
-            index_bytes_max: 40,
+            index_bytes_max: if request.limit % 2 == 0 { 40 } else { 4000 },
         };
         let mut list = self.store().list(request, format, &Uncounted)?;
         let mut encoded = Vec::new();
@@ -102,6 +105,40 @@ impl Harness {
         assert_eq!(seen, expected);
         let count = pinned.count(&request.key, &request.range_end).unwrap();
         assert_eq!(count, expected.len() as i64);
+    }
+
+    /// The changes of the keys of both requests, from the revision of the first one on.
+    fn check_changes(&self, request: &RangeRequest, other: &RangeRequest) {
+        let (store, reference) = (self.store(), &self.reference);
+        let ranges = [request, other].map(|it| (it.key.clone(), it.range_end.clone()));
+        let keys = KeySet::new(ranges.clone(), !request.keys_only);
+        let mut from = request.revision.max(1);
+        let lists = [
+            store.few_changes(&keys, (from, i64::MAX), 30),
+            store.first_changes(&keys, (from, i64::MAX), 3 + request.limit as usize),
+        ];
+        for list in lists.iter().flatten() {
+            assert!(from >= reference.compact);
+            let mut seen = Vec::new();
+            let visited = store.visit_changes(list, from, |change| {
+                seen.push((change.revision, change.sub, change.kv));
+                ControlFlow::Continue(())
+            });
+            visited.unwrap();
+            let all = reference.history(from, *list.covers().end()).into_iter();
+            let wanted = all.filter(|change| {
+                let has_key = |(key, end): &(Bytes, Bytes)| is_in_range(&change.kv.key, key, end);
+                ranges.iter().any(has_key) && (change.delete || !request.keys_only)
+            });
+            assert_eq!(
+                seen,
+                Vec::from_iter(wanted.map(|it| (it.revision, it.sub, it.kv)))
+            );
+            from += 1;
+        }
+        let is_readable = (reference.compact..=reference.revision).contains(&from);
+        let all = store.few_changes(&keys, (from, i64::MAX), usize::MAX);
+        assert!(all.is_some() || !is_readable || !store.knows_changes(from));
     }
 
     fn check_history(&self) {

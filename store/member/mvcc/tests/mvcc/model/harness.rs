@@ -135,6 +135,7 @@ impl Harness {
                 });
             }
             Step::WaitCompacted => self.store().wait_compacted(self.reference.compact).unwrap(),
+            Step::Forget => self.store().limit_versions(0),
             Step::CheckpointIndex => self.store().checkpoint_index().unwrap(),
             Step::Flush => {
                 self.store().flush().unwrap();
@@ -148,6 +149,16 @@ impl Harness {
             }
             Step::Crash => self.crash(),
         }
+    }
+
+    /// Checks that no record outlives its compaction.
+    pub fn check_removal(mut self) {
+        self.run_step(&Step::Compact(100), &[]);
+        self.store().wait_compacted(self.reference.compact).unwrap();
+        self.store().checkpoint_index().unwrap();
+        self.store_and_writer = None;
+        let expected = self.reference.history(i64::MIN, i64::MAX).len();
+        assert_eq!(crate::restart::count_records(&self.path()), expected);
     }
 
     fn path(&self) -> std::path::PathBuf {

@@ -32,6 +32,8 @@ pub enum Step {
     /// Compacts to a revision between the compact revision (0 percent) and the latest one (100 percent).
     Compact(u8),
     WaitCompacted,
+    /// The index forgets its older versions, at some time during the next steps.
+    Forget,
     CheckpointIndex,
     Flush,
     Reopen,
@@ -54,6 +56,7 @@ pub fn step(key_count: u8) -> impl Strategy<Value = Step> {
         2 => (0..key_count, 0..key_count).prop_map(|(from, to)| Step::LongDelete { from, to }),
         4 => (0..=100u8).prop_map(Step::Compact),
         1 => Just(Step::WaitCompacted),
+        1 => Just(Step::Forget),
         3 => Just(Step::CheckpointIndex),
         2 => Just(Step::Flush),
         3 => Just(Step::Reopen),
