@@ -11,9 +11,11 @@ use mainstay_proto::etcdserverpb::{
     AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest, AuthUserGrantRoleRequest,
     AuthUserRevokeRoleRequest,
 };
+use parking_lot::RwLock;
 use tokio::sync::watch;
 
-use crate::{Error, Now, Registry, TokenHash, Tokens};
+use crate::losses::Losses;
+use crate::{Error, Needs, Now, Registry, TokenHash, Tokens};
 
 /// Options for tokens.
 #[derive(Clone)]
@@ -30,16 +32,36 @@ pub struct Options {
 pub struct Auth(Arc<Shared>);
 
 struct Shared {
-    registry: watch::Sender<Arc<Registry>>,
+    registry: RwLock<Arc<Registry>>,
+    changes: watch::Sender<()>,
+    losses: Losses,
     tokens: Tokens,
     bytes: AtomicU64,
 }
 
+impl Shared {
+    fn publish(&self, registry: Arc<Registry>, token_changes: Vec<TokenChange>) {
+        self.bytes.store(registry.bytes(), Relaxed);
+        // Change the tokens while the registry is locked. Otherwise a request could see the new registry
+        // together with a token from before a password change. That token would then count as verified at
+        // the new auth revision, and the password change would not end the watches that use it.
+        let mut published = self.registry.write();
+        change_tokens(&self.tokens, token_changes);
+        let old = std::mem::replace(&mut *published, registry.clone());
+        drop(published);
+        if old.is_enabled() || registry.is_enabled() {
+            self.changes.send_replace(());
+            self.losses.announce(&old, &registry);
+        }
+    }
+}
+
 impl Auth {
     pub fn new(options: Options) -> Auth {
-        let (registry, _) = watch::channel(Arc::new(Registry::default()));
         Auth(Arc::new(Shared {
-            registry,
+            registry: RwLock::default(),
+            changes: watch::Sender::default(),
+            losses: Losses::default(),
             tokens: Tokens::new(options.now, options.token_ttl),
             bytes: AtomicU64::new(0),
         }))
@@ -55,19 +77,23 @@ impl Auth {
         {
             self.0.tokens.clear();
         }
-        self.0.bytes.store(registry.bytes(), Relaxed);
-        self.0.registry.send_replace(Arc::new(registry));
+        self.0.publish(Arc::new(registry), Vec::new());
         Ok(())
     }
 
     /// The current users and roles.
     pub fn registry(&self) -> Arc<Registry> {
-        self.0.registry.borrow().clone()
+        self.0.registry.read().clone()
     }
 
-    /// Notifies about every change of users and roles.
-    pub fn changes(&self) -> watch::Receiver<Arc<Registry>> {
-        self.0.registry.subscribe()
+    /// Notifies about every change of users and roles, unless authentication is off before and after it.
+    pub fn changes(&self) -> watch::Receiver<()> {
+        self.0.changes.subscribe()
+    }
+
+    /// Notifies only about the changes that can end a call of this user. Each comes after its notification in [`Auth::changes`].
+    pub fn losses(&self, user: &str, needs: Needs) -> watch::Receiver<()> {
+        self.0.losses.subscribe(user, needs)
     }
 
     /// Removes all tokens. A member calls this after its start, because replayed entries may
@@ -234,16 +260,7 @@ impl AuthUpdate<'_> {
         if !self.registry_changed {
             return change_tokens(&shared.tokens, self.token_changes);
         }
-        // Change the tokens while the registry is locked. Otherwise a request could see the new registry
-        // together with a token from before a password change. That token would then count as verified at
-        // the new auth revision, and the password change would not end the watches that use it.
-        let mut registry = self.registry;
-        shared.bytes.store(registry.bytes(), Relaxed);
-        shared.registry.send_modify(|published| {
-            change_tokens(&shared.tokens, self.token_changes);
-            // The old registry is dropped outside the lock.
-            std::mem::swap(published, &mut registry);
-        });
+        shared.publish(self.registry, self.token_changes);
     }
 
     fn change<T>(
@@ -289,6 +306,7 @@ mod tests {
 
         let mut update = auth.begin_update();
         update.registry_changed = true;
+        Arc::make_mut(&mut update.registry).state.enabled = true;
         let removed = TokenChange::RemovedOfUser("alice".to_owned());
         update.token_changes.push(removed);
         update.after_commit();

@@ -81,6 +81,15 @@ impl FromIterator<Interval> for KeySet {
 }
 
 impl KeySet {
+    /// Whether the set contains every key of `other`.
+    pub(crate) fn includes(&self, other: &KeySet) -> bool {
+        other.0.iter().all(|wanted| {
+            let after = self.0.partition_point(|own| own.begin <= wanted.begin);
+            let own = after.checked_sub(1).and_then(|at| self.0.get(at));
+            own.is_some_and(|own| compare_ends(own.end.as_deref(), wanted.end.as_deref()).is_ge())
+        })
+    }
+
     /// Whether the set contains every key of a requested range. A range whose end is not after its
     /// key is empty. As in etcd, an empty range needs permission too: one interval of the set must
     /// contain `key` and begin before `range_end`.

@@ -16,6 +16,7 @@ mod caller;
 mod change;
 mod error;
 mod interval;
+mod losses;
 mod registry;
 pub mod row;
 mod tokens;
@@ -24,6 +25,7 @@ pub use auth::{Auth, AuthUpdate, Options};
 pub use caller::Caller;
 pub use error::Error;
 pub use interval::{Interval, KeySet};
+pub use losses::Needs;
 pub use registry::{Access, Registry, User};
 pub use tokens::{Now, TOKENS_MAX, TokenHash, Tokens};
 

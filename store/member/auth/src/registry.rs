@@ -38,9 +38,9 @@ pub struct User {
     pub(crate) record: authpb::User,
     /// The auth revision at which the password was set.
     pub(crate) password_revision: u64,
-    is_root: bool,
-    read: KeySet,
-    write: KeySet,
+    pub(crate) is_root: bool,
+    pub(crate) read: KeySet,
+    pub(crate) write: KeySet,
     /// An upper bound for the memory of the key sets, and for the work to build them.
     key_set_bytes: u64,
 }

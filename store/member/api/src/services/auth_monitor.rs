@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use mainstay_apply::PermissionCheck;
-use mainstay_auth::{Caller, Error as AuthError, Registry, User};
+use mainstay_auth::{Caller, Error as AuthError, Needs, Registry, User};
 use mainstay_wire::grpc::MessageStream;
 use tokio::sync::watch;
 use tonic::Status;
@@ -22,7 +22,10 @@ use crate::metadata::RequestMetadata;
 pub struct AuthMonitor {
     context: Arc<Context>,
     metadata: RequestMetadata,
-    changes: watch::Receiver<Arc<Registry>>,
+    needs: Needs,
+    changes: watch::Receiver<()>,
+    /// If this is set, `changes` has only the losses of this user.
+    followed_user: Option<String>,
     /// The user of the call, once it is known.
     initial_caller: Option<Caller>,
     /// That user's record at the start.
@@ -33,11 +36,21 @@ impl AuthMonitor {
     /// Call this before the first permission check, so that no change is missed.
     pub fn new(context: Arc<Context>, metadata: RequestMetadata) -> AuthMonitor {
         AuthMonitor {
+            needs: Needs::Everything,
             changes: context.logins.auth().changes(),
+            followed_user: None,
             context,
             metadata,
             initial_caller: None,
             initial_user: None,
+        }
+    }
+
+    /// For a call that only reads keys.
+    pub fn of_reader(context: Arc<Context>, metadata: RequestMetadata) -> AuthMonitor {
+        AuthMonitor {
+            needs: Needs::Reading,
+            ..AuthMonitor::new(context, metadata)
         }
     }
 
@@ -51,22 +64,42 @@ impl AuthMonitor {
         if registry.is_enabled() {
             self.initial_caller = Some(caller.clone());
             self.initial_user = caller.name().and_then(|name| registry.user(name)).cloned();
+            self.follow(caller.name());
         }
         Ok((caller, registry))
     }
 
+    fn follow(&mut self, user: Option<&str>) {
+        if user == self.followed_user.as_deref() {
+            return;
+        }
+        let auth = self.context.logins.auth();
+        let mut changes = user.map_or_else(|| auth.changes(), |user| auth.losses(user, self.needs));
+        // In this order, no change falls between the two receivers.
+        if self.changes.has_changed().unwrap_or(false) {
+            changes.mark_changed();
+        }
+        (self.changes, self.followed_user) = (changes, user.map(str::to_owned));
+    }
+
+    /// The current users and roles. [`AuthMonitor::changed`] then waits for a later change.
+    pub fn registry(&mut self) -> Arc<Registry> {
+        self.changes.mark_unchanged();
+        self.context.logins.registry()
+    }
+
     /// A receiver for the changes that [`AuthMonitor::changed`] has not returned yet.
-    pub fn unseen_changes(&self) -> watch::Receiver<Arc<Registry>> {
+    pub fn unseen_changes(&self) -> watch::Receiver<()> {
         self.changes.clone()
     }
 
-    /// Waits until users or roles change, and returns them.
+    /// Waits for a change of users or roles that may end the call, and returns them.
     pub async fn changed(&mut self) -> Arc<Registry> {
         if self.changes.changed().await.is_err() {
             // The sender is dropped only when the member stops, so no further change will come.
             std::future::pending::<()>().await;
         }
-        self.changes.borrow_and_update().clone()
+        self.registry()
     }
 
     /// Returns the user of the call, as if the credentials had been verified at the auth revision of
@@ -131,7 +164,7 @@ impl AuthMonitor {
         if !self.changes.has_changed().unwrap_or(false) {
             return Ok(());
         }
-        let registry = self.changes.borrow_and_update().clone();
+        let registry = self.registry();
         self.check(&registry, require).await
     }
 

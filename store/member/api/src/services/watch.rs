@@ -99,7 +99,7 @@ async fn pass_requests<B: IncomingBody>(
                 }
                 Err(status) => return final_status(status),
             },
-            registry = rights.changed() => rights.recheck(&control, registry).await,
+            () = rights.changed() => rights.recheck(&control).await,
         };
         if result.is_err() {
             return Error::Stopped.into();

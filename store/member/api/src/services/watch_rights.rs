@@ -1,7 +1,7 @@
 //! Checks the permissions of a watch stream: when a watch starts, and again when users or roles
 //! change (see `auth_monitor.rs`). A refused watch ends, but its stream continues.
 //!
-//! After a change of users or roles, the stream sends no events until its watches are checked again.
+//! After a change that takes a right from its user, the stream sends no events until its watches are checked again.
 //! The applier publishes the change before any later write, so a user gets no event that was written
 //! after the user lost the permission, unless the user has got it back.
 
@@ -40,13 +40,13 @@ impl<'a> WatchRights<'a> {
         WatchRights {
             context,
             metadata,
-            auth_monitor: AuthMonitor::new(context.clone(), metadata.clone()),
+            auth_monitor: AuthMonitor::of_reader(context.clone(), metadata.clone()),
         }
     }
 
-    /// Waits until users or roles change, and returns them.
-    pub async fn changed(&mut self) -> Arc<Registry> {
-        self.auth_monitor.changed().await
+    /// Waits for a change of users or roles that may end a watch.
+    pub async fn changed(&mut self) {
+        self.auth_monitor.changed().await;
     }
 
     /// Checks the permission and passes the request to the hub. Ignores empty requests, and
@@ -56,6 +56,7 @@ impl<'a> WatchRights<'a> {
         control: &StreamControl,
         request: WatchRequest,
     ) -> Result<(), StreamEnded> {
+        let changes_before = self.auth_monitor.unseen_changes();
         match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => match self.check_create(&create).await {
                 Ok(()) => match self
@@ -83,6 +84,11 @@ impl<'a> WatchRights<'a> {
             Some(RequestUnion::CancelRequest(cancel)) => control.cancel(cancel.watch_id).await,
             Some(RequestUnion::ProgressRequest(_)) => control.progress().await,
             None => Ok(()),
+        }?;
+        // From its first watch on, the stream pauses only for its own user.
+        match changes_before.same_channel(&self.auth_monitor.unseen_changes()) {
+            true => Ok(()),
+            false => self.pause_at_next_change(control).await,
         }
     }
 
@@ -101,7 +107,7 @@ impl<'a> WatchRights<'a> {
         Ok(registry.check_access(&caller, Access::Read, key, &create.range_end)?)
     }
 
-    /// Makes the stream pause when users or roles change, until [`WatchRights::recheck`] has run.
+    /// Makes the stream pause at the next change that may end a watch, until [`WatchRights::recheck`] has run.
     /// Call this before the first request.
     pub async fn pause_at_next_change(&self, control: &StreamControl) -> Result<(), StreamEnded> {
         let changes = self.auth_monitor.unseen_changes();
@@ -110,11 +116,9 @@ impl<'a> WatchRights<'a> {
     }
 
     /// Ends the watches that the user is no longer allowed to have, and lets the others continue.
-    pub async fn recheck(
-        &mut self,
-        control: &StreamControl,
-        mut registry: Arc<Registry>,
-    ) -> Result<(), StreamEnded> {
+    pub async fn recheck(&mut self, control: &StreamControl) -> Result<(), StreamEnded> {
+        let mut grants = self.context.logins.auth().changes();
+        let mut registry = self.auth_monitor.registry();
         let deadline = Instant::now() + REGRANT_TIME;
         while registry.is_enabled() {
             let caller = self.auth_monitor.current_caller(&registry).await;
@@ -125,9 +129,9 @@ impl<'a> WatchRights<'a> {
                     break;
                 }
                 if Instant::now() < deadline
-                    && let Ok(changed) = timeout_at(deadline, self.changed()).await
+                    && let Ok(Ok(())) = timeout_at(deadline, grants.changed()).await
                 {
-                    registry = changed;
+                    registry = self.auth_monitor.registry();
                     continue;
                 }
             }
