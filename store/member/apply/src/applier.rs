@@ -6,7 +6,7 @@ use bytes::Bytes;
 use mainstay_ids::{MemberId, StoreId};
 use mainstay_mvcc::{Change, DEFAULT_STORE, Store, Writer, work};
 use mainstay_proto::entry::command::Body;
-use mainstay_threads::{assert_not_consensus_thread, wake_together};
+use mainstay_threads::{assert_not_consensus_thread, wake_first, wake_together};
 
 use crate::{
     AppliedPosition, AppliedState, CommittedEntry, Error, LogPosition, Reply, StoreRefusal,
@@ -348,6 +348,7 @@ impl Applier {
     /// Makes a commit visible to watchers, readers and waiters, in this order. Watchers come first: a
     /// client that saw its write succeed and then opens a watch on this member must not get the event
     /// of that write. Waiters come last: a client that gets a reply must be able to read all effects.
+    /// But the tasks of the waiters run first, so that a reply does not wait until the events are sent.
     pub(crate) fn publish(
         &mut self,
         store: StoreId,
@@ -367,7 +368,7 @@ impl Applier {
                 self.members.publish_to(&self.applied_state);
             }
             self.publish_position();
-            self.waiters.reply_all(replies);
+            wake_first(|| self.waiters.reply_all(replies));
             self.waiters.set_answered_term(self.applied.term());
         });
     }

@@ -34,8 +34,8 @@ pub use priority::use_normal_priority;
 pub use queue::Queue;
 pub use role::assert_not_consensus_thread;
 pub use task_thread::{BLOCKING_THREADS_MAX, TaskThread};
-pub use tick::{next_tick, tick, ticks};
-pub use wake::{client_task, wake_together};
+pub use tick::{base_tick, next_tick, tick, ticks};
+pub use wake::{client_task, wake_first, wake_together};
 pub use work::Work;
 
 /// The names of threads, as `top -H` and `/proc` show them.

@@ -55,6 +55,18 @@ pub fn wake_together<T>(notify: impl FnOnce() -> T) -> T {
     notify()
 }
 
+/// Runs `notify` inside [`wake_together`]. The client tasks that it wakes run before those that were woken earlier.
+pub fn wake_first(notify: impl FnOnce()) {
+    let earlier: Vec<usize> =
+        BATCHES.with(|batches| batches.borrow().iter().flatten().map(Vec::len).collect());
+    notify();
+    BATCHES.with(|batches| {
+        for (batch, earlier) in batches.borrow_mut().iter_mut().flatten().zip(earlier) {
+            batch.rotate_left(earlier);
+        }
+    });
+}
+
 /// Sends the collected batches when it is dropped. So they are sent even if `notify` panics.
 struct SendBatches {
     /// The batches of an enclosing call of [`wake_together`].

@@ -10,7 +10,7 @@ use std::thread;
 use std::time::Duration;
 
 use mainstay_threads::{
-    ClientThreads, Pool, Queue, TaskThread, client_task, run_in_own_task, wake_together,
+    ClientThreads, Pool, Queue, TaskThread, client_task, run_in_own_task, wake_first, wake_together,
 };
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, oneshot, watch};
@@ -118,6 +118,32 @@ async fn other_tasks_run_between_thousands_of_woken_ones() {
         longest_run <= 1_000,
         "{longest_run} streams ran before another task got its turn"
     );
+}
+
+#[tokio::test]
+async fn a_reply_runs_before_the_events_that_were_published_earlier() {
+    let (served, served_before_reply) = run_on(&client_threads(1), async {
+        let (event, receiver) = watch::channel(());
+        let (reply, until_reply) = oneshot::channel();
+        let served = Arc::new(AtomicUsize::new(0));
+        let of_writer = served.clone();
+        let writer = tokio::spawn(async move {
+            client_task(pin!(until_reply)).await.unwrap();
+            of_writer.load(Relaxed)
+        });
+        start_requests(10, receiver, served.clone()).await;
+        let publish = move || {
+            event.send(()).unwrap();
+            wake_first(|| reply.send(()).unwrap());
+        };
+        thread::spawn(|| wake_together(publish)).join().unwrap();
+        (served, writer.await.unwrap())
+    })
+    .await;
+    assert_eq!(served_before_reply, 0);
+    while served.load(Relaxed) < 10 {
+        yield_now().await;
+    }
 }
 
 #[tokio::test]
