@@ -35,7 +35,9 @@ type PendingAppends = Arc<Mutex<VecDeque<PendingAppend>>>;
 
 pub async fn serve_appends(handler: &Arc<Handler>, connection: Connection) {
     let mut signs = Signs::new(connection.activity());
-    let Connection { reader, mut writer } = connection;
+    let Connection {
+        reader, mut writer, ..
+    } = connection;
     let (requests, receiver) = mpsc::channel(APPENDS_MAX);
     let (receiver, pending) = (
         Arc::new(AsyncMutex::new(receiver)),

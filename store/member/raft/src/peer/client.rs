@@ -281,7 +281,7 @@ fn open(connection: Connection, traffic: SharedTraffic, removal: Removal) -> Lin
         activity: connection.activity(),
         close: CancellationToken::new(),
     };
-    let Connection { reader, writer } = connection;
+    let Connection { reader, writer, .. } = connection;
     let read = read_responses(reader, pending.clone(), traffic.clone(), removal);
     let write = write_requests(writer, queue, traffic);
     // One task owns both halves, so if either fails, the connection closes and all waiting requests

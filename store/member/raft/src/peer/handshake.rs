@@ -86,11 +86,12 @@ pub(super) async fn exchange_preambles(
         .check(&response, offer.cluster, peer)?;
     if response.version > PROTOCOL {
         let reason = format!(
-            "{peer} needs peer protocol {}, but this member knows only {PROTOCOL}; upgrade this member",
+            "{peer} needs peer protocol {}, but the newest that this member knows is {PROTOCOL}; upgrade this member",
             response.version
         );
         return Err(io::Error::new(io::ErrorKind::Unsupported, reason));
     }
+    connection.protocol = response.version;
     Ok((connection, response))
 }
 
@@ -253,9 +254,10 @@ fn parse_url(url: &str) -> io::Result<PeerAddress> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::peer::protocol::OLDEST_PROTOCOL;
 
     #[tokio::test]
-    async fn a_connection_is_used_only_if_the_response_has_our_version() {
+    async fn a_connection_is_used_only_if_the_response_has_a_known_version() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let offer = Preamble {
@@ -266,8 +268,9 @@ mod tests {
             to: MemberId(3),
         };
         for (version, expected) in [
-            (PROTOCOL, "connected"),
-            (PROTOCOL - 1, "a release that is too old"),
+            (PROTOCOL, "connected with 6"),
+            (OLDEST_PROTOCOL, "connected with 5"),
+            (OLDEST_PROTOCOL - 1, "a release that is too old"),
             (PROTOCOL + 1, "upgrade this member"),
         ] {
             let respond = async {
@@ -278,11 +281,14 @@ mod tests {
             };
             let dialler = Dialler::new(Resolver::system().unwrap(), None, Duration::from_secs(1));
             let (result, ()) = tokio::join!(negotiate(&dialler, &url, offer), respond);
-            let found = result.map_or_else(|error| error.to_string(), |_| "connected".to_owned());
+            let found = result.map_or_else(
+                |error| error.to_string(),
+                |(connection, _)| format!("connected with {}", connection.protocol),
+            );
             assert!(found.contains(expected), "{found}");
             assert_eq!(
                 dialler.older_members.running().is_some(),
-                version < PROTOCOL
+                version < OLDEST_PROTOCOL
             );
         }
     }

@@ -177,6 +177,7 @@ where
     let writing = write(connection.writer, input, sent.clone(), follower.clone());
     let responses = Responses {
         reader: connection.reader,
+        protocol: connection.protocol,
         writing: AbortOnDropHandle::new(tokio::spawn(writing)),
         writer: None,
         sent,
@@ -231,6 +232,7 @@ where
 
 struct Responses {
     reader: Reader,
+    protocol: u8,
     writing: AbortOnDropHandle<Option<BoxedWriter>>,
     /// Set once openraft has ended the stream and all appends were sent.
     writer: Option<BoxedWriter>,
@@ -281,10 +283,12 @@ impl Responses {
         if let Some(writer) = self.writer
             && self.sent.lock().is_empty()
         {
-            let reader = self.reader;
-            self.follower
-                .client
-                .keep_idle(Connection { reader, writer });
+            let (reader, protocol) = (self.reader, self.protocol);
+            self.follower.client.keep_idle(Connection {
+                reader,
+                writer,
+                protocol,
+            });
         }
     }
 
