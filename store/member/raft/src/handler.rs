@@ -102,7 +102,26 @@ impl Handler {
         *self.raft_enabled.borrow()
     }
 
-    pub async fn handle(
+    /// `None` if the request needs no response.
+    pub async fn respond(
+        &self,
+        kind: MessageKind,
+        payload: bytes::Bytes,
+        channel: &Arc<Channel>,
+    ) -> Option<EncodedResponse> {
+        if kind == MessageKind::LoneForward && self.is_raft_enabled() {
+            return self.lone_forward(payload).await.transpose();
+        }
+        Some(self.handle(kind, payload, channel).await)
+    }
+
+    async fn lone_forward(&self, payload: bytes::Bytes) -> Result<Option<Vec<u8>>, HandleError> {
+        let message = peer::ForwardRequest::decode(payload)?;
+        let accepted = self.proposer.accept_lone_forward(message).await.is_some();
+        Ok((!accepted).then(|| peer::ForwardResponse { accepted }.encode_to_vec()))
+    }
+
+    async fn handle(
         &self,
         kind: MessageKind,
         payload: bytes::Bytes,
@@ -343,6 +362,7 @@ pub fn error_response(kind: MessageKind, error: &HandleError) -> Option<Vec<u8>>
         }
         MessageKind::ReadIndex
         | MessageKind::Forward
+        | MessageKind::LoneForward
         | MessageKind::LeaseRenew
         | MessageKind::LeaseTtl
         | MessageKind::LeaseList

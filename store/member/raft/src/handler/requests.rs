@@ -57,9 +57,10 @@ pub async fn serve_requests(handler: &Arc<Handler>, from: MemberId, connection: 
             let responses = responses.clone();
             let channel = channel.clone();
             tokio::spawn(async move {
-                let response = match handler.handle(kind, payload, &channel).await {
-                    Ok(response) => Some(response),
-                    Err(error) => {
+                let response = match handler.respond(kind, payload, &channel).await {
+                    None => return,
+                    Some(Ok(response)) => Some(response),
+                    Some(Err(error)) => {
                         tracing::debug!(?kind, %error, "a request of a peer failed");
                         error_response(kind, &error)
                     }

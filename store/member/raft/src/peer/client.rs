@@ -24,6 +24,7 @@ use super::dial::{Target, dial};
 use super::frame::{
     ConnectionKind, MessageKind, PART_BYTES, REMOVAL_NOTICE, put_frame, read_frame, send,
 };
+use super::protocol::FEWER_MESSAGES;
 use super::{PeerError, SharedTraffic};
 use crate::process::removal::Removal;
 
@@ -68,6 +69,18 @@ struct Link {
     next_id: Arc<AtomicU64>,
     activity: Activity,
     close: CancellationToken,
+    protocol: u8,
+}
+
+impl Link {
+    /// Reserves the id of a request.
+    fn expect_response(&self) -> (RemoveOnDrop, oneshot::Receiver<Bytes>) {
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+        let (sender, response) = oneshot::channel();
+        self.pending.lock().insert(id, sender);
+        let pending = self.pending.clone();
+        (RemoveOnDrop { pending, id }, response)
+    }
 }
 
 impl PeerClient {
@@ -189,6 +202,27 @@ impl PeerClient {
         }
     }
 
+    /// Sends a [`MessageKind::LoneForward`] at once, and returns the wait for its refusal. That wait has no time limit.
+    /// `None` if nothing was sent: no open connection can take the frame now, or `make_request` has returned `None`.
+    /// Call this on the consensus thread.
+    pub fn send_lone_forward(
+        &self,
+        make_request: &mut dyn FnMut() -> Option<peer::ForwardRequest>,
+    ) -> Option<impl Future<Output = Result<peer::ForwardResponse, PeerError>> + use<>> {
+        let link = self.link_with(FEWER_MESSAGES)?;
+        let permit = link.frames.try_reserve().ok()?;
+        let (message, mut frame) = (make_request()?, BytesMut::new());
+        let (request, response) = link.expect_response();
+        put_frame(&mut frame, MessageKind::LoneForward, request.id, &message);
+        permit.send(frame);
+        let member = self.0.target.to;
+        Some(async move {
+            let _request = request;
+            let bytes = response.await.map_err(|_| PeerError::Lost { member })?;
+            prost::Message::decode(bytes).map_err(|source| PeerError::Decode { member, source })
+        })
+    }
+
     async fn exchange(
         &self,
         make_frame: impl FnOnce(u64) -> Option<BytesMut>,
@@ -197,16 +231,9 @@ impl PeerClient {
             member: self.0.target.to,
         };
         let link = self.link().await?;
-        let id = link.next_id.fetch_add(1, Ordering::Relaxed);
-        let (sender, response) = oneshot::channel();
-        link.pending.lock().insert(id, sender);
-        // Removes the request from `pending` if the caller stops waiting.
-        let _remove = RemoveOnDrop {
-            pending: &link.pending,
-            id,
-        };
+        let (request, response) = link.expect_response();
         let permit = link.frames.reserve().await.map_err(|_| lost())?;
-        permit.send(make_frame(id).ok_or_else(lost)?);
+        permit.send(make_frame(request.id).ok_or_else(lost)?);
         response.await.map_err(|_| lost())
     }
 
@@ -221,6 +248,11 @@ impl PeerClient {
     fn current_link(&self) -> Option<Link> {
         let link = self.0.link.lock().clone();
         link.filter(|link| !link.frames.is_closed())
+    }
+
+    /// The open connection, if it has at least this version of the protocol.
+    fn link_with(&self, protocol: u8) -> Option<Link> {
+        self.current_link().filter(|link| link.protocol >= protocol)
     }
 
     async fn link(&self) -> Result<Link, PeerError> {
@@ -260,12 +292,13 @@ impl PeerClient {
     }
 }
 
-struct RemoveOnDrop<'a> {
-    pending: &'a Pending,
+/// Removes a request from `pending` if its caller stops waiting.
+struct RemoveOnDrop {
+    pending: Pending,
     id: u64,
 }
 
-impl Drop for RemoveOnDrop<'_> {
+impl Drop for RemoveOnDrop {
     fn drop(&mut self) {
         self.pending.lock().remove(&self.id);
     }
@@ -280,6 +313,7 @@ fn open(connection: Connection, traffic: SharedTraffic, removal: Removal) -> Lin
         next_id: Arc::default(),
         activity: connection.activity(),
         close: CancellationToken::new(),
+        protocol: connection.protocol,
     };
     let Connection { reader, writer, .. } = connection;
     let read = read_responses(reader, pending.clone(), traffic.clone(), removal);

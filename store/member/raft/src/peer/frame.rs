@@ -107,12 +107,14 @@ pub enum MessageKind {
     Change = 15,
     Members = 16,
     Hash = 17,
+    /// Like `Forward`, but it gets a response only if it is refused.
+    LoneForward = 18,
 }
 
 impl MessageKind {
     pub fn from_byte(byte: u8) -> Option<MessageKind> {
         use MessageKind::*;
-        const ALL: [MessageKind; 17] = [
+        const ALL: [MessageKind; 18] = [
             Append,
             Vote,
             PreVote,
@@ -130,6 +132,7 @@ impl MessageKind {
             Change,
             Members,
             Hash,
+            LoneForward,
         ];
         ALL.into_iter().find(|kind| *kind as u8 == byte)
     }

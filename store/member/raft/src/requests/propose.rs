@@ -9,6 +9,7 @@
 
 mod leading;
 pub mod leaving;
+mod lone_forward;
 mod proposal_state;
 mod room;
 mod sending;
@@ -206,7 +207,10 @@ impl Proposer {
             tokio::select! {
                 biased;
                 reply = &mut reply => return match reply {
-                    Ok(reply) => Ok(Some(reply)),
+                    Ok(reply) => {
+                        state.record_applied();
+                        Ok(Some(reply))
+                    }
                     // A snapshot has replaced the store, and may contain the entry.
                     Err(_) if state.withdraw() != Stage::Queued => Err(Doubt::Timeout.into()),
                     Err(_) => Ok(None),

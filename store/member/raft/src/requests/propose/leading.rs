@@ -66,6 +66,40 @@ impl Proposer {
     /// Appends the commands of a follower's frame. Returns `None` if this
     /// member does not lead, or raft refused the commands. The follower then sends them again.
     pub async fn accept_forward(&self, request: ForwardRequest) -> Option<()> {
+        let (mut results, permit) = self.write_forwarded(request).await?;
+        // openraft may refuse the commands although `leading_term` says that this member leads, for
+        // example before it has counted the first responses to a new leader. openraft refuses either
+        // the whole batch or nothing. It decides before it answers the next call. So after the empty call
+        // below, the first result shows whether openraft has refused the batch.
+        let empty_call = read_state(&self.raft, |_| ()).await;
+        let first_result = results.next().now_or_never().flatten();
+        if empty_call.is_some() && first_result.as_ref().is_some_and(is_refusal) {
+            return None;
+        }
+        tokio::spawn(async move {
+            results.for_each(|_| async {}).await;
+            drop(permit);
+        });
+        Some(())
+    }
+
+    /// Like [`Proposer::accept_forward`], but returns only when raft has finished with accepted commands.
+    pub async fn accept_lone_forward(&self, request: ForwardRequest) -> Option<()> {
+        let (results, _permit) = self.write_forwarded(request).await?;
+        let mut results = results.fuse();
+        // Raft refuses the whole batch or nothing.
+        if results.next().await.as_ref().is_some_and(is_refusal) {
+            return None;
+        }
+        results.for_each(|_| async {}).await;
+        Some(())
+    }
+
+    /// `None` if raft has not got the commands.
+    async fn write_forwarded(
+        &self,
+        request: ForwardRequest,
+    ) -> Option<(WriteResults, BudgetPermit)> {
         let term = self
             .leadership
             .leading_term()
@@ -79,26 +113,7 @@ impl Proposer {
         let permit = permit.ok()??;
         // The leadership may have changed in the meantime.
         let term = self.leadership.leading_term().filter(|now| *now == term)?;
-        let mut results = self.write(term, commands).await.ok()?;
-        // openraft may refuse the commands although `leading_term` says that this member leads, for
-        // example before it has counted the first responses to a new leader. openraft refuses either
-        // the whole batch or nothing. It decides before it answers the next call. So after the empty call
-        // below, the first result shows whether openraft has refused the batch.
-        let empty_call = read_state(&self.raft, |_| ()).await;
-        let first_result = results.next().now_or_never();
-        if empty_call.is_some()
-            && matches!(
-                first_result,
-                Some(Some(Ok(Err(ClientWriteError::ForwardToLeader(_)))))
-            )
-        {
-            return None;
-        }
-        tokio::spawn(async move {
-            results.for_each(|_| async {}).await;
-            drop(permit);
-        });
-        Some(())
+        Some((self.write(term, commands).await.ok()?, permit))
     }
 
     /// Raft refuses the commands in any other term.
@@ -118,6 +133,10 @@ impl Proposer {
         self.admission.wait_for_room().await;
         self.budget.acquire(sizes).await
     }
+}
+
+fn is_refusal(result: &Result<WriteResult<TypeConfig>, Fatal<TypeConfig>>) -> bool {
+    matches!(result, Ok(Err(ClientWriteError::ForwardToLeader(_))))
 }
 
 fn sizes(commands: &[Command]) -> impl Iterator<Item = usize> {

@@ -35,6 +35,7 @@ struct State {
     stage: Stage,
     /// `None` once it is withdrawn. No queue has a copy, so nobody can send it then, and its memory is free.
     command: Option<Bytes>,
+    is_applied: bool,
 }
 
 impl ProposalState {
@@ -42,6 +43,7 @@ impl ProposalState {
         ProposalState(Arc::new(Mutex::new(State {
             stage: Stage::Queued,
             command: Some(command),
+            is_applied: false,
         })))
     }
 
@@ -61,6 +63,15 @@ impl ProposalState {
     /// For a command that was [sent](Self::send).
     pub fn advance(&self, next: Stage) {
         self.0.lock().stage = next;
+    }
+
+    /// Call this when the waiter has its reply.
+    pub fn record_applied(&self) {
+        self.0.lock().is_applied = true;
+    }
+
+    pub fn is_applied(&self) -> bool {
+        self.0.lock().is_applied
     }
 
     /// Ends an attempt that cannot succeed any more. The check and the withdrawal are one step, so that

@@ -9,11 +9,14 @@ use bytes::Bytes;
 use futures::StreamExt;
 use mainstay_proto::peer;
 use openraft::errors::ClientWriteError;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
+use tokio_util::task::AbortOnDropHandle;
 
-use super::Proposer;
+use super::lone_forward::LoneForward;
 use super::proposal_state::{ProposalState, Stage};
+use super::{FORWARDS_MAX, Proposer};
 use crate::leadership::KnownLeader;
+use crate::peer::PeerError;
 use crate::peer::client::{LONG_WAIT, PeerClient};
 use crate::peer::frame::{BATCH_BYTES_MAX, MessageKind};
 use crate::process::planted::PlantedFault;
@@ -29,10 +32,11 @@ const LATE_RESPONSE_TIMEOUT: Duration = Duration::from_millis(100);
 impl Proposer {
     /// Sends requests from the queue to the leader, until the member stops.
     pub async fn run(self: Arc<Self>) {
+        let mut lone = None;
         loop {
             let batch = self.queue.receive(take_batch).await;
             if !batch.is_empty() {
-                self.send(batch).await;
+                self.send(batch, &mut lone).await;
             }
         }
     }
@@ -46,7 +50,8 @@ impl Proposer {
         });
     }
 
-    async fn send(self: &Arc<Self>, batch: Vec<ProposalState>) {
+    /// `lone` is the last lone forward.
+    async fn send(self: &Arc<Self>, mut batch: Vec<ProposalState>, lone: &mut Option<LoneForward>) {
         let leader = self.leadership.known_leader();
         if let (Some(term), Some(leader)) = (self.leadership.leading_term(), leader) {
             return self.append(term, leader, batch).await;
@@ -57,6 +62,13 @@ impl Proposer {
         let Some(peer) = self.members.peer(leader.id) else {
             return self.requeue_then_back_off(batch).await;
         };
+        let client = self.peers.client(leader.id, &peer);
+        let is_alone = self.forwards.available_permits() == FORWARDS_MAX
+            && !lone.as_ref().is_some_and(|last| last.may_wait_at(leader));
+        if is_alone && let Some(sent) = self.forward_alone(&client, leader, &mut batch) {
+            *lone = Some(sent);
+            return;
+        }
         // All permits may be held by frames to a crashed leader. Stop waiting when the leader
         // changes: the next leader may be this member.
         let permit = tokio::select! {
@@ -66,7 +78,6 @@ impl Proposer {
         let Some(permit) = permit else {
             return self.return_to_queue(batch);
         };
-        let client = self.peers.client(leader.id, &peer);
         let proposer = self.clone();
         tokio::spawn(async move {
             let mut forward = pin!(proposer.forward(client, leader, batch));
@@ -127,6 +138,28 @@ impl Proposer {
         });
     }
 
+    /// `None` if nothing was sent.
+    fn forward_alone(
+        self: &Arc<Self>,
+        client: &PeerClient,
+        leader: KnownLeader,
+        batch: &mut Vec<ProposalState>,
+    ) -> Option<LoneForward> {
+        let response = client.send_lone_forward(&mut || take_frame(batch, leader))?;
+        let (proposer, commands) = (self.clone(), batch.clone());
+        let refusal = async move {
+            let response = response.await;
+            // The next lone forward ends this task, but must not end the return of the commands to the queue.
+            tokio::spawn(async move { proposer.finish_forward(response, commands).await });
+        };
+        Some(LoneForward {
+            leader,
+            sent_at: Instant::now(),
+            commands: std::mem::take(batch),
+            refusal: AbortOnDropHandle::new(tokio::spawn(refusal)),
+        })
+    }
+
     async fn forward(
         &self,
         client: PeerClient,
@@ -138,14 +171,18 @@ impl Proposer {
             sleep(LATE_RESPONSE_TIMEOUT).await;
         };
         // The connection can take long, and the callers may leave meanwhile. So the frame is made last.
-        let make_frame = || {
-            let term = leader.term;
-            let commands = take_commands(&mut batch, Stage::Bound(term));
-            (!commands.is_empty()).then_some(peer::ForwardRequest { commands, term })
-        };
-        let response: Result<peer::ForwardResponse, _> = client
+        let make_frame = || take_frame(&mut batch, leader);
+        let response = client
             .call_with(MessageKind::Forward, make_frame, LONG_WAIT, leader_lost)
             .await;
+        self.finish_forward(response, batch).await;
+    }
+
+    async fn finish_forward(
+        &self,
+        response: Result<peer::ForwardResponse, PeerError>,
+        batch: Vec<ProposalState>,
+    ) {
         match response {
             Ok(response) if response.accepted => {}
             Ok(_) => self.requeue_after_delay(batch).await,
@@ -166,6 +203,13 @@ impl Proposer {
 
 fn advance_all(batch: &[ProposalState], stage: Stage) {
     batch.iter().for_each(|request| request.advance(stage));
+}
+
+/// `None` if all requests are withdrawn.
+fn take_frame(batch: &mut Vec<ProposalState>, leader: KnownLeader) -> Option<peer::ForwardRequest> {
+    let term = leader.term;
+    let commands = take_commands(batch, Stage::Bound(term));
+    (!commands.is_empty()).then_some(peer::ForwardRequest { commands, term })
 }
 
 /// Removes the withdrawn requests from the batch, and returns the commands of the others.

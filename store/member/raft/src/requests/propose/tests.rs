@@ -5,9 +5,10 @@ use std::time::Duration;
 use futures::FutureExt;
 use mainstay_auth::Caller;
 use mainstay_mvcc::DEFAULT_STORE;
+use mainstay_proto::peer::ForwardRequest;
 use tokio::time::Instant;
 
-use super::FORWARDS_MAX;
+use super::{FORWARDS_MAX, ProposalState};
 use crate::members::{Member, cluster, wait_until};
 use crate::{Refusal, WriteError};
 
@@ -95,4 +96,53 @@ fn a_write_that_was_answered_dropped_or_abandoned_is_not_sent_afterwards() {
     drop(blocked);
     follower.put("last", PUT_TIMEOUT).unwrap();
     assert_eq!(node.0.applied_state.store().revision(), 3);
+}
+
+#[test]
+fn a_lone_forward_gets_a_response_only_if_it_is_refused() {
+    let members = cluster(3);
+    let (leader, follower) = (&members[0], &members[1]);
+    follower.put("warm", PUT_TIMEOUT).unwrap();
+    let node = &follower.node.0;
+    let client = node.peers.existing(leader.node.member_id()).unwrap();
+    let put = node
+        .proposer
+        .encode(DEFAULT_STORE, 0, Caller::Member, Member::put_command("key"));
+    let put = put.unwrap();
+    let send = |term| {
+        let commands = vec![put.clone()];
+        let mut request = Some(ForwardRequest { commands, term });
+        client.send_lone_forward(&mut || request.take()).unwrap()
+    };
+    let accepted = send(leader.node.term());
+    wait_until("the put is applied", || {
+        node.applied_state.store().revision() == 3
+    });
+    let refusal = follower.runtime.block_on(send(leader.node.term() + 1));
+    assert!(!refusal.unwrap().accepted);
+    assert!(accepted.now_or_never().is_none());
+}
+
+/// A lone forward takes no permit. So all of them are left for the writes behind it.
+#[test]
+fn writes_do_not_wait_for_a_lone_forward_that_is_never_applied() {
+    let members = cluster(3);
+    let follower = &members[1];
+    follower.put("warm", PUT_TIMEOUT).unwrap();
+    let (node, deadline) = (&follower.node, Instant::now() + PUT_TIMEOUT);
+    // Nobody waits for this command, so the follower never learns what has become of its frame.
+    let put = node.0.proposer.encode(
+        DEFAULT_STORE,
+        0,
+        Caller::Member,
+        Member::put_command("lost"),
+    );
+    node.0.proposer.enqueue(ProposalState::new(put.unwrap()));
+    wait_until("it is sent", || {
+        node.0.applied_state.store().revision() == 3
+    });
+    for _ in 0..=2 * FORWARDS_MAX {
+        let put = node.propose(Member::put_command("key"), deadline);
+        follower.runtime.block_on(put).unwrap();
+    }
 }
