@@ -8,6 +8,7 @@
 pub mod changes;
 pub mod elections;
 pub mod failover;
+pub mod heartbeat_timer;
 pub mod loyalty;
 pub mod monitor;
 pub mod pauses;

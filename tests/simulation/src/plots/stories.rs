@@ -63,6 +63,8 @@ pub const ALL: &[Story] = &[
     ("killed-leaders", |_| {}, |run| failover::lose_leaders(run, Power::Killed, SECOND * 3 / 10)),
     ("killed-leaders-of-five", |it| it.initial_members = 5, |run| failover::lose_leaders(run, Power::Killed, SECOND * 3 / 10)),
     ("frozen-leaders", |_| {}, |run| failover::lose_leaders(run, Power::Paused, SECOND * 13 / 10)),
+    ("killed-leaders-under-appends", |_| {}, |run| failover::lose_busy_leaders(run, Power::Killed, SECOND * 3 / 10)),
+    ("frozen-leaders-under-appends", |_| {}, |run| failover::lose_busy_leaders(run, Power::Paused, SECOND * 13 / 10)),
     ("one-bad-link-at-a-time", |_| {}, failover::one_bad_link_at_a_time),
     ("dead-successor", |it| it.initial_members = 5, failover::dead_successor),
     ("follower-cut-for-long", |_| {}, failover::follower_cut_for_long),

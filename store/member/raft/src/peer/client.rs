@@ -70,6 +70,7 @@ struct Link {
     activity: Activity,
     close: CancellationToken,
     protocol: u8,
+    heartbeat_term: Arc<AtomicU64>,
 }
 
 impl Link {
@@ -110,6 +111,12 @@ impl PeerClient {
 
     pub fn take_idle(&self) -> Option<Connection> {
         self.0.idle.lock().take()
+    }
+
+    /// The term of the last heartbeat that the member has accepted on the open connection, or 0. `None` if there is no such
+    /// connection, or if the member needs every heartbeat.
+    pub fn heartbeat_term(&self) -> Option<Arc<AtomicU64>> {
+        Some(self.link_with(FEWER_MESSAGES)?.heartbeat_term)
     }
 
     /// Asks how the member is, and records the result.
@@ -314,6 +321,7 @@ fn open(connection: Connection, traffic: SharedTraffic, removal: Removal) -> Lin
         activity: connection.activity(),
         close: CancellationToken::new(),
         protocol: connection.protocol,
+        heartbeat_term: Arc::default(),
     };
     let Connection { reader, writer, .. } = connection;
     let read = read_responses(reader, pending.clone(), traffic.clone(), removal);

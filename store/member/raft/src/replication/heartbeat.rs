@@ -4,6 +4,7 @@
 //! trips old, and the leader would refuse writes if a round trip took half of the election timeout.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use mainstay_proto::peer;
@@ -63,12 +64,15 @@ impl HeartbeatSender {
 
 async fn call(client: PeerClient, request: AppendRequest) -> Response {
     let message = codec::encode_append(&request);
-    let sent_at = Instant::now();
+    let (sent_at, heartbeat_term) = (Instant::now(), client.heartbeat_term());
     let response = client.call(MessageKind::Append, &message, RESPONSE_TIMEOUT);
     let response: peer::AppendResponse = response.await.map_err(rpc_error)?;
     let response = append_response(response)?;
     if response.confirms_leader() {
         client.traffic().link.record_ack(sent_at);
+        if let Some(term) = heartbeat_term {
+            term.store(request.vote.leader_id.term, Relaxed);
+        }
     }
     if response == AppendResponse::Conflict {
         tracing::warn!(

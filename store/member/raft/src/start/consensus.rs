@@ -20,7 +20,7 @@ use crate::leadership::failover::Failover;
 use crate::leadership::monitor::Monitor;
 use crate::leadership::pauses::Pauses;
 use crate::leadership::transfer::LeadershipTransfer;
-use crate::leadership::{Leadership, track_leader};
+use crate::leadership::{Leadership, heartbeat_timer, track_leader};
 use crate::member_lists::Members;
 use crate::membership::change::MembershipChanger;
 use crate::membership::connectivity::{self, Connectivity};
@@ -278,6 +278,12 @@ impl Consensus {
             );
             tasks.spawn("watch the free space", volume);
         }
+        let heartbeats = heartbeat_timer::run(
+            self.raft.clone(),
+            self.leadership.clone(),
+            settings.heartbeat,
+        );
+        tasks.spawn("send heartbeats", heartbeats);
         tasks.spawn("replace a lost leader", failover.run());
         tasks.spawn("start elections", elections.run());
         tasks.spawn("measure pauses", measure_pauses);
@@ -435,6 +441,8 @@ fn raft_config(settings: &Settings) -> Result<Config, StartError> {
     let config = Config {
         cluster_name: settings.identity.cluster.to_string(),
         heartbeat_interval: heartbeat,
+        // `leadership/heartbeat_timer.rs` starts the heartbeats.
+        enable_tick: false,
         // `leadership/elections.rs` starts the elections. So this range is only the time for which a member that has
         // heard from its leader votes for nobody else.
         enable_elect: false,

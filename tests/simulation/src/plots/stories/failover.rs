@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use mainstay_model::Request;
 
-use super::{SECOND, lead, links_of};
+use super::{SECOND, bulk, lead, links_of};
 use crate::call::is_served;
 use crate::load::roles::Kind;
 use crate::run::Run;
@@ -36,6 +36,26 @@ pub fn lose_leaders(run: &mut Run, power: Power, limit: Duration) -> Result<()> 
             ensure!(is_served(&call.outcome), "{call}");
         }
     }
+    Ok(())
+}
+
+/// The appends never pause, so each leader omits all heartbeats that it may omit. A follower must still learn of a death at once,
+/// also after its connections were replaced.
+pub fn lose_busy_leaders(run: &mut Run, power: Power, limit: Duration) -> Result<()> {
+    // The writers have values of different sizes, so that no two values are equal.
+    for writer in 0..6 {
+        run.load.add(bulk(writer % 3, u32::MAX, writer, false));
+    }
+    let term = run.cluster.term();
+    for follower in [1, 2] {
+        let reset = LinkFault::Firewall(NewConnections::Refused);
+        run.set_faults(vec![Fault::Links(reset, vec![(0, follower)])]);
+        run.set_faults(Vec::new());
+        run.wait(SECOND * 3)?;
+    }
+    ensure!(run.cluster.term() == term, "the leader was deposed");
+    lose_leaders(run, power, limit)?;
+    run.load.stop(Kind::Bulk);
     Ok(())
 }
 
