@@ -5,11 +5,11 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, stream};
 use parking_lot::Mutex;
 use tokio::io::AsyncWriteExt;
-use tokio::sync::{Mutex as AsyncMutex, OwnedSemaphorePermit, Semaphore, mpsc};
-use tokio_util::task::AbortOnDropHandle;
+use tokio::sync::{Mutex as AsyncMutex, OwnedSemaphorePermit, Semaphore};
 
 use crate::codec;
 use crate::handler::Handler;
@@ -19,8 +19,6 @@ use crate::peer::frame::{
 };
 use crate::types::{AppendRange, AppendRequest, AppendResponse, AppendResult};
 
-/// Maximum appends of one connection that wait for raft (openraft's own pipeline has 64).
-const APPENDS_MAX: usize = 128;
 /// Maximum responses written with one system call.
 const WRITE_BATCH: usize = 64;
 
@@ -32,23 +30,20 @@ struct PendingAppend {
 }
 
 type PendingAppends = Arc<Mutex<VecDeque<PendingAppend>>>;
+/// Outlasts each stream of raft, so that the end of a stream loses no part of a frame.
+type SharedAppends = Arc<AsyncMutex<BoxStream<'static, AppendRequest>>>;
 
 pub async fn serve_appends(handler: &Arc<Handler>, connection: Connection) {
     let mut signs = Signs::new(connection.activity());
     let Connection {
         reader, mut writer, ..
     } = connection;
-    let (requests, receiver) = mpsc::channel(APPENDS_MAX);
-    let (receiver, pending) = (
-        Arc::new(AsyncMutex::new(receiver)),
-        PendingAppends::default(),
-    );
-    let read = read_appends(reader, handler.clone(), pending.clone(), requests);
-    let _reading = AbortOnDropHandle::new(tokio::spawn(read));
+    let pending = PendingAppends::default();
+    let appends = Appends::read(reader, handler.clone(), pending.clone());
     let start_stream = || {
         handler
             .raft
-            .stream_append(input(receiver.clone()))
+            .stream_append(input(appends.clone()))
             .ready_chunks(WRITE_BATCH)
     };
     let mut results = pin!(start_stream());
@@ -80,12 +75,10 @@ pub async fn serve_appends(handler: &Arc<Handler>, connection: Connection) {
     let _ = writer.shutdown().await;
 }
 
-fn input(
-    receiver: Arc<AsyncMutex<mpsc::Receiver<AppendRequest>>>,
-) -> impl Stream<Item = AppendRequest> + Send + 'static {
-    stream::unfold(receiver, |receiver| async move {
-        let request = receiver.lock().await.recv().await?;
-        Some((request, receiver))
+fn input(appends: SharedAppends) -> impl Stream<Item = AppendRequest> + Send + 'static {
+    stream::unfold(appends, |appends| async move {
+        let request = appends.lock().await.next().await?;
+        Some((request, appends))
     })
 }
 
@@ -110,43 +103,60 @@ fn put_responses(
     Some(())
 }
 
-/// Reads appends and passes them to raft, until the connection ends or the peer sends another kind of message.
-async fn read_appends(
-    mut reader: Reader,
+/// Reads the appends of one connection. The task of raft's stream does this, so an append needs no further task.
+struct Appends {
+    reader: Reader,
     handler: Arc<Handler>,
     pending: PendingAppends,
-    requests: mpsc::Sender<AppendRequest>,
-) {
-    // If the disk is slower than the network, unanswered appends accumulate, and a vote waits until all of them are written.
-    let kib_max = (handler.admission.memory.shares().log_queue() >> 10) as u32;
-    let budget = Arc::new(Semaphore::new(kib_max as usize));
-    let mut is_first = true;
-    while let Ok(Some(frame)) = read_frame(&mut reader).await {
-        let kib = u32::try_from(frame.payload.len() >> 10).unwrap_or(u32::MAX);
-        let share = kib.saturating_add(1).min(kib_max);
-        let Ok(permit) = budget.clone().acquire_many_owned(share).await else {
-            return;
+    /// In KiB. If the disk is slower than the network, unanswered appends accumulate, and a vote waits until all of them are
+    /// written.
+    budget: Arc<Semaphore>,
+    kib_max: u32,
+    is_first: bool,
+}
+
+impl Appends {
+    fn read(reader: Reader, handler: Arc<Handler>, pending: PendingAppends) -> SharedAppends {
+        let kib_max = (handler.admission.memory.shares().log_queue() >> 10) as u32;
+        let appends = Appends {
+            reader,
+            handler,
+            pending,
+            budget: Arc::new(Semaphore::new(kib_max as usize)),
+            kib_max,
+            is_first: true,
         };
-        let request = match handler.decode_append(frame.payload) {
+        let appends = stream::unfold(appends, |mut appends| async move {
+            Some((appends.next().await?, appends))
+        });
+        Arc::new(AsyncMutex::new(appends.fuse().boxed()))
+    }
+
+    /// `None` if the connection has ended, or the peer has sent another kind of message.
+    async fn next(&mut self) -> Option<AppendRequest> {
+        let frame = read_frame(&mut self.reader).await.ok()??;
+        let kib = u32::try_from(frame.payload.len() >> 10).unwrap_or(u32::MAX);
+        let share = kib.saturating_add(1).min(self.kib_max);
+        let permit = self.budget.clone().acquire_many_owned(share).await.ok()?;
+        let request = match self.handler.decode_append(frame.payload) {
             Ok(request) if frame.kind == MessageKind::Append => request,
-            Ok(_) => return,
+            Ok(_) => return None,
             Err(error) => {
                 tracing::warn!(%error, "refused an append");
-                return;
+                return None;
             }
         };
-        pending.lock().push_back(PendingAppend {
+        self.pending.lock().push_back(PendingAppend {
             range: AppendRange::of(&request),
             needs_response: frame.id != COMMIT_NOTICE,
             _permit: permit,
         });
-        if std::mem::take(&mut is_first) {
-            handler.admission.wait_for_earlier_connections().await;
+        let admission = &self.handler.admission;
+        if std::mem::take(&mut self.is_first) {
+            admission.wait_for_earlier_connections().await;
         }
-        handler.admission.wait_for_room().await;
-        handler.admission.wait_for_apply().await;
-        if requests.send(request).await.is_err() {
-            return;
-        }
+        admission.wait_for_room().await;
+        admission.wait_for_apply().await;
+        Some(request)
     }
 }
