@@ -50,6 +50,10 @@ const SILENCE_ELECTION_TIMEOUTS: u32 = 2;
 /// not refuse a command that this member has already accepted from a follower.
 pub const WRITABLE_ELECTION_TIMEOUTS: f32 = 0.8;
 
+/// A follower runs its frequent checks this many times less often. With the default timeouts they then share the wake-ups of the
+/// probes (`membership/connectivity.rs`).
+const FOLLOWER_PERIOD_FACTOR: f64 = 2.5;
+
 /// The pause before a request for the leader is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// No event tells when a new leader accepts requests. So for this time after a change, the pause is a tenth as long.
@@ -172,6 +176,14 @@ impl Leadership {
             if metrics.changed().await.is_err() {
                 return;
             }
+        }
+    }
+
+    /// The period of a check that has this period on a leader, and is less urgent on a follower.
+    pub fn period_for_role(&self, of_leader: Duration) -> Duration {
+        match self.metrics.borrow_watched().state {
+            ServerState::Leader => of_leader,
+            _ => of_leader.mul_f64(FOLLOWER_PERIOD_FACTOR),
         }
     }
 

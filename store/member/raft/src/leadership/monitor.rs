@@ -1,4 +1,4 @@
-//! Applies the rules ten times in each election timeout, and acts on the result.
+//! Applies the rules ten times in each election timeout, or four times on a follower, and acts on the result.
 
 mod rules;
 mod stalls;
@@ -43,7 +43,7 @@ impl Monitor {
         let (mut committed_before, mut shortage_logged_at) = (None, None);
         let mut hand_over = JoinSet::new();
         loop {
-            tick(timeout / 10).await;
+            tick(self.leadership.period_for_role(timeout / 10)).await;
             self.check_shortage(&mut shortage_logged_at);
             let situation = self.situation(&mut committed_before);
             let verdict = rules.judge(&situation);

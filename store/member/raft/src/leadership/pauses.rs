@@ -11,10 +11,11 @@ use mainstay_threads::next_tick;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::Leadership;
 use crate::storage::state_machine::{Raft, read_state};
 
 /// How often a timer and a question to raft's task measure the delays, unless heartbeats are more frequent. If the timer
-/// fires late, other work has blocked the thread.
+/// fires late, other work has blocked the thread. A follower measures less often: its gaps between heartbeats show the same delays.
 const PERIOD: Duration = Duration::from_millis(100);
 
 /// The first bound of the histogram [`HeartbeatGaps`]. The bounds double up to 16 s, and one of them is
@@ -125,17 +126,22 @@ impl Pauses {
     }
 
     /// Measures until raft stops. `heartbeat` is the heartbeat interval of a leader.
-    pub async fn measure(self: Arc<Self>, raft: Raft, own_id: MemberId, heartbeat: Duration) {
-        let period = PERIOD.min(heartbeat);
+    pub async fn measure(
+        self: Arc<Self>,
+        raft: Raft,
+        leadership: Arc<Leadership>,
+        heartbeat: Duration,
+    ) {
+        let period = || leadership.period_for_role(PERIOD.min(heartbeat));
         tokio::select! {
             () = self.measure_thread(period) => {}
-            () = self.measure_raft_task(raft, own_id, period, heartbeat) => {}
+            () = self.measure_raft_task(raft, leadership.own_id, period, heartbeat) => {}
         }
     }
 
-    async fn measure_thread(&self, period: Duration) {
+    async fn measure_thread(&self, period: impl Fn() -> Duration) {
         loop {
-            let due = next_tick(period);
+            let due = next_tick(period());
             sleep_until(due).await;
             self.thread.record(due.elapsed());
         }
@@ -145,14 +151,14 @@ impl Pauses {
         &self,
         raft: Raft,
         own_id: MemberId,
-        period: Duration,
+        period: impl Fn() -> Duration,
         heartbeat: Duration,
     ) {
         loop {
             let asked_at = Instant::now();
             let mut query = pin!(read_state(&raft, |state| *state.vote_ref()));
             let vote = loop {
-                let answer = timeout(period, query.as_mut()).await;
+                let answer = timeout(period(), query.as_mut()).await;
                 // The task may be blocked for a long time, so the delay so far counts too.
                 self.raft_task.record(asked_at.elapsed());
                 match answer {
@@ -167,7 +173,7 @@ impl Pauses {
                     self.late_heartbeats.fetch_add(1, Ordering::Relaxed);
                 }
             }
-            sleep_until(next_tick(period)).await;
+            sleep_until(next_tick(period())).await;
         }
     }
 }
@@ -241,7 +247,7 @@ mod tests {
         let pauses = Arc::new(Pauses::default());
         let measuring = tokio::spawn({
             let pauses = pauses.clone();
-            async move { pauses.measure_thread(MS * 10).await }
+            async move { pauses.measure_thread(|| MS * 10).await }
         });
         sleep(MS * 15).await;
         // Block the thread.

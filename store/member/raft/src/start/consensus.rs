@@ -258,7 +258,11 @@ impl Consensus {
             .watch_applied(self.applied_state.clone(), own_id);
         let promote = joining::promote_when_ready(self.changer.clone(), self.health.clone());
         let pauses = self.pauses.clone();
-        let measure_pauses = pauses.measure(self.raft.clone(), own_id, settings.heartbeat);
+        let measure_pauses = pauses.measure(
+            self.raft.clone(),
+            self.leadership.clone(),
+            settings.heartbeat,
+        );
         let elections = Elections::new(
             self.raft.clone(),
             self.leadership.clone(),

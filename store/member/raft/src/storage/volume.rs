@@ -14,6 +14,7 @@ use mainstay_ids::MemberId;
 use mainstay_mvcc::Store;
 use mainstay_threads::{Work, tick};
 use mainstay_wal::Wal;
+use tokio::time::Instant;
 
 pub use self::space::{RESERVE_MIN, START_FILE, free_bytes, release_start_space, room_for_writes};
 use self::space::{SCARCE_BYTES, Space, hold_start_space, reserve};
@@ -25,6 +26,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// that much in one interval.
 const BYTES_PER_SKIPPED_CHECK: u64 = 256 << 20;
 const SKIPPED_CHECKS_MAX: u64 = 9;
+/// How often a member with much space looks at the room of the others. Their reports arrive no more often.
+const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Call this before the store opens, because that writes files.
 pub fn make_room_for_start(wal: &Wal) -> Result<(), mainstay_wal::Error> {
@@ -76,9 +79,18 @@ pub async fn watch(store_dir: PathBuf, state: AppliedState, wal: Wal, leadership
             Err(_) => return,
         }
         *leadership.health.room.lock() = volume.room;
-        for _ in 0..=SKIPPED_CHECKS_MAX.min(volume.spare_bytes / BYTES_PER_SKIPPED_CHECK) {
+        let skipped = SKIPPED_CHECKS_MAX.min(volume.spare_bytes / BYTES_PER_SKIPPED_CHECK);
+        let due = Instant::now() + CHECK_INTERVAL * skipped as u32;
+        let period = match skipped {
+            SKIPPED_CHECKS_MAX => REPORT_INTERVAL,
+            _ => CHECK_INTERVAL,
+        };
+        loop {
             *leadership.health.room_of_others.lock() = room_of_quorum(&leadership);
-            tick(CHECK_INTERVAL).await;
+            tick(period).await;
+            if Instant::now() > due {
+                break;
+            }
         }
     }
 }
