@@ -2,6 +2,7 @@
 //! effects to disk. The newest entries are kept longer, because slow followers may still need them.
 //! But no follower keeps the log above its size limit: such a follower gets a snapshot.
 
+mod intervals;
 mod limits;
 
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use mainstay_wal::Wal;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, sleep};
 
+use self::intervals::{Activity, BUSY};
 pub use self::limits::Limits;
 use self::limits::LogSize;
 use crate::codec::applied;
@@ -26,9 +28,7 @@ use crate::storage::snapshot::transfers::Transfers;
 use crate::storage::state_machine::Raft;
 use crate::types::LogId;
 
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The size of the log is checked more often, because a fast disk writes a segment in this time.
-const SIZE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 /// Timeout of the first step in `request_purge`. After a timeout, the next check tries again.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The log keeps the entries for a follower that has answered within this time.
@@ -58,8 +58,11 @@ impl LogCompaction {
         let (mut checked_at, mut size) = (Instant::now(), self.size().await);
         let mut flush_at = Instant::now() + FLUSH_INTERVAL;
         let mut flush_upto = 0;
+        let (mut activity, mut intervals) = (Activity::new(), BUSY);
         loop {
-            mainstay_threads::tick(SIZE_CHECK_INTERVAL).await;
+            mainstay_threads::tick(intervals.size).await;
+            let (applied, room) = (self.applied_state.applied_index(), self.health.room());
+            intervals = activity.intervals(applied, room, Instant::now() >= flush_at);
             // openraft postpones a purge while it is sending one of the entries.
             let purged = self.purged();
             if purged > logged {
@@ -91,7 +94,7 @@ impl LogCompaction {
             // On a full volume, a log that cannot shrink must still take a delete.
             self.log_bytes_max
                 .store(limit.max(self.limits.log_bytes_max), Relaxed);
-            if must_purge_upto > requested || checked_at.elapsed() >= CHECK_INTERVAL {
+            if must_purge_upto > requested || checked_at.elapsed() >= intervals.removal {
                 checked_at = Instant::now();
                 // After a few flushes RocksDB begins a merge, for which there may be no space.
                 if checked_at >= flush_at && self.health.room() < Room::OnlyReserve {
@@ -148,7 +151,7 @@ impl LogCompaction {
         let store = self.applied_state.store();
         let applied = self.applied_state.applied_index();
         let Some(mut flushed) = flushed_index(&store).await else {
-            sleep(CHECK_INTERVAL).await;
+            sleep(FAILURE_PAUSE).await;
             return Ok(requested);
         };
         let is_due = applied.saturating_sub(flushed) > self.limits.unflushed_entries_max
@@ -158,7 +161,7 @@ impl LogCompaction {
             let result = Work::Write.spawn(move || store_to_flush.flush()).await;
             if let Ok(Err(error)) = result {
                 tracing::error!(%error, "cannot flush the store");
-                sleep(CHECK_INTERVAL).await;
+                sleep(FAILURE_PAUSE).await;
                 return Ok(requested);
             }
             flushed = flushed_index(&store).await.unwrap_or(flushed);
