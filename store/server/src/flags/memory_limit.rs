@@ -3,44 +3,55 @@
 use std::fs;
 use std::path::Path;
 
-use procfs::process::Process;
-use procfs::{Current as _, Meminfo, ProcessCGroup};
+use procfs::process::StatM;
+use procfs::{Current as _, FromRead as _, Meminfo, ProcessCGroup, ProcessCGroups};
 use rustix::process::{Resource, getrlimit};
 
 const MOUNT: &str = "/sys/fs/cgroup";
 /// Version 1 reports "no limit" as a number near 2^63.
 const NO_LIMIT_FROM: u64 = 1 << 60;
 
+/// The control groups of this process. Empty if the system has none.
+#[derive(Clone, Default)]
+pub struct Groups(Vec<ProcessCGroup>);
+
+impl Groups {
+    pub fn read() -> Groups {
+        let groups = ProcessCGroups::from_file("/proc/self/cgroup");
+        Groups(groups.map_or_else(|_| Vec::new(), |groups| groups.0))
+    }
+
+    /// The lowest limit of this process in bytes.
+    pub fn limit(&self) -> Option<u64> {
+        lowest(&self.0, Path::new(MOUNT))
+            .into_iter()
+            .chain(getrlimit(Resource::Data).current)
+            .min()
+    }
+
+    /// The memory of the sockets in the group. Only version 2 counts it.
+    pub fn used_by_sockets(&self) -> Option<u64> {
+        let group = self.0.iter().find(|it| it.controllers.is_empty())?;
+        let text = fs::read_to_string(format!("{MOUNT}{}/memory.stat", group.pathname)).ok()?;
+        text.lines()
+            .find_map(|line| line.strip_prefix("sock ")?.parse().ok())
+    }
+}
+
 /// The lowest limit in bytes.
 pub fn of_this_process() -> Option<u64> {
-    let of_groups = own_groups().and_then(|groups| lowest(&groups, Path::new(MOUNT)));
-    of_groups
-        .into_iter()
-        .chain(getrlimit(Resource::Data).current)
-        .min()
+    Groups::read().limit()
 }
 
 pub fn of_machine() -> Option<u64> {
     Some(Meminfo::current().ok()?.mem_total)
 }
 
-fn own_groups() -> Option<Vec<ProcessCGroup>> {
-    Some(Process::myself().ok()?.cgroups().ok()?.0)
-}
-
 /// The anonymous memory of this process.
 pub fn used_by_this_process() -> Option<u64> {
-    Some(Process::myself().ok()?.status().ok()?.rssanon? << 10)
-}
-
-/// The memory of the sockets in the control group of this process. Only version 2 counts it.
-pub fn used_by_sockets() -> Option<u64> {
-    let group = own_groups()?
-        .into_iter()
-        .find(|it| it.controllers.is_empty())?;
-    let text = fs::read_to_string(format!("{MOUNT}{}/memory.stat", group.pathname)).ok()?;
-    text.lines()
-        .find_map(|line| line.strip_prefix("sock ")?.parse().ok())
+    // This is `RssAnon` of the file `status`, which takes much longer to write and to parse.
+    let pages = StatM::from_file("/proc/self/statm").ok()?;
+    Some(pages.resident.saturating_sub(pages.shared) * procfs::page_size())
 }
 
 fn lowest(groups: &[ProcessCGroup], mount: &Path) -> Option<u64> {
@@ -70,8 +81,6 @@ fn lowest(groups: &[ProcessCGroup], mount: &Path) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use procfs::{FromRead as _, ProcessCGroups};
-
     use super::*;
 
     fn limit(groups: &str, files: &[(&str, &str)]) -> Option<u64> {

@@ -10,7 +10,8 @@ use mainstay_threads::{next_tick, process_cpu_time, tick};
 use mainstay_transport::ConnectionLimiter;
 use tokio::{task::spawn_blocking, time::Instant};
 
-use crate::flags::{memory::MemoryFlags, memory_limit};
+use crate::flags::memory::MemoryFlags;
+use crate::flags::memory_limit::{self, Groups};
 use crate::process::fit_heap;
 
 /// The limit rarely changes, and reading it opens several files.
@@ -26,6 +27,7 @@ pub async fn divide_regularly(
     clients: ConnectionLimiter,
 ) -> ! {
     let (mut limit_due, mut busy_from) = (Instant::now(), Duration::ZERO);
+    let mut groups = Groups::default();
     loop {
         let reads_limit = Instant::now() >= limit_due;
         if reads_limit {
@@ -33,8 +35,9 @@ pub async fn divide_regularly(
         }
         if reads_limit || process_cpu_time() >= busy_from || context.limits.memory.has_waiter() {
             let (context, clients) = (context.clone(), clients.clone());
-            match spawn_blocking(move || divide(&context, flags, reads_limit, &clients)).await {
-                Ok(now) => flags = now,
+            let known = (!reads_limit).then(|| groups.clone());
+            match spawn_blocking(move || divide(&context, flags, known, &clients)).await {
+                Ok(now) => (flags, groups) = now,
                 Err(error) => tracing::error!(%error, "cannot divide the memory"),
             }
             busy_from = process_cpu_time() + IDLE_CPU_TIME;
@@ -45,22 +48,24 @@ pub async fn divide_regularly(
     }
 }
 
-/// Returns the flags with the present limit.
+/// Without `known` groups, reads the groups and their limit. Returns the flags with the present limit, and the groups.
 fn divide(
     context: &Context,
     before: MemoryFlags,
-    reads_limit: bool,
+    known: Option<Groups>,
     clients: &ConnectionLimiter,
-) -> MemoryFlags {
+) -> (MemoryFlags, Groups) {
     let mut flags = before;
-    if reads_limit {
-        flags.detected = memory_limit::of_this_process();
-    }
+    let groups = known.unwrap_or_else(|| {
+        let groups = Groups::read();
+        flags.detected = groups.limit();
+        groups
+    });
     let (limit, is_resized) = (flags.usable_bytes(), flags.limit() != before.limit());
     if is_resized {
         tracing::info!(bytes = flags.limit(), "the memory limit has changed");
     }
-    let sockets = memory_limit::used_by_sockets().unwrap_or(0) as usize;
+    let sockets = groups.used_by_sockets().unwrap_or(0) as usize;
     let measure = || memory_limit::used_by_this_process().unwrap_or(0) as usize + sockets;
     let mut measured = measure();
     // The pages that the allocator keeps are the first cache to go.
@@ -77,5 +82,5 @@ fn divide(
     clients.lower_max(plan.connections_max / CONNECTION_BYTES);
     let surplus = plan.excess.div_ceil(CONNECTION_BYTES + STREAM_BYTES);
     clients.close(surplus.min(CLOSED_AT_ONCE_MAX));
-    flags
+    (flags, groups)
 }
