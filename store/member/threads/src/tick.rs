@@ -4,6 +4,8 @@
 //! origin. Tasks with the same period then share one wake-up.
 
 use std::cell::Cell;
+use std::pin::pin;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use tokio::runtime::{Handle, Id};
@@ -27,6 +29,23 @@ pub fn next_tick(period: Duration) -> Instant {
 /// Sleeps until the next multiple of `period`.
 pub fn tick(period: Duration) -> Sleep {
     sleep_until(next_tick(period))
+}
+
+/// Like [`tick`], and saves the other periodic tasks of the thread a system call each. Use it in the task with the shortest period.
+///
+/// tokio signals its own thread for each new timer that is earlier than all timers that were left at the last wake-up. So this
+/// function holds a timer for the tick after the next one.
+pub async fn base_tick(period: Duration) {
+    let due = next_tick(period);
+    let mut following = pin!(sleep_until(due + period));
+    // The first poll registers the timer.
+    if following
+        .as_mut()
+        .poll(&mut Context::from_waker(Waker::noop()))
+        .is_pending()
+    {
+        sleep_until(due).await;
+    }
 }
 
 /// Like calling [`tick`] again and again, with one timer. It suits a loop that other events often interrupt.

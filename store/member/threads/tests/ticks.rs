@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mainstay_threads::{next_tick, tick, ticks};
+use mainstay_threads::{base_tick, next_tick, tick, ticks};
 use tokio::time::{Instant, sleep};
 
 const MS: Duration = Duration::from_millis(1);
@@ -22,4 +22,6 @@ async fn tasks_that_begin_at_different_times_wake_together() {
     assert_eq!(interval.tick().await, origin + MS * 500);
     assert_eq!(next_tick(MS * 250), origin + MS * 750);
     assert_eq!(next_tick(Duration::ZERO), Instant::now());
+    base_tick(MS * 100).await;
+    assert_eq!(origin.elapsed(), MS * 600);
 }

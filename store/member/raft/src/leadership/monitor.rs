@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mainstay_ids::MemberId;
-use mainstay_threads::tick;
+use mainstay_threads::base_tick;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -43,7 +43,7 @@ impl Monitor {
         let (mut committed_before, mut shortage_logged_at) = (None, None);
         let mut hand_over = JoinSet::new();
         loop {
-            tick(self.leadership.period_for_role(timeout / 10)).await;
+            base_tick(self.leadership.period_for_role(timeout / 10)).await;
             self.check_shortage(&mut shortage_logged_at);
             let situation = self.situation(&mut committed_before);
             let verdict = rules.judge(&situation);

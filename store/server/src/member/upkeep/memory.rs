@@ -6,7 +6,7 @@ use std::time::Duration;
 use mainstay_admission::limits::STREAM_BYTES;
 use mainstay_admission::memory::{CONNECTION_BYTES, INTERVAL, Observed};
 use mainstay_api::Context;
-use mainstay_threads::{next_tick, process_cpu_time, tick};
+use mainstay_threads::{base_tick, next_tick, process_cpu_time};
 use mainstay_transport::ConnectionLimiter;
 use tokio::{task::spawn_blocking, time::Instant};
 
@@ -44,7 +44,7 @@ pub async fn divide_regularly(
         } else {
             context.reclaim_memory();
         }
-        tick(INTERVAL).await;
+        base_tick(INTERVAL).await;
     }
 }
 
