@@ -1,6 +1,9 @@
 //! A cluster of real server processes on loopback.
 
-use std::{path::Path, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use anyhow::Context;
 use futures::future::join_all;
@@ -8,6 +11,7 @@ use mainstay_harness::{
     cluster::{form, new_members, wait_ready},
     member::Member,
     ports::{Block, free_port},
+    process::wait_async,
 };
 use mainstay_network::{name_server::PrivateNameServer, relay::Relay};
 use mainstay_proto::etcdserverpb as pb;
@@ -84,6 +88,8 @@ pub struct Setup {
     pub has_own_ports: bool,
     /// Clients need a certificate. At first it is that of root.
     pub has_certificates: bool,
+    /// The program of the members with an odd index.
+    pub mixed_with: Option<PathBuf>,
 }
 
 impl Setup {
@@ -165,6 +171,9 @@ impl Cluster {
                 true => Disk::mounted(home, IMAGE_MIB)?,
                 false => Disk::plain(home)?,
             };
+            if let Some(program) = setup.mixed_with.as_ref().filter(|_| index % 2 == 1) {
+                member.program.clone_from(program);
+            }
             member.set_data(&disk.data());
             member.set_flags([format!("--initial-cluster-token=chaos-{}", options.seed)]);
             if !setup.has_default_timing {
@@ -275,6 +284,27 @@ impl Cluster {
             (status.leader == id && id != 0).then_some((status.raft_term, probe.member as usize))
         });
         join_all(claims).await.into_iter().flatten().max()
+    }
+
+    /// Transfers the leadership to a member.
+    ///
+    /// # Errors
+    /// If that member does not lead within `limit`.
+    pub async fn make_leader(&self, index: usize, limit: Duration) -> anyhow::Result<()> {
+        let mut maintenance = self.probe(index).maintenance();
+        let status = maintenance.status(pb::StatusRequest {}).await?;
+        let target_id = status.into_inner().header.context("no header")?.member_id;
+        wait_async(&format!("member {index} leads"), limit, sleep, async || {
+            let leader = self.leader().await;
+            if let Some(other) = leader.filter(|leader| *leader != index) {
+                // A transfer fails if the target is behind, or if there is an election.
+                let request = pb::MoveLeaderRequest { target_id };
+                let _ = self.probe(other).maintenance().move_leader(request).await;
+            }
+            Ok(leader == Some(index))
+        })
+        .await?;
+        Ok(())
     }
 
     /// Repairs links, volumes and the name server, resumes paused members and starts dead ones.

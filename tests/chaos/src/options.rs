@@ -55,6 +55,9 @@ pub struct Flags {
     /// How links break: cut, black-hole, slow or lossy; can be repeated (patterns)
     #[arg(long = "break", default_values = ["cut", "black-hole"], value_parser = Break::parse)]
     pub breaks: Vec<Break>,
+    /// Every second member runs this server program, such as that of the previous release. Both programs lead in turn (application)
+    #[arg(long, value_name = "PROGRAM")]
+    pub mixed_with: Option<PathBuf>,
     /// The `history.jsonl` of a failed run (check)
     #[arg(long, value_name = "FILE")]
     pub history: Option<PathBuf>,

@@ -6,12 +6,13 @@ mod outage;
 
 use std::{path::Path, sync::Arc, time::Duration};
 
+use anyhow::Context;
 use mainstay_harness::process::wait_async;
 use rand::{SeedableRng, rngs::StdRng};
 use tokio::time::sleep;
 
 use self::outage::{Kind, Outage, Schedule};
-use super::side_by_side;
+use super::{side_by_side, upgrade::wait_for_writes};
 use crate::{
     client::Client,
     cluster::{HEAL_TIMEOUT, Setup},
@@ -51,7 +52,10 @@ pub async fn run(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
         let seed = options.seed ^ u64::from(*members);
         let time = Duration::from_secs(options.flags.seconds);
         let outages = Schedule::new(*members as usize, has_volumes, seed).within(time);
-        let setup = Setup::timed(options, *members);
+        let setup = Setup {
+            mixed_with: options.flags.mixed_with.clone(),
+            ..Setup::timed(options, *members)
+        };
         let findings = follow(options, "run", &program, setup, outages, tally).await?;
         let history = findings.history;
         let (faults, answered) = (history.faults.len(), history.answered().count());
@@ -114,7 +118,16 @@ async fn follow(
         both_kinds_hold,
     )
     .await?;
+    let mut leaders = (0..session.cluster.members.len()).cycle();
+    let is_mixed = setup.mixed_with.is_some();
+    if is_mixed {
+        // Even a run with one outage has a leader of each program.
+        lead_in_turn(&session, &mut leaders, tally).await?;
+    }
     for outage in outages {
+        if is_mixed {
+            lead_in_turn(&session, &mut leaders, tally).await?;
+        }
         let start = session.recorder.now();
         tally.note(format!("{:6.1} s  {outage}", start as f64 / 1e9));
         outage.begin(&mut session.cluster).await?;
@@ -127,6 +140,26 @@ async fn follow(
     let findings = session.finish(tally).await?;
     tally.check("a lock has one holder", &turns.seen().violations);
     Ok(findings)
+}
+
+/// Lets the next member lead, and waits for writes under it.
+async fn lead_in_turn(
+    session: &Session,
+    leaders: &mut impl Iterator<Item = usize>,
+    tally: &mut Tally,
+) -> anyhow::Result<()> {
+    let (leader, start) = (
+        leaders.next().context("no members")?,
+        session.recorder.now(),
+    );
+    session.cluster.make_leader(leader, HEAL_TIMEOUT).await?;
+    // Each new leader gives the leases their full time again.
+    session
+        .recorder
+        .add_fault("transfer of the leadership", start);
+    let program = session.cluster.members[leader].program.display();
+    tally.note(format!("{:6.1} s  {program} leads", start as f64 / 1e9));
+    wait_for_writes(session).await
 }
 
 fn start_clients(

@@ -11,9 +11,7 @@ mod stores;
 
 use std::{path::Path, time::Duration};
 
-use anyhow::Context;
 use mainstay_harness::{member::Member, process::wait_async};
-use mainstay_proto::etcdserverpb as pb;
 use rand::{SeedableRng, rngs::StdRng};
 use tokio::time::sleep;
 use xtask::release::{self, BEFORE_PREVIOUS, FIRST, PREVIOUS};
@@ -175,27 +173,7 @@ async fn wait_for_compacted_logs(session: &Session) -> anyhow::Result<()> {
 }
 
 async fn make_leader(session: &Session, index: usize) -> anyhow::Result<()> {
-    let cluster = &session.cluster;
-    let status = cluster
-        .probe(index)
-        .maintenance()
-        .status(pb::StatusRequest {})
-        .await?;
-    let target_id = status.into_inner().header.context("no header")?.member_id;
-    wait_async(&format!("member {index} leads"), LIMIT, sleep, async || {
-        let leader = cluster.leader().await;
-        if let Some(other) = leader.filter(|leader| *leader != index) {
-            // A transfer fails if the target is behind, or if there is an election.
-            let request = pb::MoveLeaderRequest { target_id };
-            let _ = cluster
-                .probe(other)
-                .maintenance()
-                .move_leader(request)
-                .await;
-        }
-        Ok(leader == Some(index))
-    })
-    .await?;
+    session.cluster.make_leader(index, LIMIT).await?;
     wait_for_writes(session).await
 }
 
