@@ -212,3 +212,16 @@ async fn only_an_append_that_tells_the_leader_something_gets_a_response() {
         assert!(follower.client.take_idle().is_some());
     }
 }
+
+#[tokio::test]
+async fn an_idle_connection_is_used_again_only_if_it_is_open() {
+    let (near, mut far) = duplex(1 << 16);
+    let (reader, writer) = split(near);
+    let mut sign = BytesMut::new();
+    put_sign_of_life(&mut sign);
+    send(&mut far, &sign).await.unwrap();
+    let open = unless_closed(Connection::new(Box::new(reader), Box::new(writer))).unwrap();
+    send(&mut far, &sign).await.unwrap();
+    drop(far);
+    assert!(unless_closed(open).is_none());
+}
