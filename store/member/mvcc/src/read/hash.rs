@@ -191,6 +191,7 @@ fn digest(
 /// records, but only those at or below `compact`. Returns `None` if no key exists at `main`, or nothing is compacted.
 fn find_survivors(inner: &Inner, main: i64, compact: i64) -> Result<Option<Vec<Revision>>, Error> {
     let (mut revisions, mut has_keys) = (Vec::new(), false);
+    inner.ensure_index()?;
     if main < EMPTY_STORE || compact <= 0 {
         return Ok(None);
     }

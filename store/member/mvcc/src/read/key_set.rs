@@ -19,6 +19,7 @@ impl KeySet {
     /// `ranges` has keys and range ends as in a range request. Without `with_puts`, only the deletions are wanted.
     pub fn new(ranges: impl IntoIterator<Item = (Bytes, Bytes)>, with_puts: bool) -> KeySet {
         let mut sorted = Vec::from_iter(ranges);
+        sorted.retain(|(key, end)| Bounds::new(key, end) != Bounds::Empty);
         sorted.sort_unstable();
         let mut ranges: Vec<(Bytes, Bytes)> = Vec::new();
         for (key, end) in sorted {

@@ -237,7 +237,7 @@ pub(crate) fn read(
                     "the keys of the index checkpoint are out of order",
                 ));
             }
-            is_full |= index::allocated(tree.totals().version_bytes) > version_bytes_max;
+            is_full |= index::allocated(tree.version_bytes_with(&key, run)) > version_bytes_max;
             match is_full {
                 true => tree.push_only(&key, run),
                 false => tree.push(&key, run),

@@ -3,6 +3,7 @@
 use std::mem;
 
 use super::{Inner, Leaf, Node, Run, Totals, Tree};
+use crate::index::history::SealedRun;
 
 /// Keys per leaf, and children per inner node. A few more fit before the first split.
 const LOAD_KEYS: usize = 56;
@@ -16,8 +17,10 @@ pub(crate) struct TreeBuilder {
 }
 
 impl TreeBuilder {
-    pub fn totals(&self) -> Totals {
-        self.totals
+    /// The bytes of the older versions if this run is pushed.
+    pub fn version_bytes_with(&self, key: &[u8], run: Run<'_>) -> u64 {
+        let sealed = usize::from(self.last_key() == Some(key)) * size_of::<SealedRun>();
+        self.totals.version_bytes + (sealed + run.older.len()) as u64
     }
 
     /// The key of the last call of [`TreeBuilder::push`].
