@@ -3,6 +3,7 @@
 mod copy;
 pub(crate) mod directory;
 pub(crate) mod links;
+mod record_cursor;
 mod record_reader;
 mod rows;
 mod space;
@@ -21,6 +22,7 @@ use mainstay_rocksdb::{
 };
 
 pub(crate) use self::{
+    record_cursor::{RecordCursor, scan_options},
     record_reader::RecordReader,
     rows::{Prefix, RowChanges},
     space::RowCounts,
@@ -37,8 +39,6 @@ use crate::{
 
 /// Read-ahead when a whole database is read, in bytes.
 const READAHEAD_BYTES: usize = 2 * 1024 * 1024;
-/// Read-ahead for many records in their order. Without it, each block costs a system call.
-const SCAN_READAHEAD_BYTES: usize = 128 << 10;
 /// Name of a table file that is still being written, in the directory of the database.
 const TABLE_NEW: &str = "table.new";
 
@@ -232,40 +232,12 @@ impl Db {
         from: Revision,
         to: Revision,
     ) -> impl Iterator<Item = Result<Record, Error>> + '_ {
-        self.records_with(from, to, ReadOptions::default())
+        self.cursor(from, to, ReadOptions::default()).into_records()
     }
 
-    /// Like [`Db::records`], for background work that reads many records once: it must not evict
-    /// blocks that others read often.
-    pub fn records_uncached(
-        &self,
-        from: Revision,
-        to: Revision,
-    ) -> impl Iterator<Item = Result<Record, Error>> + '_ {
-        let mut options = ReadOptions::default();
-        options.fill_cache(false);
-        options.set_readahead_size(SCAN_READAHEAD_BYTES);
-        self.records_with(from, to, options)
-    }
-
-    pub fn records_with(
-        &self,
-        from: Revision,
-        to: Revision,
-        mut options: ReadOptions,
-    ) -> impl Iterator<Item = Result<Record, Error>> + '_ {
-        let first = record_key(from);
-        let first = self.prefix.add(&first);
-        let mut end = self.prefix.add(&record_key(to)).into_owned();
-        end.push(0);
-        options.set_iterate_upper_bound(end);
-        let rows = self
-            .rocks
-            .iterator_opt(IteratorMode::From(&first, Direction::Forward), options);
-        rows.map(|row| {
-            let (key, value) = row?;
-            Record::decode(self.prefix.revision(&key)?, value.into())
-        })
+    /// Like [`Db::records`], with the [`scan_options`].
+    pub fn scan(&self, from: Revision, to: Revision) -> RecordCursor<'_> {
+        self.cursor(from, to, scan_options())
     }
 
     /// Rows whose key begins with `prefix`, in order.
@@ -398,7 +370,7 @@ mod tests {
         batch.put(key, b"value");
         db.write(batch).unwrap();
         db.flush().unwrap();
-        assert_eq!(db.records_uncached(revision, revision).count(), 1);
+        assert_eq!(db.scan(revision, revision).into_records().count(), 1);
         assert!(db.rows(&[]).count() > 1);
         assert!(!db.is_cached(&key));
         assert_eq!(db.records(revision, revision).count(), 1);

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use mainstay_ids::StoreId;
 use mainstay_proto::mvccpb::{Event, event::EventType};
-use mainstay_rocksdb::{Direction, IteratorMode, ReadOptions, Snapshot};
+use mainstay_rocksdb::{Direction, IteratorMode, Snapshot};
 
 use crate::{
-    db::{Prefix, Row},
+    db::{Prefix, Row, scan_options},
     error::Error,
     format::{
-        backend_row::BackendRow,
+        backend_row,
         progress::Progress,
         record::Record,
         revision::Revision,
@@ -125,7 +125,7 @@ impl<'a> FrozenStore<'a> {
         mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
         let (compact, superseded) = (self.state.compact, self.superseded()?);
-        let mut row = BackendRow::default();
+        let (mut key, mut value) = (Vec::new(), Vec::new());
         // Stop at the revision of the store: an unfinished long delete may have written tombstones
         // above this revision.
         let extent = (
@@ -141,8 +141,11 @@ impl<'a> FrozenStore<'a> {
                 && ((record.tombstone && main < compact)
                     || superseded.binary_search(&record.revision).is_ok());
             if !compacted {
-                row.set(record);
-                visit(&row.key, &row.value)?;
+                key.clear();
+                value.clear();
+                backend_row::put_key(&record, &mut key);
+                backend_row::put_value(&record, &mut value);
+                visit(&key, &value)?;
             }
             Ok(())
         })
@@ -196,9 +199,7 @@ impl<'a> FrozenStore<'a> {
         from: &[u8],
         end: Vec<u8>,
     ) -> impl Iterator<Item = Result<Row, Error>> + use<'s, 'a> {
-        let mut options = ReadOptions::default();
-        // A backup reads every row once. These reads must not evict blocks that others read often.
-        options.fill_cache(false);
+        let mut options = scan_options();
         options.set_iterate_upper_bound(end);
         let from = self.prefix.add(from);
         let mode = IteratorMode::From(&from, Direction::Forward);

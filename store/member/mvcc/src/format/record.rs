@@ -21,11 +21,11 @@ pub(crate) const RECORD_OVERHEAD_BYTES: u64 = 64;
 
 /// One write of one key. In a record that was read from disk, key and value are slices of one buffer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Record {
+pub(crate) struct Record<B = Bytes> {
     pub revision: Revision,
-    pub key: Bytes,
+    pub key: B,
     /// Empty for a tombstone. A tombstone also has 0 as `create`, `version` and `lease`.
-    pub value: Bytes,
+    pub value: B,
     /// The create revision of the key.
     pub create: i64,
     pub version: i64,
@@ -85,7 +85,36 @@ impl Record {
     }
 
     pub fn decode(revision: Revision, bytes: Bytes) -> Result<Record, Error> {
-        let mut input: &[u8] = &bytes;
+        let parsed = Record::parse(revision, &bytes)?;
+        Ok(Record {
+            revision,
+            key: bytes.slice_ref(parsed.key),
+            value: bytes.slice_ref(parsed.value),
+            create: parsed.create,
+            version: parsed.version,
+            lease: parsed.lease,
+            tombstone: parsed.tombstone,
+            prev: parsed.prev,
+            compactable_bytes: parsed.compactable_bytes,
+        })
+    }
+
+    /// Converts to the form that clients see. A tombstone has only key and revision, as in etcd's
+    /// events.
+    pub fn into_kv(self) -> KeyValue {
+        KeyValue {
+            key: self.key,
+            create_revision: self.create,
+            mod_revision: self.revision.main,
+            version: self.version,
+            value: self.value,
+            lease: self.lease,
+        }
+    }
+}
+
+impl<'a> Record<&'a [u8]> {
+    pub fn parse(revision: Revision, mut input: &'a [u8]) -> Result<Self, Error> {
         let flags = varint::take_bytes(&mut input, 1)?
             .first()
             .copied()
@@ -115,12 +144,10 @@ impl Record {
             prev = Some(Revision::new(main, varint::take_u32(&mut input)?));
         }
         let compactable_bytes = varint::take(&mut input)?;
-        let key = bytes.slice_ref(key);
-        let value = bytes.slice_ref(input);
         Ok(Record {
             revision,
             key,
-            value,
+            value: input,
             create,
             version,
             lease,
@@ -129,20 +156,9 @@ impl Record {
             compactable_bytes,
         })
     }
+}
 
-    /// Converts to the form that clients see. A tombstone has only key and revision, as in etcd's
-    /// events.
-    pub fn into_kv(self) -> KeyValue {
-        KeyValue {
-            key: self.key,
-            create_revision: self.create,
-            mod_revision: self.revision.main,
-            version: self.version,
-            value: self.value,
-            lease: self.lease,
-        }
-    }
-
+impl<B> Record<B> {
     /// Whether the previous record of this key is a value. False if this record creates the key: the
     /// previous record is then a tombstone or does not exist.
     pub fn follows_value(&self) -> bool {

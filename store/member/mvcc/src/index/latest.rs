@@ -21,14 +21,14 @@ pub(crate) struct Latest {
 }
 
 impl Latest {
-    pub fn of(record: &Record) -> Latest {
+    pub fn of(record: &Record<impl AsRef<[u8]>>) -> Latest {
         Latest {
             main: record.revision.main,
             sub: record.revision.sub,
             create: record.create,
             version: if record.tombstone { 0 } else { record.version },
             lease: record.lease,
-            value_len: u32::try_from(record.value.len()).unwrap_or(u32::MAX),
+            value_len: u32::try_from(record.value.as_ref().len()).unwrap_or(u32::MAX),
             record_count: 0,
         }
     }

@@ -69,15 +69,15 @@ pub(crate) fn for_each(
 
 fn read(db: &Db, first: i64, last: i64, sender: &SyncSender<Chunk>) {
     let (mut chunk, mut bytes) = (Vec::new(), 0);
-    for record in db.records_uncached(Revision::new(first, 0), Revision::last_of(last)) {
+    let mut records = db.scan(Revision::new(first, 0), Revision::last_of(last));
+    while let Some(record) = records.next_record().transpose() {
         let record = match record {
             Ok(record) => record,
             Err(error) => return drop(sender.send(Err(error))),
         };
         bytes += size_of::<Replayed>() + record.key.len();
         chunk.push(Replayed {
-            // A copy, because `record.key` keeps the value in memory.
-            key: record.key.as_ref().into(),
+            key: record.key.into(),
             latest: Latest::of(&record),
             value_bytes: record.value.len(),
             prev: record.prev,

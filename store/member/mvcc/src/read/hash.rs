@@ -10,10 +10,10 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::{
+    db::RecordCursor,
     error::Error,
     format::{
-        backend_row::BackendRow,
-        record::Record,
+        backend_row,
         revision::{EMPTY_STORE, Revision},
     },
     index::bounds::Bounds,
@@ -24,6 +24,8 @@ use crate::{
 
 /// The name of etcd's bucket. The hash begins with it.
 const SEED: &[u8] = b"key";
+/// The checksum is quicker for many rows at once.
+const HASHED_AT_ONCE_BYTES: usize = 32 << 10;
 const ATTEMPTS_MAX: u32 = 8;
 
 impl Store {
@@ -128,13 +130,11 @@ fn read_index(
 }
 
 /// Later removals do not change the result.
-fn records_upto(inner: &Inner, main: i64) -> impl Iterator<Item = Result<Record, Error>> {
-    let records = || {
-        inner
-            .db
-            .records_uncached(Revision::default(), Revision::last_of(main))
-    };
-    (main >= 0).then(records).into_iter().flatten()
+fn records_upto(inner: &Inner, main: i64) -> RecordCursor<'_> {
+    // No record has the main revision 0.
+    inner
+        .db
+        .scan(Revision::default(), Revision::last_of(main.max(0)))
 }
 
 /// The hash of a compaction to the revision `main`, computed before any record is removed.
@@ -161,15 +161,14 @@ pub(crate) fn of_compaction(
 /// A record at or below the revision `compact` counts only if it is in `survivors`.
 fn digest(
     inner: &Inner,
-    records: impl Iterator<Item = Result<Record, Error>>,
+    mut records: RecordCursor<'_>,
     compact: i64,
     survivors: &[Revision],
 ) -> Result<u32, Error> {
     let mut crc = crc32c::crc32c(SEED);
     let mut survivors = survivors.iter().peekable();
-    let mut row = BackendRow::default();
-    for record in records {
-        let record = record?;
+    let mut rows = Vec::new();
+    while let Some(record) = records.next_record()? {
         inner.hash_progress.fetch_add(1, Relaxed);
         if record.revision.main <= compact {
             while survivors.next_if(|r| **r < record.revision).is_some() {}
@@ -180,11 +179,14 @@ fn digest(
         if record.tombstone && record.revision.main == compact {
             continue;
         }
-        row.set(record);
-        crc = crc32c::crc32c_append(crc, &row.key);
-        crc = crc32c::crc32c_append(crc, &row.value);
+        backend_row::put_key(&record, &mut rows);
+        backend_row::put_value(&record, &mut rows);
+        if rows.len() >= HASHED_AT_ONCE_BYTES {
+            crc = crc32c::crc32c_append(crc, &rows);
+            rows.clear();
+        }
     }
-    Ok(crc)
+    Ok(crc32c::crc32c_append(crc, &rows))
 }
 
 /// Finds the newest record of each key that exists at the revision `main`. Returns the sorted revisions of these

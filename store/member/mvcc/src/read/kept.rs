@@ -76,12 +76,14 @@ impl KeptRecords {
         }
         let mut options = ReadOptions::default();
         options.set_snapshot(&self.rows.borrow_dependent().0);
-        let records = self.store().inner().db.records_with(
+        let records = self.store().inner().db.cursor(
             Revision::new(main, sub),
             Revision::last_of(main),
             options,
         );
-        Ok(records.map(|record| Ok(Change::of(record?, None))))
+        Ok(records
+            .into_records()
+            .map(|record| Ok(Change::of(record?, None))))
     }
 
     /// A record never changes, so callers need this only for one that the store no longer has.

@@ -104,9 +104,11 @@ fn remove_forgotten(inner: &Inner, progress: Progress, target: i64) -> Result<bo
             return Ok(false);
         }
         let (mut superseded, mut keys, from) = (Vec::new(), Vec::new(), next);
-        let records = inner.db.records_uncached(from, Revision::last_of(last));
-        for record in records.take(WRITE_RECORDS) {
-            let record = record?;
+        let mut records = inner.db.scan(from, Revision::last_of(last));
+        for _ in 0..WRITE_RECORDS {
+            let Some(record) = records.next_record()? else {
+                break;
+            };
             next = record.revision.next();
             let is_new = record.revision.main > progress.superseded_through;
             let is_due = |prev: &Revision| match record.follows_value() {
@@ -115,7 +117,6 @@ fn remove_forgotten(inner: &Inner, progress: Progress, target: i64) -> Result<bo
             };
             if let Some(prev) = record.prev.filter(is_due) {
                 superseded.push(prev);
-                // A copy of the key, because a slice of the record would keep its value in memory.
                 keys.push(record.key.to_vec());
             }
         }
