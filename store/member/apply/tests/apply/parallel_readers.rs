@@ -4,9 +4,11 @@ use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Wake, Waker};
 
+use mainstay_auth::ROOT;
 use mainstay_mvcc::Store;
 use mainstay_proto::entry::command::Body;
-use mainstay_proto::etcdserverpb::AuthRoleAddRequest;
+use mainstay_proto::entry::{AuthEnable, UserAdd};
+use mainstay_proto::etcdserverpb::AuthUserGrantRoleRequest;
 
 use crate::support::{Harness, put};
 
@@ -37,11 +39,25 @@ fn a_change_of_permissions_is_visible_before_a_later_write() {
     let polled = changed.as_mut().poll(&mut Context::from_waker(&waker));
     assert!(polled.is_pending());
 
-    let add_role = Body::RoleAdd(AuthRoleAddRequest {
-        name: "tenant".into(),
+    let add_root = Body::UserAdd(UserAdd {
+        name: ROOT.into(),
+        password_hash: "$2a$hash".into(),
+        options: None,
     });
-    let entries = vec![put("before", "1"), add_role, put("after", "2")];
+    let grant_root = Body::UserGrantRole(AuthUserGrantRoleRequest {
+        user: ROOT.into(),
+        role: ROOT.into(),
+    });
+    let enable = Body::AuthEnable(AuthEnable {});
+    let entries = vec![
+        add_root,
+        grant_root,
+        put("before", "1"),
+        enable,
+        put("after", "2"),
+    ];
     harness.apply_all(entries).expect("a batch");
-    // When the new role became visible, readers saw the first put but not the second.
+    assert_eq!(harness.revision(), first_revision + 2);
+    // When authentication became enabled, readers saw the first put but not the second.
     assert_eq!(reader.revision.get(), Some(&(first_revision + 1)));
 }
