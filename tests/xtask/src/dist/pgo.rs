@@ -14,6 +14,13 @@ use xtask::{paths, setup, tasks};
 /// Cargo ignores the flags of its configuration if one of these is set.
 const OVERRIDING_VARIABLES: [&str; 2] = ["RUSTFLAGS", "CARGO_ENCODED_RUSTFLAGS"];
 
+/// The counters keep unused functions in the program, and some of those call the parts of RocksDB that are not compiled
+/// (`store/member/rocksdb/build.rs`). The link of the optimised server still finds a symbol that is really missing.
+const INSTRUMENTING_FLAGS: [&str; 2] = [
+    "-Cprofile-generate",
+    "-Clink-arg=-Wl,--unresolved-symbols=ignore-all",
+];
+
 /// `cargo` returns the command for a plain release build for this machine. Returns the path of the optimised server.
 pub fn build(cargo: impl Fn() -> Result<Command>) -> Result<PathBuf> {
     for variable in OVERRIDING_VARIABLES {
@@ -24,14 +31,14 @@ pub fn build(cargo: impl Fn() -> Result<Command>) -> Result<PathBuf> {
     }
     setup::install_missing(&[Tool::Protoc])?;
     let profdata = ensure_profdata()?;
-    let instrumented = compile(cargo()?, PgoStep::Instrumented, "-Cprofile-generate")?;
+    let instrumented = compile(cargo()?, PgoStep::Instrumented, &INSTRUMENTING_FLAGS)?;
     let profile = std::path::absolute(PgoStep::Instrumented.folder()?.join("mainstay.profdata"))?;
     // Each new profile makes cargo compile all crates again.
     if !profile.exists() || profile.metadata()?.modified()? < instrumented.metadata()?.modified()? {
         train(&instrumented, &profdata, &profile)?;
     }
     let flag = format!("-Cprofile-use={}", profile.display());
-    compile(cargo()?, PgoStep::Optimised, &flag)
+    compile(cargo()?, PgoStep::Optimised, &[&flag])
 }
 
 /// The tool must have the LLVM version of rustc, so it comes from the same toolchain.
@@ -53,10 +60,10 @@ fn ensure_profdata() -> Result<PathBuf> {
     Ok(profdata)
 }
 
-fn compile(mut cargo: Command, step: PgoStep, flag: &str) -> Result<PathBuf> {
-    eprintln!("building mainstay with {flag}");
+fn compile(mut cargo: Command, step: PgoStep, flags: &[&str]) -> Result<PathBuf> {
+    eprintln!("building mainstay with {}", flags.join(" "));
     // Unlike RUSTFLAGS, this adds to the flags of `.cargo/config.toml`. A JSON array is also valid TOML.
-    let flags = serde_json::json!([flag]);
+    let flags = serde_json::json!(flags);
     cargo.arg(format!(
         "--config=target.{}.rustflags={flags}",
         paths::TARGET
