@@ -90,7 +90,8 @@ fn compact(inner: &Inner, job: Job, hash_large: bool) -> Result<bool, Error> {
         let tree = &inner.shared.read().index.tree;
         (tree.len(), tree.live_count())
     };
-    let is_small = hash_large || inner.logical_bytes() <= HASHED_BYTES_MAX;
+    // The hash also reads the records that this compaction frees.
+    let is_small = hash_large || inner.logical_bytes() + job.freed_bytes <= HASHED_BYTES_MAX;
     if keys <= HASHED_KEYS_MAX && is_small && !job.resumed {
         inner.compactor.keep_hash(hash::of_compaction(
             inner,

@@ -121,11 +121,11 @@ fn a_compaction_reads_no_record_that_it_removes() {
     let dir = tempfile::tempdir().unwrap();
     drop(store_with_only(dir.path(), |_| false));
     let (store, mut writer) = Store::open(Options::new(dir.path())).unwrap();
-    // The compaction of a smaller store would compute its hash.
-    put(&mut writer, 1000..1065, |_| vec![0; 1 << 20]);
+    // The compaction of a store that was smaller before it would compute its hash.
+    put(&mut writer, [1000; 65].into_iter(), |_| vec![0; 1 << 20]);
     compact(&store, &mut writer);
     drop((store, writer));
-    assert_eq!(count_records(dir.path()), 200 + 65 + 1);
+    assert_eq!(count_records(dir.path()), 200 + 1 + 1);
 }
 
 #[test]
@@ -164,6 +164,20 @@ fn versions_beyond_their_memory_are_still_read_and_removed() {
         assert!(store.all_version_bytes() <= BYTES_MAX, "{way}");
         assert!(!store.knows_changes(OLD));
         assert_eq!(store.range(&old_range()).unwrap().kvs, expected, "{way}");
+
+        // At the second revision, the range has more keys than there are later revisions.
+        for (revision, count) in [
+            (OLD, KEYS),
+            (store.revision() - 2, KEYS),
+            (store.revision(), 200),
+        ] {
+            let request = RangeRequest {
+                revision,
+                count_only: true,
+                ..old_range()
+            };
+            assert_eq!(store.range(&request).unwrap().count, count as i64, "{way}");
+        }
 
         put(&mut writer, 0..1, |_| vec![1]);
         let mut batch = writer.begin();

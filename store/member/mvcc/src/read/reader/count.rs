@@ -10,6 +10,7 @@ use crate::{
         bounds::Bounds,
         tree::{Counted, Span},
     },
+    work,
 };
 
 impl Reader<'_> {
@@ -35,11 +36,7 @@ impl Reader<'_> {
             let step = self.count_in_index(&rest, upto);
             self.inner.ensure_index()?;
             let Some(step) = step else {
-                self.scan(&rest, upto, usize::MAX, |_| {
-                    count += 1;
-                    Ok(ControlFlow::Continue(()))
-                })?;
-                return Ok(count);
+                return Ok(count + self.count_from_records(&rest, upto)?);
             };
             self.count_visits(step.visited as u64, 0)?;
             count += step.keys;
@@ -50,7 +47,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Counts the first keys of the bounds. `None` if only a scan can tell.
+    /// Counts the first keys of the bounds. `None` for a single key, and if the index has forgotten the revision.
     fn count_in_index(&self, bounds: &Bounds<'_>, upto: Revision) -> Option<Counted> {
         let shared = self.inner.shared.read();
         match *bounds {
@@ -63,5 +60,33 @@ impl Reader<'_> {
             }
             _ => None,
         }
+    }
+
+    /// Undoes the later records if they are probably fewer than the keys. Otherwise looks at each key.
+    fn count_from_records(&self, bounds: &Bounds<'_>, upto: Revision) -> Result<u64, Error> {
+        let (newest_count, newest) = {
+            let shared = self.inner.shared.read();
+            (shared.index.count(bounds), shared.newest_indexed)
+        };
+        self.inner.ensure_index()?;
+        let is_span = matches!(bounds, Bounds::Span { .. });
+        if !is_span || newest.main.abs_diff(upto.main) >= newest_count {
+            let mut count = 0;
+            self.scan(bounds, upto, usize::MAX, |_| {
+                count += 1;
+                Ok(ControlFlow::Continue(()))
+            })?;
+            return Ok(count);
+        }
+        let (mut count, mut records) =
+            (newest_count as i64, self.inner.db.scan(upto.next(), newest));
+        while let Some(record) = records.next_record()? {
+            self.memory.visit(work::of_record(record.value.len()))?;
+            if bounds.contains(record.key) {
+                count += i64::from(record.follows_value()) - i64::from(!record.tombstone);
+            }
+        }
+        // Only a compaction can make it negative, and `ensure_not_compacted` detects that at the end of the read.
+        Ok(u64::try_from(count).unwrap_or(0))
     }
 }
