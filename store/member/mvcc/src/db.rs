@@ -23,7 +23,7 @@ use mainstay_rocksdb::{
 
 pub(crate) use self::{
     record_cursor::{RecordCursor, scan_options},
-    record_reader::RecordReader,
+    record_reader::{RecordReader, is_near},
     rows::{Prefix, RowChanges},
     space::RowCounts,
 };
@@ -86,6 +86,10 @@ impl Db {
                 let mut batch = WriteBatch::default();
                 batch.put(schema::FORMAT, [schema::FIRST_FORMAT]);
                 db.write(batch)?;
+                // This puts a table into the lowest level. If that level were empty, RocksDB would merge the first flushed
+                // table as soon as a list releases its snapshot, at a hundred times the cost of the list.
+                db.flush()?;
+                db.rewrite(&[], &[u8::MAX])?;
             }
         }
         Ok(db)
@@ -358,6 +362,26 @@ mod tests {
         batch.put(b"last", vec![7; 1000]);
         db.write(batch).unwrap();
         db.flush().unwrap();
+    }
+
+    #[test]
+    fn only_the_number_of_tables_causes_a_merge_and_no_released_snapshot() {
+        let dir = tempfile::tempdir().unwrap();
+        let options = Options {
+            manual_background: true,
+            ..Options::new(dir.path())
+        };
+        let db = Db::open(dir.path(), &options).unwrap();
+        let pending = [(); 4].map(|()| {
+            put_and_flush(&db);
+            let mut later = db.begin();
+            later.put(b"later", b"");
+            db.write(later).unwrap();
+            drop(db.snapshot());
+            let property = mainstay_rocksdb::properties::COMPACTION_PENDING;
+            db.rocks.property_int_value(property).unwrap()
+        });
+        assert_eq!(pending, [0, 0, 0, 1].map(Some));
     }
 
     #[test]

@@ -90,5 +90,6 @@ fn a_snapshot_has_no_table_that_the_store_does_not_use() {
     fs::write(dir.path().join("a/db-000001/900000.sst"), "half written").unwrap();
     let info = store.snapshot_to(&dir.path().join("sent")).unwrap();
     let tables = info.files.iter().filter(|file| file.name.ends_with(".sst"));
-    assert_eq!(tables.count(), 1, "{:?}", info.files);
+    // One has the format, and one the key.
+    assert_eq!(tables.count(), 2, "{:?}", info.files);
 }

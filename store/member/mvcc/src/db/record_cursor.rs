@@ -24,6 +24,8 @@ pub(crate) fn scan_options() -> ReadOptions {
     let mut options = ReadOptions::default();
     options.fill_cache(false);
     options.set_readahead_size(SCAN_READAHEAD_BYTES);
+    // Otherwise RocksDB searches the index and the cache for each block a second time, to shorten the read-ahead.
+    options.set_auto_readahead_size(false);
     options
 }
 

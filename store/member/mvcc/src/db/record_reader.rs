@@ -33,6 +33,13 @@ pub(crate) struct RecordReader<'a> {
     near_reads: u32,
     /// The iterator. It is at the row of `last` if `near_reads` is at least [`NEAR_READS_MIN`].
     rows: Option<DBRawIterator<'a>>,
+    /// Whether the caller keeps the records in its own cache.
+    is_kept: bool,
+}
+
+/// Whether the second record can be reached with a few steps from the first.
+pub(crate) fn is_near(first: Revision, second: Revision) -> bool {
+    second > first && second.main.abs_diff(first.main) <= NEAR
 }
 
 impl Db {
@@ -42,12 +49,14 @@ impl Db {
             last: Revision::default(),
             near_reads: 0,
             rows: None,
+            is_kept: false,
         }
     }
 
     /// An iterator that fails instead of skipping many removed rows.
-    fn near_rows(&self) -> DBRawIterator<'_> {
+    fn near_rows(&self, fills_cache: bool) -> DBRawIterator<'_> {
         let mut options = ReadOptions::default();
+        options.fill_cache(fills_cache);
         options.set_max_skippable_internal_keys(SKIPPED_ROWS_MAX);
         self.rocks.raw_iterator_opt(options)
     }
@@ -67,6 +76,7 @@ impl RecordReader<'_> {
         value_len: u32,
     ) -> Result<Option<Bytes>, Error> {
         let settings = &self.db.settings;
+        self.is_kept = true;
         match value_len as usize > BLOCK_BYTES / 2 {
             true => self.read_row(revision, &settings.uncached),
             false => self.read_row(revision, &settings.read_options),
@@ -78,8 +88,7 @@ impl RecordReader<'_> {
         revision: Revision,
         lookup: &ReadOptions,
     ) -> Result<Option<Bytes>, Error> {
-        let is_near = revision > self.last && revision.main.abs_diff(self.last.main) <= NEAR;
-        self.near_reads = match is_near {
+        self.near_reads = match is_near(self.last, revision) {
             true => self.near_reads.saturating_add(1),
             false => 0,
         };
@@ -101,7 +110,7 @@ impl RecordReader<'_> {
     /// between the iterator and the record, or if the record does not exist.
     fn move_to(&mut self, revision: Revision) -> bool {
         let db = self.db;
-        let rows = self.rows.get_or_insert_with(|| db.near_rows());
+        let rows = self.rows.get_or_insert_with(|| db.near_rows(!self.is_kept));
         let key = record_key(revision);
         let key = &*db.prefix.add(&key);
         if self.near_reads == NEAR_READS_MIN {

@@ -151,8 +151,8 @@ mod tests {
                 }
             }
         }
-        // The two pointer files, the manifest and the table.
-        assert_eq!(refused, 2 * 4);
+        // The two pointer files, the manifest and two tables.
+        assert_eq!(refused, 2 * 5);
     }
 
     #[test]

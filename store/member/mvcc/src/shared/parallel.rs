@@ -12,10 +12,17 @@ use parking_lot::Mutex;
 
 use crate::error::Error;
 
-/// A thread takes this many items at a time. Reading them takes much longer than starting a thread.
+/// A thread takes at least this many items at a time. Reading them takes much longer than starting a thread.
 pub(crate) const PART_ITEMS: usize = 64;
 /// The most helper threads of all lists together.
 const HELPERS_MAX: usize = 15;
+
+/// How many of `items` a thread takes at a time, if they form `runs` runs of neighbours. Only the first record of a run waits for
+/// the disk. The others need a core, so long runs are shared among no more than `cores` threads.
+pub(crate) fn part_items(items: usize, runs: usize, cores: usize) -> usize {
+    let for_disk = PART_ITEMS * items / runs;
+    for_disk.min(items.div_ceil(cores)).max(PART_ITEMS)
+}
 
 /// Counts the helper threads of a database.
 #[derive(Debug, Default)]
@@ -26,10 +33,11 @@ impl Helpers {
     pub fn share<T: Send>(
         &self,
         items: &mut [T],
+        part_items: usize,
         work: impl Fn(&mut [T]) -> Result<(), Error> + Sync,
     ) -> Result<(), Error> {
-        let count = self.reserve((items.len() / PART_ITEMS).saturating_sub(1));
-        let parts = Mutex::new(items.chunks_mut(PART_ITEMS));
+        let count = self.reserve(((items.len() + part_items / 2) / part_items).saturating_sub(1));
+        let parts = Mutex::new(items.chunks_mut(part_items));
         let next_part = || parts.lock().next();
         let work_on_parts = || std::iter::from_fn(next_part).try_for_each(&work);
         let result = thread::scope(|scope| {
@@ -62,6 +70,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn scattered_records_get_many_threads_and_neighbours_one_for_each_core() {
+        let parts = [1000, 500, 10, 1].map(|runs| part_items(1000, runs, 2));
+        assert_eq!(parts, [PART_ITEMS, 2 * PART_ITEMS, 500, 500]);
+        assert_eq!(part_items(130, 1, 8), PART_ITEMS);
+    }
+
+    #[test]
     fn every_item_is_handled_once_and_an_error_of_any_part_is_returned() {
         let helpers = Helpers::default();
         for length in [0, 1, PART_ITEMS, 3 * PART_ITEMS + 1, 100 * PART_ITEMS] {
@@ -70,7 +85,7 @@ mod tests {
                 part.iter_mut().for_each(|item| *item += 1);
                 Ok(())
             };
-            helpers.share(&mut items, add_one).unwrap();
+            helpers.share(&mut items, PART_ITEMS, add_one).unwrap();
             assert_eq!(items, vec![1; length]);
         }
         let mut items: Vec<usize> = (0..20 * PART_ITEMS).collect();
@@ -80,7 +95,7 @@ mod tests {
                 false => Ok(()),
             };
             assert!(matches!(
-                helpers.share(&mut items, check),
+                helpers.share(&mut items, PART_ITEMS, check),
                 Err(Error::Compacted)
             ));
         }

@@ -4,9 +4,13 @@ use mainstay_proto::mvccpb::KeyValue;
 
 use super::{Hit, ReadRevision, Reader, must_exist};
 use crate::{
+    db::is_near,
     error::Error,
     format::{record::Record, revision::Revision, schema::record_key},
-    shared::{inner::Inner, parallel::PART_ITEMS},
+    shared::{
+        inner::Inner,
+        parallel::{PART_ITEMS, part_items},
+    },
 };
 
 /// A long list checks this many of its records to guess whether all are in the cache of RocksDB.
@@ -71,6 +75,11 @@ impl Inner {
         {
             return read(&mut unread);
         }
-        self.database().helpers.share(&mut unread, read)
+        let revisions = || unread.iter().map(|item| place(item).0);
+        let pairs = revisions().zip(revisions().skip(1));
+        let runs = 1 + pairs.filter(|(last, next)| !is_near(*last, *next)).count();
+        let database = self.database();
+        let part_items = part_items(unread.len(), runs, database.options.background_threads);
+        database.helpers.share(&mut unread, part_items, read)
     }
 }
