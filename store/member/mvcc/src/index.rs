@@ -63,6 +63,14 @@ pub(crate) fn allocated(used_bytes: u64) -> u64 {
     used_bytes + used_bytes / 4
 }
 
+/// Calls `step` with the first key, and then with each key that it returns.
+pub(crate) fn in_steps(mut step: impl FnMut(&[u8]) -> Option<Vec<u8>>) {
+    let mut next_key = Some(Vec::new());
+    while let Some(from) = next_key {
+        next_key = step(&from);
+    }
+}
+
 impl Index {
     pub fn new(tree: Tree, forgotten_through: i64) -> Index {
         Index {

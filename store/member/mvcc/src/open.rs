@@ -20,7 +20,7 @@ use crate::{
         schema,
         state::State,
     },
-    index::Index,
+    index::{Index, in_steps},
     options::Options,
     shared::{
         compactor::Compactor,
@@ -99,7 +99,8 @@ fn open_store(
         version_bytes_max,
     )?;
     if checkpoint_revision.is_some() {
-        drop_removed_versions(&mut index, progress);
+        // A checkpoint still has the versions whose records were removed after it.
+        in_steps(|from| index.remove(progress, from, &mut Vec::new()));
     }
     if state.compact == state.revision {
         index.mark_leftovers();
@@ -173,14 +174,6 @@ fn read_checkpoint(
     }
 }
 
-/// A checkpoint still has the versions whose records were removed after it.
-fn drop_removed_versions(index: &mut Index, progress: Progress) {
-    let mut next_key = Some(Vec::new());
-    while let Some(from) = next_key {
-        next_key = index.remove(progress, &from, &mut Vec::new());
-    }
-}
-
 /// Builds the index from the checkpoint and the records after it, or from all records. Also returns
 /// the number of records that it has read, and their bytes.
 fn build_index(
@@ -207,10 +200,7 @@ fn build_index(
         // Each pass frees about half. The minimum keeps a store without memory for versions from a pass for each record.
         if index.version_bytes() > version_bytes_max.max(index.key_bytes() / FORGOTTEN_DIVISOR) {
             index.begin_to_forget(state.compact.min(last), last);
-            let mut next_key = Some(Vec::new());
-            while let Some(from) = next_key {
-                next_key = index.forget(&from);
-            }
+            in_steps(|from| index.forget(from));
         }
     })?;
     // In a restored etcd backup, compaction may have removed the last record.

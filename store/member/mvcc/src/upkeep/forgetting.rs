@@ -2,7 +2,7 @@
 
 use parking_lot::RwLockWriteGuard;
 
-use crate::{shared::inner::Inner, store::Store};
+use crate::{index::in_steps, shared::inner::Inner, store::Store};
 
 impl Store {
     /// The memory of the older versions in the indexes of all stores of the database.
@@ -29,11 +29,10 @@ pub(super) fn forget_half(inner: &Inner) {
     let mut shared = inner.shared.write();
     let (compact, revision) = (shared.compact, shared.revision);
     shared.index.begin_to_forget(compact, revision);
-    let mut next_key = Some(Vec::new());
-    while let Some(from) = next_key {
-        next_key = shared.index.forget(&from);
+    in_steps(|from| {
         RwLockWriteGuard::bump(&mut shared);
-    }
+        shared.index.forget(from)
+    });
     tracing::info!(
         through_revision = shared.index.forgotten_through(),
         "the index has no memory for its oldest versions, so reads of them are slower; compact more often"

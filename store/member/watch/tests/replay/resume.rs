@@ -47,7 +47,7 @@ async fn streams_that_resume_read_no_other_keys() {
 #[tokio::test(start_paused = true)]
 async fn streams_read_the_history_together_if_the_index_has_forgotten_it() {
     let times = resume_beside_a_busy_key(0).await;
-    assert!((0.9..=2.0).contains(&times), "read {times:.1} times");
+    assert!((1.0..=2.0).contains(&times), "read {times:.1} times");
 }
 
 /// The changes need several windows, and with the small cache also several searches.
