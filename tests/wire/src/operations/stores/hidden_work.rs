@@ -11,15 +11,24 @@ use crate::support::options::Options;
 pub async fn reads(options: &Options) -> Result<()> {
     let mut hosting = Hosting::start(&hosting::plan(options, 1), &["a"]).await?;
     let mut a = hosting.act_as("a")?.connect(0).await?;
-    for _ in 0..4 {
-        put_many(&a, "k", 0..4, 1_000_000, 0).await?;
-    }
-    // No key existed at this revision, but each range follows all versions to find that out.
-    let old = op(Request::RequestRange(pb::RangeRequest {
+    put_many(&a, "k", 0..16, 1_000_000, 0).await?;
+    let repeated = |range: pb::RangeRequest, count| {
+        txn(Vec::new(), vec![op(Request::RequestRange(range)); count])
+    };
+    // The index knows that no key existed then, so this reads no value.
+    let old = pb::RangeRequest {
         revision: 1,
         ..prefix("k")
-    }));
-    let ranges = |count| txn(Vec::new(), vec![old.clone(); count]);
+    };
+    a.kv.txn(repeated(old, 128)).await?;
+    // This reads all values, and returns one key.
+    let sorted = pb::RangeRequest {
+        sort_target: pb::range_request::SortTarget::Value.into(),
+        keys_only: true,
+        limit: 1,
+        ..prefix("k")
+    };
+    let ranges = |count| repeated(sorted.clone(), count);
     a.kv.txn(ranges(2)).await?;
     expect_status(
         a.kv.txn(ranges(128)).await,
