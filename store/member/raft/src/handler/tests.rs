@@ -29,6 +29,8 @@ fn ask(candidate: &Member, voter: &Member, vote: Vote, last: LogId) -> Vote {
 fn a_transfer_of_an_earlier_leader_does_not_end_the_lease_of_a_newer_one() {
     let members = cluster(3);
     let (leader, candidate, voter) = (&members[0], &members[1], &members[2]);
+    // A member knows the addresses of the others only when it has applied the first entries.
+    candidate.put("key", LIMIT).unwrap();
     voter.put("key", LIMIT).unwrap();
     let _frozen = leader.freeze();
     let raft = &voter.node.0.raft;
