@@ -28,7 +28,7 @@ pub fn run(rounds: u32, scale: f64) -> Result<()> {
         // Alternate the order, so that a machine that gets slower does not favour one side.
         for side in [round % 2, 1 - round % 2] {
             let cluster = start()?;
-            let archiver = (side == 1).then(|| Archiver::start(&product.program, &cluster));
+            let archiver = (side == 1).then(|| Archiver::of_cluster(&product, &cluster));
             let archiver = archiver.transpose()?;
             cluster
                 .client
@@ -36,7 +36,7 @@ pub fn run(rounds: u32, scale: f64) -> Result<()> {
             let puts = random_puts(cluster.scaled(200_000.0));
             pair[side] = cluster.client.run_load(100, 1000, &puts)?.per_second;
             archiver
-                .map(|archiver| archiver.catch_up(&cluster))
+                .map(|mut archiver| archiver.catch_up())
                 .transpose()?;
             cluster.stop()?;
         }
@@ -48,9 +48,9 @@ pub fn run(rounds: u32, scale: f64) -> Result<()> {
     println!("| put, 100/1000 | {cells} |\n");
 
     let mut cluster = start()?;
-    let archiver = Archiver::start(&product.program, &cluster)?;
+    let mut archiver = Archiver::of_cluster(&product, &cluster)?;
     fill(&mut cluster)?;
-    archiver.catch_up(&cluster)?;
+    archiver.catch_up()?;
     let events = cluster.scaled(1e6);
     cluster.stop()?;
     let file = archiver.timed("archive restore restored.db --dir=archive")?;
@@ -63,16 +63,35 @@ pub fn run(rounds: u32, scale: f64) -> Result<()> {
     Ok(fs::remove_dir_all(folder)?)
 }
 
-struct Archiver {
+/// It writes to the directory `archive` in its folder.
+pub struct Archiver {
     program: PathBuf,
     folder: PathBuf,
+    endpoints: Vec<String>,
+    /// How long it may take to catch up.
+    limit: Duration,
     process: Background,
 }
 
 impl Archiver {
+    fn of_cluster(product: &Product, cluster: &RunningCluster) -> Result<Archiver> {
+        let client = &cluster.client;
+        Archiver::start(
+            &product.program,
+            &client.folder,
+            client.endpoints.clone(),
+            LIMIT,
+        )
+    }
+
     /// Returns when the archive has a base.
-    fn start(program: &Path, cluster: &RunningCluster) -> Result<Archiver> {
-        let (program, folder) = (std::path::absolute(program)?, cluster.client.folder.clone());
+    pub fn start(
+        program: &Path,
+        folder: &Path,
+        endpoints: Vec<String>,
+        limit: Duration,
+    ) -> Result<Archiver> {
+        let (program, folder) = (std::path::absolute(program)?, folder.to_owned());
         let mut run = Command::new(&program);
         run.args([
             "archive",
@@ -81,35 +100,39 @@ impl Archiver {
             "--scratch-dir=.",
             "--endpoints",
         ]);
-        run.arg(cluster.client.endpoints.join(","))
-            .current_dir(&folder);
+        run.arg(endpoints.join(",")).current_dir(&folder);
         let process = Background::start(&mut run, &folder.join("archiver.log"))?;
-        let archiver = Archiver {
+        let mut archiver = Archiver {
             program,
             folder,
+            endpoints,
+            limit,
             process,
         };
-        archiver.catch_up(cluster)?;
+        archiver.catch_up()?;
         Ok(archiver)
     }
 
+    pub fn pid(&self) -> u32 {
+        self.process.child.id()
+    }
+
     /// Waits until the archive has the cluster's revision.
-    fn catch_up(&self, cluster: &RunningCluster) -> Result<()> {
+    pub fn catch_up(&mut self) -> Result<()> {
         let revision = block_on(async {
-            let client = Client::builder()
-                .endpoints(&cluster.client.endpoints)
-                .build()?;
+            let client = Client::builder().endpoints(&self.endpoints).build()?;
             Ok(client.get("missing").await?.revision)
         })?;
         let end = format!(" to {revision}\n");
-        let status = || command::run(&mut self.command("archive status --dir=archive"), "");
-        let waited = process::wait_until("the last revision", LIMIT, || {
-            Ok(status()?.stdout.contains(&end))
+        let waited = process::wait_until("the last revision", self.limit, || {
+            self.process.check_running()?;
+            let status = command::run(&mut self.command("archive status --dir=archive"), "")?;
+            Ok(status.stdout.contains(&end))
         });
         waited.map(drop).with_context(|| self.process.log_tail())
     }
 
-    fn command(&self, line: &str) -> Command {
+    pub fn command(&self, line: &str) -> Command {
         let mut command = Command::new(&self.program);
         command.args(line.split(' ')).current_dir(&self.folder);
         command

@@ -1,31 +1,32 @@
-//! A cluster that begins with one member and can grow. The first member stays the leader.
+//! A cluster that can grow and shrink. The first member is the leader.
 
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use etcd_client::{Client, MemberAddOptions};
-use mainstay_harness::cluster;
 use mainstay_harness::member::Member;
 use mainstay_harness::memory_limit::MemoryLimit;
 use mainstay_harness::ports::free_port;
+use mainstay_harness::{cluster, process};
 use tokio::time::{Instant, sleep};
 
 use super::machine;
-use super::{Options, block_on};
+use super::{Options, block_on, wait_until_idle_within};
 use crate::product::{Product, clear_folder};
 
-const START_LIMIT: Duration = Duration::from_secs(3600);
-/// A cluster refuses a change of its members until all have been connected for a few seconds.
-const CHANGE_LIMIT: Duration = Duration::from_secs(600);
+/// A cluster refuses a change of its members until all have been connected for a few seconds. This is the pause between the attempts.
 const CHANGE_PAUSE: Duration = Duration::from_millis(200);
 
 pub struct Members {
     pub list: Vec<Member>,
     pub folder: PathBuf,
-    /// The id of each member.
-    ids: Vec<u64>,
+    /// The time limit of a step.
+    pub limit: Duration,
+    /// The most resident memory of any member that has ended.
+    peak_resident: u64,
     /// They are dropped after the processes.
     limits: Vec<MemoryLimit>,
     created: usize,
@@ -35,13 +36,19 @@ pub struct Members {
 }
 
 impl Members {
-    pub fn start(product: &Product, options: &Options) -> Result<Members> {
+    /// Deletes the data of the last run, and returns its folder, which is now empty.
+    pub fn new_folder(product: &Product) -> Result<PathBuf> {
         let folder = clear_folder(&format!("large-{}", product.name))?;
         fs::create_dir_all(&folder)?;
+        Ok(std::path::absolute(folder)?)
+    }
+
+    pub fn start(product: &Product, options: &Options, limit: Duration) -> Result<Members> {
         let mut members = Members {
             list: Vec::new(),
-            folder,
-            ids: Vec::new(),
+            folder: Members::new_folder(product)?,
+            limit,
+            peak_resident: 0,
             limits: Vec::new(),
             created: 0,
             program: product.program.clone(),
@@ -52,9 +59,10 @@ impl Members {
             .concat(),
             memory_mib: options.memory_mib,
         };
-        let port = free_port()?;
-        members.create(0, port, port)?;
-        members.start_and_wait(0)?;
+        members.form(options.members)?;
+        members.list.iter_mut().try_for_each(Member::start)?;
+        cluster::wait_until_serving(&mut members.list, limit)?;
+        members.put_leader_first()?;
         Ok(members)
     }
 
@@ -62,8 +70,32 @@ impl Members {
         &self.list[0]
     }
 
-    pub fn pid(&self) -> Result<u32> {
-        self.first().pid().context("the first member does not run")
+    pub fn last_index(&self) -> usize {
+        self.list.len() - 1
+    }
+
+    pub fn urls(&self) -> Vec<String> {
+        self.list.iter().map(Member::client_url).collect()
+    }
+
+    pub fn pid(&self, member: usize) -> Result<u32> {
+        let member = &self.list[member];
+        member
+            .pid()
+            .with_context(|| format!("{} does not run", member.name))
+    }
+
+    pub fn wait_until_idle(&self) -> Result<()> {
+        (0..self.list.len())
+            .try_for_each(|member| wait_until_idle_within(self.limit, self.pid(member)?))
+    }
+
+    /// The most resident memory that any member has had so far.
+    pub fn peak_resident(&self) -> Result<u64> {
+        let mut running = self.list.iter().filter_map(Member::pid);
+        running.try_fold(self.peak_resident, |peak, pid| {
+            Ok(peak.max(process::peak_resident(pid)?))
+        })
     }
 
     /// The files of a member without its raft log.
@@ -72,7 +104,36 @@ impl Members {
         machine::bytes_in(&dir.join("store")) + machine::bytes_in(&dir.join("snap"))
     }
 
-    fn create(&mut self, id: u64, peer_port: u16, advertised_port: u16) -> Result<()> {
+    /// Creates the members of a new cluster, and does not start them.
+    fn form(&mut self, count: usize) -> Result<()> {
+        for _ in 0..count {
+            let port = free_port()?;
+            self.create(port, port)?;
+        }
+        let initial_cluster = cluster::initial_cluster(&self.list);
+        for member in &mut self.list {
+            member.set_flags([
+                format!("--initial-cluster={initial_cluster}"),
+                "--initial-cluster-state=new".to_owned(),
+            ]);
+        }
+        Ok(())
+    }
+
+    /// Creates the only member of a new cluster, and gives `restore` the flags for its data directory.
+    pub fn create_for_restore(&mut self, restore: &mut Command) -> Result<()> {
+        ensure!(self.list.is_empty(), "the old cluster still has members");
+        self.form(1)?;
+        let member = self.first();
+        restore.arg("--data-dir").arg(member.data()).args([
+            format!("--name={}", member.name),
+            format!("--initial-cluster={}", cluster::initial_cluster(&self.list)),
+            format!("--initial-advertise-peer-urls={}", member.peer_url()),
+        ]);
+        Ok(())
+    }
+
+    fn create(&mut self, peer_port: u16, advertised_port: u16) -> Result<()> {
         self.created += 1;
         let name = format!("m{}", self.created);
         let ports = (free_port()?, peer_port);
@@ -80,7 +141,6 @@ impl Members {
         member.advertised_peer_url = Some(format!("http://127.0.0.1:{advertised_port}"));
         let index = self.list.len();
         self.list.push(member);
-        self.ids.push(id);
         let initial_cluster = cluster::initial_cluster(&self.list);
         let member = &mut self.list[index];
         member.set_cluster_flags(&initial_cluster);
@@ -98,7 +158,71 @@ impl Members {
 
     pub fn start_and_wait(&mut self, member: usize) -> Result<()> {
         self.list[member].start()?;
-        cluster::wait_until_serving(&mut self.list[member..=member], START_LIMIT).map(drop)
+        cluster::wait_until_serving(&mut self.list[member..=member], self.limit).map(drop)
+    }
+
+    /// Starts a voting member, and waits until it has answered a linearizable read.
+    pub fn start_and_read(&mut self, member: usize) -> Result<()> {
+        self.start_and_wait(member)?;
+        block_on(self.wait_until_current(&self.list[member])).map(drop)
+    }
+
+    /// A linearizable read waits until the member has applied everything. It fails while the member is far behind, has
+    /// no leader, or has not applied its own promotion.
+    async fn wait_until_current(&self, member: &Member) -> Result<Client> {
+        let (mut client, began) = (
+            Client::connect([member.endpoint()], None).await?,
+            Instant::now(),
+        );
+        while let Err(error) = client.get("missing", None).await {
+            let has_ended = member
+                .pid()
+                .is_none_or(|pid| process::resident(pid).is_err());
+            ensure!(
+                !has_ended && began.elapsed() < self.limit,
+                "{} answers no read: {error}",
+                member.name
+            );
+            sleep(process::POLL).await;
+        }
+        Ok(client)
+    }
+
+    pub fn stop(&mut self, member: usize) -> Result<()> {
+        self.peak_resident = self.peak_resident()?;
+        self.list[member].terminate()?;
+        block_on(self.list[member].wait_exit(self.limit, sleep)).map(drop)
+    }
+
+    pub fn kill(&mut self, member: usize) -> Result<()> {
+        self.peak_resident = self.peak_resident()?;
+        self.list[member].kill()
+    }
+
+    /// The id of a member, and the id of its leader.
+    fn ids(&self, member: usize) -> Result<(u64, u64)> {
+        block_on(async {
+            let status = self
+                .wait_until_current(&self.list[member])
+                .await?
+                .status()
+                .await?;
+            Ok((
+                status.header().context("no header")?.member_id(),
+                status.leader(),
+            ))
+        })
+    }
+
+    pub fn put_leader_first(&mut self) -> Result<()> {
+        for member in 0..self.list.len() {
+            let (own, leader) = self.ids(member)?;
+            if own == leader {
+                self.list.swap(0, member);
+                return Ok(());
+            }
+        }
+        bail!("the cluster has no leader")
     }
 
     /// Adds a learner, starts it and promotes it. Returns the seconds from its start until it serves.
@@ -107,17 +231,19 @@ impl Members {
         let learner = || Some(MemberAddOptions::new().with_is_learner());
         let added = self.change(async |client| client.member_add(urls.clone(), learner()).await)?;
         let id = added.member().context("no member was added")?.id();
-        self.create(id, peer_port, advertised_port)?;
-        let seconds = super::timed(|| self.start_and_wait(self.list.len() - 1))?;
+        self.create(peer_port, advertised_port)?;
+        let seconds = super::timed(|| self.start_and_wait(self.last_index()))?;
         self.change(async |client| client.member_promote(id).await)?;
         Ok(seconds)
     }
 
     pub fn remove_last(&mut self) -> Result<()> {
-        let (id, mut member) = self.ids.pop().zip(self.list.pop()).context("no member")?;
+        let (id, _) = self.ids(self.last_index())?;
+        // A member that is removed exits by itself.
+        self.peak_resident = self.peak_resident()?;
+        let member = self.list.pop().context("no member")?;
         self.change(async |client| client.member_remove(id).await)?;
-        member.kill()?;
-        Ok(fs::remove_dir_all(member.data())?)
+        wipe(member)
     }
 
     fn change<T>(
@@ -134,7 +260,7 @@ impl Members {
             };
             loop {
                 match call(&mut client).await {
-                    Err(error) if is_early(error.to_string()) && began.elapsed() < CHANGE_LIMIT => {
+                    Err(error) if is_early(error.to_string()) && began.elapsed() < self.limit => {
                         sleep(CHANGE_PAUSE).await
                     }
                     result => return Ok(result?),
@@ -152,19 +278,7 @@ impl Members {
     /// Fails unless all members have the same HashKV. No writes may be running.
     pub fn equal_hash(&self) -> Result<u32> {
         let hash = async |member: &Member| {
-            let mut client = Client::connect([member.endpoint()], None).await?;
-            // A new member may not have applied its promotion yet, and a learner refuses reads.
-            let began = Instant::now();
-            while client.status().await?.is_learner() {
-                ensure!(
-                    began.elapsed() < CHANGE_LIMIT,
-                    "{} stays a learner",
-                    member.name
-                );
-                sleep(CHANGE_PAUSE).await;
-            }
-            // A linearizable read waits until the member has applied everything.
-            client.get("missing", None).await?;
+            let mut client = self.wait_until_current(member).await?;
             anyhow::Ok(client.hash_kv(0).await?.hash())
         };
         let hashes = block_on(futures::future::try_join_all(self.list.iter().map(hash)))?;
@@ -175,12 +289,23 @@ impl Members {
         Ok(hashes[0])
     }
 
-    /// Ends the members and deletes their data. Their logs stay.
-    pub fn remove_all(mut self) -> Result<()> {
-        for member in &mut self.list {
-            member.kill()?;
-            fs::remove_dir_all(member.data())?;
+    /// Removes all members but the leader.
+    pub fn shrink(&mut self) -> Result<()> {
+        self.put_leader_first()?;
+        while self.list.len() > 1 {
+            self.remove_last()?;
         }
         Ok(())
     }
+
+    /// Ends the members and deletes their data. Their logs stay.
+    pub fn remove_all(&mut self) -> Result<()> {
+        self.peak_resident = self.peak_resident()?;
+        self.list.drain(..).try_for_each(wipe)
+    }
+}
+
+fn wipe(mut member: Member) -> Result<()> {
+    member.kill()?;
+    Ok(fs::remove_dir_all(member.data())?)
 }

@@ -3,11 +3,14 @@
 
 use std::sync::Arc;
 
+use anyhow::{Context, Result};
 use bytes::Bytes;
 
 pub const PREFIX: &str = "/registry/pods/";
 pub const PREFIX_END: &str = "/registry/pods0";
 const OBJECT_BYTES: usize = 4096;
+/// A key ends with the id of its pod, in this many hexadecimal digits.
+const ID_DIGITS: usize = 16;
 const DEPLOYMENTS: u64 = 2000;
 const DEPLOYMENTS_PER_NAMESPACE: u64 = 10;
 
@@ -42,6 +45,19 @@ containerID:containerd://#######################################################
 const VARIABLE: &str =
     "SETTING_@@@@@@_URL=https://service-@@@@@@.team-@@@@.svc.cluster.local:80@@/api ";
 
+/// What identifies a pod in its key.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub struct PodId(u64);
+
+impl PodId {
+    pub fn of_key(key: &[u8]) -> Result<PodId> {
+        let digits = key
+            .last_chunk::<ID_DIGITS>()
+            .context("a key is too short for a pod")?;
+        Ok(PodId(u64::from_str_radix(str::from_utf8(digits)?, 16)?))
+    }
+}
+
 #[derive(Clone)]
 pub struct Pods {
     pub count: u64,
@@ -72,7 +88,7 @@ impl Pods {
     pub fn key(&self, number: u64) -> Bytes {
         let (deployment, pod) = (mix(number) % DEPLOYMENTS, mix(number));
         let namespace = namespace(deployment / DEPLOYMENTS_PER_NAMESPACE);
-        format!("{namespace}/app-{deployment:04}-{pod:016x}").into()
+        format!("{namespace}/app-{deployment:04}-{pod:0ID_DIGITS$x}").into()
     }
 
     /// The first key and the end of the range of each namespace.
@@ -84,8 +100,12 @@ impl Pods {
     }
 
     pub fn value(&self, number: u64, version: u64) -> Bytes {
-        let deployment = &self.deployments[(mix(number) % DEPLOYMENTS) as usize];
-        fill(deployment, &self.own_digits, mix(number) ^ version).into()
+        self.value_of(PodId(mix(number)), version)
+    }
+
+    pub fn value_of(&self, PodId(id): PodId, version: u64) -> Bytes {
+        let deployment = &self.deployments[(id % DEPLOYMENTS) as usize];
+        fill(deployment, &self.own_digits, id ^ version).into()
     }
 }
 

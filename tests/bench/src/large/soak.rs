@@ -5,39 +5,45 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Result, ensure};
 use mainstay_harness::ports::free_port;
 use mainstay_harness::process;
 
+use super::figures::Figures;
 use super::link::Link;
 use super::members::Members;
-use super::traffic::Traffic;
-use super::{Figures, MIB, Options, block_on, machine, timed};
+use super::steps::Run;
+use super::updates::Updates;
+use super::{MIB, Options, machine, timed, wait_for};
 
 /// The follower stops for this part of the time: for two minutes of thirty.
 const ABSENCE_DIVISOR: u32 = 15;
 /// The disk use is printed this many times.
 const SAMPLES: u32 = 15;
 
-pub fn run(
-    members: &mut Members,
-    traffic: &Traffic,
-    options: &Options,
-    figures: &mut Figures,
-) -> Result<()> {
+/// The cluster has one member before and after.
+pub fn run(run: &mut Run<'_>) -> Result<()> {
+    let Run {
+        members,
+        figures,
+        options,
+        pods,
+        ledger,
+        ..
+    } = run;
     let (store, copy) = (
         members.first().data().join("member/store"),
         members.folder.join("copy"),
     );
     machine::drop_from_page_cache(&store)?;
-    figures.add(
+    figures.time(
         "a plain copy of the store, s",
         timed(|| machine::copy_files(&store, &copy))?,
     );
     fs::remove_dir_all(copy)?;
     machine::drop_from_page_cache(&store)?;
     let ports = [free_port()?, free_port()?];
-    figures.add(
+    figures.time(
         "a new member serves after, s",
         members.add(ports[0], ports[0])?,
     );
@@ -47,45 +53,34 @@ pub fn run(
         Duration::from_secs(options.soak_seconds.unwrap_or(0)),
         members.term()?,
     );
-    let (is_done, began) = (AtomicBool::new(false), Instant::now());
-    let interval = Duration::from_secs(1) / options.soak_rate.max(1);
-    let (updates, link) = thread::scope(|scope| {
-        let updating = scope.spawn(|| block_on(traffic.update(interval, || is_done.load(Relaxed))));
-        let sampling = scope.spawn(|| print_disk_use(&store, time, &is_done));
-        let link = faults(members, options, time, figures);
-        let link =
-            link.and_then(|link| wait_for(time.saturating_sub(began.elapsed())).map(|()| link));
-        is_done.store(true, Relaxed);
-        drop(sampling.join());
-        (
-            updating
-                .join()
-                .map_err(|_| anyhow!("the updates have panicked")),
-            link,
-        )
-    });
-    let (updates, _link) = (updates??, link?);
-    figures.add(
-        "soak: updates/s",
-        updates as f64 / began.elapsed().as_secs_f64(),
-    );
+    let updates = Updates::new(pods, vec![members.first().client_url()]).at_rate(options.soak_rate);
+    let (outcome, _link) = updates.during(ledger, |_| {
+        let (is_done, began) = (AtomicBool::new(false), Instant::now());
+        thread::scope(|scope| {
+            let sampling = scope.spawn(|| print_disk_use(&store, time, &is_done));
+            let link = faults(members, options, time, figures);
+            let link =
+                link.and_then(|link| wait_for(time.saturating_sub(began.elapsed())).map(|()| link));
+            is_done.store(true, Relaxed);
+            drop(sampling.join());
+            link
+        })
+    })?;
+    figures.rate("soak: updates/s", outcome.per_second);
     ensure!(members.term()? == term, "the leader has changed");
     let peaks = members
         .list
         .iter()
         .filter_map(|member| process::peak_resident(member.pid()?).ok());
-    figures.add(
+    figures.size(
         "soak: most resident memory of a member, MiB",
-        peaks.max().unwrap_or(0) as f64 / MIB,
+        peaks.max().unwrap_or(0),
     );
     println!(
         "  no leader change, and all members have the hash {}",
         members.equal_hash()?
     );
-    while members.list.len() > 1 {
-        members.remove_last()?;
-    }
-    Ok(())
+    members.shrink()
 }
 
 /// Returns the link of the new member, which must stay open.
@@ -105,9 +100,9 @@ fn faults(
     };
     wait_for(absence)?;
     let snapshots_before = snapshots(members)?;
-    members.list[1].stop()?;
+    members.stop(1)?;
     wait_for(absence)?;
-    figures.add(
+    figures.time(
         "soak: a stopped follower serves again after, s",
         timed(|| members.start_and_wait(1))?,
     );
@@ -125,11 +120,11 @@ fn faults(
         options.link_megabytes as f64 * 1e6,
         vec![bytes / 3, bytes / 3 * 2],
     )?;
-    figures.add(
+    figures.time(
         "soak: a member behind the bad link serves after, s",
         members.add(ports.1, ports.0)?,
     );
-    figures.add(
+    figures.share(
         "soak: bytes over that link, % of the store",
         100.0 * link.bytes() as f64 / bytes as f64,
     );
@@ -140,16 +135,6 @@ fn faults(
     );
     println!("  snapshots over the bad link: {begun} begun, {resumed} continued");
     Ok(link)
-}
-
-fn wait_for(time: Duration) -> Result<()> {
-    let began = Instant::now();
-    process::wait_until(
-        "the time has passed",
-        time + Duration::from_secs(60),
-        || Ok(began.elapsed() >= time),
-    )
-    .map(drop)
 }
 
 fn print_disk_use(store: &std::path::Path, time: Duration, is_done: &AtomicBool) -> Result<()> {

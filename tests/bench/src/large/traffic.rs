@@ -1,26 +1,27 @@
 //! The requests of an API server, to one member.
 
-use std::cell::Cell;
 use std::fs::File;
 use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::future::try_join_all;
-use mainstay_proto::etcdserverpb::{self as pb, compare, request_op, watch_request};
+use mainstay_proto::etcdserverpb::{self as pb, request_op, watch_request};
 use mainstay_proto::etcdserverpb::{
     kv_client::KvClient, maintenance_client::MaintenanceClient, watch_client::WatchClient,
 };
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 use tonic::transport::{Channel, Endpoint};
 
-use super::pods::{PREFIX, PREFIX_END, Pods, mix};
+use super::ledger::Ledger;
+use super::pods::{PREFIX, PREFIX_END, Pods};
 
 const LOAD_CLIENTS: u64 = 8;
 const LOAD_BATCH: u64 = 100;
-const UPDATE_CLIENTS: u64 = 64;
+/// The version of the objects that the load writes.
+pub const FIRST_VERSION: u64 = 0;
 const PAGE_OBJECTS: i64 = 10_000;
 /// A list is measured over at most this many objects.
 const LIST_OBJECTS_MAX: usize = 500_000;
@@ -30,6 +31,12 @@ const WINDOW_BYTES: u32 = 8 << 20;
 pub struct Traffic {
     url: String,
     pods: Pods,
+}
+
+pub struct Download {
+    pub bytes: u64,
+    /// The longest time without a message.
+    pub gap: Duration,
 }
 
 impl Traffic {
@@ -45,17 +52,6 @@ impl Traffic {
         Ok(KvClient::new(self.connect().await?).max_decoding_message_size(usize::MAX))
     }
 
-    fn put(&self, number: u64, version: u64) -> pb::RequestOp {
-        let put = pb::PutRequest {
-            key: self.pods.key(number),
-            value: self.pods.value(number, version),
-            ..Default::default()
-        };
-        pb::RequestOp {
-            request: Some(request_op::Request::RequestPut(put)),
-        }
-    }
-
     pub async fn load(&self) -> Result<()> {
         let client = async |client: u64| {
             let mut kv = self.kv().await?;
@@ -63,7 +59,9 @@ impl Traffic {
                 .step_by((LOAD_CLIENTS * LOAD_BATCH) as usize);
             for first in firsts {
                 let numbers = first..self.pods.count.min(first + LOAD_BATCH);
-                let success = numbers.map(|number| self.put(number, 0)).collect();
+                let success = numbers
+                    .map(|number| put(&self.pods, number, FIRST_VERSION))
+                    .collect();
                 kv.txn(pb::TxnRequest {
                     success,
                     ..Default::default()
@@ -119,94 +117,51 @@ impl Traffic {
         Ok(objects as f64 / began.elapsed().as_secs_f64())
     }
 
-    /// Updates as fast as possible, and returns the updates per second.
-    pub async fn update_for(&self, time: Duration) -> Result<f64> {
-        let began = Instant::now();
-        let updates = self
-            .update(Duration::ZERO, || began.elapsed() >= time)
-            .await?;
-        Ok(updates as f64 / began.elapsed().as_secs_f64())
-    }
-
-    /// Updates random objects, one in each `interval`, while a watcher gets the previous values and the history is
-    /// compacted. An update is a read and a compare-and-swap. Returns their number.
-    pub async fn update(&self, interval: Duration, is_done: impl Fn() -> bool) -> Result<u64> {
-        let (kv, began, started) = (self.kv().await?, Instant::now(), Cell::new(0_u32));
-        let seed = mix(revision(&mut kv.clone()).await?.unsigned_abs());
-        let client = async |_| {
-            let mut kv = kv.clone();
-            while !is_done() {
-                let turn = started.replace(started.get() + 1);
-                if !interval.is_zero() {
-                    sleep_until(began + interval * turn).await;
+    /// Reads all objects, and fails unless each has its last acknowledged write. No writes may be running.
+    pub async fn check_against(&self, ledger: &Ledger) -> Result<()> {
+        let (mut kv, mut objects) = (self.kv().await?, 0);
+        for (key, range_end) in Pods::namespaces() {
+            let request = pb::RangeRequest {
+                key,
+                range_end,
+                ..Default::default()
+            };
+            let mut chunks = kv.range_stream(request).await?.into_inner();
+            while let Some(chunk) = chunks.message().await? {
+                for object in chunk
+                    .range_response
+                    .iter()
+                    .flat_map(|response| &response.kvs)
+                {
+                    ledger.check(&self.pods, object)?;
+                    objects += 1;
                 }
-                let version = seed.wrapping_add(turn.into());
-                self.swap(&mut kv, mix(version) % self.pods.count, version)
-                    .await?;
             }
-            anyhow::Ok(())
-        };
-        tokio::select! {
-            updated = try_join_all((0..UPDATE_CLIENTS).map(client)) => drop(updated.context("an update")?),
-            failed = self.watch() => failed.context("the watch")?,
-            failed = compact_regularly(kv.clone()) => failed.context("a compaction")?,
         }
-        Ok(started.get().into())
-    }
-
-    async fn swap(&self, kv: &mut KvClient<Channel>, number: u64, version: u64) -> Result<()> {
-        let key = self.pods.key(number);
-        let get = pb::RangeRequest {
-            key: key.clone(),
-            ..Default::default()
-        };
-        let found = kv.range(get).await?.into_inner();
-        let revision = found
-            .kvs
-            .first()
-            .context("an object is missing")?
-            .mod_revision;
-        let compare = pb::Compare {
-            key,
-            target: compare::CompareTarget::Mod.into(),
-            target_union: Some(compare::TargetUnion::ModRevision(revision)),
-            ..Default::default()
-        };
-        let (compare, success) = (vec![compare], vec![self.put(number, version)]);
-        kv.txn(pb::TxnRequest {
-            compare,
-            success,
-            failure: Vec::new(),
-        })
-        .await?;
+        ensure!(
+            objects == self.pods.count,
+            "the store has {objects} objects instead of {}",
+            self.pods.count
+        );
         Ok(())
     }
 
-    /// Returns only with an error.
-    async fn watch(&self) -> Result<()> {
-        let mut responses = watch_with_previous(self.connect().await?, PREFIX, PREFIX_END).await?;
-        while responses
-            .message()
-            .await?
-            .is_some_and(|response| !response.canceled)
-        {}
-        bail!("it has ended")
-    }
-
-    /// Downloads a backup, into `file` if there is one. Returns the longest time without a message.
-    pub async fn back_up(&self, file: Option<&Path>) -> Result<Duration> {
+    /// Downloads a backup, into `file` if there is one.
+    pub async fn back_up(&self, file: Option<&Path>) -> Result<Download> {
         let mut file = file.map(File::create).transpose()?;
         let mut client = MaintenanceClient::new(self.connect().await?);
         let (mut heard_at, mut gap) = (Instant::now(), Duration::ZERO);
+        let mut bytes = 0;
         let mut messages = client.snapshot(pb::SnapshotRequest {}).await?.into_inner();
         while let Some(message) = messages.message().await? {
             gap = gap.max(heard_at.elapsed());
+            bytes += message.blob.len() as u64;
             file.as_mut()
                 .map(|file| file.write_all(&message.blob))
                 .transpose()?;
             heard_at = Instant::now();
         }
-        Ok(gap)
+        Ok(Download { bytes, gap })
     }
 
     /// Deletes one namespace in each request. A delete of millions of keys takes longer than the timeout of a request.
@@ -235,6 +190,17 @@ impl Traffic {
     }
 }
 
+pub fn put(pods: &Pods, number: u64, version: u64) -> pb::RequestOp {
+    let put = pb::PutRequest {
+        key: pods.key(number),
+        value: pods.value(number, version),
+        ..Default::default()
+    };
+    pb::RequestOp {
+        request: Some(request_op::Request::RequestPut(put)),
+    }
+}
+
 pub async fn connect(url: String) -> Result<Channel> {
     let endpoint = Endpoint::from_shared(url)?.initial_stream_window_size(WINDOW_BYTES);
     Ok(endpoint
@@ -248,7 +214,18 @@ pub async fn watch_with_previous(
     key: &'static str,
     end: &'static str,
 ) -> Result<tonic::Streaming<pb::WatchResponse>> {
+    watch_from(channel, key, end, 0).await
+}
+
+/// Watches with previous values. A `start_revision` of 0 means the next revision.
+pub async fn watch_from(
+    channel: Channel,
+    key: &'static str,
+    end: &'static str,
+    start_revision: i64,
+) -> Result<tonic::Streaming<pb::WatchResponse>> {
     let create = pb::WatchCreateRequest {
+        start_revision,
         key: key.into(),
         range_end: end.into(),
         prev_kv: true,
