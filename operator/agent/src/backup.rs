@@ -1,6 +1,9 @@
-//! `agent backup`: takes a snapshot of a cluster, verifies its checksum, and stores it, encrypted if the destination has a key.
+//! `agent backup`: takes a snapshot of a cluster, verifies its checksum, and stores it. It is compressed if its name says so,
+//! and then encrypted if the destination has a key.
 //! Then it reads the stored snapshot back into a file, which the next container restores.
 
+use std::fs::File;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -8,12 +11,12 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use mainstay_archive::Key;
+use mainstay_bbolt::Form;
+use mainstay_bbolt::trailer::Hasher;
+use mainstay_cli::progress;
 use mainstay_operator_member::{Address, Credentials, Member};
 use mainstay_transport::Resolver;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
-use tokio::fs::File;
-use tokio::io::AsyncReadExt;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
@@ -24,8 +27,6 @@ use super::{Outcome, SnapshotLocation, encryption, find, read, unless_stopped, w
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// While no data arrives, the agent asks the member for its status this often.
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
-/// A snapshot ends with the SHA-256 of its content, as in etcd.
-const CHECKSUM_BYTES: u64 = 32;
 
 #[derive(Debug, Args)]
 pub struct Arguments {
@@ -83,7 +84,8 @@ async fn back_up(arguments: &Arguments) -> Result<Outcome> {
         .await
         .ok()
         .map(|status| format!("{:x}", status.cluster_id));
-    let received = unless_stopped(sigterm.recv(), receive(&member, &arguments.file)).await?;
+    let receiving = receive(&member, &arguments.file, Form::of_name(name));
+    let received = unless_stopped(sigterm.recv(), receiving).await?;
     let stored = store(
         &destination,
         name,
@@ -146,15 +148,19 @@ async fn connect(arguments: &Arguments) -> Result<Member> {
 }
 
 /// Writes the snapshot stream into the file, and verifies its checksum.
-async fn receive(member: &Member, path: &Path) -> Result<StoredSnapshot> {
+async fn receive(member: &Member, path: &Path, form: Form) -> Result<StoredSnapshot> {
     let has_sent = AtomicBool::new(false);
     let answers = async || has_sent.swap(false, Relaxed) || member.status().await.is_ok();
     let snapshot = while_member_answers(member.snapshot(), answers).await??;
-    let file = std::fs::File::create(path)?;
-    let saved =
-        mainstay_connect::backup::save(snapshot, &file, |_, _| has_sent.store(true, Relaxed));
+    let file = File::create(path)?;
+    let mut show = progress::download();
+    let saved = mainstay_connect::backup::save(snapshot, &file, form, |received, expected| {
+        has_sent.store(true, Relaxed);
+        show(received, expected);
+    });
     while_member_answers(saved, answers).await??;
-    verify_snapshot(path).await
+    let file = File::open(path)?;
+    tokio::task::spawn_blocking(move || describe(&file)).await?
 }
 
 /// Waits for `work` as long as the member answers. A member reads its whole store before it sends the first
@@ -181,37 +187,41 @@ async fn while_member_answers<T>(
 
 /// Computes the size and the checksum of a snapshot file. Returns an error if the file is damaged.
 pub async fn verify_snapshot(path: &Path) -> Result<StoredSnapshot> {
-    let mut file = File::open(path).await?;
-    let length = file.metadata().await?.len();
-    let Some(mut left) = length.checked_sub(CHECKSUM_BYTES) else {
-        bail!("the snapshot is truncated: it has only {length} bytes");
+    let file = File::open(path)?;
+    let verify = move || match mainstay_connect::backup::verify(&file) {
+        Ok(()) => describe(&file),
+        Err(mainstay_bbolt::Error::NoChecksum) => bail!("the snapshot is truncated"),
+        Err(mainstay_bbolt::Error::Checksum { .. }) => {
+            bail!("the checksum of the snapshot does not match its content")
+        }
+        Err(error) => Err(error.into()),
     };
-    let (mut content_hash, mut piece) = (Sha256::new(), vec![0; 1 << 20]);
-    while left > 0 {
-        let max = usize::try_from(left).unwrap_or(usize::MAX).min(piece.len());
-        let count = file.read(piece.get_mut(..max).unwrap_or_default()).await?;
-        let Some(bytes) = piece.get(..count).filter(|bytes| !bytes.is_empty()) else {
-            bail!("the snapshot file was truncated while it was read");
-        };
-        content_hash.update(bytes);
-        left = left.saturating_sub(bytes.len() as u64);
-    }
-    let mut file_hash = content_hash.clone();
-    let mut sum = [0; CHECKSUM_BYTES as usize];
-    file.read_exact(&mut sum).await?;
-    file_hash.update(sum);
-    if content_hash.finalize()[..] != sum {
-        bail!("the checksum of the snapshot does not match its content");
-    }
-    let file_hash = file_hash.finalize();
+    tokio::task::spawn_blocking(verify).await?
+}
+
+fn describe(mut file: &File) -> Result<StoredSnapshot> {
+    let mut hasher = Hasher::default();
+    let bytes = io::copy(&mut file, &mut hasher)?;
     Ok(StoredSnapshot {
-        bytes: i64::try_from(length).unwrap_or(i64::MAX),
-        sha256: hex::encode(file_hash),
+        bytes: bytes.try_into()?,
+        sha256: hex::encode(hasher.finish()),
     })
+}
+
+/// A valid snapshot that contains this text.
+#[cfg(test)]
+pub(crate) fn sample(text: &str, form: Form) -> Vec<u8> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let mut writer = mainstay_bbolt::Writer::new(file.reopen().unwrap(), form).unwrap();
+    writer.bucket(text.as_bytes()).finish().unwrap();
+    writer.finish().unwrap();
+    std::fs::read(file).unwrap()
 }
 
 #[cfg(test)]
 mod tests {
+    use sha2::{Digest, Sha256};
+
     use super::*;
 
     #[tokio::test(start_paused = true)]
@@ -229,16 +239,19 @@ mod tests {
     async fn a_wrong_checksum_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.db");
-        let mut file = b"content".to_vec();
-        file.extend_from_slice(&Sha256::digest(b"content"));
-        std::fs::write(&path, &file).unwrap();
-        let snapshot = verify_snapshot(&path).await.unwrap();
-        assert_eq!(snapshot.bytes, 39);
-        assert_eq!(snapshot.sha256.len(), 64);
-        file[0] ^= 1;
-        std::fs::write(&path, &file).unwrap();
-        let error = verify_snapshot(&path).await.unwrap_err().to_string();
-        assert!(error.contains("checksum"), "{error}");
+        for form in [Form::Plain, Form::Compressed] {
+            let mut file = sample("content", form);
+            std::fs::write(&path, &file).unwrap();
+            let expected = StoredSnapshot {
+                bytes: file.len() as i64,
+                sha256: hex::encode(Sha256::digest(&file)),
+            };
+            assert_eq!(verify_snapshot(&path).await.unwrap(), expected);
+            file[1000] ^= 1;
+            std::fs::write(&path, &file).unwrap();
+            let error = verify_snapshot(&path).await.unwrap_err().to_string();
+            assert!(error.contains("checksum"), "{error}");
+        }
         std::fs::write(&path, "short").unwrap();
         assert!(verify_snapshot(&path).await.is_err());
     }
@@ -247,7 +260,7 @@ mod tests {
     async fn a_key_encrypts_the_stored_file_and_is_needed_only_for_such_files() {
         let dir = tempfile::tempdir().unwrap();
         let (file, raw) = (dir.path().join("file"), dir.path().join("raw"));
-        let snapshot = [&b"password"[..], &Sha256::digest(b"password")].concat();
+        let snapshot = sample("password", Form::Plain);
         let [key, other] = [b'a', b'b'].map(|letter| Key::new(&[letter; 32]).unwrap());
         for destination in [
             Destination::Folder(dir.path().join("volume")),

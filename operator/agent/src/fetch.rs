@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use clap::Args;
 use mainstay_archive::Restore;
+use mainstay_bbolt::Form;
 use serde_json::Value;
 
 use super::archive::Location;
@@ -67,7 +68,8 @@ async fn fetch_if_needed(arguments: &Arguments) -> Result<()> {
     }
     if arguments.archive {
         let archive = arguments.location.open_to_read().await?;
-        let restored = arguments.restore.write(&archive, &arguments.to).await?;
+        let restored = (arguments.restore).write(&archive, &arguments.to, Form::Compressed);
+        let restored = restored.await?;
         tracing::info!(?restored, "made the snapshot from the archive");
         // Kubernetes keeps only the end of a long message.
         let notes = format!(
@@ -110,9 +112,8 @@ fn intends_to_restore(intent: &Path) -> Result<bool> {
 
 #[cfg(test)]
 mod tests {
-    use sha2::{Digest, Sha256};
-
     use super::*;
+    use crate::backup::sample;
 
     struct TestVolume(tempfile::TempDir);
 
@@ -120,9 +121,8 @@ mod tests {
         /// A volume with a valid or damaged snapshot, and the intent of a member.
         fn new(mode: &str, is_valid: bool) -> TestVolume {
             let volume = TestVolume(tempfile::tempdir().unwrap());
-            let mut snapshot = b"content".to_vec();
-            snapshot.extend_from_slice(&Sha256::digest(b"content"));
-            snapshot[0] ^= u8::from(!is_valid);
+            let mut snapshot = sample("content", Form::Compressed);
+            snapshot[1000] ^= u8::from(!is_valid);
             std::fs::write(volume.path("a.db"), snapshot).unwrap();
             let intent = format!(r#"{{"mode": "{mode}", "incarnation": 1}}"#);
             std::fs::write(volume.path("intent.json"), intent).unwrap();

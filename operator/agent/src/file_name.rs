@@ -3,9 +3,10 @@
 
 use std::fmt;
 
+use mainstay_bbolt::Form;
 use sha2::{Digest, Sha256};
 
-/// `<backup>-<uid>.<scope>.db`, or `<backup>-<uid>.db` from older operators.
+/// `<backup>-<uid>.<scope>.db.zst`. A plain file ends in `.db`, and those of older operators have no scope.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileName {
     /// The name of the MainstayBackup.
@@ -14,6 +15,7 @@ pub struct FileName {
     pub uid: String,
     /// A hash of its namespace and the name of its cluster, because several of these can share a bucket.
     pub scope: Option<String>,
+    pub form: Form,
 }
 
 impl FileName {
@@ -23,12 +25,14 @@ impl FileName {
             backup: backup.to_owned(),
             uid: uid.split('-').next().unwrap_or_default().to_owned(),
             scope: Some(hex::encode(&hash[..4])),
+            form: Form::Compressed,
         }
     }
 
     /// `None` if the operator has not chosen this name.
     pub fn parse(text: &str) -> Option<FileName> {
-        let (backup, rest) = text.strip_suffix(".db")?.rsplit_once('-')?;
+        let (stem, form) = Form::split(text)?;
+        let (backup, rest) = stem.rsplit_once('-')?;
         let (uid, scope) = match rest.split_once('.') {
             Some((uid, scope)) => (uid, Some(scope)),
             None => (rest, None),
@@ -38,6 +42,7 @@ impl FileName {
             backup: backup.to_owned(),
             uid: uid.to_owned(),
             scope: scope.map(str::to_owned),
+            form,
         })
     }
 
@@ -58,9 +63,10 @@ impl FileName {
 
 impl fmt::Display for FileName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let extension = self.form.extension();
         match &self.scope {
-            Some(scope) => write!(f, "{}-{}.{scope}.db", self.backup, self.uid),
-            None => write!(f, "{}-{}.db", self.backup, self.uid),
+            Some(scope) => write!(f, "{}-{}.{scope}{extension}", self.backup, self.uid),
+            None => write!(f, "{}-{}{extension}", self.backup, self.uid),
         }
     }
 }
@@ -79,6 +85,7 @@ mod tests {
         for (file, follows) in [
             (other("n", "db", "v1.2-x"), true),
             ("v1.2-x-ffffffff.db".to_owned(), true),
+            (other("n", "db", "v1.2-x").replace(".zst", ""), true),
             (own.to_string(), false),
             (other("m", "db", "v1.2-x"), false),
             (other("n", "other", "v1.2-x"), false),

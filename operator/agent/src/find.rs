@@ -79,16 +79,17 @@ pub async fn read_earlier(
 mod tests {
     use std::future::pending;
 
-    use sha2::{Digest, Sha256};
+    use mainstay_bbolt::Form;
 
     use super::*;
     use crate::Bucket;
+    use crate::backup::sample;
 
     #[tokio::test]
     async fn the_file_of_an_earlier_backup_is_found_in_a_volume_and_in_a_bucket() {
         let dir = tempfile::tempdir().unwrap();
         let (from, to) = (dir.path().join("from"), dir.path().join("to"));
-        let snapshot = [&b"content"[..], &Sha256::digest(b"content")].concat();
+        let snapshot = sample("content", Form::Compressed);
         let name = |namespace, uid| FileName::new(namespace, "db", "first", uid).to_string();
         let (own, earlier) = (name("n", "00000000"), name("n", "11111111"));
         for destination in [

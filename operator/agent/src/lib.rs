@@ -28,6 +28,7 @@ pub use backup::StoredSnapshot;
 use destination::Destination;
 pub use file_name::FileName;
 pub use find::NotFound;
+pub use mainstay_bbolt::Form;
 use mainstay_bucket::Bucket;
 pub use mainstay_connect::namespace::VARIABLE as NAMESPACE_VARIABLE;
 
@@ -128,10 +129,8 @@ impl SnapshotLocation {
 
     /// A location in a volume that has the file of an earlier backup with the same name. Also returns the name of that file.
     fn with_earlier_file(path: &Path) -> (SnapshotLocation, String) {
-        use sha2::{Digest, Sha256};
-
         let name = |uid| FileName::new("n", "db", "first", uid).to_string();
-        let snapshot = [&b"content"[..], &Sha256::digest(b"content")].concat();
+        let snapshot = backup::sample("content", Form::Compressed);
         std::fs::write(path.join(name("11111111")), snapshot).unwrap();
         let location = SnapshotLocation {
             name: name("00000000"),

@@ -59,16 +59,16 @@ pub async fn read_back(
 
 #[cfg(test)]
 mod tests {
-    use sha2::{Digest, Sha256};
+    use mainstay_bbolt::Form;
 
     use super::*;
+    use crate::backup::sample;
 
     #[tokio::test]
     async fn a_stored_snapshot_is_read_and_a_damaged_one_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| dir.path().join(name);
-        let mut snapshot = b"content".to_vec();
-        snapshot.extend_from_slice(&Sha256::digest(b"content"));
+        let mut snapshot = sample("content", Form::Compressed);
         std::fs::write(path("a.db"), &snapshot).unwrap();
         let arguments = Arguments {
             location: SnapshotLocation::in_volume(dir.path()),
@@ -81,7 +81,7 @@ mod tests {
         let outcome: StoredSnapshot = serde_json::from_str(&outcome).unwrap();
         assert_eq!(outcome, verify_snapshot(&path("a.db")).await.unwrap());
         assert_eq!(std::fs::read(path("read.db")).unwrap(), snapshot);
-        snapshot[0] ^= 1;
+        snapshot[1000] ^= 1;
         std::fs::write(path("a.db"), &snapshot).unwrap();
         run(&arguments).await.unwrap_err();
         let reason = std::fs::read_to_string(path("outcome")).unwrap();

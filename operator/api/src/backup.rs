@@ -139,6 +139,9 @@ pub struct MainstayBackupStatus {
     /// Size of the unencrypted file in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<i64>,
+    /// Size in bytes of the data directory that a restore of the file has created.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_bytes: Option<i64>,
     /// SHA-256 of the unencrypted file, hexadecimal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sha256: Option<String>,
@@ -166,6 +169,15 @@ pub struct MainstayBackupStatus {
     /// `Complete`: true once the file is stored and verified.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
+}
+
+impl MainstayBackupStatus {
+    /// `None` until the backup is complete. The restore of a plain file may not have reported its size, which is at most the file's.
+    pub fn size(&self) -> Option<crate::storage::BackupSize> {
+        let file = self.bytes?.unsigned_abs();
+        let restored = self.restored_bytes.map_or(file, i64::unsigned_abs);
+        Some(crate::storage::BackupSize { file, restored })
+    }
 }
 
 /// The cluster at the time of a backup. A restore needs these values when the cluster is gone.

@@ -8,11 +8,39 @@ use serde::{Deserialize, Serialize};
 
 use crate::name_schema::NameSchema;
 
-/// To restore a backup, a volume needs the size of the backup multiplied by this factor: space for the file, for the restored
-/// data, and for what the member writes meanwhile.
-pub const RESTORE_FACTOR: u64 = 3;
+/// A restore needs this many times the size of the restored data besides the file: also for what the member writes meanwhile.
+const RESTORED_COPIES: u64 = 2;
 /// A storage class with this provisioner creates no volumes: an administrator must create them.
 pub const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
+
+/// What a backup takes on a disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BackupSize {
+    pub file: u64,
+    /// The data directory that a restore of the file creates.
+    pub restored: u64,
+}
+
+impl BackupSize {
+    /// The size of a volume on which the backup can be restored.
+    pub fn space(self) -> u64 {
+        let for_data = self.restored.saturating_mul(RESTORED_COPIES);
+        self.file.saturating_add(for_data)
+    }
+}
+
+impl crate::MainstayClusterSpec {
+    /// Like [`BackupSize::space`], for any backup of this cluster. Values may not compress at all. But the data that a member
+    /// holds fits into its volume, and compresses as well in a backup.
+    pub fn restore_space(&self) -> u64 {
+        let bytes = self.quota_bytes().min(self.storage.max_bytes());
+        BackupSize {
+            file: bytes,
+            restored: bytes,
+        }
+        .space()
+    }
+}
 
 /// What happens to data that is no longer used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

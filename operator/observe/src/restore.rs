@@ -6,6 +6,7 @@ use mainstay_operator_api::MainstayCluster;
 use mainstay_operator_api::archive::ArchiveSource;
 use mainstay_operator_api::backup::{BackupPhase, Credentials, Destination, MainstayBackup};
 use mainstay_operator_api::bootstrap::{RestoreSource, SnapshotRef};
+use mainstay_operator_api::storage::BackupSize;
 use mainstay_operator_plan::observed::{Backup, RestoreView};
 
 use crate::{archive, placement, problems};
@@ -27,7 +28,7 @@ pub(crate) async fn read(client: &Client, cluster: &MainstayCluster) -> RestoreV
 struct Found {
     snapshot: SnapshotRef,
     revision: Option<i64>,
-    bytes: Option<i64>,
+    size: Option<BackupSize>,
 }
 
 /// The location in the result is a [`SnapshotRef`] as JSON. The error says what is missing and what to do.
@@ -36,12 +37,12 @@ async fn find(client: &Client, namespace: &str, source: &RestoreSource) -> Resul
         (from, Some(target)) => Found {
             snapshot: archive::find(client, namespace, from.as_ref(), target).await?,
             revision: None,
-            bytes: None,
+            size: None,
         },
         (Some(from), None) => Found {
             snapshot: from.clone(),
             revision: None,
-            bytes: None,
+            size: None,
         },
         (None, None) => {
             let name = source.backup.as_deref().unwrap_or_default();
@@ -58,7 +59,7 @@ async fn find(client: &Client, namespace: &str, source: &RestoreSource) -> Resul
         location: serde_json::to_string(&snapshot).map_err(|error| error.to_string())?,
         revision: found.revision,
         address: is_whole.then(|| snapshot.at.address(&snapshot.path)),
-        bytes: found.bytes.map(i64::unsigned_abs),
+        bytes: (found.size).map(|size| size.file.saturating_add(size.restored)),
         on_volume: claim.is_some(),
     })
 }
@@ -76,6 +77,7 @@ async fn snapshot_of_backup(client: &Client, namespace: &str, name: &str) -> Res
     };
     let at = backup.destination_with_key();
     let status = backup.status.unwrap_or_default();
+    let size = status.size();
     match (status.phase, status.path) {
         (Some(BackupPhase::Complete), Some(path)) => Ok(Found {
             snapshot: SnapshotRef {
@@ -85,7 +87,7 @@ async fn snapshot_of_backup(client: &Client, namespace: &str, name: &str) -> Res
                 for_one_node: false,
             },
             revision: status.revision,
-            bytes: status.bytes,
+            size,
         }),
         (Some(BackupPhase::Failed), _) => Err(format!(
             "MainstayBackup {name} failed and has no snapshot: set another backup in spec.bootstrap.restoreFrom"

@@ -3,14 +3,13 @@
 use mainstay_ids::MemberId;
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::quantity::{self, Bytes};
-use mainstay_operator_api::storage::RESTORE_FACTOR;
 
 use crate::observed::{Alarm, AlarmKind, Observed, PodPhase};
 use crate::record::MemberPhase;
 use crate::view::ClusterView;
 use crate::{
-    alarm, deletion, failure, maintenance_window, older_member, own_backups, progress, quota,
-    restore_request, restore_space, stranded, version, volume, volume_growth,
+    alarm, catch_up, deletion, failure, maintenance_window, older_member, own_backups, progress,
+    quota, restore_request, restore_space, stranded, version, volume, volume_growth,
 };
 
 /// A problem that needs attention.
@@ -128,8 +127,8 @@ fn small_volume_for_restore(view: &ClusterView<'_>) -> Option<Finding> {
     let size = volume::planned_size(view, ordinal);
     let next_size = quantity::gibibytes(volume::next_size(size));
     let message = format!(
-        "{name}: its volume is too small to restore the backup. Set spec.storage.size to {RESTORE_FACTOR} times the size of \
-         the backup, and at least to {next_size}. The operator then enlarges the volume and starts the restore again"
+        "{name}: its volume is too small to restore the backup. Set spec.storage.size to the size of the backup plus \
+         twice that of its restored data (status.restoredBytes), and at least to {next_size}. The operator then enlarges the volume and starts the restore again"
     );
     Some(finding(Reason::VolumeFull, message))
 }
@@ -367,6 +366,10 @@ pub(crate) fn why_unavailable(view: &ClusterView<'_>, ordinal: u32) -> String {
     }
     if pod.phase != PodPhase::Running {
         return format!("its pod is {:?}", pod.phase).to_lowercase();
+    }
+    let listed = view.member_at(ordinal);
+    if let Some(text) = listed.and_then(|member| catch_up::describe_snapshot(view, member.id)) {
+        return text;
     }
     let probe = view.observed.probes.get(&ordinal);
     match probe.and_then(|probe| probe.reason.as_deref()) {

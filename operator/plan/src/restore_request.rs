@@ -89,8 +89,7 @@ fn check<'a>(view: &ClusterView<'a>, request: &str) -> Result<&'a Backup, (Reaso
 
 /// The Job that verifies the backup has space of its own. The first member keeps the file and its content on one volume.
 fn why_too_large(view: &ClusterView<'_>, backup: &Backup) -> Option<String> {
-    const COPIES: u64 = 2;
-    let needed = backup.bytes?.saturating_mul(COPIES);
+    let needed = backup.bytes?;
     let spec = &view.observed.spec;
     let available = volume::desired_size(spec, view.record()).max(spec.storage.max_bytes());
     (needed > available).then(|| {

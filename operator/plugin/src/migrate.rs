@@ -126,7 +126,7 @@ async fn back(target: &migrate::Target, file: &Path) -> Result<()> {
     let shown = file.display();
     let new = NewFile::create(file).with_context(|| format!("cannot write {shown}"))?;
     migrate::back(target, async |snapshot| {
-        save(snapshot, new.file(), |_, _| {}).await?;
+        save(snapshot, new.file(), new.form(), |_, _| {}).await?;
         Ok(new.file().metadata()?.len())
     })
     .await?;

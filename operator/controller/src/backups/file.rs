@@ -1,7 +1,7 @@
 //! Which file belongs to a backup.
 
 use kube::ResourceExt;
-use mainstay_operator_agent::FileName;
+use mainstay_operator_agent::{FileName, Form};
 use mainstay_operator_api::MainstayBackup;
 
 use super::labels::SCHEDULE_GENERATION;
@@ -15,12 +15,30 @@ pub fn own(backup: &MainstayBackup) -> FileName {
     FileName::new(&namespace, &backup.spec.cluster, &backup.name_any(), &uid)
 }
 
+/// Like [`own`], for members of this version. They verify the file, and those of 0.3 cannot read a compressed one.
+pub fn for_version(backup: &MainstayBackup, version: Option<&str>) -> FileName {
+    let form = match version.is_some_and(|version| version.starts_with("0.3.")) {
+        true => Form::Plain,
+        false => Form::Compressed,
+    };
+    FileName {
+        form,
+        ..own(backup)
+    }
+}
+
 /// The file that the backup has, or that its job may have written.
 pub fn stored(backup: &MainstayBackup) -> String {
     let status = backup.status.clone().unwrap_or_default();
-    let mut name = own(backup);
-    // Older operators record no source, and their names have no scope.
-    name.scope = name.scope.filter(|_| status.source.is_some());
+    let name = match status.source {
+        Some(source) => for_version(backup, source.version.as_deref()),
+        // Older operators record no source, and their names have no scope.
+        None => FileName {
+            scope: None,
+            form: Form::Plain,
+            ..own(backup)
+        },
+    };
     status.path.unwrap_or_else(|| name.to_string())
 }
 
@@ -54,6 +72,14 @@ mod tests {
             (
                 json!({"source": {}}),
                 Some(FileName::new("n", "db", "a", "00000000").to_string()),
+            ),
+            (
+                json!({"source": {"version": "0.3.1"}}),
+                Some(
+                    earlier("n")
+                        .replace("11111111", "00000000")
+                        .replace(".zst", ""),
+                ),
             ),
             (
                 json!({"path": "a-00000000.db"}),

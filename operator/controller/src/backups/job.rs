@@ -24,7 +24,7 @@ const PRODUCT: &str = "mainstay-backup";
 pub const HASH: &str = "mainstay.dev/job-hash";
 /// The shortest time limit of jobs that restore a snapshot. A job that exceeds its limit fails.
 const RESTORE_SECONDS_MIN: i64 = 6 * 3600;
-/// The limit is long enough for a job that handles only this many bytes of the snapshot in a second.
+/// The limit is long enough for a job that fills only this many bytes of its scratch volume in a second.
 const SLOWEST_BYTES_PER_SECOND: u64 = 1_000_000;
 /// The time limit of jobs that only check or delete a file.
 const SHORT_SECONDS: i64 = 600;
@@ -58,14 +58,16 @@ pub struct Source<'a> {
     pub credentials: &'a str,
     /// Host of the client Service.
     pub host: &'a str,
+    /// The version that all members run.
+    pub version: Option<&'a str>,
 }
 
 /// How a job restores a snapshot to verify it.
 pub struct Verifier {
     pub server_image: String,
     pub scratch: Volume,
-    /// The size of the snapshot, or the quota of the cluster if the size is unknown.
-    pub bytes: u64,
+    /// The bytes that the restore needs on that volume.
+    pub space: u64,
 }
 
 /// What a job runs, and for how long.
@@ -88,7 +90,7 @@ pub fn take(
     verifier: Verifier,
 ) -> Rendered {
     let mut args = vec![
-        format!("--name={}", file::own(backup)),
+        format!("--name={}", file::for_version(backup, from.version)),
         format!("--host={}", from.host),
     ];
     args.extend(file::may_exist(backup).then(|| "--reuse".to_owned()));
@@ -233,7 +235,7 @@ fn restore_pod(agent: Container, verifier: Verifier) -> Work {
         volume_mounts: Some(vec![scratch_mount()]),
         ..Container::default()
     };
-    let seconds = i64::try_from(verifier.bytes / SLOWEST_BYTES_PER_SECOND).unwrap_or(i64::MAX);
+    let seconds = i64::try_from(verifier.space / SLOWEST_BYTES_PER_SECOND).unwrap_or(i64::MAX);
     let spec = PodSpec {
         init_containers: Some(vec![with_scratch(agent)]),
         containers: vec![verify],

@@ -21,6 +21,8 @@ pub struct RestoreResult {
     pub revision: i64,
     /// Besides the default store, which the numbers above describe.
     pub stores: i64,
+    /// Of the data directory. 0.3 does not report it.
+    pub bytes: Option<i64>,
 }
 
 /// The containers that the operator has put into the pod. Others were injected, and may never end.
@@ -149,14 +151,13 @@ pub fn restore_result(log: &str) -> Option<RestoreResult> {
         let at = words.iter().position(|word| *word == label)?;
         words.get(at.checked_add(1)?)?.parse().ok()
     };
-    let stores = |line: &str| {
-        line.strip_prefix("restored ")?
-            .strip_suffix(" other stores")?
-            .parse()
-            .ok()
+    let number_between = |before: &str, after: &str| {
+        let number = |line: &str| line.strip_prefix(before)?.strip_suffix(after)?.parse().ok();
+        log.lines().find_map(number)
     };
     Some(RestoreResult {
-        stores: log.lines().find_map(stores).unwrap_or(0),
+        stores: number_between("restored ", " other stores").unwrap_or(0),
+        bytes: number_between("the data directory has ", " bytes"),
         keys: number_after("restored")?,
         revision: number_after("revision")?,
     })
@@ -195,11 +196,12 @@ mod tests {
 
     #[test]
     fn the_output_of_a_restore_is_parsed() {
-        let log = "x\nrestored 12 keys and 0 leases at revision 34 into /scratch/restored as member 1 of cluster 2\nrestored 5 other stores\n";
+        let log = "x\nrestored 12 keys and 0 leases at revision 34 into /scratch/restored as member 1 of cluster 2\nrestored 5 other stores\nthe data directory has 678 bytes\n";
         let expected = RestoreResult {
             keys: 12,
             revision: 34,
             stores: 5,
+            bytes: Some(678),
         };
         assert_eq!(restore_result(log), Some(expected));
         assert_eq!(restore_result("error: x"), None);

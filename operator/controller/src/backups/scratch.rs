@@ -13,7 +13,7 @@ use k8s_openapi::api::storage::v1::StorageClass;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::{Api, Client};
 use mainstay_operator_api::MainstayClusterSpec;
-use mainstay_operator_api::storage::{NO_PROVISIONER, RESTORE_FACTOR};
+use mainstay_operator_api::storage::NO_PROVISIONER;
 
 /// The smallest volume, in bytes. An empty store also needs space.
 const MIN_BYTES: u64 = 1 << 30;
@@ -27,15 +27,15 @@ enum Place {
     StorageClass(Option<String>),
 }
 
-/// The volume for restoring a snapshot. `snapshot_bytes` is the largest size that the snapshot can have.
+/// A volume with at least this much space.
 pub async fn volume(
     client: &Client,
     namespace: &str,
     cluster: &str,
     spec: &MainstayClusterSpec,
-    snapshot_bytes: u64,
+    space: u64,
 ) -> Volume {
-    let bytes = snapshot_bytes.saturating_mul(RESTORE_FACTOR).max(MIN_BYTES);
+    let bytes = space.max(MIN_BYTES);
     let place = match &spec.storage.scratch_storage_class_name {
         Some(class) => Place::StorageClass(Some(class.clone())),
         None if bytes <= ON_NODE_BYTES_MAX => Place::Node,
@@ -133,7 +133,19 @@ mod tests {
             (200, if is_class { class.clone() } else { claim })
         });
         let spec: MainstayClusterSpec = serde_json::from_value(spec).unwrap();
-        volume(&client, "n", "db", &spec, spec.quota_bytes()).await
+        volume(&client, "n", "db", &spec, spec.restore_space()).await
+    }
+
+    fn large_spec() -> Value {
+        json!({"quota": "32Gi", "storage": {"size": "64Gi"}})
+    }
+
+    #[tokio::test]
+    async fn a_quota_above_the_volume_does_not_enlarge_the_temporary_one() {
+        let spec = json!({"quota": "1Ti", "storage": {"size": "2Gi"}});
+        let volume = volume_for(spec, class("csi", "Delete")).await;
+        let limit = volume.empty_dir.unwrap().size_limit.unwrap();
+        assert_eq!(quantity::bytes(&limit.0), Some(6 << 30));
     }
 
     fn class(provisioner: &str, reclaim_policy: &str) -> Value {
@@ -160,7 +172,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_large_volume_has_the_storage_class_of_the_members() {
-        let large = volume_for(json!({"quota": "32Gi"}), class("csi", "Delete")).await;
+        let large = volume_for(large_spec(), class("csi", "Delete")).await;
         assert_eq!(large.empty_dir, None);
         let claim = claim(&large).unwrap();
         assert_eq!(claim.storage_class_name.as_deref(), Some("disks"));
@@ -172,12 +184,12 @@ mod tests {
     #[tokio::test]
     async fn a_class_without_temporary_volumes_is_not_used() {
         // If the volumes were moved from another Kubernetes cluster, the name of the storage class in their claims is empty.
-        let moved = volume_for_claims(json!({"quota": "32Gi"}), "", class("csi", "Delete")).await;
+        let moved = volume_for_claims(large_spec(), "", class("csi", "Delete")).await;
         assert!(moved.ephemeral.is_none());
         for class in [class("csi", "Retain"), class(NO_PROVISIONER, "Delete")] {
-            let spec = json!({"quota": "32Gi"});
+            let spec = large_spec();
             assert!(volume_for(spec, class.clone()).await.ephemeral.is_none());
-            let storage = json!({"scratchStorageClassName": "temporary"});
+            let storage = json!({"scratchStorageClassName": "temporary", "size": "64Gi"});
             let spec = json!({"quota": "32Gi", "storage": storage});
             let chosen = claim(&volume_for(spec, class).await).unwrap();
             assert_eq!(chosen.storage_class_name.as_deref(), Some("temporary"));

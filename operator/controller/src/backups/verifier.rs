@@ -6,6 +6,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use mainstay_operator_act::labels::PRODUCT;
 use mainstay_operator_act::render::ClusterInfo;
+use mainstay_operator_api::storage::BackupSize;
 use mainstay_operator_api::{MainstayBackup, MainstayCluster, MainstayClusterSpec};
 
 use super::job::Verifier;
@@ -30,15 +31,12 @@ pub async fn choose(
         (spec.version, spec.image.digest) = (running, None);
     }
     let leader_image = image_of(context, &namespace, status.leader).await;
-    let file_bytes = backup
-        .status
-        .as_ref()
-        .and_then(|status| u64::try_from(status.bytes?).ok());
-    let bytes = file_bytes.unwrap_or_else(|| spec.quota_bytes());
+    let size = backup.status.as_ref().and_then(|status| status.size());
+    let space = size.map_or_else(|| spec.restore_space(), BackupSize::space);
     Verifier {
         server_image: before_policies(leader_image, image(context, &spec)),
-        scratch: scratch::volume(&context.client, &namespace, name, &spec, bytes).await,
-        bytes,
+        scratch: scratch::volume(&context.client, &namespace, name, &spec, space).await,
+        space,
     }
 }
 

@@ -55,6 +55,6 @@ pub async fn source(target: &Target, name: &str, state: &ArchiveTarget) -> Resul
         },
         description: format!("the archive of the schedule {name}"),
         cluster: schedule.spec.cluster,
-        bytes: None,
+        size: None,
     })
 }

@@ -12,7 +12,7 @@ use mainstay_operator_api::annotation::{IGNORE_BACKUPS, ignore_backups_at_start}
 use mainstay_operator_api::backup::BackupPhase;
 use mainstay_operator_api::bootstrap::{BootstrapSpec, RestoreSource};
 use mainstay_operator_api::quantity::{self, Bytes};
-use mainstay_operator_api::storage::{RESTORE_FACTOR, StorageSpec};
+use mainstay_operator_api::storage::{BackupSize, StorageSpec};
 use mainstay_operator_api::{MainstayBackup, MainstayCluster, MainstayClusterSpec};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -67,7 +67,7 @@ pub(super) struct Source {
     /// The cluster from which the data comes.
     pub cluster: String,
     /// `None` until the backup is complete.
-    pub bytes: Option<i64>,
+    pub size: Option<BackupSize>,
 }
 
 async fn source(target: &Target, arguments: &Restore) -> Result<Source> {
@@ -94,7 +94,7 @@ async fn source(target: &Target, arguments: &Restore) -> Result<Source> {
         },
         description: format!("the backup {name}"),
         cluster: backup.spec.cluster,
-        bytes: status.bytes,
+        size: status.size(),
     })
 }
 
@@ -207,8 +207,8 @@ async fn new_cluster(
     cluster.spec = restored_spec(spec, source.restore_from.clone());
     notes.extend(
         source
-            .bytes
-            .and_then(|bytes| enlarge_volumes(&mut cluster.spec.storage, bytes)),
+            .size
+            .and_then(|size| enlarge_volumes(&mut cluster.spec.storage, size)),
     );
     for note in notes {
         // With `--dry-run`, the standard output contains only the resource.
@@ -284,9 +284,8 @@ pub(super) fn restored_spec(
 }
 
 /// Makes the volumes large enough to restore a backup of this size. Returns an explanation if they were too small.
-pub(super) fn enlarge_volumes(storage: &mut StorageSpec, backup_bytes: i64) -> Option<String> {
-    let backup_bytes = u64::try_from(backup_bytes).ok()?;
-    let needed = backup_bytes.saturating_mul(RESTORE_FACTOR);
+pub(super) fn enlarge_volumes(storage: &mut StorageSpec, size: BackupSize) -> Option<String> {
+    let needed = size.space();
     if storage.bytes() >= needed {
         return None;
     }
@@ -299,6 +298,6 @@ pub(super) fn enlarge_volumes(storage: &mut StorageSpec, backup_bytes: i64) -> O
     Some(format!(
         "storage.size is {}, not {old_size}: the volumes need space for the backup ({}) and for the restored data",
         storage.size,
-        Bytes(backup_bytes)
+        Bytes(size.file)
     ))
 }

@@ -3,6 +3,7 @@
 use clap::Parser;
 use mainstay_operator_api::scheduling::SchedulingSpec;
 use mainstay_operator_api::service::ServicesSpec;
+use mainstay_operator_api::storage::BackupSize;
 use mainstay_operator_api::storage::StorageSpec;
 use mainstay_operator_api::tls::TlsSource;
 use mainstay_operator_api::{MainstayCluster, MainstayClusterSpec};
@@ -183,6 +184,11 @@ fn a_restored_cluster_does_not_share_its_ca() {
     }
 }
 
+const SIZE: BackupSize = BackupSize {
+    file: 5 << 30,
+    restored: 5 << 30,
+};
+
 #[test]
 fn the_volumes_are_large_enough_for_the_backup() {
     let storage = |size: &str, max_size: Option<&str>| StorageSpec {
@@ -191,15 +197,15 @@ fn the_volumes_are_large_enough_for_the_backup() {
         ..StorageSpec::default()
     };
     let mut small = storage("8Gi", Some("10Gi"));
-    let message = enlarge_volumes(&mut small, 5 << 30).unwrap();
+    let message = enlarge_volumes(&mut small, SIZE).unwrap();
     assert_eq!(small, storage("15Gi", Some("15Gi")));
     let expected = "storage.size is 15Gi, not 8Gi: the volumes need space for the backup (5Gi)";
     assert!(message.starts_with(expected), "{message}");
     let mut growing = storage("8Gi", Some("1Ti"));
-    enlarge_volumes(&mut growing, 5 << 30).unwrap();
+    enlarge_volumes(&mut growing, SIZE).unwrap();
     assert_eq!(growing, storage("15Gi", Some("1Ti")));
     let mut large = storage("20Gi", None);
-    assert_eq!(enlarge_volumes(&mut large, 5 << 30), None);
+    assert_eq!(enlarge_volumes(&mut large, SIZE), None);
     assert_eq!(large, storage("20Gi", None));
 }
 

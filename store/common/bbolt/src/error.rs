@@ -2,6 +2,8 @@
 
 use std::io;
 
+use crate::version::NEWEST;
+
 /// Every message is one line, because the offline commands print it and exit.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -18,12 +20,26 @@ pub enum Error {
     NoChecksum,
     #[error("expected sha256 {expected}, got {found}")]
     Checksum { expected: String, found: String },
+    #[error(
+        "its storage version is {0:?}, but the newest supported version is {major}.{minor}. Upgrade Mainstay, or convert etcd's \
+         data first: downgrade the cluster with `etcdctl downgrade`, or a stopped member with `etcdutl migrate --data-dir DIR \
+         --target-version {major}.{minor}`",
+        major = NEWEST.0,
+        minor = NEWEST.1
+    )]
+    UnknownVersion(String),
     /// A key or value exceeds the limits of bbolt.
     #[error("a {what} of {bytes} bytes exceeds the limit of bbolt")]
     TooLarge { what: &'static str, bytes: usize },
     /// Rows must be written in the order of their keys.
     #[error("rows were not written in the order of their keys")]
     Order,
+}
+
+impl From<zeekstd::Error> for Error {
+    fn from(error: zeekstd::Error) -> Error {
+        Error::damaged(format!("its seek table: {error}"))
+    }
 }
 
 impl Error {

@@ -1,6 +1,6 @@
 //! The part of bbolt 1.5's file format that etcd uses: buckets of rows, in a B+tree of pages.
 //! [`schema`] has etcd's names in such a file, and [`trailer`] the checksum of a backup. This crate needs
-//! no RocksDB, so the operator can use it.
+//! no RocksDB, so the operator can use it. [`Input`] and [`Output`] lie below all that, and hide whether a file is compressed.
 //!
 //! The writer streams sorted rows into a new file and builds the tree bottom-up. The reader checks
 //! every bound. No existing crate does both: the Rust port of bbolt maps the file into memory and
@@ -17,16 +17,23 @@
 //! ```
 
 mod error;
+mod form;
+mod input;
 mod meta;
 mod node;
+mod output;
 mod page;
 mod reader;
 pub mod revision;
 pub mod schema;
 pub mod trailer;
 mod tree;
+pub mod version;
 mod writer;
 
 pub use error::Error;
+pub use form::{COMPRESSED_SUFFIX, Form};
+pub use input::Input;
+pub use output::Output;
 pub use reader::{Bucket, Db, Scan};
 pub use writer::{BucketWriter, Layout, Writer};

@@ -5,7 +5,7 @@ use std::hash::Hasher;
 use fnv::FnvHasher;
 
 use super::page::{HEADER_BYTES, Header, META, PAGE_BYTES, u32_at, u64_at};
-use crate::Error;
+use crate::{Error, Input};
 
 const MAGIC: u32 = 0xED0C_DAED;
 const VERSION: u32 = 2;
@@ -15,12 +15,12 @@ const NO_FREELIST: u64 = u64::MAX;
 /// Number of bytes that the checksum covers.
 const SUMMED_BYTES: usize = 56;
 /// Used bytes of a meta page, from its beginning.
-pub const META_BYTES: usize = HEADER_BYTES + SUMMED_BYTES + 8;
+const META_BYTES: usize = HEADER_BYTES + SUMMED_BYTES + 8;
 
 /// Supported page sizes. If the first meta page is broken, bbolt begins its search for the second
 /// one at the smallest size.
-pub const PAGE_BYTES_MIN: u32 = 1024;
-pub const PAGE_BYTES_MAX: u32 = 1 << 16;
+const PAGE_BYTES_MIN: u32 = 1024;
+const PAGE_BYTES_MAX: u32 = 1 << 16;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Meta {
@@ -34,6 +34,38 @@ pub struct Meta {
 }
 
 impl Meta {
+    /// Returns the valid meta page with the higher transaction number. The offset of the second meta page
+    /// is the page size. If the first meta page is broken, the page size is unknown, so all sizes are tried
+    /// (as in bbolt).
+    pub fn newest(input: &Input) -> Result<Meta, Error> {
+        let read = |start: u64| -> Result<Option<Meta>, Error> {
+            let mut page = [0; META_BYTES];
+            if start.saturating_add(META_BYTES as u64) > input.bytes() {
+                return Ok(None);
+            }
+            input.read_exact_at(&mut page, start)?;
+            Meta::read(&page)
+        };
+        let first = read(0)?;
+        let mut second = None;
+        let mut size = first.map_or(PAGE_BYTES_MIN, |meta| meta.page_bytes);
+        let size_max = first.map_or(PAGE_BYTES_MAX, |meta| meta.page_bytes);
+        while second.is_none() && size <= size_max {
+            second = read(size.into())?.filter(|meta| meta.page_bytes == size);
+            size = size.saturating_mul(2);
+        }
+        let newest = [first, second]
+            .into_iter()
+            .flatten()
+            .max_by_key(|meta| meta.transaction);
+        newest.ok_or_else(|| Error::damaged("it is not a bbolt database"))
+    }
+
+    /// The size of all pages.
+    pub fn bytes(&self) -> u64 {
+        self.pages.saturating_mul(self.page_bytes.into())
+    }
+
     /// Reads a meta page. `None` if it is not valid.
     pub fn read(page: &[u8]) -> Result<Option<Meta>, Error> {
         let at = |offset: usize| HEADER_BYTES + offset;

@@ -2,11 +2,10 @@
 //! once, so reading always ends. Only one page per level of the tree is in memory.
 
 use std::fs::File;
-use std::os::unix::fs::FileExt;
 
-use super::meta::{META_BYTES, Meta, PAGE_BYTES_MAX, PAGE_BYTES_MIN};
+use super::meta::Meta;
 use super::page::{self, BRANCH, BUCKET_HEADER_BYTES, HEADER_BYTES, Header, LEAF, u64_at};
-use crate::Error;
+use crate::{Error, Input, trailer};
 
 /// Maximum number of levels in a tree. With pages of 4096 bytes, six levels already hold more than
 /// any disk.
@@ -19,7 +18,7 @@ const BUCKETS_MAX: usize = 32_768;
 
 /// An open file.
 pub struct Db {
-    file: File,
+    input: Input,
     meta: Meta,
 }
 
@@ -41,34 +40,39 @@ enum BucketLocation {
 pub struct Scan<'a> {
     db: &'a Db,
     visited: VisitedPages,
+    progress: &'a dyn Fn(u64),
 }
 
 impl Db {
-    /// Opens a file that begins with a bbolt database. `bytes` is the length of that database.
-    pub fn open(file: File, bytes: u64) -> Result<Db, Error> {
-        let meta = newest_meta(&file, bytes)?;
-        let needed = meta.pages.checked_mul(u64::from(meta.page_bytes));
-        match needed {
-            Some(needed) if needed <= bytes => {}
-            _ => {
-                return Err(Error::damaged(format!(
-                    "it has {bytes} bytes, but its header says {} pages of {} bytes",
-                    meta.pages, meta.page_bytes
-                )));
-            }
+    /// Opens a database of either form, with or without a checksum at its end. The checksum is not verified.
+    pub fn open(file: &File) -> Result<Db, Error> {
+        let input = Input::open(file)?;
+        let meta = Meta::newest(&input)?;
+        let bytes = trailer::database_bytes(input.bytes());
+        if meta.bytes() > bytes {
+            return Err(Error::damaged(format!(
+                "it has {bytes} bytes, but its header says {} pages of {} bytes",
+                meta.pages, meta.page_bytes
+            )));
         }
-        Ok(Db { file, meta })
+        Ok(Db { input, meta })
     }
 
     /// Size of all pages; etcd reports it as the database size.
     pub fn bytes(&self) -> u64 {
-        self.meta.pages.saturating_mul(self.meta.page_bytes.into())
+        self.meta.bytes()
     }
 
     /// Begins a scan of the file.
     pub fn scan(&self) -> Scan<'_> {
+        self.scan_with_progress(&|_| {})
+    }
+
+    /// Like [`Db::scan`]. Calls `progress` with the size of each page that the scan has read.
+    pub fn scan_with_progress<'a>(&'a self, progress: &'a dyn Fn(u64)) -> Scan<'a> {
         Scan {
             db: self,
+            progress,
             visited: VisitedPages::new(self.meta.pages),
         }
     }
@@ -82,7 +86,7 @@ impl Db {
             return Err(outside_error());
         }
         let mut head = [0; HEADER_BYTES];
-        self.file.read_exact_at(&mut head, start)?;
+        self.input.read_exact_at(&mut head, start)?;
         let header = Header::read(&head)?;
         if header.id != id {
             return Err(Error::damaged(format!(
@@ -96,36 +100,9 @@ impl Db {
             return Err(Error::damaged(format!("page {id} is too long")));
         }
         let mut node = vec![0; usize::try_from(bytes).map_err(|_| outside_error())?];
-        self.file.read_exact_at(&mut node, start)?;
+        self.input.read_exact_at(&mut node, start)?;
         Ok((header, node))
     }
-}
-
-/// Returns the valid meta page with the higher transaction number. The offset of the second meta page
-/// is the page size. If the first meta page is broken, the page size is unknown, so all sizes are tried
-/// (as in bbolt).
-fn newest_meta(file: &File, bytes: u64) -> Result<Meta, Error> {
-    let read = |start: u64| -> Result<Option<Meta>, Error> {
-        let mut page = [0; META_BYTES];
-        if start.saturating_add(META_BYTES as u64) > bytes {
-            return Ok(None);
-        }
-        file.read_exact_at(&mut page, start)?;
-        Meta::read(&page)
-    };
-    let first = read(0)?;
-    let mut second = None;
-    let mut size = first.map_or(PAGE_BYTES_MIN, |meta| meta.page_bytes);
-    let size_max = first.map_or(PAGE_BYTES_MAX, |meta| meta.page_bytes);
-    while second.is_none() && size <= size_max {
-        second = read(size.into())?.filter(|meta| meta.page_bytes == size);
-        size = size.saturating_mul(2);
-    }
-    let newest = [first, second]
-        .into_iter()
-        .flatten()
-        .max_by_key(|meta| meta.transaction);
-    newest.ok_or_else(|| Error::damaged("it is not a bbolt database"))
 }
 
 impl Scan<'_> {
@@ -192,6 +169,7 @@ impl Scan<'_> {
             };
             let (header, node) = self.db.node(id)?;
             self.visited.visit(id, header.overflow)?;
+            (self.progress)(node.len() as u64);
             match header.kind {
                 LEAF => leaf_rows(&node, header, &mut order, take)?,
                 BRANCH if parents.len() < DEPTH_MAX => parents.push(Branch {

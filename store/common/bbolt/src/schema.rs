@@ -52,11 +52,8 @@ pub const STORE_ID: &[u8] = b"storeId";
 pub const STORE_SETTINGS: &[u8] = b"storeSettings";
 pub const TERM: &[u8] = b"term";
 
-/// The latest storage version that can be imported. An export uses it if the store has no cluster
-/// version.
+/// The storage version of an export if the store has no cluster version.
 pub const VERSION: &str = "3.7.0";
-/// The major and minor number of `VERSION`.
-pub const VERSION_MAX: (u64, u64) = (3, 7);
 
 /// The message in a row of the bucket `lease`.
 #[derive(Clone, PartialEq, prost::Message)]

@@ -1,6 +1,6 @@
 //! Builds a tree of pages from sorted rows, bottom-up. One page per level is in memory.
 
-use std::io::{BufWriter, Write};
+use std::io::Write;
 
 use super::node::Node;
 use super::page::PAGE_BYTES;
@@ -15,7 +15,7 @@ const CHILDREN_KEPT: usize = 2;
 
 /// Writes pages to the file and assigns their ids.
 pub struct Pages<W: Write> {
-    pub out: BufWriter<W>,
+    pub out: W,
     /// Id of the next page.
     pub next: u64,
 }

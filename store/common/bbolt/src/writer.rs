@@ -2,28 +2,26 @@
 //! keys.
 
 use std::fs::File;
-use std::io::{BufWriter, Seek, SeekFrom, Write};
+use std::io::Write;
 
 use super::meta::Meta;
 use super::page::{BUCKET_HEADER_BYTES, PAGE_BYTES};
 use super::tree::{FinishedTree, Pages, Tree};
-use crate::Error;
+use crate::{Error, Form, Output, trailer};
 
-/// Size of the write buffer.
-const BUFFER_BYTES: usize = 256 * 1024;
 /// The first page after the two meta pages.
 const FIRST_PAGE: u64 = 2;
 /// A bucket of at most this size is stored in its parent's leaf, as in bbolt.
 const INLINE_BYTES_MAX: usize = PAGE_BYTES / 4;
 
 /// A file that is being written. It is valid only after [`Writer::finish`] or [`Writer::finish_stream`].
-pub struct Writer<W: Write = File> {
+pub struct Writer<W: Write = Output> {
     pages: Pages<W>,
     buckets: Tree,
 }
 
 /// The rows of one bucket.
-pub struct BucketWriter<'a, W: Write = File> {
+pub struct BucketWriter<'a, W: Write = Output> {
     writer: &'a mut Writer<W>,
     name: &'a [u8],
     rows: Tree,
@@ -42,46 +40,52 @@ impl Layout {
         self.pages * PAGE_BYTES as u64
     }
 
-    fn write_meta_pages(&self, out: &mut impl Write) -> Result<(), Error> {
-        for transaction in [2, 1] {
-            let meta = Meta {
-                page_bytes: PAGE_BYTES as u32,
-                root: self.root,
-                pages: self.pages,
-                transaction,
-            };
-            out.write_all(&meta.page())?;
-        }
-        Ok(())
+    fn meta_pages(&self) -> Vec<u8> {
+        let meta = |transaction| Meta {
+            page_bytes: PAGE_BYTES as u32,
+            root: self.root,
+            pages: self.pages,
+            transaction,
+        };
+        [meta(2).page(), meta(1).page()].concat()
     }
 }
 
 impl Writer {
-    /// Begins a database in an empty file.
-    pub fn new(file: File) -> Result<Writer, Error> {
-        Writer::stream(file, Layout::default())
+    /// Begins a backup in an empty file, which must be readable too.
+    pub fn new(file: File, form: Form) -> Result<Writer, Error> {
+        Ok(Writer::after_meta_pages(Output::without_start(file, form)?))
     }
 
-    /// Writes the root and the meta pages, and returns the file without syncing it.
+    /// Writes the root and the meta pages, and reads the file once for its checksum. Returns the file without syncing it.
     pub fn finish(self) -> Result<File, Error> {
-        let (mut file, layout) = self.finish_stream()?;
-        file.seek(SeekFrom::Start(0))?;
-        layout.write_meta_pages(&mut file)?;
-        Ok(file)
+        self.finish_with_progress(|_, _| {})
+    }
+
+    /// Like [`Writer::finish`]. Calls `progress` with the length of each part that it has read, and that of all.
+    pub fn finish_with_progress(self, mut progress: impl FnMut(u64, u64)) -> Result<File, Error> {
+        let (mut output, layout) = self.finish_stream()?;
+        let written = output.set_start(&layout.meta_pages())?;
+        let checksum = trailer::sum(&written, |read| progress(read, written.bytes()))?;
+        output.write_all(&checksum)?;
+        Ok(output.finish()?)
     }
 }
 
 impl<W: Write> Writer<W> {
-    /// Begins a database that is written from its first byte to its last. The result is valid only if `layout` is
-    /// what [`Writer::finish_stream`] returns. So write the same rows to [`std::io::Sink`] first.
-    pub fn stream(out: W, layout: Layout) -> Result<Writer<W>, Error> {
-        let mut out = BufWriter::with_capacity(BUFFER_BYTES, out);
-        layout.write_meta_pages(&mut out)?;
+    /// Begins a database that is written from its first byte to its last, without a checksum. The result is valid only if
+    /// `layout` is what [`Writer::finish_stream`] returns. So write the same rows to [`std::io::Sink`] first.
+    pub fn stream(mut out: W, layout: Layout) -> Result<Writer<W>, Error> {
+        out.write_all(&layout.meta_pages())?;
+        Ok(Writer::after_meta_pages(out))
+    }
+
+    fn after_meta_pages(out: W) -> Writer<W> {
         let next = FIRST_PAGE;
-        Ok(Writer {
+        Writer {
             pages: Pages { out, next },
             buckets: Tree::default(),
-        })
+        }
     }
 
     /// Begins a bucket. Names must ascend.
@@ -100,7 +104,6 @@ impl<W: Write> Writer<W> {
             FinishedTree::Unwritten(leaf) => self.pages.write(&leaf)?,
         };
         let Pages { out, next: pages } = self.pages;
-        let out = out.into_inner().map_err(|error| error.into_error())?;
         Ok((out, Layout { root, pages }))
     }
 }

@@ -12,7 +12,7 @@ use mainstay_proto::etcdserverpb::AlarmMember;
 use prost::Message;
 use serde::Serialize;
 
-use crate::bbolt::{Layout, Writer};
+use crate::bbolt::{Form, Layout, Writer};
 use crate::schema::LeaseRow;
 use crate::{Auth, Error, raft_state::RaftState, revision::Revision, schema, stores};
 
@@ -53,14 +53,14 @@ enum Version {
 /// Writes the current state of the store, with all others if it is the default store, into an empty file.
 /// All data is from one commit, even if
 /// writes continue during the export. Memory use does not grow with the store. This reads the whole
-/// store, so call it on a thread for blocking work. Returns the file, which is not synced.
-pub fn export(store: &Store, file: File, cancel: &Cancel) -> Result<File, Error> {
-    let mut writer = Writer::new(file)?;
+/// store, so call it on a thread for blocking work. Returns the file, which has its checksum and is not synced.
+pub fn export(store: &Store, file: File, form: Form, cancel: &Cancel) -> Result<File, Error> {
+    let mut writer = Writer::new(file, form)?;
     write_stores(&mut writer, &store.freeze()?, Content::AllStores, cancel)?;
     Ok(writer.finish()?)
 }
 
-/// Like [`export`], but needs no file. The first pages of the format depend on the last ones, so this reads the store
+/// Like [`export`], but needs no file, and writes no checksum. The first pages of the format depend on the last ones, so this reads the store
 /// twice. Between the two reads, it calls `begin` with the size of the backup, and then writes to the result.
 pub fn export_stream<W: Write>(
     store: &Store,

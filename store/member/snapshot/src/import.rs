@@ -16,10 +16,10 @@ use mainstay_proto::entry::StoreRow;
 pub use self::digest::Digest;
 use self::fill::Filled;
 use self::meta::Meta;
-use crate::bbolt::{Bucket, Db, Scan};
+use crate::bbolt::{Bucket, Db, Scan, version};
 use crate::etcd_members::Members;
 use crate::stores::{self, Buckets};
-use crate::{Auth, Error, schema, trailer};
+use crate::{Auth, Error, schema};
 
 /// Summary of an import.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -30,6 +30,8 @@ pub struct ImportSummary {
     /// Number of existing keys.
     pub keys: u64,
     pub leases: usize,
+    /// The size of the files of all stores.
+    pub disk_bytes: u64,
     pub is_standby: bool,
     /// Number of other stores. The fields above describe the default store.
     pub stores: usize,
@@ -68,7 +70,7 @@ pub struct Origin {
 
 /// Reads the raft state of the member that wrote the file. Much cheaper than an import.
 pub fn origin(file: File) -> Result<Origin, Error> {
-    let db = open(file)?;
+    let db = Db::open(&file)?;
     let mut scan = db.scan();
     let buckets = scan.buckets()?;
     let mut origin = Meta::read(&mut scan, find_bucket(&buckets, schema::META)?)?.origin;
@@ -82,7 +84,7 @@ pub fn origin(file: File) -> Result<Origin, Error> {
 /// The version of the etcd that has last used a file; `None` or lower if that was before 3.6. An older etcd keeps the storage
 /// version of a newer backup, but sets the version of the cluster.
 pub(crate) fn etcd_version(file: File) -> Result<Option<(u64, u64)>, Error> {
-    let db = open(file)?;
+    let db = Db::open(&file)?;
     let mut scan = db.scan();
     let buckets = scan.buckets()?;
     let of_storage =
@@ -90,7 +92,7 @@ pub(crate) fn etcd_version(file: File) -> Result<Option<(u64, u64)>, Error> {
     let mut of_cluster = None;
     for_each_row(&mut scan, &buckets, schema::CLUSTER, |key, value| {
         if key == schema::CLUSTER_VERSION {
-            of_cluster = meta::series(&String::from_utf8_lossy(value));
+            of_cluster = version::series(&String::from_utf8_lossy(value));
         }
         Ok(())
     })?;
@@ -99,7 +101,7 @@ pub(crate) fn etcd_version(file: File) -> Result<Option<(u64, u64)>, Error> {
 
 /// Reads the bucket `members` of a file.
 pub(crate) fn members(file: File) -> Result<Members, Error> {
-    let db = open(file)?;
+    let db = Db::open(&file)?;
     let mut scan = db.scan();
     let buckets = scan.buckets()?;
     Members::read(&mut scan, &buckets)
@@ -112,7 +114,7 @@ pub fn voters(file: File) -> Result<Vec<MemberId>, Error> {
 
 /// Reads the users and roles in a file.
 pub fn auth(file: File) -> Result<Auth, Error> {
-    let db = open(file)?;
+    let db = Db::open(&file)?;
     let mut scan = db.scan();
     let buckets = scan.buckets()?;
     read_auth(&mut scan, &buckets)
@@ -124,7 +126,7 @@ pub fn auth(file: File) -> Result<Auth, Error> {
 ///
 /// `raise_by` is added to the latest revision of the default store, and everything before the new revision is marked as
 /// compacted. So no client sees a revision twice. The checksum at the end of the file is not checked;
-/// [`trailer::verify`] does that. `progress` gets the size of each imported record.
+/// [`crate::trailer::verify`] does that. `progress` gets the size of each page that was read.
 ///
 /// After an error the directory may contain an incomplete store, which must not be used.
 pub fn import(
@@ -154,7 +156,7 @@ pub fn import_with_stores(
 
 /// The settings of the other stores in a file, by name.
 pub fn stores(file: File) -> Result<Vec<StoreSettings>, Error> {
-    let db = open(file)?;
+    let db = Db::open(&file)?;
     let mut scan = db.scan();
     let others = Buckets::read(&mut scan)?.others;
     others
@@ -165,7 +167,7 @@ pub fn stores(file: File) -> Result<Vec<StoreSettings>, Error> {
 
 /// The settings in the backup of one store. Files of etcd and of earlier releases have none.
 pub fn own_settings(file: File) -> Result<Option<StoreSettings>, Error> {
-    let db = open(file)?;
+    let db = Db::open(&file)?;
     let mut scan = db.scan();
     let buckets = Buckets::read(&mut scan)?.default;
     let mut settings = None;
@@ -183,7 +185,7 @@ pub fn own_settings(file: File) -> Result<Option<StoreSettings>, Error> {
 
 /// The names of the stores in a file that were saved from a standby. In the backup of one store, that is `default`.
 pub fn standbys(file: File) -> Result<Vec<String>, Error> {
-    let Buckets { default, others } = Buckets::read(&mut open(file)?.scan())?;
+    let Buckets { default, others } = Buckets::read(&mut Db::open(&file)?.scan())?;
     let all = [(DEFAULT_STORE_NAME.to_owned(), default)]
         .into_iter()
         .chain(others);
@@ -212,21 +214,13 @@ pub fn import_rows(
     progress: &dyn Fn(u64),
     take: impl FnMut(LoadedRows) -> Result<(), mainstay_mvcc::Error> + 'static,
 ) -> Result<ImportSummary, Error> {
-    let db = open(file)?;
-    let mut scan = db.scan();
+    let db = Db::open(&file)?;
+    let mut scan = db.scan_with_progress(progress);
     let buckets = Buckets::read(&mut scan)?;
     let has_had_stores = ids::read(&mut scan, &buckets.default)?.is_some();
     let buckets = buckets.select(store, has_had_stores)?;
     let create = |compact| Ok(Loader::for_rows(compact, take));
-    Filled::new(
-        &mut scan,
-        &buckets,
-        store.as_standby,
-        create,
-        raise_by,
-        progress,
-    )?
-    .finish(&[])
+    Filled::new(&mut scan, &buckets, store.as_standby, create, raise_by)?.finish(&[])
 }
 
 /// Like [`import`], but also writes `members` into the store, if they are given. This is for a migrated
@@ -242,21 +236,16 @@ pub(crate) fn load(
     members: Option<Members>,
     progress: &dyn Fn(u64),
 ) -> Result<ImportSummary, Error> {
-    let db = open(file)?;
-    let mut scan = db.scan();
+    let db = Db::open(&file)?;
+    let mut scan = db.scan_with_progress(progress);
     let buckets = Buckets::read(&mut scan)?;
     if as_standby && !buckets.others.is_empty() {
         return Err(Error::Unsupported("it has several stores, but a standby follows one; save that with `mainstay store backup`".to_owned()));
     }
     let create = |compact| Loader::create(options, compact);
-    let mut default = Filled::new(
-        &mut scan,
-        &buckets.default,
-        as_standby,
-        create,
-        |_| raise_by,
-        progress,
-    )?;
+    let mut default = Filled::new(&mut scan, &buckets.default, as_standby, create, |_| {
+        raise_by
+    })?;
     if let Some(members) = members {
         members.into_store(&mut default.loader)?;
     }
@@ -280,8 +269,7 @@ pub(crate) fn load(
     for (id, (name, buckets)) in ids.into_iter().zip(&buckets.others) {
         let settings = Some(stores::read_settings(&mut scan, buckets, name)?);
         let create = |compact| default.loader.other(id, compact);
-        let imported =
-            Filled::new(&mut scan, buckets, false, create, |_| None, progress)?.finish(&[])?;
+        let imported = Filled::new(&mut scan, buckets, false, create, |_| None)?.finish(&[])?;
         stores_revision = imported.revision.max(stores_revision);
         default.warnings.extend(
             imported
@@ -319,11 +307,6 @@ fn mark_standby(default: &mut Loader, store: StoreId) -> Result<(), Error> {
     let (key, value) = rows::standby(store, &StandbyState::RESTORED);
     default.raise_format(Format::Standbys)?;
     Ok(default.put_meta(&key, &value)?)
-}
-
-pub(crate) fn open(file: File) -> Result<Db, Error> {
-    let database_bytes = trailer::database_bytes(file.metadata()?.len());
-    Ok(Db::open(file, database_bytes)?)
 }
 
 fn find_bucket<'a>(buckets: &'a [Bucket], name: &[u8]) -> Result<&'a Bucket, Error> {

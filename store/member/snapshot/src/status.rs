@@ -9,7 +9,7 @@ use prost::Message;
 use serde::Serialize;
 
 use crate::bbolt::Db;
-use crate::{Error, revision::Revision, schema, trailer};
+use crate::{Error, revision::Revision, schema};
 
 /// Field names are those of etcdutl's JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -39,11 +39,10 @@ pub struct StoreStatus {
 }
 
 /// Reads the whole file and keeps all existing keys in memory. The checksum at the end is not
-/// checked; [`trailer::verify`] does that.
-pub fn status(file: File) -> Result<Status, Error> {
-    let bytes = trailer::database_bytes(file.metadata()?.len());
-    let db = Db::open(file, bytes)?;
-    let mut scan = db.scan();
+/// checked; [`crate::trailer::verify`] does that. `progress` gets the size of each page that was read.
+pub fn status(file: File, progress: &dyn Fn(u64)) -> Result<Status, Error> {
+    let db = Db::open(&file)?;
+    let mut scan = db.scan_with_progress(progress);
     let mut status = Status {
         hash: 0,
         revision: 0,

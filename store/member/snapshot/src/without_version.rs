@@ -2,13 +2,12 @@
 
 use std::fs::File;
 
-use crate::bbolt::Writer;
-use crate::{Error, import, schema};
+use crate::bbolt::{Db, Form, Writer};
+use crate::{Error, schema};
 
-/// Copies a backup into an empty file, without the version of any of its stores. Returns that file, which has no checksum yet
-/// and is not synced.
-pub fn copy_without_version(backup: File, copy: File) -> Result<File, Error> {
-    let (db, mut writer) = (import::open(backup)?, Writer::new(copy)?);
+/// Copies a backup into an empty file, without the version of any of its stores. Returns that file, which is not synced.
+pub fn copy_without_version(backup: &File, copy: File, form: Form) -> Result<File, Error> {
+    let (db, mut writer) = (Db::open(backup)?, Writer::new(copy, form)?);
     let mut scan = db.scan();
     for bucket in scan.buckets()? {
         let name = schema::split_store(&bucket.name).map_or(&bucket.name[..], |(_, name)| name);

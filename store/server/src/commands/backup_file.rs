@@ -12,6 +12,7 @@ use mainstay_bucket::{Bucket, Location};
 use mainstay_cli::stdio::{self, BinaryOutput};
 use mainstay_cli::{Output, Usage};
 use mainstay_connect::backup::NewFile;
+use mainstay_snapshot::bbolt::Form;
 use serde::Serialize;
 
 use super::offline::stopped::Position;
@@ -156,6 +157,15 @@ impl NewBackup {
         match self {
             NewBackup::Local(new) => new.file(),
             NewBackup::InBucket { file, .. } | NewBackup::Piped { file, .. } => file,
+        }
+    }
+
+    /// The form that its name asks for.
+    pub fn form(&self) -> Form {
+        match self {
+            NewBackup::Local(new) => new.form(),
+            NewBackup::InBucket { url, .. } => Form::of_name(url),
+            NewBackup::Piped { .. } => Form::Plain,
         }
     }
 

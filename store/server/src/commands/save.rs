@@ -10,7 +10,8 @@ use mainstay_cli::Output;
 use mainstay_client::Error;
 use mainstay_client::maintenance::Snapshot;
 use mainstay_connect::Server;
-use mainstay_snapshot::{copy_without_version, trailer};
+use mainstay_snapshot::bbolt::Form;
+use mainstay_snapshot::copy_without_version;
 use tokio::time::timeout;
 
 use super::backup_file::{NewBackup, scratch};
@@ -26,9 +27,9 @@ const STOPPED_MEMBER: &str =
 
 #[derive(Debug, Args)]
 pub struct Arguments {
-    /// File for the backup, its URL in a bucket, or `-` for the standard output. An existing file is replaced when the new backup is complete.
+    /// File for the backup, its URL in a bucket, or `-` for the standard output. A name that ends in `.zst` gives a compressed file. An existing file is replaced when the new backup is complete.
     file: PathBuf,
-    /// Leaves out the version of the cluster, so that etcd 3.6 and older start on the restored data too. Needs temporary space for a second copy of the backup.
+    /// Leaves out the version of the cluster, so that etcd 3.6 and older start on the restored data too. Needs temporary space for a compressed copy of the backup.
     #[arg(long)]
     for_older_etcd: bool,
     /// Saves from a running member that has no quorum. The backup can lack acknowledged writes.
@@ -47,35 +48,36 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         NewBackup::create(&arguments.file)?,
         scratch(&arguments.file),
     );
-    let file = match arguments.for_older_etcd {
-        true => tempfile::tempfile_in(&scratch)
-            .with_context(|| format!("cannot create a file in {}", scratch.display()))?,
-        false => backup.file().try_clone()?,
+    let (file, form) = match arguments.for_older_etcd {
+        true => (
+            tempfile::tempfile_in(&scratch)
+                .with_context(|| format!("cannot create a file in {}", scratch.display()))?,
+            Form::Compressed,
+        ),
+        false => (backup.file().try_clone()?, backup.form()),
     };
     let (version, position) = match &arguments.stopped.data_dir {
-        None => (block_on(download(arguments, &file))?, None),
+        None => (block_on(download(arguments, &file, form))?, None),
         Some(dir) => (
             String::new(),
-            Some(arguments.stopped.save(dir, file.try_clone()?, &scratch)?),
+            Some((arguments.stopped).save(dir, file.try_clone()?, form, &scratch)?),
         ),
     };
     if arguments.for_older_etcd {
-        let copy = copy_without_version(file, backup.file().try_clone()?)?;
-        trailer::append_in_place(&copy)?;
-        copy.sync_all()?;
+        copy_without_version(&file, backup.file().try_clone()?, backup.form())?.sync_all()?;
     }
     backup.finish_as(arguments.output, &version, position)
 }
 
 /// Returns the member's version.
-async fn download(arguments: &Arguments, file: &File) -> Result<String> {
+async fn download(arguments: &Arguments, file: &File, form: Form) -> Result<String> {
     // This may ask for the password, which must not count for the time limit.
     drop(arguments.server.credentials()?);
     let limit = arguments.server.command_timeout().unwrap_or(START_TIMEOUT);
     let started = timeout(limit, start(arguments)).await;
     let snapshot =
         started.with_context(|| format!("no answer within {limit:?}; {STOPPED_MEMBER}"))??;
-    receive(snapshot, file).await
+    receive(snapshot, file, form).await
 }
 
 async fn start(arguments: &Arguments) -> Result<Snapshot> {

@@ -90,7 +90,7 @@ fn is_empty(database: &Path) -> Result<bool> {
     if bytes == 0 {
         return Ok(true);
     }
-    let database = Db::open(file, bytes)?;
+    let database = Db::open(&file)?;
     let mut scan = database.scan();
     for bucket in scan.buckets()? {
         if bucket.name == schema::META {

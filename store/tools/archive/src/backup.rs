@@ -1,20 +1,25 @@
 //! Reads a base, and writes a backup that has the state at a later revision. All functions block.
 //!
 //! The new backup has only the last write of each key, because the whole history could be far larger.
-//! So a first pass finds these writes, with only keys in memory, and a second pass copies them.
+//! So a first pass finds these writes, and a second pass copies them.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+mod last_writes;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
+use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use mainstay_bbolt::revision::Revision as Position;
 use mainstay_bbolt::schema::{self, LeaseRow};
-use mainstay_bbolt::{BucketWriter, Db, Writer, trailer};
+use mainstay_bbolt::{BucketWriter, Db, Writer};
+use mainstay_cli::progress;
 use mainstay_client::{Event, EventType, KeyValue};
 use mainstay_proto::admin::Users;
 use prost::Message;
 
+use self::last_writes::{LastWrites, Put};
 use crate::Millis;
 
 /// The revision of an empty store, and that of users and roles before their first change.
@@ -41,12 +46,20 @@ pub struct Backup(Db);
 
 impl Backup {
     pub fn open(file: File) -> Result<Backup> {
-        let bytes = trailer::database_bytes(file.metadata()?.len());
-        Ok(Backup(Db::open(file, bytes)?))
+        Ok(Backup(Db::open(&file)?))
     }
 
     pub fn rows(&self, bucket: &[u8], take: impl FnMut(&[u8], &[u8]) -> Result<()>) -> Result<()> {
-        let mut scan = self.0.scan();
+        self.rows_with_progress(bucket, &|_| {}, take)
+    }
+
+    fn rows_with_progress(
+        &self,
+        bucket: &[u8],
+        progress: &dyn Fn(u64),
+        take: impl FnMut(&[u8], &[u8]) -> Result<()>,
+    ) -> Result<()> {
+        let mut scan = self.0.scan_with_progress(progress);
         let found = scan
             .buckets()?
             .into_iter()
@@ -151,9 +164,19 @@ impl Replay {
     }
 
     /// Passes the writes of the base to `take`, and then those of the changes. A delete has only its key.
-    pub fn writes(&self, mut take: impl FnMut(Position, KeyValue) -> Result<()>) -> Result<Extras> {
+    pub fn writes(&self, take: impl FnMut(Position, KeyValue) -> Result<()>) -> Result<Extras> {
+        self.pass("reading the base", take)
+    }
+
+    /// Like [`Replay::writes`]. Its progress has this name.
+    fn pass(
+        &self,
+        name: &'static str,
+        mut take: impl FnMut(Position, KeyValue) -> Result<()>,
+    ) -> Result<Extras> {
         if let Some(base) = &self.base {
-            base.rows(schema::KEY, |position, row| {
+            let bar = progress::bytes(name, base.0.bytes());
+            base.rows_with_progress(schema::KEY, &|read| bar.inc(read), |position, row| {
                 take(Position::read(position)?, KeyValue::decode(row)?)
             })?;
         }
@@ -178,28 +201,28 @@ impl Replay {
     }
 
     /// Writes the buckets of the store.
-    pub fn write(&self, writer: &mut Writer, placement: &Placement) -> Result<Written> {
-        let mut live: HashMap<Bytes, (Position, i64)> = HashMap::new();
-        let extras = self.writes(|position, kv| {
+    pub fn write(
+        &self,
+        writer: &mut Writer,
+        placement: &Placement,
+        scratch: &Path,
+    ) -> Result<Written> {
+        let mut last_writes = LastWrites::new(scratch);
+        let mut number = 0;
+        let extras = self.writes(|position, KeyValue { key, lease, .. }| {
+            number += 1;
             // An earlier restore has raised the revision with a write of the empty key.
-            if position.tombstone || kv.key.is_empty() {
-                live.remove(&kv.key);
-            } else if let Some(known) = live.get_mut(&kv.key) {
-                *known = (position, kv.lease);
-            } else {
-                // The copy frees the segment that the key is a part of.
-                live.insert(Bytes::copy_from_slice(&kv.key), (position, kv.lease));
-            }
-            Ok(())
+            let is_put = !position.tombstone && !key.is_empty();
+            last_writes.add(&key, is_put.then_some(Put { number, lease }))
         })?;
+        let live = last_writes.finish()?;
         let last = placement.raised.unwrap_or(self.revision);
         let write_keys = |bucket: &mut BucketWriter<'_>| -> Result<()> {
-            self.writes(|position, kv| {
+            let mut number = 0;
+            self.pass("writing the backup", |position, kv| {
+                number += 1;
                 // etcdutl takes the revision from the last row, so the last revision keeps its deletes.
-                let is_live = live
-                    .get(&kv.key)
-                    .is_some_and(|(newest, _)| *newest == position);
-                if is_live || position.main == last {
+                if live.contains(number) || position.main == last {
                     bucket.put(&position.encode(), &kv.encode_to_vec())?;
                 }
                 Ok(())
@@ -208,8 +231,7 @@ impl Replay {
                 bucket.put(&Position::encode_main(raised), &[])
             })?)
         };
-        let (leases, unknown_leases) =
-            self.leases(live.values().map(|(_, lease)| *lease).collect(), &extras)?;
+        let (mut leases, unknown_leases) = self.leases(&live.leases, &extras)?;
         let other = placement.other.as_ref();
         let prefix = other.map_or(Vec::new(), |(name, _)| schema::store_prefix(name));
         let own_buckets = [
@@ -224,7 +246,7 @@ impl Replay {
                 // An alarm was about the size or the members of the old cluster.
                 schema::ALARM => Table::new(),
                 schema::AUTH | schema::AUTH_ROLES | schema::AUTH_USERS => self.auth(name)?,
-                schema::LEASE => leases.clone(),
+                schema::LEASE => std::mem::take(&mut leases),
                 schema::META => self.meta(last, placement)?,
                 schema::SETTINGS => {
                     Table::from_iter(other.map(|(_, row)| (name.to_vec(), row.to_vec())))
@@ -238,7 +260,7 @@ impl Replay {
             bucket.finish()?;
         }
         Ok(Written {
-            keys: live.len(),
+            keys: live.count,
             unknown_leases,
         })
     }
@@ -274,9 +296,9 @@ impl Replay {
     }
 
     /// The rows of the leases that have keys, each with its full TTL, and the number of unknown TTLs.
-    fn leases(&self, ids: BTreeSet<i64>, extras: &Extras) -> Result<(Table, usize)> {
+    fn leases(&self, ids: &BTreeSet<i64>, extras: &Extras) -> Result<(Table, usize)> {
         let (old, mut rows, mut unknown) = (self.table(schema::LEASE)?, BTreeMap::new(), 0);
-        for id in ids.into_iter().filter(|id| *id != 0) {
+        for id in ids.iter().copied().filter(|id| *id != 0) {
             let key = id.to_be_bytes().to_vec();
             let ttl = match (extras.leases.get(&id), old.get(&key)) {
                 (Some(ttl), _) => *ttl,
@@ -323,7 +345,9 @@ impl Replay {
 
 /// Completes a new backup.
 pub fn finish(writer: Writer) -> Result<File> {
-    let file = writer.finish()?;
-    trailer::append_in_place(&file)?;
-    Ok(file)
+    let mut bar = None;
+    Ok(writer.finish_with_progress(|read, total| {
+        let bar = bar.get_or_insert_with(|| progress::bytes("computing the checksum", total));
+        bar.inc(read);
+    })?)
 }

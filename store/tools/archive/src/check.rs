@@ -144,7 +144,7 @@ impl Check<'_> {
         let origin = timeline.header.as_ref().map(|header| &header.origin);
         let mut report = TimelineReport {
             id: number.to_string(),
-            format: 2,
+            format: timeline.format(),
             origin: origin.map(|origin| Origin {
                 cluster: format!("{:x}", origin.cluster),
                 started: origin.reason.clone(),

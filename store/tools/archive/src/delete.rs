@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use crate::check::Check;
 use crate::segment::Header;
 use crate::state::{DEFAULT_NAME, DEFAULT_STORE};
-use crate::timeline::{DESCRIPTION, Timeline, erased_name, headers, segment_name};
+use crate::timeline::{DESCRIPTION, Timeline, erased_name, headers, mark_name, segment_name};
 use crate::{Archive, Millis};
 
 /// An archiver writes a segment once a minute.
@@ -171,5 +171,9 @@ async fn delete_files(timeline: &Timeline, store: Option<&str>) -> Result<usize>
         names.push(format!("{number}/{DESCRIPTION}"));
     }
     names.splice(..0, bases.iter().flat_map(|base| timeline.files_of(base)));
-    archive.delete_all(names).await
+    let count = archive.delete_all(names).await?;
+    if archive.timelines().await?.is_empty() && archive.exists(&mark_name()).await? {
+        return Ok(count + archive.delete_all(vec![mark_name()]).await?);
+    }
+    Ok(count)
 }

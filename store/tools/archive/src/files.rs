@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use mainstay_bbolt::trailer;
+use mainstay_connect::backup::verify;
 
 use crate::place::{Bucket, Damaged, Directory, Listing, Pieces, Place, SplitDamage};
 use crate::{Key, blocking};
@@ -240,7 +240,7 @@ impl Archive {
                 key.decrypt(&owned_name, BufReader::new(file), &plain)?;
                 file = plain;
             }
-            match trailer::verify(&file) {
+            match verify(&file) {
                 Err(mainstay_bbolt::Error::NoChecksum) => bail!("it is cut off"),
                 verified => Ok(verified.map(|()| file)?),
             }

@@ -39,6 +39,7 @@ pub use newest::state_of_backup;
 pub use restore::{Restore, Restored};
 pub use saved::Saved;
 pub use target::Target;
+pub use timeline::number as timeline_number;
 
 use std::time::Duration;
 

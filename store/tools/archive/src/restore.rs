@@ -3,14 +3,13 @@
 mod revision;
 
 use std::fs::File;
-use std::io::Seek;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use jiff::Timestamp;
-use mainstay_bbolt::{Writer, schema};
+use mainstay_bbolt::{Form, Writer, schema};
 use mainstay_connect::backup::NewFile;
 use mainstay_intent::revision_after_restore;
 use mainstay_proto::admin::StoreSettings;
@@ -64,12 +63,14 @@ pub struct Restored {
 /// A new backup. The default store comes first, and the others in the order of [`schema::store_prefix`].
 pub(crate) struct Output {
     writer: Option<Writer>,
+    scratch: PathBuf,
     pub restored: Restored,
 }
 
 impl Output {
     pub async fn add(&mut self, replay: Replay, placement: Placement) -> Result<()> {
         let mut writer = self.writer.take().context("the backup has failed")?;
+        let scratch = self.scratch.clone();
         let (revision, raised, is_other) =
             (replay.revision, placement.raised, placement.other.is_some());
         let name = placement
@@ -82,7 +83,8 @@ impl Output {
                 unknown_leases,
             },
             writer,
-        ) = blocking(move || Ok((replay.write(&mut writer, &placement)?, writer))).await?;
+        ) = blocking(move || Ok((replay.write(&mut writer, &placement, &scratch)?, writer)))
+            .await?;
         self.writer = Some(writer);
         let restored = &mut self.restored;
         if unknown_leases > 0 {
@@ -101,7 +103,7 @@ impl Output {
 
 impl Restore {
     /// The file appears only when it is complete. Temporary files are beside it.
-    pub async fn write(&self, archive: &Archive, path: &Path) -> Result<Restored> {
+    pub async fn write(&self, archive: &Archive, path: &Path, form: Form) -> Result<Restored> {
         let shown = path.display();
         ensure!(
             !mainstay_bucket::Location::is_url(path),
@@ -112,26 +114,39 @@ impl Restore {
             .parent()
             .filter(|dir| !dir.as_os_str().is_empty())
             .unwrap_or(Path::new("."));
-        let (mut file, restored) = self.build(archive, dir).await?;
-        let mut save = || -> Result<()> {
-            let new = NewFile::create(path)?;
-            file.rewind()?;
-            std::io::copy(&mut file, &mut new.file())?;
-            new.rename().map(drop)
-        };
-        save().with_context(|| format!("cannot write {shown}"))?;
+        let failure = || format!("cannot write {shown}");
+        let new = NewFile::create(path).with_context(failure)?;
+        let writer = Writer::new(new.file().try_clone()?, form).with_context(failure)?;
+        let (_, restored) = self.fill(archive, writer, dir).await?;
+        new.rename().with_context(failure)?;
         Ok(restored)
     }
 
     /// A temporary backup.
-    pub async fn build(&self, archive: &Archive, scratch: &Path) -> Result<(File, Restored)> {
+    pub async fn build(
+        &self,
+        archive: &Archive,
+        form: Form,
+        scratch: &Path,
+    ) -> Result<(File, Restored)> {
+        let writer = Writer::new(temporary(scratch)?, form)?;
+        self.fill(archive, writer, scratch).await
+    }
+
+    async fn fill(
+        &self,
+        archive: &Archive,
+        writer: Writer,
+        scratch: &Path,
+    ) -> Result<(File, Restored)> {
         let restore = Restore {
             target: self.target.within(archive),
             ..self.clone()
         };
         let chosen = restore.target.choose(archive).await?;
         let mut output = Output {
-            writer: Some(Writer::new(temporary(scratch)?)?),
+            writer: Some(writer),
+            scratch: scratch.to_owned(),
             restored: Restored {
                 notes: chosen.notes,
                 ..Restored::default()

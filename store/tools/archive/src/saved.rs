@@ -4,7 +4,7 @@ use std::fs::File;
 
 use anyhow::{Result, ensure};
 use mainstay_bbolt::revision::Revision as Position;
-use mainstay_bbolt::{schema, trailer};
+use mainstay_bbolt::{Input, schema, trailer};
 use mainstay_client::KeyValue;
 use mainstay_values::{GetFlags, Matches, Version, Versions};
 use prost::Message;
@@ -24,9 +24,9 @@ impl Saved {
     /// The database of a stopped etcd has no checksum.
     pub fn open(file: File, store: Option<&str>) -> Result<Saved> {
         const PAGE_BYTES_MIN: u64 = 512;
-        let bytes = file.metadata()?.len();
+        let bytes = Input::open(&file)?.bytes();
         if trailer::has_checksum(bytes) {
-            trailer::verify(&file)?;
+            mainstay_connect::backup::verify(&file)?;
         } else {
             ensure!(
                 bytes % PAGE_BYTES_MIN == 0,

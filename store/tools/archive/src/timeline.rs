@@ -4,11 +4,11 @@ mod unlisted;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
 use futures::{Stream, StreamExt, stream};
+use mainstay_bbolt::{Form, Input, trailer};
 
 use crate::backup::Backup;
 use crate::files::PARALLEL_FILES;
@@ -16,10 +16,13 @@ use crate::place::{Damaged, SplitDamage};
 use crate::segment::{self, Body, Checksum, Header, Origin, Sealed};
 use crate::{Archive, blocking};
 
-pub const FORMAT: u32 = 2;
+pub const FORMAT: u32 = 3;
 /// It has only the format, so that other releases refuse the archive.
 pub const DESCRIPTION: &str = "timeline.json";
-pub const DESCRIPTION_TEXT: &str = "{\"format\": 2}\n";
+pub const DESCRIPTION_TEXT: &str = "{\"format\": 3}\n";
+/// The number of no timeline. Its folder has only a description. Readers of format 2 look at a description only if they find no
+/// segment beside it. Without this one, they would overlook the compressed bases, and restore from older ones.
+const MARK: u32 = u32::MAX;
 pub const CUTS: &str = "cuts";
 pub const BASES: &str = "base";
 const ERASED: &str = ".deleted";
@@ -32,9 +35,15 @@ pub fn is_name(folder: &str) -> bool {
     number(folder).is_some() || crate::v1::is_id(folder)
 }
 
+/// The number of the timeline in a folder of this name.
 pub fn number(folder: &str) -> Option<u64> {
     let number = folder.parse::<u32>().ok()?;
-    (number > 0 && number.to_string() == folder).then_some(number.into())
+    ((1..MARK).contains(&number) && number.to_string() == folder).then_some(number.into())
+}
+
+/// The file that makes readers of format 2 refuse the archive.
+pub fn mark_name() -> String {
+    format!("{MARK}/{DESCRIPTION}")
 }
 
 pub fn segment_name(timeline: u64, number: u64) -> String {
@@ -63,6 +72,7 @@ pub struct Base {
     pub users_version: u64,
     /// Ties the content to the timeline and to the numbers above.
     tag: u64,
+    pub form: Form,
     pub bytes: u64,
 }
 
@@ -75,11 +85,7 @@ impl Base {
         segment: u64,
         (revision, users_version): (i64, u64),
     ) -> Result<Base> {
-        let (bytes, mut checksum) = (file.metadata()?.len(), Checksum::default());
-        file.read_exact_at(
-            &mut checksum,
-            bytes.saturating_sub(size_of::<Checksum>() as u64),
-        )?;
+        let checksum = trailer::read(&Input::open(file)?)?;
         let numbers = [
             origin.nonce,
             store,
@@ -95,14 +101,14 @@ impl Base {
             revision,
             users_version,
             tag,
-            bytes,
+            form: Form::of_file(file)?,
+            bytes: file.metadata()?.len(),
         })
     }
 
     fn parse(name: &str, bytes: u64) -> Option<Base> {
-        let [store, segment, revision, users, tag] =
-            Vec::from_iter(name.strip_suffix(".db")?.split('-'))[..]
-        else {
+        let (stem, form) = Form::split(name)?;
+        let [store, segment, revision, users, tag] = Vec::from_iter(stem.split('-'))[..] else {
             return None;
         };
         let base = Base {
@@ -111,6 +117,7 @@ impl Base {
             revision: revision.parse().ok()?,
             users_version: users.parse().ok()?,
             tag: u64::from_str_radix(tag, 16).ok()?,
+            form,
             bytes,
         };
         (base.file_name() == name).then_some(base)
@@ -125,7 +132,8 @@ impl Base {
             tag,
             ..
         } = self;
-        format!("{store}-{segment}-{revision}-{users_version}-{tag:016x}.db")
+        let extension = self.form.extension();
+        format!("{store}-{segment}-{revision}-{users_version}-{tag:016x}{extension}")
     }
 
     pub fn name(&self, timeline: u64) -> String {
@@ -180,7 +188,7 @@ pub struct Segment {
 }
 
 impl Archive {
-    /// The timelines of format 2, oldest first.
+    /// The timelines of formats 2 and 3, oldest first.
     pub(crate) async fn timelines(&self) -> Result<Vec<Timeline>> {
         let mut timelines = Vec::new();
         for number in self.timeline_numbers().await? {
@@ -194,6 +202,14 @@ impl Archive {
             }
         }
         Ok(timelines)
+    }
+
+    /// Creates a description, unless the file exists.
+    pub(crate) async fn describe(&self, name: &str) -> Result<()> {
+        if !self.exists(name).await? {
+            self.create(name, DESCRIPTION_TEXT.into()).await?;
+        }
+        Ok(())
     }
 
     /// Fails if a later release has written it.
@@ -329,6 +345,12 @@ impl Timeline {
             self.number
         );
         Ok(())
+    }
+
+    /// Format 3 differs from format 2 only in its compressed bases.
+    pub fn format(&self) -> u32 {
+        let is_plain = |base: &Base| base.form == Form::Plain;
+        FORMAT - u32::from(!self.bases.is_empty() && self.bases.iter().all(is_plain))
     }
 
     pub fn has_files(&self) -> bool {

@@ -70,6 +70,7 @@ impl Bucket {
         Box::pin(async_stream::try_stream! {
             let mut pieces = first.into_stream();
             let mut offset = 0;
+            let bar = mainstay_cli::progress::bytes("received", object.size);
             let mut outage = Outage::default();
             while let Some(piece) = pieces.next().await {
                 match piece {
@@ -77,6 +78,7 @@ impl Bucket {
                     Ok(piece) if piece.is_empty() => {}
                     Ok(piece) => {
                         offset += piece.len() as u64;
+                        bar.set_position(offset);
                         outage = Outage::default();
                         yield piece;
                     }

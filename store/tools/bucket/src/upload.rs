@@ -98,12 +98,9 @@ fn part_bytes(file_bytes: u64) -> usize {
 }
 
 async fn send(upload: &mut dyn MultipartUpload, mut file: File, part_bytes: usize) -> Result<()> {
-    let mut left = file
-        .metadata()
-        .await?
-        .len()
-        .div_ceil(part_bytes as u64)
-        .max(1);
+    let bytes = file.metadata().await?.len();
+    let bar = mainstay_cli::progress::bytes("sent", bytes);
+    let mut left = bytes.div_ceil(part_bytes as u64).max(1);
     let mut sending = JoinSet::new();
     let mut parallel = 1;
     loop {
@@ -123,6 +120,7 @@ async fn send(upload: &mut dyn MultipartUpload, mut file: File, part_bytes: usiz
             Some(_) => 1,
             None => return Ok(upload.complete().await.map(drop)?),
         };
+        bar.inc(part_bytes as u64);
     }
 }
 

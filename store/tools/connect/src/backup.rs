@@ -2,47 +2,81 @@
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use mainstay_bbolt::trailer::{self, Hasher};
+use mainstay_bbolt::{Form, Input, Output};
+use mainstay_cli::progress;
 use mainstay_client::maintenance::Snapshot;
 use tempfile::NamedTempFile;
-use tokio::io::{AsyncWriteExt, BufWriter};
+use tokio::task::spawn_blocking;
 
 const PART_SUFFIX: &str = ".part";
 const RANDOM_CHARACTERS: usize = 6;
+/// Another thread compresses and writes so many bytes while the next ones arrive.
+const BATCH_BYTES: usize = 1 << 20;
+const FAILURE: &str = "cannot write the backup";
 
-/// Verifies the checksum, and returns the version of the member. `progress` gets the saved bytes and the expected ones.
+/// Verifies the checksum, and returns the version of the member. `progress` gets the received bytes and the expected ones.
 pub async fn save(
-    mut snapshot: Snapshot,
+    snapshot: Snapshot,
     to: &File,
-    mut progress: impl FnMut(u64, u64),
+    form: Form,
+    progress: impl FnMut(u64, u64),
 ) -> Result<String> {
-    const FAILURE: &str = "cannot write the backup";
-    let mut file = BufWriter::with_capacity(1 << 20, tokio::fs::File::from_std(to.try_clone()?));
-    let mut hasher = Hasher::default();
-    let mut end = Vec::new();
-    let mut saved = 0;
-    while let Some(piece) = snapshot.next().await? {
-        file.write_all(&piece).await.context(FAILURE)?;
-        end.extend_from_slice(&piece);
-        hasher.add(
-            end.drain(..end.len().saturating_sub(trailer::BYTES as usize))
-                .as_slice(),
-        );
-        saved += piece.len() as u64;
-        progress(saved, saved.saturating_add(snapshot.remaining_bytes()));
-    }
-    file.flush().await.context(FAILURE)?;
+    let (file, version) = write(snapshot, to.try_clone()?, form, progress).await?;
     // Some file systems report a full disk only now.
-    file.get_ref().sync_all().await.context(FAILURE)?;
+    let synced = spawn_blocking(move || file.sync_all()).await?;
+    synced.context(FAILURE).map(|()| version)
+}
+
+/// Like [`save`], for any writer. Returns the writer too.
+pub async fn write<W: Write + Send + 'static>(
+    mut snapshot: Snapshot,
+    to: W,
+    form: Form,
+    mut progress: impl FnMut(u64, u64),
+) -> Result<(W, String)> {
+    let mut writing = spawn_blocking(move || Output::new(to, form));
+    let mut hasher = Hasher::default();
+    let mut batch = Vec::new();
+    let mut received = 0;
+    while let Some(piece) = snapshot.next().await? {
+        batch.extend_from_slice(&piece);
+        if batch.len() >= BATCH_BYTES {
+            // The last bytes may be the checksum.
+            let mut next = Vec::with_capacity(batch.capacity());
+            next.extend(batch.drain(batch.len() - trailer::BYTES as usize..));
+            let full = std::mem::replace(&mut batch, next);
+            hasher.add(&full);
+            let mut output = writing.await?.context(FAILURE)?;
+            writing = spawn_blocking(move || output.write_all(&full).map(|()| output));
+        }
+        received += piece.len() as u64;
+        progress(
+            received,
+            snapshot.remaining_bytes().saturating_add(received),
+        );
+    }
+    let (rest, checksum) = batch.split_at(batch.len().saturating_sub(trailer::BYTES as usize));
+    hasher.add(rest);
     ensure!(
-        end == hasher.finish(),
+        checksum == hasher.finish(),
         "the backup is incomplete: its checksum is wrong"
     );
-    Ok(snapshot.version().to_owned())
+    let mut output = writing.await?.context(FAILURE)?;
+    let finished = spawn_blocking(move || output.write_all(&batch).and_then(|()| output.finish()));
+    let to = finished.await?.context(FAILURE)?;
+    Ok((to, snapshot.version().to_owned()))
+}
+
+/// Verifies the checksum of a file, and shows the progress. Blocks.
+pub fn verify(file: &File) -> Result<(), mainstay_bbolt::Error> {
+    let input = Input::open(file)?;
+    let bar = progress::bytes("verifying", input.bytes());
+    trailer::verify_with_progress(&input, &|read| bar.inc(read))
 }
 
 fn folder_of(file: &Path) -> io::Result<PathBuf> {
@@ -96,6 +130,11 @@ impl NewFile {
         self.part.as_file()
     }
 
+    /// The form that its name asks for.
+    pub fn form(&self) -> Form {
+        Form::of_name(&self.destination)
+    }
+
     /// Gives the complete backup its name.
     pub fn rename(self) -> Result<PathBuf> {
         self.file().sync_all()?;
@@ -128,7 +167,6 @@ fn remove_abandoned_parts(dir: &Path, prefix: &OsStr) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Write;
     use std::os::unix::fs::{PermissionsExt, symlink};
 
     use super::*;

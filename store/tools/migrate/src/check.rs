@@ -9,6 +9,7 @@ mod load;
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use mainstay_bbolt::version;
 use mainstay_cli::text;
 use mainstay_client::maintenance::AlarmKind;
 use mainstay_proto::admin::{CheckRequest, CheckResponse, DescribeRequest, standby_state::Phase};
@@ -136,9 +137,21 @@ impl<'a> Findings<'a> {
         Ok(())
     }
 
+    /// The files of etcd have the version of its oldest member.
+    fn of_version(&mut self) {
+        let versions = self.members.iter().flat_map(|members| &members.versions);
+        let oldest = versions.min_by_key(|text| version::series(text));
+        if let Some(Err(error)) = oldest.map(|text| version::check(text)) {
+            self.block(format!(
+                "the data of the source cannot be imported: {error}"
+            ));
+        }
+    }
+
     /// Returns the bytes of the source that would count for a quota. For etcd, this is an estimate.
     async fn of_source_without_standby(&mut self) -> Result<i64> {
         self.of_source(0).await?;
+        self.of_version();
         self.of_clients().await?;
         if let Some(note) = self.members.as_ref().and_then(unreachable) {
             self.note(note);

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
-use mainstay_bbolt::{Db, schema, trailer};
-use mainstay_cli::text::size;
+use mainstay_bbolt::{Db, Form, schema};
+use mainstay_cli::progress::summary;
 use mainstay_client::stores::{RestoreOptions, StoreSettings};
 use mainstay_proto::admin::{CheckRequest, LargestKey, Users};
 use mainstay_proto::authpb::{Role, User};
@@ -32,11 +32,13 @@ pub struct Backup(File);
 /// Returns a function that takes the bytes that are done and all bytes, and prints them from time to time.
 fn progress(work: &'static str) -> impl FnMut(u64, u64) {
     say(work);
-    let mut said_at = Instant::now();
+    let began = Instant::now();
+    let mut said_at = began;
     move |done, total| {
         if said_at.elapsed() >= PROGRESS_INTERVAL {
             said_at = Instant::now();
-            say(format_args!("{work}: {} of {}", size(done), size(total)));
+            let summary = summary(done, Some(total), began.elapsed());
+            say(format_args!("{work}: {summary}"));
         }
     }
 }
@@ -54,7 +56,8 @@ impl Backup {
             .snapshot()
             .await
             .map_err(explain)?;
-        let saved = mainstay_connect::backup::save(snapshot, &file, show).await;
+        // Members of the last release cannot restore a compressed file.
+        let saved = mainstay_connect::backup::save(snapshot, &file, Form::Plain, show).await;
         saved.map_err(|error| match error.downcast() {
             Ok(of_source) => explain(of_source),
             Err(error) => error.context("cannot save the backup in --scratch-dir"),
@@ -63,10 +66,7 @@ impl Backup {
     }
 
     fn read(&self, bucket: &[u8], take: impl FnMut(&[u8], &[u8]) -> Result<()>) -> Result<()> {
-        let db = Db::open(
-            self.0.try_clone()?,
-            trailer::database_bytes(self.0.metadata()?.len()),
-        )?;
+        let db = Db::open(&self.0)?;
         let mut scan = db.scan();
         match scan.buckets()?.iter().find(|found| found.name == bucket) {
             Some(found) => scan.rows(found, take),

@@ -4,6 +4,7 @@ mod alarms;
 mod members;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use mainstay_bbolt::version::{Series, series};
 use mainstay_client::maintenance::{Alarm, Status};
 use mainstay_client::{Builder, Client, Error};
 use mainstay_connect::Server;
@@ -13,7 +14,7 @@ use crate::calls::{Failure, etcd as calls};
 use crate::store::SOURCE;
 
 /// Earlier versions cannot say whether their users have changed.
-const VERSION_MIN: (u32, u32) = (3, 5);
+const VERSION_MIN: Series = (3, 5);
 
 #[derive(Clone)]
 pub struct Etcd {
@@ -25,18 +26,12 @@ pub struct Etcd {
     uses_tls: bool,
 }
 
-/// The major and the minor version.
-fn series(status: &Status) -> Option<(u32, u32)> {
-    let mut numbers = status.version.split('.').map(str::parse);
-    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
-}
-
 impl Etcd {
     /// Fails unless the source is an etcd from which a migration can work, and the user is its root.
     pub async fn connect(client: Client, credentials: Builder, server: &Server) -> Result<Etcd> {
         let status = client.maintenance().status().await.map_err(explain)?;
         ensure!(
-            series(&status) >= Some(VERSION_MIN),
+            series(&status.version) >= Some(VERSION_MIN),
             "the source has version {:?}, but a live migration needs etcd 3.5 or later; upgrade it, or use --import-etcd-data",
             status.version
         );

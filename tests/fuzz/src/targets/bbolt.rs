@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt;
 
 use mainstay_proto::{authpb, mvccpb};
 use mainstay_snapshot::bbolt::Error;
-use mainstay_snapshot::bbolt::{Db, Writer};
+use mainstay_snapshot::bbolt::{Db, Form, Input, Writer};
 use prost::Message;
 use rustix::fs::{MemfdFlags, memfd_create};
 
@@ -21,7 +21,7 @@ pub fn run(input: &[u8]) -> bool {
     toggle_checksums(&mut bytes);
     let file = memory_file(&bytes);
     let copy = || file.try_clone().unwrap();
-    let status = mainstay_snapshot::status(copy());
+    let status = mainstay_snapshot::status(copy(), &|_| {});
     let origin = mainstay_snapshot::origin(copy());
     let auth = mainstay_snapshot::auth(copy());
     let Ok(buckets) = read(copy()) else {
@@ -37,8 +37,8 @@ pub fn run(input: &[u8]) -> bool {
 }
 
 fn read(file: File) -> Result<Buckets, Error> {
-    let file_bytes = file.metadata()?.len();
-    let db = Db::open(file, file_bytes)?;
+    let file_bytes = Input::open(&file)?.bytes();
+    let db = Db::open(&file)?;
     let mut scan = db.scan();
     let (mut buckets, mut row_bytes) = (Buckets::new(), 0);
     for bucket in scan.buckets()? {
@@ -56,7 +56,7 @@ fn read(file: File) -> Result<Buckets, Error> {
 }
 
 pub fn write(buckets: &Buckets) -> Result<File, Error> {
-    let mut writer = Writer::new(memory_file(&[]))?;
+    let mut writer = Writer::new(memory_file(&[]), Form::Plain)?;
     for (name, rows) in buckets {
         let mut bucket = writer.bucket(name);
         for (key, value) in rows {

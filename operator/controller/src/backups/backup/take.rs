@@ -62,6 +62,7 @@ impl BackupReconciler<'_> {
         let source = Source {
             credentials: &SecretNames::of(&name).operator,
             host: &format!("{name}-client.{}.svc", self.namespace),
+            version: cluster.status.as_ref().and_then(|it| it.version.as_deref()),
         };
         let verifier = verifier::choose(self.context, self.backup, Some(cluster)).await;
         Ok(job::take(&pod, self.backup, &source, verifier)?)
@@ -109,6 +110,7 @@ impl BackupReconciler<'_> {
         status.phase = Some(BackupPhase::Complete);
         status.path = Some(outcome.path);
         status.bytes = Some(outcome.stored.bytes);
+        status.restored_bytes = found.restored.and_then(|restored| restored.bytes);
         status.sha256 = Some(outcome.stored.sha256);
         status.revision = found.restored.map(|restored| restored.revision);
         status.keys = found.restored.map(|restored| restored.keys);

@@ -28,8 +28,8 @@ pub struct Task {
     overrides: Option<BackupPodTemplate>,
     /// The flags of the agent.
     args: Vec<String>,
-    /// How large the backup can be.
-    bytes: u64,
+    /// The bytes that a restore of the backup can need.
+    space: u64,
 }
 
 /// A schedule or a backup.
@@ -40,7 +40,7 @@ struct User {
     /// The flag that tells the agent of its files whose names have no scope.
     flag: Option<String>,
     file: Option<String>,
-    bytes: u64,
+    space: u64,
 }
 
 impl User {
@@ -51,7 +51,7 @@ impl User {
             cluster: schedule.spec.cluster,
             overrides: schedule.spec.pod_template,
             file: None,
-            bytes: 0,
+            space: 0,
         }
     }
 
@@ -64,8 +64,8 @@ impl User {
             destination: backup.destination_with_key(),
             cluster: backup.spec.cluster,
             overrides: backup.spec.pod_template,
+            space: status.size().unwrap_or_default().space(),
             file: status.path,
-            bytes: status.bytes.map_or(0, i64::unsigned_abs),
         })
     }
 }
@@ -117,7 +117,7 @@ fn verification(
         destination: snapshot.at.or_key(key),
         overrides: backup.or(users.first()).and_then(|it| it.overrides.clone()),
         args,
-        bytes: backup.map_or(cluster.spec.quota_bytes(), |backup| backup.bytes),
+        space: backup.map_or(cluster.spec.restore_space(), |backup| backup.space),
     }
 }
 
@@ -132,7 +132,7 @@ fn searches(cluster: &MainstayCluster, check: &BackupCheck, users: Vec<User>) ->
                 let key = user.destination.encryption_key_secret.as_ref();
                 task.destination = task.destination.or_key(key);
                 task.args.extend(user.flag);
-                task.bytes = task.bytes.max(user.bytes);
+                task.space = task.space.max(user.space);
             }
             None => {
                 let archive = mainstay_operator_api::archive::path(&namespace, &name);
@@ -146,7 +146,7 @@ fn searches(cluster: &MainstayCluster, check: &BackupCheck, users: Vec<User>) ->
                     destination: user.destination,
                     overrides: user.overrides,
                     args: args.into_iter().chain(user.flag).collect(),
-                    bytes: user.bytes.max(cluster.spec.quota_bytes()),
+                    space: user.space.max(cluster.spec.restore_space()),
                 });
             }
         }
@@ -187,7 +187,7 @@ impl Task {
         let pod =
             AgentPod::new(context, &namespace, access, overrides, Some(&cluster.spec)).await?;
         let (name, mut spec) = (cluster.name_any(), cluster.spec.clone());
-        let scratch = scratch::volume(&context.client, &namespace, &name, &spec, self.bytes).await;
+        let scratch = scratch::volume(&context.client, &namespace, &name, &spec, self.space).await;
         let (task, args) = (self.name(), self.args.clone());
         if self.check.backup.is_none() {
             return Ok(job::newest(&pod, cluster, &task, args, scratch)?);
@@ -198,7 +198,7 @@ impl Task {
         let verifier = job::Verifier {
             server_image: verifier::image(context, &spec),
             scratch,
-            bytes: self.bytes,
+            space: self.space,
         };
         Ok(job::verify(&pod, cluster, &task, args, verifier)?)
     }

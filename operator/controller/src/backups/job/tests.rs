@@ -37,7 +37,7 @@ fn verifier(scratch: Volume) -> Verifier {
     Verifier {
         server_image: "server:1".to_owned(),
         scratch,
-        bytes: 2 << 30,
+        space: 2 << 30,
     }
 }
 
@@ -81,6 +81,7 @@ fn templates(backup: &MainstayBackup) -> [PodTemplateSpec; 3] {
     let (cluster, settings) = (cluster.unwrap(), Settings::default());
     let pod = agent_pod(backup, Some(&cluster), &settings);
     let source = Source {
+        version: None,
         credentials: "db-operator-tls",
         host: "db-client.ns.svc",
     };
@@ -370,7 +371,7 @@ fn the_time_limit_grows_with_a_large_snapshot() {
     let pod = agent_pod(&backup, None, &settings);
     for (gigabytes, seconds) in [(2, 6 * 3600), (100, 100_000)] {
         let verifier = Verifier {
-            bytes: gigabytes * 1_000_000_000,
+            space: gigabytes * 1_000_000_000,
             ..verifier(scratch_on_node())
         };
         let spec = find(&pod, &backup, verifier).unwrap().spec.unwrap();

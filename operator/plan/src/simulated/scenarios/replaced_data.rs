@@ -105,7 +105,7 @@ fn no_member_stops_for_a_backup_that_its_volume_cannot_hold() {
         let mut world = running(3);
         world.replace_data("nightly");
         if let RestoreView::Ready(backup) = &mut world.restore {
-            backup.bytes = Some(world.spec.storage.bytes() / 100 * percent);
+            backup.bytes = Some(2 * (world.spec.storage.bytes() / 100 * percent));
         }
         world.settle();
         assert_eq!(world.condition("Available"), "True QuorumServes");

@@ -50,6 +50,8 @@ pub struct LoadSummary {
     pub compact_revision: i64,
     /// Number of existing keys.
     pub keys: u64,
+    /// The size of the files of the database. 0 for a loader from [`Loader::for_rows`].
+    pub disk_bytes: u64,
 }
 
 /// Writes a new store. Like an open store, the loader keeps every key in memory, but no values.
@@ -254,6 +256,10 @@ impl Loader {
             revision: state.revision,
             compact_revision: state.compact,
             keys: self.newest.live_count(),
+            disk_bytes: match &self.target {
+                Target::Database(db) => db.table_bytes(),
+                Target::Function(_) => 0,
+            },
         })
     }
 

@@ -55,7 +55,6 @@ impl Filled {
         as_standby: bool,
         create: impl FnOnce(i64) -> Result<Loader, mainstay_mvcc::Error>,
         raise_by: impl FnOnce(i64) -> Option<u64>,
-        progress: &dyn Fn(u64),
     ) -> Result<Filled, Error> {
         for bucket in buckets {
             if !KNOWN_BUCKETS.contains(&bucket.name.as_slice()) {
@@ -78,13 +77,7 @@ impl Filled {
         auth.into_store(&mut loader)?;
         let mut leases = import_leases(scan, buckets, &mut loader, &mut digest)?;
         let keys = find_bucket(buckets, schema::KEY)?;
-        let had_marker = import_keys(
-            scan,
-            keys,
-            &mut loader,
-            [&mut digest, &mut state_digest],
-            progress,
-        )?;
+        let had_marker = import_keys(scan, keys, &mut loader, [&mut digest, &mut state_digest])?;
         state_digest.add(&loader.revision().to_be_bytes());
         let warnings = add_missing_leases(&mut loader, &mut leases)?;
         let mut is_standby = as_standby;
@@ -126,6 +119,7 @@ impl Filled {
             revision: loaded.revision,
             compact_revision: loaded.compact_revision,
             keys: loaded.keys - u64::from(self.has_new_marker),
+            disk_bytes: loaded.disk_bytes,
             leases: self.leases,
             warnings: self.warnings,
             is_standby: self.is_standby,
@@ -200,12 +194,10 @@ fn import_keys(
     bucket: &Bucket,
     loader: &mut Loader,
     digests: [&mut Digest; 2],
-    progress: &dyn Fn(u64),
 ) -> Result<bool, Error> {
     let mut has_marker = false;
     let mut keys = Keys::default();
     scan.rows(bucket, |key, value| {
-        progress((key.len() + value.len()) as u64);
         let write = decode_write(Revision::read(key)?, value)?;
         if write.kv.key.is_empty() {
             has_marker = true;

@@ -3,6 +3,7 @@
 use mainstay_ids::StoreId;
 
 use super::Origin;
+use crate::bbolt::version::{self, Series};
 use crate::bbolt::{Bucket, Scan};
 use crate::{Error, raft_state::ConfState, revision::Revision, schema};
 
@@ -56,29 +57,12 @@ impl Meta {
         self.scheduled_compaction.max(self.finished_compaction)
     }
 
-    /// Major and minor storage version. Refuses those after `schema::VERSION_MAX`. Before 3.6, etcd wrote no version.
-    pub fn check_version(&self) -> Result<Option<(u64, u64)>, Error> {
-        let Some(text) = self
-            .storage_version
-            .as_deref()
-            .filter(|text| !text.is_empty())
-        else {
-            return Ok(None);
-        };
-        match series(text) {
-            Some(version) if version <= schema::VERSION_MAX => Ok(Some(version)),
-            _ => Err(Error::Unsupported(format!(
-                "its storage version is {text}, but the newest supported version is {}",
-                schema::VERSION
-            ))),
-        }
+    /// Refuses a storage version that is too new. Before 3.6, etcd wrote no version.
+    pub fn check_version(&self) -> Result<Option<Series>, Error> {
+        let text = self.storage_version.as_deref();
+        let text = text.filter(|text| !text.is_empty());
+        Ok(text.map(version::check).transpose()?)
     }
-}
-
-/// The major and the minor number of a version.
-pub(super) fn series(text: &str) -> Option<(u64, u64)> {
-    let mut parts = text.split('.').map(str::parse);
-    Some((parts.next()?.ok()?, parts.next()?.ok()?))
 }
 
 fn decode_number(value: &[u8]) -> Result<u64, Error> {

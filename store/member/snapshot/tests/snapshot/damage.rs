@@ -59,7 +59,7 @@ proptest! {
             bytes[at] ^= 1 << bit;
         }
         let _ = read(&bytes);
-        let _ = status(file(&bytes));
+        let _ = status(file(&bytes), &|_| {});
     }
 
     #[test]

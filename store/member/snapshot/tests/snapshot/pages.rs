@@ -1,7 +1,7 @@
 //! The reader must read what the writer wrote.
 
 use mainstay_snapshot::bbolt::Error;
-use mainstay_snapshot::bbolt::Writer;
+use mainstay_snapshot::bbolt::{Form, Writer};
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 
@@ -60,7 +60,7 @@ fn keys_of_the_maximum_length_are_read_back() {
 
 #[test]
 fn empty_unsorted_and_too_long_keys_are_refused() {
-    let mut writer = Writer::new(tempfile::tempfile().unwrap()).unwrap();
+    let mut writer = Writer::new(tempfile::tempfile().unwrap(), Form::Plain).unwrap();
     let mut bucket = writer.bucket(b"b");
     assert!(matches!(bucket.put(b"", b""), Err(Error::Order)));
     bucket.put(b"k", b"").unwrap();

@@ -8,6 +8,7 @@ use mainstay_ids::MemberId;
 use mainstay_lease::row as lease_row;
 use mainstay_mvcc::{Options, Store, Writer};
 use mainstay_proto::etcdserverpb::RangeRequest;
+use mainstay_snapshot::bbolt::Form;
 use mainstay_snapshot::{Cancel, Error, ImportSummary, export, import, origin, status, trailer};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -89,9 +90,13 @@ pub fn open(dir: &Path) -> (Store, Writer) {
     Store::open(Options::new(dir)).unwrap()
 }
 
-fn backup(store: &Store) -> Vec<u8> {
+fn backup_with_checksum(store: &Store) -> Vec<u8> {
     let file = tempfile::tempfile().unwrap();
-    let exported = bytes(export(store, file, &Cancel::default()).unwrap());
+    bytes(export(store, file, Form::Plain, &Cancel::default()).unwrap())
+}
+
+fn backup(store: &Store) -> Vec<u8> {
+    let exported = crate::support::without_checksum(backup_with_checksum(store));
     let begin = |size| {
         assert_eq!(size, exported.len() as u64);
         Vec::new()
@@ -164,7 +169,7 @@ proptest! {
         drop((store, writer));
         let (store, mut writer) = open(&dir.path().join("a"));
         prop_assert_eq!(copy.hash_kv(0).unwrap(), store.hash_kv(0).unwrap());
-        let status = status(file(&backup)).unwrap();
+        let status = status(file(&backup), &|_| {}).unwrap();
         prop_assert_eq!(status.total_key as i64, store.stats().keys);
         // Exporting the copy gives the same file, except for a store without any applied entry.
         prop_assert!(ops.is_empty() || self::backup(&copy) == backup);
@@ -230,8 +235,7 @@ fn the_checksum_detects_truncation_and_flipped_bits() {
         &mut writer,
         &[Op::Put(1, 10), Op::Leased(2), Op::Delete(1, 1)],
     );
-    let mut whole = Vec::new();
-    trailer::append(&mut backup(&store).as_slice(), &mut whole).unwrap();
+    let whole = backup_with_checksum(&store);
     trailer::verify(&file(&whole)).unwrap();
     for at in 0..whole.len() {
         assert!(trailer::verify(&file(&whole[..at])).is_err(), "cut at {at}");
@@ -306,6 +310,6 @@ fn invalid_imports_and_cancelled_exports_fail() {
     assert!(existing.is_err(), "an existing store is never overwritten");
     let cancel = Cancel::default();
     cancel.cancel();
-    let cancelled = export(&store, tempfile::tempfile().unwrap(), &cancel);
+    let cancelled = export(&store, tempfile::tempfile().unwrap(), Form::Plain, &cancel);
     assert!(matches!(cancelled, Err(Error::Cancelled)));
 }

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
 
 use mainstay_snapshot::Error;
-use mainstay_snapshot::bbolt::{Db, Writer};
+use mainstay_snapshot::bbolt::{Db, Form, Writer};
 
 /// Buckets with their rows.
 pub type Buckets = BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, Vec<u8>>>;
@@ -24,7 +24,7 @@ pub fn bytes(mut file: File) -> Vec<u8> {
 }
 
 pub fn write(buckets: &Buckets) -> Vec<u8> {
-    let mut writer = Writer::new(tempfile::tempfile().unwrap()).unwrap();
+    let mut writer = Writer::new(tempfile::tempfile().unwrap(), Form::Plain).unwrap();
     for (name, rows) in buckets {
         let mut bucket = writer.bucket(name);
         for (key, value) in rows {
@@ -32,11 +32,16 @@ pub fn write(buckets: &Buckets) -> Vec<u8> {
         }
         bucket.finish().unwrap();
     }
-    bytes(writer.finish().unwrap())
+    without_checksum(bytes(writer.finish().unwrap()))
+}
+
+pub fn without_checksum(mut backup: Vec<u8>) -> Vec<u8> {
+    backup.truncate(backup.len() - mainstay_snapshot::trailer::BYTES as usize);
+    backup
 }
 
 pub fn read(bytes: &[u8]) -> Result<Buckets, Error> {
-    let db = Db::open(file(bytes), bytes.len() as u64)?;
+    let db = Db::open(&file(bytes))?;
     let mut scan = db.scan();
     let mut all = Buckets::new();
     for bucket in scan.buckets()? {

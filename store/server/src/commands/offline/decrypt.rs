@@ -1,10 +1,11 @@
 //! `mainstay snapshot decrypt`: turns an encrypted backup into a file that etcd and the other commands read.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
 use mainstay_archive::{Key, encrypted_backup};
+use mainstay_snapshot::bbolt::{Form, Input, Output};
 
 use crate::commands::backup_file::{NewBackup, open_as_stored};
 
@@ -12,7 +13,7 @@ use crate::commands::backup_file::{NewBackup, open_as_stored};
 pub struct Arguments {
     /// The encrypted backup: a file, a URL, or `-`.
     file: PathBuf,
-    /// The decrypted backup: a file, a URL, or `-`.
+    /// The decrypted backup: a file, a URL, or `-`. It is compressed only if its name ends in `.zst`.
     to: PathBuf,
     /// A file with the key, or `-`.
     #[arg(long, value_name = "FILE")]
@@ -22,9 +23,21 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments) -> Result<()> {
     let key = Key::read(&arguments.encryption_key_file)?;
     let encrypted = open_as_stored(&arguments.file)?;
-    let backup = NewBackup::create(&arguments.to)?;
-    encrypted_backup::decrypt(&encrypted, &key, backup.file())
+    let decrypted = NewBackup::create(&arguments.to)?;
+    encrypted_backup::decrypt(&encrypted, &key, decrypted.file())
         .with_context(|| format!("cannot decrypt {}", arguments.file.display()))?;
+    let backup = match Form::of_file(decrypted.file())? == decrypted.form() {
+        true => decrypted,
+        false => convert(decrypted, &arguments.to)?,
+    };
     backup.file().sync_all()?;
     backup.finish("")
+}
+
+fn convert(other_form: NewBackup, to: &Path) -> Result<NewBackup> {
+    let backup = NewBackup::create(to)?;
+    let mut output = Output::new(backup.file(), backup.form())?;
+    Input::open(other_form.file())?.copy_to(&mut output)?;
+    output.finish()?;
+    Ok(backup)
 }

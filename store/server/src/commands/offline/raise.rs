@@ -47,7 +47,7 @@ pub struct BumpArguments {
 }
 
 pub fn print_bump(arguments: &BumpArguments) -> Result<()> {
-    let status = mainstay_snapshot::status(open(&arguments.file)?);
+    let status = crate::progress::status(open(&arguments.file)?);
     let saved = status
         .with_context(|| arguments.file.display().to_string())?
         .revision;

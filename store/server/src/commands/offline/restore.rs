@@ -1,12 +1,12 @@
 //! `mainstay snapshot restore`: creates a data directory from a backup, like etcdutl.
 
 use std::fs::File;
-use std::io::{Read, Seek, SeekFrom};
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use mainstay_snapshot::ImportSummary;
+use mainstay_snapshot::bbolt::Input;
+use mainstay_snapshot::{ImportSummary, trailer};
 
 use super::new_cluster::NewCluster;
 use super::raise::Raise;
@@ -37,13 +37,14 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         false => arguments.raise.revisions()?,
     };
     let file = open(&arguments.file)?;
-    if !arguments.skip_hash_check {
-        progress::verify(&file).with_context(|| arguments.file.display().to_string())?;
-    }
     let mut dir = arguments.cluster.begin()?;
-    let imported = match arguments.standby {
+    let mut import = || match arguments.standby {
         true => dir.import_standby(file.try_clone()?),
         false => dir.import(file.try_clone()?, revisions),
+    };
+    let imported = match arguments.skip_hash_check {
+        true => import(),
+        false => progress::verify_beside(&file, import),
     };
     let imported = imported.with_context(|| arguments.file.display().to_string())?;
     if imported.is_standby {
@@ -54,11 +55,9 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     dir.finish(imported.digest)
 }
 
-fn end_of_checksum(mut file: &File) -> Result<u32> {
-    let mut end = [0; 4];
-    file.seek(SeekFrom::End(-4))?;
-    file.read_exact(&mut end)?;
-    Ok(u32::from_be_bytes(end))
+fn end_of_checksum(file: &File) -> Result<u32> {
+    let [.., a, b, c, d] = trailer::read(&Input::open(file)?)?;
+    Ok(u32::from_be_bytes([a, b, c, d]))
 }
 
 /// Prints what was imported.
@@ -66,7 +65,7 @@ pub fn report(dir: &NewDir, imported: &ImportSummary, revisions: Revisions) {
     for warning in &imported.warnings {
         eprintln!("warning: {warning}");
     }
-    // Released operators read the numbers from these two lines.
+    // Released operators read the numbers from these three lines.
     println!(
         "restored {} keys and {} leases at revision {} into {} as member {} of cluster {}",
         imported.keys,
@@ -79,6 +78,7 @@ pub fn report(dir: &NewDir, imported: &ImportSummary, revisions: Revisions) {
     if imported.stores > 0 {
         println!("restored {} other stores", imported.stores);
     }
+    println!("the data directory has {} bytes", imported.disk_bytes);
     if imported.is_standby {
         println!(
             "the cluster is a standby: it refuses its clients until `mainstay migrate` opens it"

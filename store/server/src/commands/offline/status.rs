@@ -7,9 +7,11 @@ use clap::{Args, ValueEnum};
 use comfy_table::{Cell, CellAlignment, ContentLineStyle, LineStyle, Table, TableStyle};
 use mainstay_cli::text::safe_json;
 use mainstay_cli::{OUTPUT_FLAGS, Output};
-use mainstay_snapshot::{Status, status};
+use mainstay_snapshot::Status;
+use mainstay_snapshot::bbolt::Input;
 
 use crate::commands::backup_file::{open, warn_about_standbys};
+use crate::progress;
 
 #[derive(Debug, Args)]
 pub struct Arguments {
@@ -36,12 +38,12 @@ enum Format {
 pub fn run(arguments: &Arguments) -> Result<()> {
     let file = open(&arguments.file)?;
     let name = || arguments.file.display().to_string();
-    let status = status(file.try_clone()?).with_context(name)?;
+    let status = progress::status(file.try_clone()?).with_context(name)?;
     // A copy of etcd's database has whole pages.
-    if file.metadata()?.len().is_multiple_of(512) {
+    if Input::open(&file)?.bytes().is_multiple_of(512) {
         eprintln!("warning: the file has no checksum, so a restore needs --skip-hash-check");
     } else {
-        crate::progress::verify(&file).with_context(name)?;
+        progress::verify(&file).with_context(name)?;
     }
     let format = arguments.output.etcd.write_out;
     let text = match format {

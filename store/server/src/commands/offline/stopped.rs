@@ -16,7 +16,8 @@ use mainstay_cli::stdio::named_path;
 use mainstay_connect::CONNECTION_FLAGS;
 use mainstay_mvcc::POINTER_FILE;
 use mainstay_raft::{DataError, describe, identity};
-use mainstay_snapshot::{Cancel, export, origin, trailer};
+use mainstay_snapshot::bbolt::Form;
+use mainstay_snapshot::{Cancel, export, origin};
 use mainstay_wal::{MarkOptions, Wal};
 use serde::Serialize;
 
@@ -72,7 +73,13 @@ impl fmt::Display for Position {
 
 impl Stopped {
     /// Writes the backup with its checksum into `file`. The copies are made in `scratch_parent`.
-    pub fn save(&self, data_dir: &Path, file: File, scratch_parent: &Path) -> Result<Position> {
+    pub fn save(
+        &self,
+        data_dir: &Path,
+        file: File,
+        form: Form,
+        scratch_parent: &Path,
+    ) -> Result<Position> {
         let (member, _lock) = lock_member(data_dir)?;
         let log_dir = self.log_dir(&member);
         check_complete(&member, &log_dir)?;
@@ -118,8 +125,7 @@ impl Stopped {
             applier.apply(&read_entries(&wal, next, last)?)?;
         }
         step.set_message("writing the backup");
-        let file = export(&store, file, &Cancel::default())?;
-        trailer::append_in_place(&file)?;
+        let file = export(&store, file, form, &Cancel::default())?;
         file.sync_all()?;
         drop(step);
         // A single voter has committed every entry that is on its disk.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use mainstay_client::maintenance::Snapshot;
+use mainstay_snapshot::bbolt::Form;
 
 use crate::progress;
 
@@ -12,14 +13,6 @@ use crate::progress;
 pub const MESSAGE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Downloads a backup into its file and verifies the checksum. Returns the member's version.
-pub async fn receive(snapshot: Snapshot, backup: &File) -> Result<String> {
-    let mut bar = progress::step("the member prepares the backup");
-    let show = |saved, expected| {
-        if bar.length().is_none() {
-            bar.finish_and_clear();
-            bar = progress::bytes("downloading", expected);
-        }
-        bar.set_position(saved);
-    };
-    mainstay_connect::backup::save(snapshot, backup, show).await
+pub async fn receive(snapshot: Snapshot, backup: &File, form: Form) -> Result<String> {
+    mainstay_connect::backup::save(snapshot, backup, form, progress::download()).await
 }

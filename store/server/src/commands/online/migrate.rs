@@ -153,7 +153,7 @@ async fn call(action: Action) -> Result<()> {
         Action::Back { file, target } => {
             let backup = NewBackup::create(&file)?;
             migrate::back(&target.connect().await?, async |snapshot| {
-                receive(snapshot, backup.file()).await?;
+                receive(snapshot, backup.file(), backup.form()).await?;
                 Ok(backup.file().metadata()?.len())
             })
             .await?;

@@ -183,7 +183,7 @@ pub async fn run(action: Action) -> Result<()> {
             let backup = backup_file::NewBackup::create(&file)?;
             let client = target.server.connect(MESSAGE_TIMEOUT).await?;
             let store = client.in_store(&target.name).maintenance();
-            let version = receive(store.snapshot().await?, backup.file()).await?;
+            let version = receive(store.snapshot().await?, backup.file(), backup.form()).await?;
             backup.finish(&version)
         }
     }

@@ -1,20 +1,21 @@
-//! `mainstay pod backup`: saves `TIME-CLUSTER.db`, and deletes old backups.
+//! `mainstay pod backup`: saves `TIME-CLUSTER.db.zst`, and deletes old backups.
 //!
 //! It deletes only backups whose writes the cluster still has, and never the newest one that is whole. So those of a lost
 //! cluster stay, and those with writes that `continue-alone` or older copies of the volumes have lost.
 
 use std::fs::File;
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Write};
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use jiff::Timestamp;
 use mainstay_client::Client;
 use mainstay_client::cluster::MemberList;
-use mainstay_connect::backup::{NewFile, save};
+use mainstay_connect::backup::{NewFile, write};
+use mainstay_snapshot::bbolt::Form;
 use mainstay_snapshot::trailer;
 
 use super::Waiting;
@@ -24,6 +25,7 @@ use super::lineage::{TIME_FORMAT, cluster_of, commit, next_stamp, split_continue
 use super::shelf::{Saved, Shelf};
 use crate::commands::backup_file::NewBackup;
 use crate::commands::online::download::MESSAGE_TIMEOUT;
+use crate::progress;
 
 /// How long a backup waits for a cluster that is starting or has no quorum.
 const WAIT_MAX: Duration = Duration::from_secs(300);
@@ -38,14 +40,15 @@ pub struct Arguments {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("the new backup needs about {0} bytes more")]
+#[error("no space is left: the new backup needs about {0} bytes more")]
 struct NoRoom(u64);
 
 pub async fn run(config: &Config, Arguments { dir, keep }: &Arguments) -> Result<()> {
     let shelf = Shelf::open(dir)?;
     let (client, list) = connect(config).await?;
     let cluster = format!("{:x}", list.cluster_id);
-    let name = format!("{}-{cluster}.db", Timestamp::now().strftime(TIME_FORMAT));
+    let time = Timestamp::now().strftime(TIME_FORMAT);
+    let name = format!("{time}-{cluster}{}", Form::Compressed.extension());
     let mut earlier = shelf.list().await?;
     earlier.retain(|saved| saved.name != name);
     let (mut continued, others) = split_continued(earlier, &shelf, &client, &list).await;
@@ -112,7 +115,6 @@ async fn expire(shelf: &Shelf, surplus: &[&Saved]) -> Result<()> {
 }
 
 async fn download(client: &Client, shelf: &Shelf, name: &str) -> Result<()> {
-    let mut missing = 1;
     let attempt = async {
         let backup = match shelf.is_local() {
             // The temporary name is always the same, so that the next run removes the file of a killed one.
@@ -120,16 +122,49 @@ async fn download(client: &Client, shelf: &Shelf, name: &str) -> Result<()> {
             false => NewBackup::create_with_key(&shelf.path(name), backup_key::read()?)?,
         };
         let snapshot = client.maintenance().snapshot().await?;
-        let mut size = 0;
-        let version = save(snapshot, backup.file(), |_, expected| size = expected).await;
-        missing = size.saturating_sub(backup.file().metadata()?.len()).max(1);
-        backup.finish(&version?)
+        let file = Overflowing {
+            file: backup.file().try_clone()?,
+            missing_bytes: 0,
+        };
+        let (written, version) = write(snapshot, file, backup.form(), progress::download()).await?;
+        ensure!(written.missing_bytes == 0, NoRoom(written.missing_bytes));
+        backup.finish(&version)
     };
     let outcome: Result<()> = attempt.await;
-    outcome.map_err(|error| match error.downcast_ref().map(io::Error::kind) {
-        Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => error.context(NoRoom(missing)),
-        _ => error,
+    outcome.map_err(|error| match error.downcast_ref().is_some_and(is_full) {
+        true => error.context(NoRoom(1)),
+        false => error,
     })
+}
+
+fn is_full(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+    )
+}
+
+/// Counts the bytes for which the volume has no room. Nobody knows the size of a compressed backup before its end.
+struct Overflowing {
+    file: File,
+    missing_bytes: u64,
+}
+
+impl Write for Overflowing {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.missing_bytes == 0 {
+            match self.file.write(bytes) {
+                Err(error) if is_full(&error) => {}
+                written => return written,
+            }
+        }
+        self.missing_bytes += bytes.len() as u64;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
 }
 
 /// How many of the oldest backups have these bytes. `None` if the newest whole one would be among them.

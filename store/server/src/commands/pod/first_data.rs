@@ -10,7 +10,7 @@ use mainstay_mvcc::Store;
 use mainstay_proto::entry::{UserAdd, UserChangePassword};
 use mainstay_proto::etcdserverpb::AuthUserGrantRoleRequest;
 use mainstay_raft::{InitialCluster, Peer};
-use mainstay_snapshot::{Digest, trailer};
+use mainstay_snapshot::Digest;
 
 use super::config::{Config, Member};
 use super::volume::Volume;
@@ -45,8 +45,8 @@ pub fn create(config: &Config, member: &Member, backup: Option<File>) -> Result<
 }
 
 fn import(dir: &mut NewDir, file: File) -> Result<(String, Digest)> {
-    trailer::verify(&file)?;
-    let imported = dir.import(file, Revisions::Raised { bump: 0 })?;
+    let import = || dir.import(file.try_clone()?, Revisions::Raised { bump: 0 });
+    let imported = crate::progress::verify_beside(&file, import)?;
     let (keys, saved) = (imported.keys, imported.revision);
     Ok((
         format!("with {keys} keys from revision {saved}"),

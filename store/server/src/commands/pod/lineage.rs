@@ -11,6 +11,7 @@ use mainstay_client::cluster::MemberList;
 use mainstay_client::{Client, Error};
 use mainstay_ids::MemberId;
 use mainstay_proto::admin::{ChangesRequest, Stamp};
+use mainstay_snapshot::bbolt::Form;
 use mainstay_snapshot::voters;
 
 use super::config::CALL_TIMEOUT;
@@ -20,7 +21,7 @@ pub const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 
 /// `None` unless this command has given the name.
 pub fn cluster_of(name: &str) -> Option<&str> {
-    let (time, cluster) = name.strip_suffix(".db")?.split_once('-')?;
+    let (time, cluster) = Form::split(name)?.0.split_once('-')?;
     DateTime::strptime(TIME_FORMAT, time).ok().map(|_| cluster)
 }
 

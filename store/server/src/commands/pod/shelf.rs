@@ -1,6 +1,6 @@
 //! The scheduled backups in a directory or a bucket.
 //!
-//! Beside `NAME.db` lies the empty file `.NAME.db.ID-NUMBER`, with a stamp that the cluster committed after it had sent that
+//! Beside the backup `NAME` lies the empty file `.NAME.ID-NUMBER`, with a stamp that the cluster committed after it had sent that
 //! backup. A cluster that proves the stamp has had all writes of the backup.
 
 use std::fs;
@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use mainstay_bucket::Location;
 use mainstay_proto::admin::Stamp;
+use mainstay_snapshot::bbolt::Form;
 
 pub struct Shelf {
     path: PathBuf,
@@ -20,6 +21,10 @@ pub struct Saved {
     pub bytes: u64,
     /// Older releases wrote none.
     pub stamp: Option<Stamp>,
+}
+
+fn is_backup(file: &str) -> bool {
+    Form::split(file).is_some_and(|(stem, _)| !stem.is_empty())
 }
 
 fn stamp_file(backup: &str, stamp: Stamp) -> String {
@@ -96,9 +101,7 @@ impl Shelf {
     /// Sorted by name.
     pub async fn list(&self) -> Result<Vec<Saved>> {
         let entries = self.sorted_entries().await?;
-        let backups = entries
-            .iter()
-            .filter(|(name, _)| Path::new(name).extension().is_some_and(|it| it == "db"));
+        let backups = entries.iter().filter(|(name, _)| is_backup(name));
         let saved = backups.map(|(name, bytes)| Saved {
             name: name.clone(),
             bytes: *bytes,
@@ -151,7 +154,7 @@ impl Shelf {
                 .strip_prefix('.')
                 .and_then(|rest| Some(rest.rsplit_once('.')?.0));
             if let Some(backup) =
-                backup.filter(|name| name.ends_with(".db") && stamp_in(file, name).is_some())
+                backup.filter(|name| is_backup(name) && stamp_in(file, name).is_some())
                 && entries.iter().all(|(name, _)| name != backup)
                 && bucket.look(backup).await?.is_none()
             {

@@ -12,7 +12,6 @@ use std::time::SystemTime;
 use anyhow::{Context as _, Result, bail};
 use mainstay_intent::reason::{Cause, Reason};
 use mainstay_intent::{Intent, reason};
-use mainstay_snapshot::trailer;
 use rustix::fs::statvfs;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -49,19 +48,18 @@ fn restore(mut settings: Settings, intent: &Intent, snapshot: &Path) -> Result<(
         settings.initial_cluster = members;
     }
     let file = fs::File::open(snapshot).with_context(|| snapshot.display().to_string())?;
-    trailer::verify(&file)?;
     let initial = local_member::initial_cluster(&settings, None);
     let mut dir = NewDir::of(settings.data_dir, &initial, &settings.name)?;
     if let Some(reason) = intent.cluster_mismatch(dir.identity().cluster) {
         bail!(reason);
     }
-    let imported = match intent.standby {
-        true => dir.import_standby(file)?,
+    let imported = crate::progress::verify_beside(&file, || match intent.standby {
+        true => dir.import_standby(file.try_clone()?),
         false => {
             let bump = intent.bump_revision.unwrap_or(0);
-            dir.import(file, Revisions::Raised { bump })?
+            dir.import(file.try_clone()?, Revisions::Raised { bump })
         }
-    };
+    })?;
     intent::save_incarnation(&dir.member(), intent.incarnation)?;
     dir.finish(imported.digest)?;
     imported

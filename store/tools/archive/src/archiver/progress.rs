@@ -112,7 +112,7 @@ impl Progress {
             ),
             (
                 "mainstay_archive_bytes",
-                "The size of the timelines of format 2",
+                "The size of the timelines, without those of format 1",
                 self.bytes,
             ),
             (

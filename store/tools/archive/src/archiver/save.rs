@@ -15,7 +15,7 @@ use crate::place::SplitDamage;
 use crate::planted::Fault;
 use crate::segment::{self, Body, Header, Sealed, Step};
 use crate::state::State;
-use crate::timeline::{DESCRIPTION, DESCRIPTION_TEXT, segment_name};
+use crate::timeline::{DESCRIPTION, segment_name};
 use crate::timestamp;
 
 pub(crate) const WAITING_BYTES_MAX: u32 = if cfg!(test) { 16 << 10 } else { 128 << 20 };
@@ -190,11 +190,7 @@ impl<S: Source> Archiver<'_, S> {
             .get_or_insert((name, sealed.checksum));
         if !self.shared.lock().has_description {
             let description = format!("{timeline}/{DESCRIPTION}");
-            if !self.archive.exists(&description).await? {
-                self.archive
-                    .create(&description, DESCRIPTION_TEXT.into())
-                    .await?;
-            }
+            self.archive.describe(&description).await?;
             self.shared.lock().has_description = true;
         }
         Ok(Ok(()))

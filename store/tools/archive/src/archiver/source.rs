@@ -6,6 +6,8 @@ use std::fs::File;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use mainstay_bbolt::Form;
+use mainstay_cli::progress;
 use mainstay_client::Client;
 use mainstay_connect::backup::save;
 use mainstay_proto::admin::{ChangesRequest, ChangesResponse, ExportRequest, Stamp};
@@ -215,7 +217,8 @@ impl Source for Cluster {
         save(
             calls::export(&self.client, request, SILENCE_MAX).await?,
             to,
-            |_, _| {},
+            Form::Compressed,
+            progress::download(),
         )
         .await?;
         Ok(stamp)

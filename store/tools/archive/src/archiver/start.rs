@@ -191,7 +191,7 @@ impl<S: Source> Archiver<'_, S> {
             .max();
         let timeline = highest.map_or(1, |highest| highest + 1);
         let first = if format_1.is_some() {
-            "the first one of format 2"
+            "the first one after format 1"
         } else {
             "the first one"
         };

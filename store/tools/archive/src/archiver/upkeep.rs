@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use mainstay_bbolt::Writer;
+use mainstay_bbolt::{Form, Writer};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::source::Source;
@@ -347,9 +347,10 @@ impl<S: Source> Archiver<'_, S> {
     }
 
     async fn rebuild(&self, reading: Reading) -> Result<std::fs::File> {
-        let mut writer = Writer::new(temporary(&self.settings.scratch_dir)?)?;
+        let scratch = self.settings.scratch_dir.clone();
+        let mut writer = Writer::new(temporary(&scratch)?, Form::Compressed)?;
         blocking(move || {
-            reading.replay.write(&mut writer, &Placement::default())?;
+            (reading.replay).write(&mut writer, &Placement::default(), &scratch)?;
             backup::finish(writer)
         })
         .await

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use anyhow::Result;
+use mainstay_bbolt::Form;
 use mainstay_cli::Output;
 use mainstay_cli::stdio::{self, BinaryOutput};
 use serde_json::json;
@@ -19,11 +20,12 @@ pub async fn run(
 ) -> Result<()> {
     let restored = if stdio::is_dash(file) {
         let (out, scratch) = (BinaryOutput::new("a backup")?, std::env::temp_dir());
-        let (backup, restored) = with_progress(archive, restore.build(archive, &scratch)).await?;
+        let built = restore.build(archive, Form::Plain, &scratch);
+        let (backup, restored) = with_progress(archive, built).await?;
         out.send(&backup)?;
         restored
     } else {
-        with_progress(archive, restore.write(archive, file)).await?
+        with_progress(archive, restore.write(archive, file, Form::of_name(file))).await?
     };
     let fields = json!({
         "file": file.to_string_lossy(),

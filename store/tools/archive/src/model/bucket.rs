@@ -150,7 +150,7 @@ impl Bucket {
             was_damaged,
             ..
         } = &mut *self.0.lock();
-        let ending = if random.random() { ".db" } else { ".seg" };
+        let ending = if random.random() { ".db.zst" } else { ".seg" };
         let mut choose = || {
             let fitting = Vec::from_iter(files.iter().filter(|(name, _)| name.ends_with(ending)));
             let (name, file) = fitting

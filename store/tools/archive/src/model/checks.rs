@@ -58,7 +58,9 @@ pub async fn restore(
         keep_revision: true,
         ..Restore::default()
     };
-    let (file, restored) = restore.build(archive, &scratch()).await?;
+    let (file, restored) = restore
+        .build(archive, mainstay_bbolt::Form::Compressed, &scratch())
+        .await?;
     Ok((image::read(file).expect("a valid backup"), restored))
 }
 

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use mainstay_bbolt::revision::Revision;
 use mainstay_bbolt::schema::{self, LeaseRow};
-use mainstay_bbolt::{Db, Writer, trailer};
+use mainstay_bbolt::{Db, Form, Writer, trailer};
 use mainstay_client::KeyValue;
 use mainstay_proto::admin::{StoreSettings, Users};
 use mainstay_proto::authpb::User;
@@ -59,8 +59,7 @@ pub fn of_cluster(cluster: &Cluster) -> Image {
 
 pub fn read(file: File) -> Result<Image> {
     trailer::verify(&file)?;
-    let bytes = trailer::database_bytes(file.metadata()?.len());
-    let (db, mut image) = (Db::open(file, bytes)?, Image::new());
+    let (db, mut image) = (Db::open(&file)?, Image::new());
     let mut scan = db.scan();
     for bucket in scan.buckets()? {
         let (name, kind) = schema::split_store(&bucket.name).unwrap_or(("", &bucket.name));
@@ -144,12 +143,15 @@ pub fn export(store: &Store, to: &File) -> Result<()> {
         schema::SCHEDULED_COMPACTION,
         Revision::encode_main(store.revision),
     );
-    let mut writer = Writer::new(to.try_clone()?)?;
+    let mut writer = Writer::new(to.try_clone()?, Form::Compressed)?;
     for (name, rows) in buckets {
         let mut bucket = writer.bucket(name);
         rows.iter()
             .try_for_each(|(key, value)| bucket.put(key, value))?;
         bucket.finish()?;
     }
-    trailer::append_in_place(&writer.finish()?).context("cannot finish the backup")
+    writer
+        .finish()
+        .map(drop)
+        .context("cannot finish the backup")
 }

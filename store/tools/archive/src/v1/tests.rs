@@ -3,7 +3,7 @@
 mod sample;
 
 use jiff::Timestamp;
-use mainstay_bbolt::schema;
+use mainstay_bbolt::{Form, schema};
 use mainstay_proto::admin::StoreSettings;
 use prost::Message;
 
@@ -171,7 +171,11 @@ async fn changed_users_need_consent() {
         ..Restore::default()
     };
     accepting
-        .write(&sample.archive, &sample.dir.path().join("a.db"))
+        .write(
+            &sample.archive,
+            &sample.dir.path().join("a.db"),
+            Form::Plain,
+        )
         .await
         .unwrap();
 }
@@ -224,7 +228,7 @@ async fn a_name_that_was_used_again_gives_the_last_store_and_no_old_keys_to_its_
         ..Restore::default()
     };
     let (file, restored) = accepting
-        .build(&sample.archive, sample.dir.path())
+        .build(&sample.archive, Form::Plain, sample.dir.path())
         .await
         .unwrap();
     let settings = crate::backup::Backup::open(file)
@@ -268,7 +272,7 @@ async fn an_ended_timeline_gets_no_store_of_the_next_cluster() {
         ..Restore::default()
     };
     let (file, _) = accepting
-        .build(&sample.archive, sample.dir.path())
+        .build(&sample.archive, Form::Plain, sample.dir.path())
         .await
         .unwrap();
     assert!(
@@ -305,7 +309,7 @@ async fn a_store_that_ends_before_the_target_is_named_or_refused() {
     };
     assert_eq!(
         without
-            .build(&sample.archive, sample.dir.path())
+            .build(&sample.archive, Form::Plain, sample.dir.path())
             .await
             .unwrap()
             .1

@@ -68,7 +68,7 @@ impl Etcd {
             !is_foreign && !has_foreign(&left, number) && !self.is_fenced().await?,
             FOREIGN
         );
-        if listed.contains(&full) || series(&self.status) == Some(VERSION_MIN) {
+        if listed.contains(&full) || series(&self.status.version) == Some(VERSION_MIN) {
             self.disarm(&left).await?;
             for alarm in &left {
                 self.client

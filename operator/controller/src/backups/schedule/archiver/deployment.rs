@@ -40,7 +40,7 @@ pub async fn render(
     let (namespace, name) = (schedule.namespace().unwrap_or_default(), cluster.name_any());
     let agent = agent(pod, continuous, &namespace, &name)?;
     // A new base needs more space than a restore.
-    let bytes = cluster.spec.quota_bytes() / 3 * 4;
+    let bytes = cluster.spec.restore_space() / 3 * 4;
     let volumes =
         vec![scratch::volume(&context.client, &namespace, &name, &cluster.spec, bytes).await];
     let selected = BTreeMap::from([

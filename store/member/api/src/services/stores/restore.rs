@@ -16,6 +16,7 @@ use mainstay_proto::entry::{
     BeginRefill, FinishRestore, RestoredRows, StoreRow, store_change::Change,
 };
 use mainstay_raft::{FileSystem, Node, Refusal, WriteError};
+use mainstay_snapshot::bbolt::Input;
 use mainstay_snapshot::{ImportSummary, RowsOf};
 use mainstay_wire::grpc::{IncomingBody, MessageReader, MessageStream};
 use prost::Message;
@@ -71,7 +72,7 @@ pub async fn restore<B: IncomingBody>(
         let replaced = check(&context, &settings.name, &request).await?;
         let file = receive(&context, request.data, &mut messages).await?;
         if is_default {
-            check_space(&context, 2 * file.metadata().map_err(refusal)?.len())?;
+            check_space(&context, 2 * Input::open(&file).map_err(refusal)?.bytes())?;
         }
         let source = RowsOf { source: request.from_store, target: settings.name.clone(), as_standby: request.standby };
         let replaces = replaced.as_ref().map_or(0, |tenant| tenant.id.0);

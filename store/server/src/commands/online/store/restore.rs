@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use bytes::Bytes;
 use clap::Args;
 use mainstay_client::stores::{RestoreOptions, Store, StoreSettings};
+use mainstay_snapshot::bbolt::Input;
 
 use super::limits::Limits;
 use super::{Target, advise, check_clients};
@@ -126,9 +127,8 @@ pub async fn run(arguments: Restore) -> Result<Store> {
             );
         }
     }
-    let bytes = file.metadata()?.len();
-    let bar = progress::bytes("uploading", bytes);
-    let uploaded = bar.clone();
+    let unpacked_bytes = Input::open(&file)?.bytes();
+    let uploaded = progress::bytes("uploading", file.metadata()?.len());
     // After an error of this file, the member finds that the checksum is missing.
     let parts = std::iter::from_fn(move || {
         let mut part = Vec::new();
@@ -136,21 +136,25 @@ pub async fn run(arguments: Restore) -> Result<Store> {
             .take(UPLOAD_PART_BYTES)
             .read_to_end(&mut part)
             .ok()?;
-        uploaded.inc(read as u64);
+        match read {
+            0 => uploaded.finish_and_clear(),
+            _ => uploaded.inc(read as u64),
+        }
         (read > 0).then(|| Bytes::from(part))
     });
     let mut options = RestoreOptions::default();
     (options.replace, options.keep_revision) = (arguments.replace, arguments.keep_revision);
     options.standby = arguments.standby;
     options.from_store = arguments.from_store.filter(|_| !is_one_store);
+    let mut bar = None;
     let show = |loaded| {
-        bar.set_message("loading");
+        let bar = bar.get_or_insert_with(|| progress::bytes("loading", unpacked_bytes));
         bar.set_position(loaded);
     };
     let restored = stores
         .restore(&settings, &options, futures::stream::iter(parts), show)
         .await;
-    bar.finish_and_clear();
+    drop(bar);
     let store = restored.context(
         "the restore has not reported success; `store list` shows the state, and you can repeat it",
     )?;

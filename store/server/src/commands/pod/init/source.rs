@@ -8,6 +8,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::{ArgGroup, Args, Command, Id};
 use mainstay_archive::Restore;
 use mainstay_proto::admin::Stamp;
+use mainstay_snapshot::bbolt::Form;
 use tokio::io::AsyncRead;
 
 use crate::commands::online::archive::Location;
@@ -99,7 +100,7 @@ impl Source {
         let archive = location.open_to_read().await?;
         let (mut file, restored) = self
             .from_archive
-            .build(&archive, &std::env::temp_dir())
+            .build(&archive, Form::Compressed, &std::env::temp_dir())
             .await?;
         let target = &self.from_archive.target;
         if target.time.is_some() && target.timeline.is_none() {
@@ -107,7 +108,7 @@ impl Source {
                 .folders()
                 .await?
                 .iter()
-                .flat_map(|name| name.parse::<u64>())
+                .flat_map(|name| mainstay_archive::timeline_number(name))
                 .max();
             ensure!(
                 newest <= restored.timeline.parse().ok(),

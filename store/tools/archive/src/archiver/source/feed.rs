@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use futures::{StreamExt, TryStreamExt, stream};
+use mainstay_bbolt::Form;
+use mainstay_cli::progress;
 use mainstay_client::{Client, FeedError, Revision};
 use mainstay_proto::admin::{
     ChangesRequest, ChangesResponse, GrantedLease, Stamp, StoreChanges, StoreCursor, Users,
@@ -414,7 +416,8 @@ impl FeedSource {
             .within(PIECE_LIMIT)
             .snapshot()
             .await;
-        save(pieces.context("cannot get a backup")?, to, |_, _| {}).await?;
+        let pieces = pieces.context("cannot get a backup")?;
+        save(pieces, to, Form::Compressed, progress::download()).await?;
         Ok(Stamp {
             id,
             number: self.answered.borrow().number + 2,

@@ -1,6 +1,6 @@
 //! Writes small archives of format 1.
 
-use mainstay_bbolt::{Writer, schema, trailer};
+use mainstay_bbolt::{Form, Writer, schema};
 use mainstay_client::{Event, EventType, KeyValue};
 use mainstay_proto::admin::StoreSettings;
 use prost::Message;
@@ -94,12 +94,11 @@ impl Sample {
         };
         let json = serde_json::to_vec(&self.timeline.description).unwrap();
         self.write(&self.timeline.description_name(), json).await;
-        let mut writer = Writer::new(tempfile::tempfile().unwrap()).unwrap();
+        let mut writer = Writer::new(tempfile::tempfile().unwrap(), Form::Plain).unwrap();
         for name in [schema::KEY, schema::LEASE, schema::META] {
             writer.bucket(name).finish().unwrap();
         }
         let file = writer.finish().unwrap();
-        trailer::append_in_place(&file).unwrap();
         let name = self.timeline.base_name(&Base {
             revision: 1,
             users: 1,
@@ -187,7 +186,7 @@ impl Sample {
             target,
             ..Restore::default()
         }
-        .write(&self.archive, &path)
+        .write(&self.archive, &path, Form::Plain)
         .await;
         assert_eq!(
             std::fs::read_dir(self.dir.path()).unwrap().count(),
