@@ -1,9 +1,10 @@
 //! Reads values that only the metrics of a member contain: the certificates in use, the compacted revision, the free
-//! disk space, the versions, and the state of a standby.
+//! disk space, the versions, the progress of snapshots, and the state of a standby.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
+use mainstay_ids::MemberId;
 use mainstay_probe::metrics_page::{self, Sample};
 
 use crate::error::Error;
@@ -29,6 +30,8 @@ pub struct Metrics {
     /// `None` unless the default store is a standby.
     pub standby_revision: Option<i64>,
     pub standby_lag_seconds: Option<u64>,
+    /// The bytes that the member has yet to send, for each member to which it is sending a snapshot.
+    pub snapshot_remaining_bytes: BTreeMap<MemberId, u64>,
 }
 
 /// Size of the file system with the member's data, in bytes.
@@ -93,7 +96,17 @@ fn parse(page: &str) -> Metrics {
         standby_revision: of_default_store("mainstay_standby_revision").map(|value| value as i64),
         standby_lag_seconds: of_default_store("mainstay_standby_lag_seconds")
             .map(|value| value as u64),
+        snapshot_remaining_bytes: page
+            .all("mainstay_snapshot_remaining_bytes")
+            .filter_map(parse_snapshot)
+            .collect(),
     }
+}
+
+/// `None` for a peer that gets no snapshot.
+fn parse_snapshot(sample: Sample<'_>) -> Option<(MemberId, u64)> {
+    let peer = u64::from_str_radix(sample.label("To"), 16).ok()?;
+    (sample.value > 0.0).then_some((MemberId(peer), sample.value as u64))
 }
 
 fn parse_certificate(sample: Sample<'_>) -> Option<LoadedCertificate> {
@@ -144,6 +157,16 @@ mod tests {
         };
         assert_eq!(of("default"), (Some(7), Some(2)));
         assert_eq!(of("default.a"), (None, None));
+    }
+
+    #[test]
+    fn only_peers_that_get_a_snapshot_have_remaining_bytes() {
+        let found = parse(
+            "mainstay_snapshot_remaining_bytes{To=\"8e9e05c52164694d\"} 23000000000\n\
+             mainstay_snapshot_remaining_bytes{To=\"b2\"} 0\n",
+        );
+        let expected = [(MemberId(0x8e9e_05c5_2164_694d), 23_000_000_000)];
+        assert_eq!(found.snapshot_remaining_bytes, BTreeMap::from(expected));
     }
 
     #[test]

@@ -400,6 +400,9 @@ fn member_status(status: &Status, response: &MemberResponses) -> MemberStatus {
         alarms: alarms.collect(),
         is_index_full: metrics.is_some_and(|metrics| metrics.is_index_full),
         quota: Some(size(status.db_size_quota)).filter(|quota| *quota > 0),
+        snapshot_remaining_bytes: metrics
+            .map(|metrics| metrics.snapshot_remaining_bytes.clone())
+            .unwrap_or_default(),
         survey: None,
     }
 }

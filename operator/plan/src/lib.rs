@@ -22,6 +22,7 @@ mod alarm;
 pub mod auth;
 mod bootstrap;
 mod calendar;
+mod catch_up;
 mod certificate;
 mod claim_owners;
 mod colocation;

@@ -13,7 +13,7 @@ use crate::observed::{Pod, Volume};
 use crate::record::{MemberPhase, MemberRecord, Origin};
 use crate::step::Step;
 use crate::view::{ClusterView, STALL_TIMEOUT, is_created_after, quorum_size};
-use crate::{failure, leader, progress, retained_volumes, stranded};
+use crate::{catch_up, failure, leader, progress, retained_volumes, stranded};
 
 pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     let (ordinal, member) = view.record()?.in_flight()?;
@@ -55,13 +55,12 @@ fn addition_activity(
 ) -> Activity {
     let name = view.observed.cluster.member(ordinal);
     let message = format!("{name}: {text}");
-    let is_late = view.time_since(member.since) > STALL_TIMEOUT;
     let addition = if member.is_replacement {
         activity(Phase::Repairing, Reason::Replacing, message)
     } else {
         activity(Phase::ScalingUp, Reason::ScalingUp, message)
     };
-    if is_late {
+    if catch_up::is_stalled(view, ordinal, member.since) {
         addition.stalled(Reason::MemberStalled)
     } else {
         addition
@@ -199,6 +198,9 @@ fn join(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Option<D
     if view.is_corrupt(listed.id) {
         let text = "its data differs from that of the others; it gets the data again";
         return activity_for(text).with(set_phase(view, ordinal, MemberPhase::Replacing));
+    }
+    if let Some(text) = catch_up::describe_snapshot(view, listed.id) {
+        return activity_for(&text).wait();
     }
     match missing_entries(view, listed.id) {
         None => match view.pod(ordinal).and_then(Pod::node_advice) {

@@ -278,6 +278,8 @@ pub struct MemberStatus {
     pub is_index_full: bool,
     /// The quota with which it runs. `None` if it reports none.
     pub quota: Option<u64>,
+    /// The bytes that it has yet to send, for each member to which it is sending a snapshot.
+    pub snapshot_remaining_bytes: BTreeMap<MemberId, u64>,
     /// Only the leader is asked for this, and only while the operator may compact a full store.
     pub survey: Option<Survey>,
 }
@@ -349,7 +351,7 @@ pub struct Backup {
     pub revision: Option<i64>,
     /// How a search for backups would name it. `None` for an earlier state of an archive.
     pub address: Option<String>,
-    /// The size of its file, if that is known.
+    /// The size of its file and of its restored data together, if that is known.
     pub bytes: Option<u64>,
     /// Whether the pod that restores it must mount a volume with it.
     pub on_volume: bool,

@@ -8,7 +8,7 @@ use mainstay_operator_api::status::Phase;
 use crate::decision::{Activity, Decision, activity};
 use crate::observed::Pod;
 use crate::view::{ClusterView, STALL_TIMEOUT};
-use crate::{quorum, stranded};
+use crate::{catch_up, quorum, stranded};
 
 /// The scheduler refuses a new pod for some seconds, until its volume is bound.
 pub const SCHEDULING_TIME: Duration = Duration::from_secs(20);
@@ -87,7 +87,9 @@ pub(crate) fn is_starting(view: &ClusterView<'_>, ordinal: u32) -> bool {
     }
     match pod.waiting.as_deref() {
         _ if pod.restarts > 0 || pod.has_failed => false,
-        None | Some("ContainerCreating" | "PodInitializing") => is_younger(pod, STALL_TIMEOUT),
+        None | Some("ContainerCreating" | "PodInitializing") => pod
+            .created
+            .is_some_and(|created| !catch_up::is_stalled(view, ordinal, created)),
         Some(_) => pod.is_unschedulable() && is_younger(pod, SCHEDULING_TIME),
     }
 }

@@ -1,4 +1,5 @@
-//! The quota of the members. A member stops on a full volume, so a higher quota waits until the volumes have grown.
+//! The quota of the members. It may exceed their volumes. But a quota that is raised together with the size of the volumes waits
+//! until they have grown, so a wrong size can be taken back without a restart.
 
 use std::borrow::Cow;
 
@@ -20,10 +21,13 @@ pub(crate) fn substitute(
     workload: Option<&Workload>,
     capacity: u64,
 ) -> Option<u64> {
-    let (wanted, present) = (
-        spec.quota_bytes(),
-        workload.map_or(capacity / 2, of_template),
-    );
+    let wanted = spec.quota_bytes();
+    let present = match workload {
+        Some(workload) => of_template(workload),
+        // The members may already have more data than their volumes could hold without compression.
+        None if spec.quota.is_some() => wanted,
+        None => capacity / 2,
+    };
     let fits = spec.quota.is_some() && wanted < capacity || wanted <= capacity / 2;
     (capacity < spec.storage.bytes() && wanted > present && !fits).then_some(present)
 }

@@ -4,6 +4,8 @@
 //! The operator writes a change into the record before it makes the change. Writing fails if somebody else has changed the
 //! ConfigMap meanwhile. A cluster that has a record is never formed a second time.
 
+mod catch_up;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
@@ -12,6 +14,7 @@ use mainstay_intent::{Intent, Mode};
 use mainstay_operator_api::MainstayClusterSpec;
 use serde::{Deserialize, Serialize};
 
+pub use self::catch_up::{CatchUp, Position};
 use crate::fault::{Fault, planted};
 use crate::observed::{Cluster, Plane};
 use crate::version;
@@ -87,6 +90,9 @@ pub struct Record {
     /// The times of the replacements in the last hour that could be part of a loop.
     #[serde(default)]
     pub replacements: Vec<Timestamp>,
+    /// The members that need long to get their data, by their hexadecimal ids.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub catch_ups: BTreeMap<String, CatchUp>,
     /// The last enlargement of volumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub growth: Option<VolumeGrowth>,

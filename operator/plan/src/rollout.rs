@@ -8,6 +8,7 @@ use mainstay_ids::MemberId;
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::status::Phase;
 
+use crate::catch_up;
 use crate::decision::{Activity, Decision, activity};
 use crate::disruption;
 use crate::fault::{Fault, planted};
@@ -17,7 +18,7 @@ use crate::observed::{Observed, Pod};
 use crate::older_member;
 use crate::quorum::{self, Quorum};
 use crate::step::Step;
-use crate::view::{ClusterView, STALL_TIMEOUT};
+use crate::view::ClusterView;
 use crate::volume;
 
 /// Replaces pods that have an old template and run no process. This is always safe. The rule is needed when a user has corrected
@@ -187,7 +188,7 @@ fn replace_pod(view: &ClusterView<'_>, ordinal: u32, pod: &Pod, id: MemberId) ->
 fn wait_for_new_pod(view: &ClusterView<'_>, ordinal: u32, pod: &Pod) -> Option<Decision> {
     let name = view.observed.cluster.member(ordinal);
     let since = pod.unready_since.or(pod.created);
-    let is_late = since.is_some_and(|since| view.time_since(since) > STALL_TIMEOUT);
+    let is_late = since.is_some_and(|since| catch_up::is_stalled(view, ordinal, since));
     if is_late {
         let message = format!(
             "the new pod of {name} has not become healthy, so no other pod is replaced. Correct the \

@@ -8,11 +8,11 @@ use crate::decision::{Decision, activity};
 use crate::fault::{Fault, planted};
 use crate::view::ClusterView;
 use crate::{
-    adoption, alarm, auth, bootstrap, certificate, claim_owners, deletion, external_certificates,
-    failure, held_members, hibernation, intent_refresh, inventory, leader, membership_change,
-    objects, older_member, progress, quorum, recovery, restore, restore_request, restore_space,
-    restored_access, retained_volumes, rollout, rotation, scale, storage_class, stranded, volume,
-    volume_growth,
+    adoption, alarm, auth, bootstrap, catch_up, certificate, claim_owners, deletion,
+    external_certificates, failure, held_members, hibernation, intent_refresh, inventory, leader,
+    membership_change, objects, older_member, progress, quorum, recovery, restore, restore_request,
+    restore_space, restored_access, retained_volumes, rollout, rotation, scale, storage_class,
+    stranded, volume, volume_growth,
 };
 
 type Rule = for<'a> fn(&ClusterView<'a>) -> Option<Decision>;
@@ -90,6 +90,7 @@ const REPAIR_MEMBERS: &[Rule] = &[
     alarm::next,
     older_member::stall,
     stranded::record_drains,
+    catch_up::record_positions,
     membership_change::next,
     failure::next,
     held_members::next,

@@ -293,7 +293,9 @@ impl World {
             if self.site.is_unattended(pod.node) {
                 pod.ready &= !pod.silent && !pod.node_gone;
             } else {
-                (pod.ready, pod.was_running) = (serves && !raft.is_corrupt(), pod.running);
+                let is_behind = self.behind.contains_key(ordinal);
+                (pod.ready, pod.was_running) =
+                    (serves && !is_behind && !raft.is_corrupt(), pod.running);
             }
             pod.unready_since = match (pod.ready, pod.unready_since) {
                 (true, _) => None,

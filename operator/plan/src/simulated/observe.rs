@@ -11,6 +11,7 @@ use crate::observed::{
     AuthView, DataIdentity, Disk, LogEnd, MemberStatus, MemberView, Members, Observed,
     PasswordView, Pod, PodPhase, Probe, Problem, RestoreView, TlsView, Volume,
 };
+use crate::record::Position;
 use crate::simulated::kubernetes::FETCHING;
 use crate::simulated::nodes::{Rights, zone_of};
 use crate::simulated::world::{RESTORES, SimPod, SimVolume, World};
@@ -206,6 +207,13 @@ impl World {
         else {
             return MemberView::Unknown("no member answers".to_owned());
         };
+        let snapshots = self
+            .behind
+            .iter()
+            .filter_map(|(ordinal, position)| match position {
+                Position::RemainingBytes(bytes) => Some((self.active_member(*ordinal)?, *bytes)),
+                Position::Applied(_) => None,
+            });
         let status = active.iter().map(|(id, ordinal)| {
             let learner = raft
                 .list
@@ -232,6 +240,10 @@ impl World {
                 alarms: raft.alarms.iter().copied().collect(),
                 is_index_full: raft.is_index_full,
                 quota: raft.quota,
+                snapshot_remaining_bytes: snapshots
+                    .clone()
+                    .filter(|_| *id == raft.leader)
+                    .collect(),
                 survey: Some(crate::observed::Survey {
                     remaining_bytes: raft.bytes_in_use / 2,
                     remaining_revisions: 1000,

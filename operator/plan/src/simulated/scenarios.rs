@@ -13,6 +13,7 @@ mod full_stop;
 mod health;
 mod hibernation;
 mod kubernetes_nodes;
+mod large_data;
 mod life;
 mod maintenance;
 mod members;

@@ -7,7 +7,7 @@ use mainstay_intent::reason::{self, Cause, Reason};
 use mainstay_intent::{Decision, Intent, Mode, SavedData};
 
 use crate::observed::{Member, NO_SPACE};
-use crate::record::SNAPSHOT_PATH;
+use crate::record::{Position, SNAPSHOT_PATH};
 use crate::simulated::world::{Data, Raft, SimPod, World};
 
 impl World {
@@ -315,7 +315,12 @@ impl World {
                 .get_mut(&ordinal)
                 .and_then(|volume| volume.data.as_mut())
             {
-                data.applied = if lags {
+                data.applied = if let Some(position) = self.behind.get(&ordinal) {
+                    match position {
+                        Position::RemainingBytes(_) => data.applied,
+                        Position::Applied(index) => applied.min(*index),
+                    }
+                } else if lags {
                     0
                 } else if id == leader {
                     applied

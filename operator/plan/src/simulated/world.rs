@@ -14,7 +14,7 @@ use crate::observed::{
     Alarm, AlarmKind, AuthView, Backup, Cluster, LoadedCertificate, Member, Plane, RestoreView,
     Standby, StoredRecord, TlsView, Workload,
 };
-use crate::record::Record;
+use crate::record::{Position, Record};
 use crate::simulated::drain::Drain;
 use crate::simulated::interference::Interference;
 use crate::simulated::nodes::{NodeName, Site};
@@ -201,6 +201,8 @@ pub struct World {
     pub hides_logs: bool,
     /// Whether learners cannot catch up with the leader.
     pub slow_learners: bool,
+    /// The members that are far behind the leader, by ordinal. They do not serve, and only a scenario moves them.
+    pub behind: BTreeMap<u32, Position>,
     /// The version of the operator. Each version renders a different pod template.
     pub operator_version: u32,
     /// No volume can be created with more bytes than this, or grow beyond it.
@@ -270,6 +272,7 @@ impl World {
             is_deleted: false,
             hides_logs: false,
             slow_learners: false,
+            behind: BTreeMap::new(),
             operator_version: 1,
             largest_volume: u64::MAX,
             missing_backups: BTreeSet::new(),
