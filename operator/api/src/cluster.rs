@@ -58,8 +58,6 @@ use crate::tls::TlsSpec;
     .message("without spec.auth every client with a certificate may read and write all keys. To disable authentication, set auth.enabled to false; then auth can be removed"))]
 #[x_kube(validation = Rule::new("!has(self.stores) || (has(self.auth) && self.auth.enabled)")
     .message("stores need spec.auth: without it, the client of a deleted store could read and write the default store"))]
-#[x_kube(validation = Rule::new("!has(self.quota) || quantity(self.quota).compareTo(quantity(has(self.storage.maxSize) ? self.storage.maxSize : self.storage.size)) < 0")
-    .message("quota must be below the size of the volumes: a full volume stops its member, but an exceeded quota only blocks writes"))]
 #[serde(rename_all = "camelCase")]
 #[serde(remote = "Self")] // See `legacy.rs`.
 pub struct MainstayClusterSpec {
@@ -104,8 +102,8 @@ pub struct MainstayClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compaction: Option<CompactionSpec>,
     /// Maximum size of the database, such as `4Gi`. Beyond it the cluster rejects writes. Default: 2Gi, but at most half
-    /// of `storage.maxSize`, or half of `storage.size` if `maxSize` is not set. The volumes must be larger than the quota:
-    /// they also contain the log, and a full volume stops its member.
+    /// of `storage.maxSize`, or half of `storage.size` if `maxSize` is not set. The quota counts the data before
+    /// compression, so it may exceed the volumes. If the volumes fill up first, the cluster rejects writes too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(
         length(max = 20),

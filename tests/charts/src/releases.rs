@@ -78,9 +78,6 @@ pub fn check(server: &Kubernetes, release: usize) -> Result<()> {
             server.validate(SAMPLES, &probe).is_ok()
         })?;
         check_meaning(operator, &version)?;
-        if release == 0 {
-            operator.wait_object((SAMPLES, "statefulset/large-quota"), "exists", |_| true)?;
-        }
         if release >= 2 {
             check_store(server)?;
         }
@@ -124,7 +121,7 @@ fn spelled(resources: &Resources, release: usize) -> Vec<Value> {
     resources.iter().filter_map(build).collect()
 }
 
-/// The first release had no limits for names, and allowed a quota above the size of the volumes.
+/// The first release had no limits for names.
 fn store_what_is_refused_now(server: &Kubernetes) -> Result<()> {
     let user = json!({"cluster": "classed", "password": {"secretName": "a"}});
     let resources = [
@@ -134,7 +131,6 @@ fn store_what_is_refused_now(server: &Kubernetes) -> Result<()> {
             &"r".repeat(140),
             json!({"cluster": "classed"}),
         ),
-        samples::cluster("large-quota", json!({"quota": "16Gi"})),
     ];
     server.apply(SAMPLES, &resources)
 }

@@ -133,8 +133,6 @@ const RESOURCES: &str = r#"
   error: tls.secrets must not name a Secret that the operator writes
 - spec: {bootstrap: {restoreFrom: {}}}
   error: set exactly one of restoreFrom.backup and restoreFrom.from
-- spec: {quota: 8Gi}
-  error: quota must be below the size of the volumes
 - spec: {storage: {maxSize: 1Gi}}
   error: storage.maxSize must not be below storage.size
 - spec: {recovery: {replaceAfterSeconds: 5}}

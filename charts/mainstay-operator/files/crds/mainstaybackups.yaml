@@ -462,6 +462,11 @@ spec:
                 - Verifying
                 nullable: true
                 type: string
+              restoredBytes:
+                description: Size in bytes of the data directory that a restore of the file has created.
+                format: int64
+                nullable: true
+                type: integer
               revision:
                 description: Revision of the cluster's default store that the snapshot contains.
                 format: int64

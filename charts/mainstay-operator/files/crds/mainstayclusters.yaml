@@ -985,8 +985,8 @@ spec:
               quota:
                 description: |-
                   Maximum size of the database, such as `4Gi`. Beyond it the cluster rejects writes. Default: 2Gi, but at most half
-                  of `storage.maxSize`, or half of `storage.size` if `maxSize` is not set. The volumes must be larger than the quota:
-                  they also contain the log, and a full volume stops its member.
+                  of `storage.maxSize`, or half of `storage.size` if `maxSize` is not set. The quota counts the data before
+                  compression, so it may exceed the volumes. If the volumes fill up first, the cluster rejects writes too.
                 maxLength: 20
                 nullable: true
                 pattern: ^[1-9][0-9]*(Ki|Mi|Gi|Ti|k|M|G|T)?$
@@ -2236,9 +2236,6 @@ spec:
               rule: has(self.auth) || !has(oldSelf.auth) || !oldSelf.auth.enabled
             - message: 'stores need spec.auth: without it, the client of a deleted store could read and write the default store'
               rule: '!has(self.stores) || (has(self.auth) && self.auth.enabled)'
-            - message: 'quota must be below the size of the volumes: a full volume stops its member, but an exceeded quota only blocks writes'
-              optionalOldSelf: true
-              rule: '(!has(self.quota) || quantity(self.quota).compareTo(quantity(has(self.storage.maxSize) ? self.storage.maxSize : self.storage.size)) < 0) || oldSelf.hasValue() && has(oldSelf.value().quota) && oldSelf.value().quota == self.quota && oldSelf.value().storage == self.storage'
           status:
             default:
               observedGeneration: -1

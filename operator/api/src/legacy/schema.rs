@@ -27,17 +27,13 @@ const RULE_PARTS: &[(&str, &str)] = &[
     ),
 ];
 
-/// Rules for a whole resource or spec that are younger than the oldest release: a part of the rule, and an expression that is
+/// Rules for a whole resource that are younger than the oldest release: a part of the rule, and an expression that is
 /// true if an update does not change what the rule reads.
 const YOUNGER_RULES: &[(&str, &str)] = &[
     ("self.metadata.name.size()", "true"),
     (
         "self.spec.tls.secrets",
         "oldSelf.value().spec.tls == self.spec.tls",
-    ),
-    (
-        "self.quota",
-        "has(oldSelf.value().quota) && oldSelf.value().quota == self.quota && oldSelf.value().storage == self.storage",
     ),
 ];
 
@@ -54,7 +50,6 @@ pub(crate) fn extend(kind: &str, schema: &mut Value) -> Result<()> {
         phases.push("Verifying".into());
     }
     let spec = schema.pointer_mut("/properties/spec").context("no spec")?;
-    tolerate_stored_violations(spec);
     for row in spellings_of(kind) {
         let added = add(spec, row);
         added.with_context(|| format!("{kind} has no field {} in spec{}", row.new, row.parent))?;

@@ -304,14 +304,18 @@ fn pods_cannot_have_reserved_labels() {
 }
 
 #[test]
-fn the_quota_is_below_the_volume_size() {
-    let spec_with = |quota: &str, storage: Value| json!({ "quota": quota, "storage": storage });
-    let fits = spec_with("7Gi", json!({ "size": "8Gi" }));
-    assert_eq!(on_create(fits), Vec::<String>::new());
-    let grows = spec_with("32Gi", json!({ "size": "8Gi", "maxSize": "64Gi" }));
-    assert_eq!(on_create(grows), Vec::<String>::new());
-    let too_large = spec_with("8Gi", json!({ "size": "8Gi" }));
-    assert_rejected(on_create(too_large), "quota must be below the size");
+fn the_quota_may_exceed_the_volumes() {
+    for storage in [
+        json!({ "size": "8Gi" }),
+        json!({ "size": "8Gi", "maxSize": "64Gi" }),
+    ] {
+        let spec = json!({ "quota": "100Gi", "storage": storage });
+        assert_eq!(on_create(spec), Vec::<String>::new());
+    }
+}
+
+#[test]
+fn the_limit_for_growth_is_not_below_the_volume_size() {
     let max_below_size = json!({ "storage": { "size": "8Gi", "maxSize": "4Gi" } });
     assert_rejected(
         on_create(max_below_size),

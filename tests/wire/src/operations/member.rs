@@ -91,6 +91,11 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
         )
         .needs("root", can_run_name_server),
         case(
+            "disks: the reserve protects three members whose quota exceeds their volumes",
+            disks::quota_above_volumes,
+        )
+        .needs("root", can_run_name_server),
+        case(
             "disks: a member starts on a volume that another program has filled",
             disks::filled_by_another_program,
         )

@@ -3,8 +3,9 @@
 use std::time::Duration;
 use std::{fs, io};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use etcd_client::{AlarmAction, AlarmType, Client, DeleteOptions, GetOptions};
+use futures::future::try_join_all;
 use mainstay_harness::process::wait_async;
 use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
@@ -15,6 +16,7 @@ use crate::support::disk::Disk;
 use crate::support::options::Options;
 
 const WAIT: Duration = Duration::from_secs(120);
+const RANDOM_VALUE_BYTES: usize = 100_000;
 
 async fn restart(cluster: &mut Cluster) -> Result<Client> {
     cluster.kill_all()?;
@@ -145,6 +147,81 @@ pub async fn full_volume(options: &Options) -> Result<()> {
         .await?;
     }
     Ok(())
+}
+
+/// The quota is far above the volumes, and several clients write values that do not compress through all members.
+pub async fn quota_above_volumes(options: &Options) -> Result<()> {
+    const VOLUME_BYTES: u64 = 400 << 20;
+    const WRITERS: usize = 12;
+    let plan =
+        Plan::new(options.subject(), "subject", 3).flag("--quota-backend-bytes=107374182400");
+    let mut cluster = Cluster::new(&plan)?;
+    let (dir, mut disks) = (cluster.dir().to_owned(), Vec::new());
+    for (number, member) in cluster.members.iter_mut().enumerate() {
+        let disk = Disk::mount(&dir.join(format!("volume-{number}")), VOLUME_BYTES)?;
+        member.set_data(&disk.path().join("data"));
+        disks.push(disk);
+    }
+    cluster.start_all().await?;
+    let mut clients = Vec::new();
+    for member in &cluster.members {
+        clients.push(Client::connect([member.client_url()], None).await?);
+    }
+    for round in 0..2 {
+        let writers = clients.iter().cycle().take(WRITERS).enumerate();
+        let writers =
+            writers.map(|(number, client)| fill(client.clone(), round * WRITERS + number));
+        let written: u64 = try_join_all(writers).await?.into_iter().sum();
+        let bytes = written * RANDOM_VALUE_BYTES as u64;
+        ensure!(bytes > VOLUME_BYTES / 5, "only {bytes} bytes fit");
+        for disk in &disks {
+            // This fails on a full disk.
+            fs::write(disk.path().join("other"), vec![1; 8 << 20])?;
+            fs::remove_file(disk.path().join("other"))?;
+        }
+        for client in &mut clients {
+            let all = GetOptions::new().with_prefix().with_count_only();
+            let count = client.get("random/", Some(all)).await?.count();
+            ensure!(count.unsigned_abs() == written, "{count} of {written} keys");
+            let first = GetOptions::new().with_prefix().with_limit(1);
+            let found = client.get("random/", Some(first)).await?;
+            ensure!(found.kvs().first().context("no key")?.value().len() == RANDOM_VALUE_BYTES);
+        }
+        let all = DeleteOptions::new().with_prefix();
+        let deleted = clients[0].delete("random/", Some(all)).await?;
+        let revision = deleted.header().context("no header")?.revision();
+        clients[0].compact(revision, None).await?;
+        for client in &mut clients {
+            wait_async("a put succeeds", WAIT, sleep, async || {
+                Ok(client.put("again", [0; 2000], None).await.is_ok())
+            })
+            .await?;
+        }
+    }
+    cluster.exit_report().map_or(Ok(()), |report| bail!(report))
+}
+
+/// Writes random values until the cluster has no space. Returns the number of acknowledged writes.
+async fn fill(mut client: Client, writer: usize) -> Result<u64> {
+    let mut random = StdRng::seed_from_u64(writer as u64);
+    let (mut value, mut written) = (vec![0; RANDOM_VALUE_BYTES], 0);
+    wait_async("the cluster has no space", WAIT, sleep, async || {
+        loop {
+            random.fill_bytes(&mut value);
+            let key = format!("random/{writer}/{written}");
+            match client.put(key, &*value, None).await {
+                Ok(_) => written += 1,
+                Err(error) if error.to_string().contains("space exceeded") => return Ok(true),
+                // This member is full, but a quorum is not full yet.
+                Err(error) if error.to_string().contains("no address available") => {
+                    return Ok(false);
+                }
+                Err(error) => bail!("put {written} of writer {writer}: {error}"),
+            }
+        }
+    })
+    .await?;
+    Ok(written)
 }
 
 pub async fn filled_by_another_program(options: &Options) -> Result<()> {
