@@ -15,7 +15,7 @@ const GIGABYTE: f64 = 1e9;
 /// The sizes of files, as multiples of the data.
 const MEMBER: f64 = 0.22;
 const COMPRESSED_BACKUP: f64 = 0.2;
-const PLAIN_BACKUP: f64 = 1.05;
+const PLAIN_BACKUP: f64 = 1.5;
 const ETCD_MEMBER: f64 = 1.5;
 /// The gigabytes that each member needs for its raft log and its reserve of free space.
 const MEMBER_OVERHEAD: f64 = 0.5;
