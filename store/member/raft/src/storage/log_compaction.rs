@@ -80,6 +80,7 @@ impl LogCompaction {
                 self.transfers.clear();
                 self.pins.clear();
             }
+            self.follow_receiver(size);
             let mut must_purge_upto = self.must_purge_upto(size);
             let mut limit = size.for_snapshot(self.pins.largest_snapshot_bytes());
             // openraft 0.10.2 forgets a postponed purge when the leadership ends, and ignores a second request for it. So
@@ -127,6 +128,16 @@ impl LogCompaction {
         let measured = Work::Compute.spawn(measure).await;
         let (store_bytes, disk) = measured.unwrap_or_default();
         self.limits.log_size(store_bytes, disk)
+    }
+
+    /// Keeps the larger limit of a snapshot while its receiver needs entries that the usual limit would remove.
+    fn follow_receiver(&self, size: LogSize) {
+        if self.pins.largest_snapshot_bytes() > size.bytes_max
+            && let Some(position) = self.slowest_follower(false)
+            && Some(position) < self.wal.purge_point_for_size(size.bytes_max)
+        {
+            self.pins.follow(position, Instant::now());
+        }
     }
 
     /// Entries up to this index must be removed, because the log is too large.

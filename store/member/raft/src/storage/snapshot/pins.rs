@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// After a snapshot was sent, the entries that follow it stay in the log for this long, so that the
-/// receiver can catch up, as in etcd.
+/// receiver can catch up, as in etcd. [`LogPins::follow`] extends the time.
 const RELEASE_DELAY: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
@@ -75,6 +75,16 @@ impl LogPins {
             .pinned
             .retain(|_, pin| pin.keep_until.is_none_or(|end| end > now) && is_useful(pin));
         inner.pinned.values().map(|pin| pin.index).min()
+    }
+
+    /// Moves the released pins forward to the last entry of a follower that is catching up, and keeps them for another
+    /// [`RELEASE_DELAY`]. A large snapshot takes many minutes, and so do the entries that were written meanwhile.
+    pub fn follow(&self, index: u64, now: Instant) {
+        for pin in self.inner.lock().pinned.values_mut() {
+            if pin.keep_until.is_some() && pin.index < index {
+                (pin.index, pin.keep_until) = (index, Some(now + RELEASE_DELAY));
+            }
+        }
     }
 
     pub fn largest_snapshot_bytes(&self) -> u64 {
@@ -152,6 +162,24 @@ mod tests {
         assert_eq!(pins.lowest_at(much_later, |_| 0), Some(9));
         drop(second);
         assert_eq!(pins.lowest_at(much_later, |_| 0), None);
+    }
+
+    #[test]
+    fn a_released_pin_stays_as_long_as_its_receiver_advances() {
+        let pins = Arc::new(LogPins::default());
+        drop(pins.pin(7));
+        let mut now = Instant::now();
+        for index in 8..100 {
+            now += RELEASE_DELAY / 2;
+            pins.follow(index, now);
+            assert_eq!(pins.lowest_at(now, |_| 0), Some(index));
+        }
+        let _of_another_snapshot = pins.pin(200);
+        now += RELEASE_DELAY;
+        pins.follow(99, now);
+        assert_eq!(pins.lowest_at(now, |_| 0), Some(200));
+        pins.follow(300, now);
+        assert_eq!(pins.lowest_at(now, |_| 0), Some(200));
     }
 
     #[test]
