@@ -7,12 +7,15 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use mainstay_ids::MemberId;
 use mainstay_raft::{HashError, Node, OnDifference};
-use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use tokio::time::{Instant, sleep};
 
 use crate::settings::CorruptionChecks;
 
 /// The member id in the alarm if it is unknown which member has the wrong data.
 const UNKNOWN_MEMBER: MemberId = MemberId::NONE;
+/// After a check, the members rest at least this many times as long as the check took. The hash of a large store takes
+/// minutes, so it would otherwise occupy a core and the disk of every member all the time.
+const REST_FACTOR: u32 = 4;
 
 /// Compares this member with the others that can be reached. Fails if this member has wrong data, or if
 /// the data differs and it is unknown which member is wrong.
@@ -69,33 +72,62 @@ pub async fn compare_regularly(node: Node, checks: CorruptionChecks) {
 
 async fn compare_latest(node: &Node, period: Option<Duration>) {
     let Some(period) = period else { return };
-    let mut ticks = ticks(period);
-    loop {
-        ticks.tick().await;
-        if !node.is_leader() {
-            continue;
+    repeat(period, || async {
+        if node.is_leader() {
+            let found = node.corruption().check_periodically().await;
+            node.raise_corrupt(&found.corrupt_members(), &found).await;
         }
-        let found = node.corruption().check_periodically().await;
-        node.raise_corrupt(&found.corrupt_members(), &found).await;
-    }
+    })
+    .await;
 }
 
 async fn compare_compactions(node: &Node, period: Option<Duration>) {
     let Some(period) = period else { return };
-    let mut ticks = ticks(period);
-    loop {
-        ticks.tick().await;
-        if !node.is_leader() {
-            continue;
-        }
-        if let Some(found) = node.corruption().check_compaction().await {
+    repeat(period, || async {
+        if node.is_leader()
+            && let Some(found) = node.corruption().check_compaction().await
+        {
             node.raise_corrupt(&found.corrupt_members(), &found).await;
         }
+    })
+    .await;
+}
+
+/// Begins a check once in each period, but less often if the checks take long. Never returns.
+async fn repeat<F: Future<Output = ()>>(period: Duration, check: impl Fn() -> F) {
+    let mut took = Duration::ZERO;
+    loop {
+        sleep(period.saturating_sub(took).max(took * REST_FACTOR)).await;
+        let began = Instant::now();
+        check().await;
+        took = began.elapsed();
     }
 }
 
-fn ticks(period: Duration) -> tokio::time::Interval {
-    let mut ticks = interval_at(Instant::now() + period, period);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    ticks
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use tokio::time::timeout;
+
+    use super::*;
+
+    /// The seconds at which checks of this length begin in the first hour, with a period of a minute.
+    async fn beginnings(check_seconds: u64) -> Vec<u64> {
+        let (start, seconds) = (Instant::now(), RefCell::new(Vec::new()));
+        let checks = repeat(Duration::from_secs(60), || {
+            seconds.borrow_mut().push(start.elapsed().as_secs());
+            sleep(Duration::from_secs(check_seconds))
+        });
+        timeout(Duration::from_secs(3600), checks)
+            .await
+            .unwrap_err();
+        seconds.take()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn short_checks_keep_their_period_and_long_checks_rest() {
+        assert_eq!(beginnings(5).await[..3], [60, 120, 180]);
+        assert_eq!(beginnings(300).await, [60, 1560, 3060]);
+    }
 }

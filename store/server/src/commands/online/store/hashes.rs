@@ -4,15 +4,19 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use futures::future::try_join_all;
 use mainstay_apply::DEFAULT_STORE_NAME;
 use mainstay_cli::{Output, Usage};
 use mainstay_client::Client;
+use mainstay_client::maintenance::Hash;
 use mainstay_client::stores::Store;
 use mainstay_connect::Server;
 use serde_json::json;
 
-/// A hash reads its whole store.
+/// A hash reads its whole store. So its time limit is this, plus the time for the store at [`BYTES_PER_SECOND_MIN`].
 const DEADLINE: Duration = Duration::from_secs(600);
+/// A member that hashes more slowly than this counts as stuck.
+const BYTES_PER_SECOND_MIN: u64 = 10_000_000;
 /// Members that have compacted to different revisions have different hashes, so the comparison begins again.
 const ATTEMPTS_MAX: usize = 3;
 
@@ -29,7 +33,7 @@ pub async fn compare(server: &Server, stores: &[Store], output: Output) -> Resul
         .map(|store| store.settings.name.as_str());
     let (mut text, mut rows, mut all_agree) = (String::new(), Vec::new(), true);
     for name in [DEFAULT_STORE_NAME].into_iter().chain(others) {
-        let (revision, hashes) = hashes(&members, name)
+        let (revision, hashes) = hashes(server, &members, name)
             .await
             .with_context(|| format!("the store {name}"))?;
         let agree = hashes.iter().all(|hash| Some(hash) == hashes.first());
@@ -61,7 +65,7 @@ async fn compare_ids(members: &[Client]) -> Result<()> {
 
 /// Returns a revision that all members have, and the hash of each. A member whose newest revision is lower than that of an
 /// earlier read fails: it has lost writes.
-async fn hashes(members: &[Client], name: &str) -> Result<(i64, Vec<u32>)> {
+async fn hashes(server: &Server, members: &[Client], name: &str) -> Result<(i64, Vec<u32>)> {
     let members = Vec::from_iter(members.iter().map(|member| member.in_store(name)));
     for _ in 0..ATTEMPTS_MAX {
         let mut revision = 0;
@@ -69,15 +73,16 @@ async fn hashes(members: &[Client], name: &str) -> Result<(i64, Vec<u32>)> {
         for member in &members {
             revision = revision.max(member.get("\0").await?.revision);
         }
-        let mut found = Vec::new();
         for member in &members {
             let newest = member.get("\0").await?.revision;
             ensure!(
                 newest >= revision,
                 "one member has the revision {revision}, but another only {newest}"
             );
-            found.push(member.maintenance().hash(revision).await?);
         }
+        // All begin at once. Otherwise a compaction could remove the revision while the first member hashes a large store.
+        let found =
+            try_join_all(members.iter().map(|member| hash(server, member, revision))).await?;
         if found.windows(2).all(
             |pair| matches!(pair, [one, other] if one.compact_revision == other.compact_revision),
         ) {
@@ -85,4 +90,11 @@ async fn hashes(members: &[Client], name: &str) -> Result<(i64, Vec<u32>)> {
         }
     }
     bail!("the members have different compact revisions")
+}
+
+async fn hash(server: &Server, member: &Client, revision: i64) -> Result<Hash> {
+    let bytes = u64::try_from(member.maintenance().status().await?.db_size)?;
+    let for_size = DEADLINE + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN);
+    let deadline = server.command_timeout().unwrap_or(for_size);
+    Ok(member.maintenance().within(deadline).hash(revision).await?)
 }
