@@ -151,8 +151,14 @@ async fn connect(arguments: &Arguments) -> Result<Member> {
 async fn receive(member: &Member, path: &Path, form: Form) -> Result<StoredSnapshot> {
     let has_sent = AtomicBool::new(false);
     let answers = async || has_sent.swap(false, Relaxed) || member.status().await.is_ok();
-    let snapshot = while_member_answers(member.snapshot(), answers).await??;
-    let file = File::create(path)?;
+    let source = mainstay_connect::backup::source(&member.patient_client(), form);
+    let snapshot = while_member_answers(source.snapshot(), answers).await??;
+    let file = (File::options()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(true))
+    .open(path)?;
     let mut show = progress::download();
     let saved = mainstay_connect::backup::save(snapshot, &file, form, |received, expected| {
         has_sent.store(true, Relaxed);

@@ -7,7 +7,7 @@ use mainstay_client::EtcdError;
 use mainstay_client::access::Access;
 use mainstay_client::access::Refusal;
 use mainstay_client::cluster::{Cluster, Member as MemberEntry, MemberList};
-use mainstay_client::maintenance::{Alarm, Snapshot, Status, Usage, UsageOptions};
+use mainstay_client::maintenance::{Alarm, Status, Usage, UsageOptions};
 use mainstay_ids::MemberId;
 
 use crate::connect::{self, Address, Credentials};
@@ -117,15 +117,9 @@ impl Member {
         was_already_done(compacted, |error| error.is(EtcdError::Compacted)).map(drop)
     }
 
-    /// Streams a snapshot in etcd's file format.
-    pub async fn snapshot(&self) -> Result<Snapshot, Error> {
-        self.with_host(
-            self.client
-                .maintenance()
-                .within(SNAPSHOT_TIMEOUT)
-                .snapshot()
-                .await,
-        )
+    /// For a snapshot, which can take long.
+    pub fn patient_client(&self) -> Client {
+        self.client.clone().with_deadline(SNAPSHOT_TIMEOUT)
     }
 
     /// Which prefixes fill the store, and which get its writes.

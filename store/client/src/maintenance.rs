@@ -39,12 +39,15 @@ pub use usage::{PrefixUsage, StoreUsage, Usage, UsageOptions};
 #[derive(Clone, Debug)]
 pub struct Maintenance {
     client: Client,
+    /// Of the requests for a backup.
+    backup_metadata: MetadataMap,
 }
 
 impl Client {
     pub fn maintenance(&self) -> Maintenance {
         Maintenance {
             client: self.clone(),
+            backup_metadata: MetadataMap::new(),
         }
     }
 }
@@ -53,7 +56,20 @@ impl Maintenance {
     /// Sets the deadline of each call. The default is the client's deadline.
     #[must_use]
     pub fn within(self, deadline: Duration) -> Maintenance {
-        self.client.with_deadline(deadline).maintenance()
+        Maintenance {
+            client: self.client.with_deadline(deadline),
+            ..self
+        }
+    }
+
+    /// For Mainstay's own commands, which ask for other forms of a backup.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_backup_metadata(self, backup_metadata: MetadataMap) -> Maintenance {
+        Maintenance {
+            backup_metadata,
+            ..self
+        }
     }
 
     /// The state of one member. This needs no quorum.
@@ -159,12 +175,12 @@ impl Maintenance {
     /// Starts a backup in etcd's file format. The deadline applies to the start and to each message of the
     /// member. A quorum confirms that the backup contains every acknowledged write; etcd does not check that.
     pub async fn snapshot(&self) -> Result<Snapshot, Error> {
-        self.start_snapshot(MetadataMap::new()).await
+        self.start_snapshot(self.backup_metadata.clone()).await
     }
 
     /// Like [`Maintenance::snapshot`], for a member that has lost its quorum. The backup can lack acknowledged writes.
     pub async fn snapshot_without_quorum(&self) -> Result<Snapshot, Error> {
-        let mut metadata = MetadataMap::new();
+        let mut metadata = self.backup_metadata.clone();
         metadata.insert(WITHOUT_QUORUM_HEADER, MetadataValue::from_static("true"));
         self.start_snapshot(metadata).await
     }

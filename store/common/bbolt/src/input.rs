@@ -5,15 +5,19 @@ mod frames;
 use std::fs::File;
 use std::io::Write;
 use std::os::unix::fs::FileExt;
+use std::sync::mpsc::sync_channel;
+use std::thread;
 
 use zeekstd::SeekTable;
 
 use self::frames::Frames;
+pub(crate) use self::frames::read_table;
 use crate::meta::Meta;
 use crate::{Error, Form, trailer};
 
 /// Bytes read at a time.
-const PART_BYTES: usize = 128 << 10;
+const PART_BYTES: usize = 512 << 10;
+const PARTS_AHEAD: usize = 4;
 
 pub struct Input {
     file: File,
@@ -27,7 +31,7 @@ impl Input {
         if Form::of_file(file)? == Form::Plain {
             return Input::with_table(file, None);
         }
-        let input = Input::with_table(file, Some(frames::read_table(file)?))?;
+        let input = Input::with_table(file, Some(read_table(file)?))?;
         // A few kilobytes can unpack to gigabytes. So nobody may read more than the database needs.
         let declared = Meta::newest(&input)?.bytes();
         if trailer::database_bytes(input.bytes) > declared {
@@ -63,19 +67,26 @@ impl Input {
         }
     }
 
-    /// Passes the first `length` bytes to `take`, in parts.
+    /// Passes the first `length` bytes to `take`, in parts. Another thread reads and unpacks the next ones meanwhile.
     pub(crate) fn read_parts(
         &self,
         length: u64,
         mut take: impl FnMut(&[u8]) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let mut part = vec![0; PART_BYTES];
-        for offset in (0..length).step_by(PART_BYTES) {
-            part.truncate(usize::try_from(length - offset).unwrap_or(PART_BYTES));
-            self.read_exact_at(&mut part, offset)?;
-            take(&part)?;
+        let mut parts = (0..length).step_by(PART_BYTES).map(|offset| {
+            let mut part = vec![0; (length - offset).min(PART_BYTES as u64) as usize];
+            self.read_exact_at(&mut part, offset).map(|()| part)
+        });
+        if length <= (PARTS_AHEAD * PART_BYTES) as u64 {
+            return parts.try_for_each(|part| take(&part?));
         }
-        Ok(())
+        thread::scope(|scope| {
+            // After an error the receiver is dropped, which ends the thread.
+            let (sender, receiver) = sync_channel(PARTS_AHEAD);
+            let read = move || parts.try_for_each(|part| sender.send(part));
+            thread::Builder::new().spawn_scoped(scope, read)?;
+            receiver.into_iter().try_for_each(|part| take(&part?))
+        })
     }
 
     /// Writes etcd's file.

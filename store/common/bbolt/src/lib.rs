@@ -22,6 +22,7 @@ mod input;
 mod meta;
 mod node;
 mod output;
+pub mod packed;
 mod page;
 mod reader;
 pub mod revision;

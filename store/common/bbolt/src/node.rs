@@ -49,6 +49,13 @@ impl Node {
         self.data.extend_from_slice(value);
     }
 
+    /// An empty node that uses the memory of this one.
+    pub fn cleared(mut self) -> Node {
+        self.elements.clear();
+        self.data.clear();
+        self
+    }
+
     pub fn len(&self) -> usize {
         self.elements.len()
     }

@@ -1,22 +1,23 @@
 //! Writes etcd's file in either form, from its first byte to its last.
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, Seek, SeekFrom, Write};
 use std::os::unix::fs::FileExt;
 
 use zeekstd::SeekTable;
 use zstd_safe::{CCtx, CParameter};
 
 use crate::form::FRAME_MAGIC;
+use crate::input::read_table;
 use crate::page::PAGE_BYTES;
-use crate::{Error, Form, Input};
+use crate::{Error, Form, Input, trailer};
 
 /// A reader unpacks a whole frame for each page that it needs, and the pages of etcd's own files have no order.
 const FRAME_BYTES: usize = 128 << 10;
 /// Higher levels make a backup much slower, and hardly smaller.
 const LEVEL: i32 = 1;
 /// The two meta pages, which a [`crate::Writer`] knows last.
-const START_BYTES: usize = 2 * PAGE_BYTES;
+pub(crate) const START_BYTES: usize = 2 * PAGE_BYTES;
 
 /// The file is valid only after [`Output::finish`].
 pub struct Output<W: Write = File> {
@@ -74,6 +75,17 @@ impl<W: Write> Output<W> {
         })
     }
 
+    /// Begins with space for the meta pages; see [`Output::seal`].
+    pub(crate) fn without_start(out: W, form: Form) -> io::Result<Output<W>> {
+        let mut output = Output::new(out, form)?;
+        let space = [&header_of_start(form)[..], &[0; START_BYTES]].concat();
+        output.out.write_all(&space)?;
+        if let Some(packer) = &mut output.packer {
+            packer.log(space.len(), START_BYTES)?;
+        }
+        Ok(output)
+    }
+
     /// Returns the file, which is not synced.
     pub fn finish(mut self) -> io::Result<W> {
         self.end_frame()?;
@@ -129,23 +141,34 @@ fn header_of_start(form: Form) -> Vec<u8> {
 }
 
 impl Output {
-    /// Begins an empty file with space for [`Output::set_start`].
-    pub(crate) fn without_start(file: File, form: Form) -> io::Result<Output> {
-        let mut output = Output::new(file, form)?;
-        let space = [&header_of_start(form)[..], &[0; START_BYTES]].concat();
-        output.out.write_all(&space)?;
-        if let Some(packer) = &mut output.packer {
-            packer.log(space.len(), START_BYTES)?;
-        }
-        Ok(output)
+    /// Continues a compressed file after its last frame.
+    pub(crate) fn resume(mut file: File) -> Result<Output, Error> {
+        let table = read_table(&file)?;
+        file.set_len(table.size_comp())?;
+        file.seek(SeekFrom::End(0))?;
+        let packer = Some(Packer {
+            table,
+            ..Packer::new()?
+        });
+        Ok(Output {
+            packer,
+            ..Output::new(file, Form::Plain)?
+        })
     }
 
-    /// Returns a reader of all that was written so far.
-    pub(crate) fn set_start(&mut self, start: &[u8]) -> Result<Input, Error> {
+    /// Like [`Output::finish`], but first fills in the meta pages, and adds the checksum.
+    pub(crate) fn seal(
+        mut self,
+        start: &[u8],
+        mut progress: impl FnMut(u64, u64),
+    ) -> Result<File, Error> {
         self.end_frame()?;
-        let table = self.packer.as_ref().map(|packer| packer.table.clone());
         let offset = header_of_start(Form::of_file(&self.out)?).len();
         self.out.write_all_at(start, offset as u64)?;
-        Input::with_table(&self.out, table)
+        let table = self.packer.as_ref().map(|packer| packer.table.clone());
+        let written = Input::with_table(&self.out, table)?;
+        let checksum = trailer::sum(&written, |read| progress(read, written.bytes()))?;
+        self.write_all(&checksum)?;
+        Ok(self.finish()?)
     }
 }

@@ -67,6 +67,7 @@ impl Tree {
         if self.leaf.len() >= LEAF_ROWS_MIN && self.leaf.is_full_for(key, value) {
             let leaf = std::mem::take(&mut self.leaf);
             self.write(pages, &leaf, 0)?;
+            self.leaf = leaf.cleared();
         }
         self.leaf.add_row(key, value, is_bucket)?;
         self.last_key.clear();

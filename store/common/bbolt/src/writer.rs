@@ -7,7 +7,7 @@ use std::io::Write;
 use super::meta::Meta;
 use super::page::{BUCKET_HEADER_BYTES, PAGE_BYTES};
 use super::tree::{FinishedTree, Pages, Tree};
-use crate::{Error, Form, Output, trailer};
+use crate::{Error, Form, Output};
 
 /// The first page after the two meta pages.
 const FIRST_PAGE: u64 = 2;
@@ -40,7 +40,7 @@ impl Layout {
         self.pages * PAGE_BYTES as u64
     }
 
-    fn meta_pages(&self) -> Vec<u8> {
+    pub(crate) fn meta_pages(&self) -> Vec<u8> {
         let meta = |transaction| Meta {
             page_bytes: PAGE_BYTES as u32,
             root: self.root,
@@ -63,12 +63,9 @@ impl Writer {
     }
 
     /// Like [`Writer::finish`]. Calls `progress` with the length of each part that it has read, and that of all.
-    pub fn finish_with_progress(self, mut progress: impl FnMut(u64, u64)) -> Result<File, Error> {
-        let (mut output, layout) = self.finish_stream()?;
-        let written = output.set_start(&layout.meta_pages())?;
-        let checksum = trailer::sum(&written, |read| progress(read, written.bytes()))?;
-        output.write_all(&checksum)?;
-        Ok(output.finish()?)
+    pub fn finish_with_progress(self, progress: impl FnMut(u64, u64)) -> Result<File, Error> {
+        let (output, layout) = self.finish_stream()?;
+        output.seal(&layout.meta_pages(), progress)
     }
 }
 
@@ -80,7 +77,7 @@ impl<W: Write> Writer<W> {
         Ok(Writer::after_meta_pages(out))
     }
 
-    fn after_meta_pages(out: W) -> Writer<W> {
+    pub(crate) fn after_meta_pages(out: W) -> Writer<W> {
         let next = FIRST_PAGE;
         Writer {
             pages: Pages { out, next },

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{Read, Seek, Write};
 
-use mainstay_bbolt::{Db, Error, Form, Input, Output, Writer, trailer};
+use mainstay_bbolt::{Db, Error, Form, Input, Output, Writer, packed, trailer};
 use zeekstd::{EncodeOptions, FrameSizePolicy, SeekTable};
 
 type Rows = Vec<(Vec<u8>, Vec<u8>)>;
@@ -40,12 +40,42 @@ fn rows(count: u64, value_bytes: usize, is_random: bool) -> Rows {
 
 fn write(rows: &Rows, form: Form) -> Vec<u8> {
     let mut writer = Writer::new(tempfile::tempfile().unwrap(), form).unwrap();
+    put_all(&mut writer, rows);
+    bytes(writer.finish().unwrap())
+}
+
+fn put_all(writer: &mut Writer<impl Write>, rows: &Rows) {
     let mut bucket = writer.bucket(BUCKET);
     for (key, value) in rows {
         bucket.put(key, value).unwrap();
     }
     bucket.finish().unwrap();
-    bytes(writer.finish().unwrap())
+}
+
+fn send(rows: &Rows) -> Vec<u8> {
+    let mut writer = packed::begin(Vec::new()).unwrap();
+    put_all(&mut writer, rows);
+    packed::finish(writer).unwrap()
+}
+
+fn receive(stream: &[u8]) -> Result<Vec<u8>, Error> {
+    let file = file(stream);
+    packed::complete(&file, |_, _| {}).map(|()| bytes(file))
+}
+
+#[test]
+fn a_stream_that_is_cut_or_changed_gives_no_backup_with_other_rows() {
+    let rows = rows(40, 100, true);
+    let stream = send(&rows);
+    assert!(packed::is_start(&stream) && !packed::is_start(&write(&rows, Form::Plain)));
+    for at in (0..stream.len()).step_by(7) {
+        assert!(receive(&stream[..at]).is_err(), "cut at {at}");
+        let mut changed = stream.clone();
+        changed[at] ^= 1 << (at % 8);
+        if let Ok(backup) = receive(&changed) {
+            assert!(read(&backup).unwrap() == rows, "changed at {at}");
+        }
+    }
 }
 
 /// As a download does it.
@@ -108,6 +138,7 @@ fn every_compressed_file_has_the_bytes_and_the_rows_of_the_plain_one() {
         for packed in [
             write(&rows, Form::Compressed),
             pack(&plain),
+            receive(&send(&rows)).unwrap(),
             pack_with_library(&plain, 1000),
             pack_with_library(&plain, 2 << 20),
         ] {

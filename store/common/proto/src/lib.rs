@@ -62,5 +62,8 @@ pub use mainstay::peer;
 /// If this request header is `true`, a member sends a backup of its own data, which no quorum has confirmed.
 pub const WITHOUT_QUORUM_HEADER: &str = "mainstay-without-quorum";
 
+/// If this request header is `true`, a member sends a backup as `mainstay_bbolt::packed` describes it.
+pub const PACKED_BACKUP_HEADER: &str = "mainstay-packed-backup";
+
 /// Encoded `FileDescriptorSet` of all packages, for gRPC reflection.
 pub const FILE_DESCRIPTORS: &[u8] = include_bytes!("../generated/descriptors.bin");

@@ -223,8 +223,9 @@ async fn route_infrequent<B: IncomingBody>(request: GrpcRequest<B>) -> Response<
         Method::HashKv => request.unary(maintenance::hash_kv).await,
         Method::Snapshot => {
             let confirmation = snapshot::Confirmation::of(request.request.headers());
+            let form = snapshot::form(request.request.headers());
             let handler = |context, messages, metadata| {
-                snapshot::snapshot(context, messages, metadata, confirmation)
+                snapshot::snapshot(context, messages, metadata, confirmation, form)
             };
             request.stream(handler).await
         }
@@ -273,7 +274,12 @@ async fn route_infrequent<B: IncomingBody>(request: GrpcRequest<B>) -> Response<
         Method::StoreList => request.unary_with_metadata(stores::list).await,
         Method::StoreRestore => request.stream(stores::restore).await,
         Method::ArchiveChanges => request.unary_encoded(archive::changes).await,
-        Method::ArchiveExport => request.stream(archive::export).await,
+        Method::ArchiveExport => {
+            let form = snapshot::form(request.request.headers());
+            let handler =
+                |context, messages, metadata| archive::export(context, messages, metadata, form);
+            request.stream(handler).await
+        }
         Method::ArchiveProve => request.unary(archive::prove).await,
         Method::MigrationDescribe => request.unary(migration::describe).await,
         Method::MigrationCheck => request.unary(migration::check).await,

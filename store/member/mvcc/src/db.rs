@@ -68,7 +68,15 @@ struct Settings {
 
 impl Db {
     pub fn open(dir: &Path, options: &Options) -> Result<Db, Error> {
-        let options = tuning::rocks_options(options)?;
+        Db::open_with(dir, tuning::rocks_options(options)?)
+    }
+
+    /// Like [`Db::open`], for a new database that is filled and then closed.
+    pub fn open_for_load(dir: &Path, options: &Options) -> Result<Db, Error> {
+        Db::open_with(dir, tuning::for_load(options)?)
+    }
+
+    fn open_with(dir: &Path, options: RocksOptions) -> Result<Db, Error> {
         let rocks = DB::open(&options, dir)?;
         let mut write_options = WriteOptions::default();
         write_options.disable_wal(true);

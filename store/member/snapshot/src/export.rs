@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{self, Write};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use mainstay_apply::rows;
 use mainstay_lease::row as lease_row;
@@ -12,21 +12,33 @@ use mainstay_proto::etcdserverpb::AlarmMember;
 use prost::Message;
 use serde::Serialize;
 
-use crate::bbolt::{Form, Layout, Writer};
+use crate::bbolt::{Form, Layout, Writer, packed};
 use crate::schema::LeaseRow;
 use crate::{Auth, Error, raft_state::RaftState, revision::Revision, schema, stores};
 
-/// Cancels an export from another thread, for example when the client has disconnected.
+/// Lets another thread follow an export, and cancel it, for example when the client has disconnected.
 #[derive(Clone, Debug, Default)]
-pub struct Cancel(Arc<AtomicBool>);
+pub struct Control(Arc<Shared>);
 
-impl Cancel {
+#[derive(Debug, Default)]
+struct Shared {
+    is_cancelled: AtomicBool,
+    read_bytes: AtomicU64,
+}
+
+impl Control {
     pub fn cancel(&self) {
-        self.0.store(true, Ordering::Relaxed);
+        self.0.is_cancelled.store(true, Ordering::Relaxed);
     }
 
-    fn check(&self) -> Result<(), Error> {
-        match self.0.load(Ordering::Relaxed) {
+    /// The size of the records so far.
+    pub fn read_bytes(&self) -> u64 {
+        self.0.read_bytes.load(Ordering::Relaxed)
+    }
+
+    fn count(&self, bytes: usize) -> Result<(), Error> {
+        self.0.read_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        match self.0.is_cancelled.load(Ordering::Relaxed) {
             true => Err(Error::Cancelled),
             false => Ok(()),
         }
@@ -54,9 +66,9 @@ enum Version {
 /// All data is from one commit, even if
 /// writes continue during the export. Memory use does not grow with the store. This reads the whole
 /// store, so call it on a thread for blocking work. Returns the file, which has its checksum and is not synced.
-pub fn export(store: &Store, file: File, form: Form, cancel: &Cancel) -> Result<File, Error> {
+pub fn export(store: &Store, file: File, form: Form, control: &Control) -> Result<File, Error> {
     let mut writer = Writer::new(file, form)?;
-    write_stores(&mut writer, &store.freeze()?, Content::AllStores, cancel)?;
+    write_stores(&mut writer, &store.freeze()?, Content::AllStores, control)?;
     Ok(writer.finish()?)
 }
 
@@ -65,36 +77,48 @@ pub fn export(store: &Store, file: File, form: Form, cancel: &Cancel) -> Result<
 pub fn export_stream<W: Write>(
     store: &Store,
     content: Content,
-    cancel: &Cancel,
+    control: &Control,
     begin: impl FnOnce(u64) -> W,
 ) -> Result<W, Error> {
     let store = store.freeze()?;
     let mut trial = Writer::stream(io::sink(), Layout::default())?;
-    write_stores(&mut trial, &store, content, cancel)?;
+    write_stores(&mut trial, &store, content, control)?;
     let (_, layout) = trial.finish_stream()?;
     let mut writer = Writer::stream(begin(layout.bytes()), layout)?;
-    write_stores(&mut writer, &store, content, cancel)?;
+    write_stores(&mut writer, &store, content, control)?;
     match writer.finish_stream()? {
         (out, written) if written == layout => Ok(out),
         _ => Err(Error::damaged("two reads of the store had different rows")),
     }
 }
 
+/// Like [`export_stream`], but reads the store once, and writes [a compressed stream](packed).
+pub fn export_packed<W: Write>(
+    store: &Store,
+    content: Content,
+    control: &Control,
+    out: W,
+) -> Result<W, Error> {
+    let mut writer = packed::begin(out)?;
+    write_stores(&mut writer, &store.freeze()?, content, control)?;
+    Ok(packed::finish(writer)?)
+}
+
 fn write_stores(
     writer: &mut Writer<impl Write>,
     store: &FrozenStore<'_>,
     content: Content,
-    cancel: &Cancel,
+    control: &Control,
 ) -> Result<(), Error> {
     if content == Content::ForEtcd {
-        return write_buckets(writer, &[], store, None, Version::Omitted, cancel);
+        return write_buckets(writer, &[], store, None, Version::Omitted, control);
     }
     if content == Content::OneStore {
         let all = stores::list(&store.other(mainstay_mvcc::DEFAULT_STORE)?)?;
         let own = all.iter().find(|(id, _)| *id == store.id());
         let row =
             own.map(|(_, settings)| (schema::STORE_SETTINGS.to_vec(), settings.encode_to_vec()));
-        write_buckets(writer, &[], store, row, Version::Named, cancel)?;
+        write_buckets(writer, &[], store, row, Version::Named, control)?;
         return mark_standby(writer, &[], store);
     }
     write_buckets(
@@ -105,7 +129,7 @@ fn write_stores(
             .meta(rows::LAST_STORE)?
             .map(|id| (schema::STORE_ID.to_vec(), id.to_vec())),
         Version::Named,
-        cancel,
+        control,
     )?;
     mark_standby(writer, &[], store)?;
     for (id, settings) in stores::list(store)? {
@@ -116,7 +140,7 @@ fn write_stores(
             &store.other(id)?,
             Some((schema::STORE_ID.to_vec(), id.0.to_be_bytes().to_vec())),
             Version::Named,
-            cancel,
+            control,
         )?;
         let row = (schema::SETTINGS.to_vec(), settings.encode_to_vec());
         write_bucket(writer, &[&prefix[..], schema::SETTINGS].concat(), vec![row])?;
@@ -146,7 +170,7 @@ fn write_buckets(
     store: &FrozenStore<'_>,
     meta_row: Option<Row>,
     version: Version,
-    cancel: &Cancel,
+    control: &Control,
 ) -> Result<(), Error> {
     let raft = RaftState::read(store)?;
     let auth = Auth::from_store(store)?;
@@ -162,7 +186,7 @@ fn write_buckets(
         meta.retain(|(key, _)| key != schema::STORAGE_VERSION);
     }
     write_bucket(writer, &name(schema::CLUSTER), cluster)?;
-    write_keys(writer, &name(schema::KEY), store, cancel)?;
+    write_keys(writer, &name(schema::KEY), store, control)?;
     write_bucket(writer, &name(schema::LEASE), leases(store)?)?;
     write_bucket(writer, &name(schema::MEMBERS), members(&raft)?)?;
     write_bucket(writer, &name(schema::MEMBERS_REMOVED), Vec::new())?;
@@ -190,11 +214,11 @@ fn write_keys(
     writer: &mut Writer<impl Write>,
     name: &[u8],
     store: &FrozenStore<'_>,
-    cancel: &Cancel,
+    control: &Control,
 ) -> Result<(), Error> {
     let mut bucket = writer.bucket(name);
     store.backend_rows(|key, value| {
-        cancel.check()?;
+        control.count(value.len())?;
         bucket.put(key, value).map_err(Error::from)
     })?;
     Ok(bucket.finish()?)

@@ -36,7 +36,7 @@ pub use etcd_files::EtcdFiles;
 pub use etcd_log::{LogEntry, LogTail, read_log_tail};
 pub use etcd_migration::EtcdMigration;
 pub use etcd_v2::check_no_v2_keys;
-pub use export::{Cancel, Content, export, export_stream};
+pub use export::{Content, Control, export, export_packed, export_stream};
 pub use import::{
     Digest, ImportSummary, Origin, Restoration, RowsOf, auth, import, import_rows,
     import_with_stores, origin, own_settings, standbys, stores, voters,

@@ -74,19 +74,19 @@ async fn download(arguments: &Arguments, file: &File, form: Form) -> Result<Stri
     // This may ask for the password, which must not count for the time limit.
     drop(arguments.server.credentials()?);
     let limit = arguments.server.command_timeout().unwrap_or(START_TIMEOUT);
-    let started = timeout(limit, start(arguments)).await;
+    let started = timeout(limit, start(arguments, form)).await;
     let snapshot =
         started.with_context(|| format!("no answer within {limit:?}; {STOPPED_MEMBER}"))??;
     receive(snapshot, file, form).await
 }
 
-async fn start(arguments: &Arguments) -> Result<Snapshot> {
+async fn start(arguments: &Arguments, form: Form) -> Result<Snapshot> {
     let connected = arguments.server.connect(MESSAGE_TIMEOUT).await;
     let client = connected.map_err(|error| match error.downcast_ref::<Error>() {
         Some(cause) if cause.is_unavailable() => anyhow!("{error:#}; {STOPPED_MEMBER}"),
         _ => error,
     })?;
-    let maintenance = client.maintenance();
+    let maintenance = mainstay_connect::backup::source(&client, form);
     if arguments.without_quorum {
         return Ok(maintenance.snapshot_without_quorum().await?);
     }

@@ -15,7 +15,7 @@ use rustix::fs::{FlockOperation, flock};
 
 use super::revisions::{Revisions, unused_revision};
 use super::{MEMBER, MODE, STORE, etcd_guard, sync, sync_parent};
-use crate::flags::memory::offline_store;
+use crate::flags::memory::restored_store;
 use crate::progress;
 
 /// The name of [`MEMBER`] until it is complete.
@@ -87,7 +87,7 @@ impl NewDir {
             raise_by: Some(revisions.bump()).filter(|by| *by > 0),
             as_standby: false,
         };
-        let options = offline_store(self.store());
+        let options = restored_store(self.store());
         let mut imported = progress::import(file, &options, &self.applied, restoration)?;
         self.prepare_revisions(&mut imported, revisions)?;
         Ok(imported)
@@ -117,7 +117,7 @@ impl NewDir {
         };
         progress::import(
             file,
-            &offline_store(self.store()),
+            &restored_store(self.store()),
             &self.applied,
             restoration,
         )

@@ -101,6 +101,17 @@ pub fn offline_store(dir: impl Into<PathBuf>) -> Options {
     fitted(Options::new(dir), memory_limit::of_this_process())
 }
 
+/// Like [`offline_store`], for a store that is filled from a backup.
+pub fn restored_store(dir: impl Into<PathBuf>) -> Options {
+    /// Each write buffer becomes one table, which keeps its size. Small ones would be more than RocksDB keeps open.
+    const WRITE_BUFFER_BYTES: usize = 96 << 20;
+    let options = Options {
+        write_buffer_bytes: WRITE_BUFFER_BYTES,
+        ..Options::new(dir)
+    };
+    fitted(options, memory_limit::of_this_process())
+}
+
 fn fitted(options: Options, limit: Option<u64>) -> Options {
     let share = limit.map_or(usize::MAX, |limit| {
         Shares::of(limit as usize).write_buffer()

@@ -16,6 +16,7 @@ use mainstay_bbolt::schema::{self, LeaseRow};
 use mainstay_bbolt::{BucketWriter, Db, Writer};
 use mainstay_cli::progress;
 use mainstay_client::{Event, EventType, KeyValue};
+use mainstay_connect::backup::CHECKSUM;
 use mainstay_proto::admin::Users;
 use prost::Message;
 
@@ -345,9 +346,5 @@ impl Replay {
 
 /// Completes a new backup.
 pub fn finish(writer: Writer) -> Result<File> {
-    let mut bar = None;
-    Ok(writer.finish_with_progress(|read, total| {
-        let bar = bar.get_or_insert_with(|| progress::bytes("computing the checksum", total));
-        bar.inc(read);
-    })?)
+    Ok(writer.finish_with_progress(progress::parts(CHECKSUM))?)
 }

@@ -26,9 +26,14 @@ pub async fn changes(
 pub async fn export(
     client: &Client,
     request: ExportRequest,
+    form: mainstay_bbolt::Form,
     silence: Duration,
 ) -> Result<Snapshot, Error> {
-    let send = |channel| async move { Stub::new(channel).export(request).await };
+    let send = |channel| async move {
+        let mut request = tonic::Request::new(request);
+        *request.metadata_mut() = mainstay_connect::backup::metadata(form);
+        Stub::new(channel).export(request).await
+    };
     let stream = client.call("Export", CallKind::Read, send).await?;
     Ok(Snapshot::new(stream, silence))
 }

@@ -40,7 +40,13 @@ pub fn bytes(name: &'static str, total: u64) -> ProgressBar {
     }
 }
 
-/// For a backup from a member. The result takes the received bytes and the expected ones.
+/// For work that tells its size later. The result takes the size of each part that is done, and that of all.
+pub fn parts(name: &'static str) -> impl FnMut(u64, u64) {
+    let mut bar = None;
+    move |part, total| bar.get_or_insert_with(|| bytes(name, total)).inc(part)
+}
+
+/// For a backup from a member. The result takes the bytes that are done, and all bytes.
 pub fn download() -> impl FnMut(u64, u64) {
     let mut bar = step("the member prepares the backup");
     move |received, expected| {

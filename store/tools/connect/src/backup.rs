@@ -7,42 +7,84 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use mainstay_bbolt::trailer::{self, Hasher};
-use mainstay_bbolt::{Form, Input, Output};
+use mainstay_bbolt::{Form, Input, Output, packed};
 use mainstay_cli::progress;
-use mainstay_client::maintenance::Snapshot;
+use mainstay_client::Client;
+use mainstay_client::maintenance::{Maintenance, Snapshot};
+use mainstay_proto::PACKED_BACKUP_HEADER;
 use tempfile::NamedTempFile;
 use tokio::task::spawn_blocking;
+use tonic::metadata::{MetadataMap, MetadataValue};
 
 const PART_SUFFIX: &str = ".part";
 const RANDOM_CHARACTERS: usize = 6;
 /// Another thread compresses and writes so many bytes while the next ones arrive.
 const BATCH_BYTES: usize = 1 << 20;
 const FAILURE: &str = "cannot write the backup";
+/// The name of the last step of a new backup.
+pub const CHECKSUM: &str = "computing the checksum";
 
-/// Verifies the checksum, and returns the version of the member. `progress` gets the received bytes and the expected ones.
+/// The metadata of a request for a backup that is saved in this form. A member that compresses it reads its store only once.
+pub fn metadata(form: Form) -> MetadataMap {
+    let mut metadata = MetadataMap::new();
+    if form == Form::Compressed {
+        metadata.insert(PACKED_BACKUP_HEADER, MetadataValue::from_static("true"));
+    }
+    metadata
+}
+
+/// The calls for a backup that is saved in this form.
+pub fn source(client: &Client, form: Form) -> Maintenance {
+    client.maintenance().with_backup_metadata(metadata(form))
+}
+
+/// Verifies the checksum, and returns the version of the member. `to` must be readable too. `progress` gets the bytes that are done, and
+/// all bytes.
 pub async fn save(
     snapshot: Snapshot,
     to: &File,
     form: Form,
     progress: impl FnMut(u64, u64),
 ) -> Result<String> {
-    let (file, version) = write(snapshot, to.try_clone()?, form, progress).await?;
-    // Some file systems report a full disk only now.
-    let synced = spawn_blocking(move || file.sync_all()).await?;
-    synced.context(FAILURE).map(|()| version)
+    let received = receive(snapshot, to.try_clone()?, form, progress).await?;
+    received.complete(to).await
 }
 
-/// Like [`save`], for any writer. Returns the writer too.
-pub async fn write<W: Write + Send + 'static>(
+/// The first half of [`save`].
+pub struct Received<W> {
+    pub out: W,
+    version: String,
+    is_packed: bool,
+}
+
+impl<W> Received<W> {
+    /// `file` has all that was written.
+    pub async fn complete(self, file: &File) -> Result<String> {
+        let (file, is_packed) = (file.try_clone()?, self.is_packed);
+        let complete = move || {
+            if is_packed {
+                packed::complete(&file, progress::parts(CHECKSUM))
+                    .context("cannot complete the backup")?;
+            }
+            // Some file systems report a full disk only now.
+            file.sync_all().context(FAILURE)
+        };
+        spawn_blocking(complete).await?.map(|()| self.version)
+    }
+}
+
+pub async fn receive<W: Write + Send + 'static>(
     mut snapshot: Snapshot,
     to: W,
     form: Form,
     mut progress: impl FnMut(u64, u64),
-) -> Result<(W, String)> {
+) -> Result<Received<W>> {
+    let mut batch = Vec::from(snapshot.next().await?.unwrap_or_default());
+    let total = snapshot.remaining_bytes();
+    let is_packed = form == Form::Compressed && packed::is_start(&batch);
+    let form = if is_packed { Form::Plain } else { form };
     let mut writing = spawn_blocking(move || Output::new(to, form));
-    let mut hasher = Hasher::default();
-    let mut batch = Vec::new();
-    let mut received = 0;
+    let mut hasher = (!is_packed).then(Hasher::default);
     while let Some(piece) = snapshot.next().await? {
         batch.extend_from_slice(&piece);
         if batch.len() >= BATCH_BYTES {
@@ -50,26 +92,27 @@ pub async fn write<W: Write + Send + 'static>(
             let mut next = Vec::with_capacity(batch.capacity());
             next.extend(batch.drain(batch.len() - trailer::BYTES as usize..));
             let full = std::mem::replace(&mut batch, next);
-            hasher.add(&full);
+            hasher.iter_mut().for_each(|hasher| hasher.add(&full));
             let mut output = writing.await?.context(FAILURE)?;
             writing = spawn_blocking(move || output.write_all(&full).map(|()| output));
         }
-        received += piece.len() as u64;
-        progress(
-            received,
-            snapshot.remaining_bytes().saturating_add(received),
+        progress(total.saturating_sub(snapshot.remaining_bytes()), total);
+    }
+    if let Some(mut hasher) = hasher {
+        let (rest, checksum) = batch.split_at(batch.len().saturating_sub(trailer::BYTES as usize));
+        hasher.add(rest);
+        ensure!(
+            checksum == hasher.finish(),
+            "the backup is incomplete: its checksum is wrong"
         );
     }
-    let (rest, checksum) = batch.split_at(batch.len().saturating_sub(trailer::BYTES as usize));
-    hasher.add(rest);
-    ensure!(
-        checksum == hasher.finish(),
-        "the backup is incomplete: its checksum is wrong"
-    );
     let mut output = writing.await?.context(FAILURE)?;
     let finished = spawn_blocking(move || output.write_all(&batch).and_then(|()| output.finish()));
-    let to = finished.await?.context(FAILURE)?;
-    Ok((to, snapshot.version().to_owned()))
+    Ok(Received {
+        out: finished.await?.context(FAILURE)?,
+        version: snapshot.version().to_owned(),
+        is_packed,
+    })
 }
 
 /// Verifies the checksum of a file, and shows the progress. Blocks.

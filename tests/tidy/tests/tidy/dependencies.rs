@@ -42,7 +42,7 @@ const STORE_CRATES: &[(&str, &str)] = &[
     ("tools/cli", "client"),
     ("tools/bucket", "cli transport"),
     ("tools/probe", "client transport"),
-    ("tools/connect", "bbolt cli client probe"),
+    ("tools/connect", "bbolt cli client probe proto"),
     ("tools/values", "cli proto"),
     ("tools/doctor", "cli client probe transport"),
     (

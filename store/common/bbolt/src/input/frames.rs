@@ -39,7 +39,7 @@ struct Slot {
 }
 
 /// Reads the seek table, and checks that it describes the whole file.
-pub(super) fn read_table(file: &File) -> Result<SeekTable, Error> {
+pub(crate) fn read_table(file: &File) -> Result<SeekTable, Error> {
     let mut reader = At { file, offset: 0 };
     let table = SeekTable::from_seekable(&mut reader).map_err(|error| {
         Error::damaged(format!(

@@ -11,6 +11,7 @@ use mainstay_proto::admin::{
 };
 use mainstay_proto::entry::command::Body;
 use mainstay_proto::etcdserverpb::AlarmType;
+use mainstay_snapshot::bbolt::Form;
 use mainstay_snapshot::{Content, has_stamp};
 use mainstay_wire::grpc::{self, Encoding, IncomingBody, MessageReader, MessageStream};
 use tonic::Status;
@@ -88,6 +89,7 @@ pub async fn export<B: IncomingBody>(
     context: Arc<Context>,
     mut messages: MessageReader<B>,
     metadata: RequestMetadata,
+    form: Form,
 ) -> Result<MessageStream, Status> {
     let request: ExportRequest = messages.single().await?;
     let stamp = request.stamp.ok_or(Error::StampMissing)?;
@@ -98,7 +100,7 @@ pub async fn export<B: IncomingBody>(
         .get(StoreId(request.store))
         .cloned();
     let visit = context.visiting(tenant.ok_or(Error::StoreNotFound)?);
-    let backup = snapshot::stream(visit, metadata, Content::OneStore).await?;
+    let backup = snapshot::stream(visit, metadata, Content::OneStore, form).await?;
     // The stream ends well only if the stamp was committed after the backup's state.
     Ok(Box::pin(async_stream::try_stream! {
         for await message in backup {

@@ -19,6 +19,7 @@ use mainstay_proto::admin::{
 use mainstay_proto::entry::{
     OpenRaised, RaiseAuthRevision, Replay, command::Body, store_change::Change,
 };
+use mainstay_snapshot::bbolt::Form;
 use mainstay_snapshot::{Auth, Content};
 use mainstay_wire::grpc::{IncomingBody, MessageReader, MessageStream};
 use tonic::Status;
@@ -293,5 +294,11 @@ pub async fn export_closed<B: IncomingBody>(
     if state.phase() != Phase::Closed || state.version != request.version {
         return Err(Error::StoreChanged.into());
     }
-    snapshot::stream(context.visiting(tenant), metadata, Content::ForEtcd).await
+    snapshot::stream(
+        context.visiting(tenant),
+        metadata,
+        Content::ForEtcd,
+        Form::Plain,
+    )
+    .await
 }

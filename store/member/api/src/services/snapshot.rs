@@ -1,6 +1,6 @@
 //! The Snapshot RPC: streams the store of this member as an etcd database file. It needs no space on the disk.
 //!
-//! The export reads the store once before it has the first byte. Meanwhile the client gets messages without data,
+//! The export of a plain file reads the store once before it has the first byte. Meanwhile the client gets messages without data,
 //! so that it knows that the member works.
 
 mod pipe;
@@ -10,10 +10,11 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use http::HeaderMap;
-use mainstay_proto::WITHOUT_QUORUM_HEADER;
 use mainstay_proto::etcdserverpb::SnapshotRequest;
+use mainstay_proto::{PACKED_BACKUP_HEADER, WITHOUT_QUORUM_HEADER};
 use mainstay_raft::ReadError;
-use mainstay_snapshot::{Cancel, Content, export_stream};
+use mainstay_snapshot::bbolt::Form;
+use mainstay_snapshot::{Content, Control, export_packed, export_stream};
 use mainstay_threads::run_in_own_task;
 use mainstay_wire::grpc::{IncomingBody, MessageReader, MessageStream};
 use tokio::task::spawn_blocking;
@@ -37,11 +38,23 @@ pub enum Confirmation {
 
 impl Confirmation {
     pub fn of(headers: &HeaderMap) -> Confirmation {
-        match headers.get(WITHOUT_QUORUM_HEADER) {
-            Some(value) if value == "true" => Confirmation::Nobody,
-            _ => Confirmation::Quorum,
+        match is_set(headers, WITHOUT_QUORUM_HEADER) {
+            true => Confirmation::Nobody,
+            false => Confirmation::Quorum,
         }
     }
+}
+
+/// The form that the client has asked for.
+pub fn form(headers: &HeaderMap) -> Form {
+    match is_set(headers, PACKED_BACKUP_HEADER) {
+        true => Form::Compressed,
+        false => Form::Plain,
+    }
+}
+
+fn is_set(headers: &HeaderMap, name: &str) -> bool {
+    headers.get(name).is_some_and(|value| value == "true")
 }
 
 pub async fn snapshot<B: IncomingBody>(
@@ -49,6 +62,7 @@ pub async fn snapshot<B: IncomingBody>(
     mut messages: MessageReader<B>,
     metadata: RequestMetadata,
     confirmation: Confirmation,
+    form: Form,
 ) -> Result<MessageStream, Status> {
     let _: SnapshotRequest = messages.single().await?;
     if confirmation == Confirmation::Quorum {
@@ -64,7 +78,7 @@ pub async fn snapshot<B: IncomingBody>(
     } else {
         Content::AllStores
     };
-    stream(context, metadata, content).await
+    stream(context, metadata, content, form).await
 }
 
 /// The backup of the context's store. The caller waits for a quorum first.
@@ -72,11 +86,12 @@ pub async fn stream(
     context: Arc<Context>,
     metadata: RequestMetadata,
     content: Content,
+    form: Form,
 ) -> Result<MessageStream, Status> {
     let auth_monitor = AuthMonitor::new(context.clone(), metadata.clone());
     // The permission was checked before, but it may have changed while the client sent its request.
     let _ = context.permit(&metadata, |check| check.root()).await?;
-    let messages_of_backup = messages_of_backup(context.clone(), content);
+    let messages_of_backup = messages_of_backup(context.clone(), content, form);
     let messages_of_backup = auth_monitor.guard(|check| check.root(), Box::pin(messages_of_backup));
     Ok(leader::guard(context, metadata, messages_of_backup))
 }
@@ -84,15 +99,15 @@ pub async fn stream(
 fn messages_of_backup(
     context: Arc<Context>,
     content: Content,
+    form: Form,
 ) -> impl futures::Stream<Item = Result<Bytes, Status>> + Send {
     async_stream::try_stream! {
         let version = context.storage_version();
         // Some clients stop at a message with no remaining bytes, so this one has an estimate.
-        let estimate = u64::try_from(context.size_and_quota().0).unwrap_or(0);
-        let notice = pipe::message(&version, estimate.max(1), Bytes::new());
+        let notice = pipe::message(&version, estimate(&context, content).max(1), Bytes::new());
         let (sender, mut receiver) = pipe::open(version);
-        let cancel = CancelOnDrop(Cancel::default());
-        let mut export = std::pin::pin!(run_in_own_task(export(context, content, sender, cancel.0.clone())));
+        let cancel = CancelOnDrop(Control::default());
+        let mut export = std::pin::pin!(run_in_own_task(export(context, content, form, sender, cancel.0.clone())));
         let mut is_exported = false;
         loop {
             let next = tokio::select! {
@@ -115,8 +130,17 @@ fn messages_of_backup(
     }
 }
 
+/// About the size of the records in a backup.
+fn estimate(context: &Context, content: Content) -> u64 {
+    let bytes = match content {
+        Content::AllStores => context.size_and_quota().0,
+        Content::OneStore | Content::ForEtcd => context.store().logical_bytes(),
+    };
+    u64::try_from(bytes).unwrap_or(0)
+}
+
 /// Cancels the export when the stream is dropped.
-struct CancelOnDrop(Cancel);
+struct CancelOnDrop(Control);
 
 impl Drop for CancelOnDrop {
     fn drop(&mut self) {
@@ -127,8 +151,9 @@ impl Drop for CancelOnDrop {
 async fn export(
     context: Arc<Context>,
     content: Content,
+    form: Form,
     sender: pipe::Sender,
-    cancel: Cancel,
+    control: Control,
 ) -> Result<(), Error> {
     // The export reads the store once before it sends anything.
     context
@@ -151,9 +176,19 @@ async fn export(
             tracing::info!(bytes, "sending a backup of the store");
             let durations = &context.metrics.maintenance.snapshot;
             durations.observe(started.elapsed());
-            sender.expect_bytes(bytes)
+            bytes
         };
-        Ok(export_stream(&context.store(), content, &cancel, begin)?.finish()?)
+        let sender = match form {
+            Form::Plain => export_stream(&context.store(), content, &control, |bytes| {
+                sender.expect_file(begin(bytes))
+            }),
+            Form::Compressed => {
+                let bytes = begin(estimate(&context, content));
+                let sender = sender.expect_records(bytes, control.clone());
+                export_packed(&context.store(), content, &control, sender)
+            }
+        };
+        Ok(sender?.finish()?)
     });
     let log_failure = |error: String| {
         tracing::error!(error, "a backup failed");

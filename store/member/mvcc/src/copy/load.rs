@@ -82,7 +82,7 @@ impl Loader {
         }
         let database = directory::open_current(&options.dir)?;
         Ok(Loader::new(
-            Target::Database(Db::open(&database, options)?),
+            Target::Database(Db::open_for_load(&database, options)?),
             compact,
         ))
     }

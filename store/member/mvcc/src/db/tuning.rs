@@ -13,6 +13,8 @@ const WRITE_BUFFERS: i32 = 4;
 /// A block is the unit of a disk read and of compression. A list reads its records one by one, so
 /// small blocks are faster. The dictionary lets them compress well.
 pub(super) const BLOCK_BYTES: usize = 4 << 10;
+/// See [`for_load`].
+const LOADED_BLOCK_BYTES: usize = 32 << 10;
 /// The size of a table file. A snapshot that was interrupted sends at most one file again.
 const TABLE_BYTES: u64 = 32 << 20;
 /// Each table of the lowest level has samples of its own blocks as a dictionary. So similar values
@@ -55,13 +57,29 @@ pub(super) fn rocks_options(options: &Options) -> Result<RocksOptions, Error> {
     rocks.set_stats_dump_period_sec(0);
     rocks.set_log_level(LogLevel::Warn);
     rocks.set_keep_log_file_num(INFO_LOGS);
+    rocks.set_block_based_table_factory(&table_options(options, BLOCK_BYTES));
+    Ok(rocks)
+}
+
+/// For a new database that gets its records in order. All levels have the same compression, so RocksDB moves each table down
+/// without a merge. Large blocks compress well without a dictionary, and several times faster. RocksDB rewrites these tables in
+/// the usual form later, as it does with every table that has reached the lowest level with its sequence numbers.
+pub(super) fn for_load(options: &Options) -> Result<RocksOptions, Error> {
+    let mut rocks = rocks_options(options)?;
+    rocks.set_compression_type(DBCompressionType::Zstd);
+    rocks.set_compression_options(WINDOW_BITS, ZSTD_LEVEL, 0, 0);
+    rocks.set_bottommost_compression_options(WINDOW_BITS, ZSTD_LEVEL, 0, 0, true);
+    rocks.set_block_based_table_factory(&table_options(options, LOADED_BLOCK_BYTES));
+    Ok(rocks)
+}
+
+fn table_options(options: &Options, block_bytes: usize) -> BlockBasedOptions {
     let mut table = BlockBasedOptions::default();
-    table.set_block_size(BLOCK_BYTES);
+    table.set_block_size(block_bytes);
     table.set_block_cache(&options.cache.0);
     table.set_index_block_restart_interval(INDEX_RESTART_INTERVAL);
     table.set_format_version(5);
-    rocks.set_block_based_table_factory(&table);
-    Ok(rocks)
+    table
 }
 
 #[cfg(test)]

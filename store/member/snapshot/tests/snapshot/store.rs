@@ -9,7 +9,7 @@ use mainstay_lease::row as lease_row;
 use mainstay_mvcc::{Options, Store, Writer};
 use mainstay_proto::etcdserverpb::RangeRequest;
 use mainstay_snapshot::bbolt::Form;
-use mainstay_snapshot::{Cancel, Error, ImportSummary, export, import, origin, status, trailer};
+use mainstay_snapshot::{Control, Error, ImportSummary, export, import, origin, status, trailer};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -92,7 +92,7 @@ pub fn open(dir: &Path) -> (Store, Writer) {
 
 fn backup_with_checksum(store: &Store) -> Vec<u8> {
     let file = tempfile::tempfile().unwrap();
-    bytes(export(store, file, Form::Plain, &Cancel::default()).unwrap())
+    bytes(export(store, file, Form::Plain, &Control::default()).unwrap())
 }
 
 fn backup(store: &Store) -> Vec<u8> {
@@ -104,7 +104,7 @@ fn backup(store: &Store) -> Vec<u8> {
     let streamed = mainstay_snapshot::export_stream(
         store,
         mainstay_snapshot::Content::AllStores,
-        &Cancel::default(),
+        &Control::default(),
         begin,
     )
     .unwrap();
@@ -308,7 +308,7 @@ fn invalid_imports_and_cancelled_exports_fail() {
     }
     let existing = restore(&backup, &dir.path().join("a"), None);
     assert!(existing.is_err(), "an existing store is never overwritten");
-    let cancel = Cancel::default();
+    let cancel = Control::default();
     cancel.cancel();
     let cancelled = export(&store, tempfile::tempfile().unwrap(), Form::Plain, &cancel);
     assert!(matches!(cancelled, Err(Error::Cancelled)));

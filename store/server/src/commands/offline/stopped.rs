@@ -17,7 +17,7 @@ use mainstay_connect::CONNECTION_FLAGS;
 use mainstay_mvcc::POINTER_FILE;
 use mainstay_raft::{DataError, describe, identity};
 use mainstay_snapshot::bbolt::Form;
-use mainstay_snapshot::{Cancel, export, origin};
+use mainstay_snapshot::{Control, export, origin};
 use mainstay_wal::{MarkOptions, Wal};
 use serde::Serialize;
 
@@ -125,7 +125,7 @@ impl Stopped {
             applier.apply(&read_entries(&wal, next, last)?)?;
         }
         step.set_message("writing the backup");
-        let file = export(&store, file, form, &Cancel::default())?;
+        let file = export(&store, file, form, &Control::default())?;
         file.sync_all()?;
         drop(step);
         // A single voter has committed every entry that is on its disk.

@@ -182,7 +182,8 @@ pub async fn run(action: Action) -> Result<()> {
             visit(&target.server.patient_client().await?, &target.name).await?;
             let backup = backup_file::NewBackup::create(&file)?;
             let client = target.server.connect(MESSAGE_TIMEOUT).await?;
-            let store = client.in_store(&target.name).maintenance();
+            let store =
+                mainstay_connect::backup::source(&client.in_store(&target.name), backup.form());
             let version = receive(store.snapshot().await?, backup.file(), backup.form()).await?;
             backup.finish(&version)
         }

@@ -14,7 +14,7 @@ use clap::Args;
 use jiff::Timestamp;
 use mainstay_client::Client;
 use mainstay_client::cluster::MemberList;
-use mainstay_connect::backup::{NewFile, write};
+use mainstay_connect::backup::{NewFile, receive, source};
 use mainstay_snapshot::bbolt::Form;
 use mainstay_snapshot::trailer;
 
@@ -121,13 +121,15 @@ async fn download(client: &Client, shelf: &Shelf, name: &str) -> Result<()> {
             true => NewBackup::Local(NewFile::create(&shelf.path("new"))?.named(shelf.path(name))),
             false => NewBackup::create_with_key(&shelf.path(name), backup_key::read()?)?,
         };
-        let snapshot = client.maintenance().snapshot().await?;
+        let snapshot = source(client, backup.form()).snapshot().await?;
         let file = Overflowing {
             file: backup.file().try_clone()?,
             missing_bytes: 0,
         };
-        let (written, version) = write(snapshot, file, backup.form(), progress::download()).await?;
-        ensure!(written.missing_bytes == 0, NoRoom(written.missing_bytes));
+        let received = receive(snapshot, file, backup.form(), progress::download()).await?;
+        let missing_bytes = received.out.missing_bytes;
+        ensure!(missing_bytes == 0, NoRoom(missing_bytes));
+        let version = received.complete(backup.file()).await?;
         backup.finish(&version)
     };
     let outcome: Result<()> = attempt.await;

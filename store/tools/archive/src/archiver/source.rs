@@ -215,7 +215,7 @@ impl Source for Cluster {
             stamp: Some(stamp),
         };
         save(
-            calls::export(&self.client, request, SILENCE_MAX).await?,
+            calls::export(&self.client, request, Form::Compressed, SILENCE_MAX).await?,
             to,
             Form::Compressed,
             progress::download(),

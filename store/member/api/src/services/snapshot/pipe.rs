@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mainstay_proto::etcdserverpb::SnapshotResponse;
+use mainstay_snapshot::Control;
 use mainstay_snapshot::trailer::Hasher;
 use prost::Message;
 use tokio::sync::mpsc;
@@ -24,9 +25,20 @@ pub struct Sender {
     stall_time: Duration,
     batch: Vec<Bytes>,
     blob: Vec<u8>,
-    remaining_bytes: u64,
-    checksum: Hasher,
+    /// The size of the file, or about that of the records.
+    bytes: u64,
+    measure: Measure,
     version: String,
+}
+
+/// How far the backup is.
+enum Measure {
+    File {
+        sent: u64,
+        checksum: Box<Hasher>,
+    },
+    /// Nobody knows the size of a packed backup before its end.
+    Records(Control),
 }
 
 pub struct Receiver {
@@ -47,8 +59,11 @@ pub fn open(version: String) -> (Sender, Receiver) {
         stall_time: BACKUP_STALL_TIME,
         batch: Vec::new(),
         blob: Vec::new(),
-        remaining_bytes: 0,
-        checksum: Hasher::default(),
+        bytes: 0,
+        measure: Measure::File {
+            sent: 0,
+            checksum: Box::default(),
+        },
         version,
     };
     (sender, Receiver { batches, credits })
@@ -79,28 +94,45 @@ impl Receiver {
 }
 
 impl Sender {
-    /// Sets the size of the file.
-    pub fn expect_bytes(mut self, bytes: u64) -> Sender {
-        self.remaining_bytes = bytes;
-        self
+    /// For a plain file of this size.
+    pub fn expect_file(self, bytes: u64) -> Sender {
+        Sender { bytes, ..self }
     }
 
-    /// Sends the rest, and then the checksum in a message of its own.
+    /// For a packed backup of records with about this size.
+    pub fn expect_records(self, bytes: u64, export: Control) -> Sender {
+        Sender {
+            bytes,
+            measure: Measure::Records(export),
+            ..self
+        }
+    }
+
+    /// Sends the rest. The checksum of a plain file follows in a message of its own.
     pub fn finish(mut self) -> io::Result<()> {
         if !self.blob.is_empty() {
             self.end_message();
         }
-        let checksum = Bytes::copy_from_slice(&std::mem::take(&mut self.checksum).finish());
-        self.batch.push(message(&self.version, 0, checksum));
+        if let Measure::File { checksum, .. } = &mut self.measure {
+            let checksum = Bytes::copy_from_slice(&std::mem::take(checksum).finish());
+            self.batch.push(message(&self.version, 0, checksum));
+        }
         self.send_batch()
     }
 
     fn end_message(&mut self) {
         let blob = std::mem::replace(&mut self.blob, Vec::with_capacity(BACKUP_MESSAGE_BYTES));
-        self.checksum.add(&blob);
-        self.remaining_bytes = self.remaining_bytes.saturating_sub(blob.len() as u64);
+        let done = match &mut self.measure {
+            Measure::File { sent, checksum } => {
+                checksum.add(&blob);
+                *sent += blob.len() as u64;
+                *sent
+            }
+            Measure::Records(export) => export.read_bytes(),
+        };
+        let remaining = self.bytes.saturating_sub(done);
         self.batch
-            .push(message(&self.version, self.remaining_bytes, blob.into()));
+            .push(message(&self.version, remaining, blob.into()));
     }
 
     fn send_batch(&mut self) -> io::Result<()> {
