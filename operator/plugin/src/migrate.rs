@@ -58,7 +58,7 @@ pub enum Action {
     Back {
         #[command(flatten)]
         place: Place,
-        /// File for the backup. An existing file is replaced when the new backup is complete.
+        /// File for the backup. A name that ends in `.zst` gives a compressed file. An existing file is replaced when the new backup is complete.
         #[arg(value_parser = stdio::named_path(), value_hint = ValueHint::FilePath)]
         file: PathBuf,
     },

@@ -52,7 +52,7 @@ pub enum Query<L: Args> {
     },
     /// Writes a backup with the state at a revision or a time, by default the newest.
     Restore {
-        /// The new backup, or `-` for the standard output. `snapshot restore` and etcdutl read it.
+        /// The new backup, or `-` for the standard output. `snapshot restore` and etcdutl read it. A name that ends in `.zst` gives a compressed file, which etcdutl does not read.
         file: PathBuf,
         #[command(flatten)]
         location: L,

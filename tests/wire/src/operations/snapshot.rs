@@ -1,6 +1,7 @@
 //! etcd restores backups of Mainstay, and Mainstay restores backups of etcd. The restored cluster
 //! must have the same contents.
 
+pub mod compressed;
 pub mod contents;
 pub mod corruption;
 pub mod fill;
@@ -11,6 +12,7 @@ pub mod round_trip;
 pub mod size;
 pub mod stream;
 pub mod tools;
+pub mod versions;
 
 use std::path::{Path, PathBuf};
 
@@ -53,6 +55,18 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         with_tools("restore-on-small-volume", restore_intent::on_small_volume)
             .needs("root", PrivateNameServer::is_available()),
         with_tools("import", import),
+        with_tools("newer-etcd", versions::run),
+        with_tools("compressed-from-mainstay", async |tools| {
+            compressed::round_trip(tools, Product::Mainstay).await
+        }),
+        with_tools("compressed-from-etcd", async |tools| {
+            compressed::round_trip(tools, Product::Etcd).await
+        }),
+        with_tools("compressed-rewritten", compressed::rewritten),
+        with_tools("compressed-damaged", compressed::damaged),
+        with_tools("compressed-full-cluster", compressed::full_cluster),
+        with_tools("compressed-on-small-volume", compressed::small_volume)
+            .needs("root", PrivateNameServer::is_available()),
         with_tools("round-trip", async move |tools| {
             round_trip::run(tools, keys).await
         }),

@@ -77,7 +77,7 @@ pub enum Action {
     Cancel(Pair),
     /// Closes the cluster or store, and saves a backup from which etcd continues with the same revisions.
     Back {
-        /// File for the backup. An existing file is replaced when the new backup is complete.
+        /// File for the backup. A name that ends in `.zst` gives a compressed file. An existing file is replaced when the new backup is complete.
         #[arg(value_parser = stdio::named_path())]
         file: PathBuf,
         #[command(flatten)]

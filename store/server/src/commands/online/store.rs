@@ -83,7 +83,7 @@ pub enum Action {
     Backup {
         #[command(flatten)]
         target: Target,
-        /// File for the backup, its URL in a bucket, or `-` for the standard output. An existing file is replaced when the new backup is complete.
+        /// File for the backup, its URL in a bucket, or `-` for the standard output. A name that ends in `.zst` gives a compressed file. An existing file is replaced when the new backup is complete.
         file: PathBuf,
     },
     /// Creates a store from a backup of etcd or Mainstay, while the other stores serve.

@@ -111,9 +111,9 @@ async fn a_wrong_key_or_a_newer_format_is_refused() {
         sample.refuses(Target::default(), &[word]).await;
     }
     sample
-        .write("7/timeline.json", r#"{"format": 3}"#.into())
+        .write("7/timeline.json", r#"{"format": 4}"#.into())
         .await;
-    sample.refuses(Target::default(), &["format 3"]).await;
+    sample.refuses(Target::default(), &["format 4"]).await;
 }
 
 #[tokio::test]

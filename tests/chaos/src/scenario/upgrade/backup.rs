@@ -50,10 +50,19 @@ async fn describe_stores(cluster: &mut Cluster) -> anyhow::Result<String> {
 pub async fn open(name: &str, options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
     let folder = options.directory.join("backups");
     let expected = frozen::unpack(name, &folder)?;
+    restore_and_compare(&folder.join(CLUSTER_FILE), &expected, options, tally).await
+}
+
+async fn restore_and_compare(
+    file: &Path,
+    expected: &str,
+    options: &Options,
+    tally: &mut Tally,
+) -> anyhow::Result<()> {
     let mut cluster = frozen::prepare(options)?;
-    restore(&mut cluster, &folder.join(CLUSTER_FILE)).await?;
+    restore(&mut cluster, file).await?;
     let found = describe(&cluster).await?;
-    frozen::compare(tally, "the restored cluster", &found, &expected);
+    frozen::compare(tally, "the restored cluster", &found, expected);
     Ok(())
 }
 
@@ -64,16 +73,19 @@ pub async fn open_encrypted(options: &Options, tally: &mut Tally) -> anyhow::Res
     let encrypted = frozen::files("encrypted-backup.db")?;
     let (key, plain) = (folder.join("key"), folder.join("decrypted.db"));
     fs::write(&key, frozen::KEY)?;
-    let mut cluster = frozen::prepare(options)?;
-    let mut decrypt = Command::new(&cluster.members[0].program);
+    let mut decrypt = Command::new(&options.bin);
     decrypt
         .args(["snapshot", "decrypt"])
         .args([&encrypted, &plain]);
     command::output(decrypt.arg("--encryption-key-file").arg(key))?;
-    restore(&mut cluster, &plain).await?;
-    let found = describe(&cluster).await?;
-    frozen::compare(tally, "the restored cluster", &found, &expected);
-    Ok(())
+    restore_and_compare(&plain, &expected, options, tally).await
+}
+
+/// The frozen file is the backup of `4f24a158` in the seekable format.
+pub async fn open_compressed(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
+    let expected = frozen::unpack("4f24a158-backup", &options.directory.join("backups"))?;
+    let file = frozen::files("compressed-backup.db.zst")?;
+    restore_and_compare(&file, &expected, options, tally).await
 }
 
 pub async fn open_stores(name: &str, options: &Options, tally: &mut Tally) -> anyhow::Result<()> {

@@ -30,6 +30,8 @@ use crate::{
 
 /// The index of the first release that has stores and archives.
 const FIRST_WITH_STORES: usize = 2;
+/// In place of a release, for a format that is frozen before its first release.
+const ARCHIVE_FORMAT_3: &str = "format3";
 pub const KEY: &str = "the key of all frozen archives, which is no secret";
 const FOLDER: &str = "tests/chaos/data";
 /// Set this variable to the commit of a release to write its files, with the server in `MAINSTAY_BIN`.
@@ -99,10 +101,16 @@ pub fn cases() -> Vec<Case> {
         releases.map(move |release| kind.open_case(format!("{release}{end}")))
     };
     let encrypted = scenario("frozen encrypted-backup", backup::open_encrypted);
+    let compressed = scenario("frozen compressed-backup", backup::open_compressed);
+    let archives = KINDS
+        .into_iter()
+        .filter(|(kind, ..)| matches!(kind, Kind::Archive(_)))
+        .map(|(kind, end, _)| kind.open_case(format!("{ARCHIVE_FORMAT_3}{end}")));
     KINDS
         .into_iter()
         .flat_map(of_kind)
-        .chain([encrypted])
+        .chain([encrypted, compressed])
+        .chain(archives)
         .collect()
 }
 

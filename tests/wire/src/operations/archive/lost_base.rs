@@ -22,7 +22,7 @@ fn bases_of_last_store(fixture: &Fixture) -> Result<Vec<PathBuf>> {
     let mut bases = Vec::new();
     for entry in fs::read_dir(fixture.path("1/base"))? {
         let name = entry?.file_name().display().to_string();
-        if let Some((store, _)) = name.split_once('-').filter(|_| name.ends_with(".db")) {
+        if let Some((store, _)) = name.split_once('-').filter(|_| name.ends_with(".db.zst")) {
             bases.push((store.parse::<u64>()?, fixture.path("1/base").join(&name)));
         }
     }

@@ -15,6 +15,7 @@ use super::fixture::{Fixture, WAIT};
 use crate::operations::snapshot::Product;
 use crate::operations::stores::hosting::{self, expect_content};
 use crate::support::cluster::Plan;
+use crate::support::command;
 use crate::support::options::Options;
 
 const LOGIN: &str = "--user=root:secret";
@@ -181,7 +182,7 @@ pub async fn upgrade(options: &Options) -> Result<()> {
         ..hosting::plan(options, 1)
     };
     let mut fixture = Fixture::host(options, &plan, &["a"]).await?;
-    let mut run = Command::new(old);
+    let mut run = Command::new(&old);
     run.arg("archive");
     let (mut archiver, tenant, mut times) = (
         fixture.archiver_of(run).await?,
@@ -219,6 +220,24 @@ pub async fn upgrade(options: &Options) -> Result<()> {
         restored.client("a")?.delete("t").await?;
         expect_content(&restored.client("a")?, &format!("k={phase}")).await?;
     }
+    let mut old_status = Command::new(old);
+    old_status.args(["archive", "status", "--dir"]);
+    old_status.arg(fixture.path(""));
+    command::output(&mut old_status).await?;
+
+    // The first compressed base stands beside a plain one of the other store.
+    for entry in fs::read_dir(fixture.path("1/base"))? {
+        let entry = entry?;
+        if entry.file_name().to_string_lossy().starts_with("0-") {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    fixture
+        .wait_output(&["status", "-o", "json"], "\"format\": 3")
+        .await?;
+    let refusal = command::run(&mut old_status, "", command::LIMIT).await?;
+    ensure!(refusal.stderr.contains("has format 3"), "{refusal:?}");
+    ensure!(!fixture.path("2").exists(), "the timeline has ended");
     let mut newest = fixture.restore_host(&[]).await?;
     expect_content(&newest.client("a")?, "k=new t=").await
 }

@@ -60,8 +60,9 @@ pub async fn cut_download(options: &Options) -> Result<()> {
     s3.change_replies(move |request, reply| {
         let is_download = reply.status == StatusCode::OK && !reply.body.is_empty();
         let mut reply = whole_object(&root, request, reply)?;
-        reply.is_cut =
-            is_download && request.path().ends_with(".db") && paths.lock().insert(request.path());
+        reply.is_cut = is_download
+            && request.path().ends_with(".db.zst")
+            && paths.lock().insert(request.path());
         Ok(reply)
     });
     keys::expect_in_backup(options, &s3.fixture, BACKUP, 1).await?;

@@ -95,7 +95,7 @@ pub async fn lost_base(options: &Options) -> Result<()> {
     let mut s3 = S3::start(options).await?;
     keys::put(&s3.fixture, 0).await?;
     let mut archiver = start_archiver(&mut s3).await?;
-    for name in s3.names("db/1/base", ".db")? {
+    for name in s3.names("db/1/base", ".db.zst")? {
         fs::remove_file(s3.path("db/1/base").join(name))?;
     }
     kill_process(Pid::from_child(&archiver.child), Signal::TERM)?;

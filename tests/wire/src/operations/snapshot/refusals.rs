@@ -92,7 +92,7 @@ fn refused_restores(valid: &[u8]) -> Vec<RefusedRestore> {
     ]
 }
 
-async fn expect_error(name: &str, command: &mut Command, expected: &str) -> Result<()> {
+pub async fn expect_error(name: &str, command: &mut Command, expected: &str) -> Result<()> {
     expect_exit(name, command, expected, 1).await
 }
 

@@ -161,15 +161,15 @@ async fn expect_filled(options: &Options, file: &Path) -> Result<Hosting> {
 
 pub async fn cluster(options: &Options) -> Result<()> {
     let mut hosting = start_filled(options).await?;
-    command::output(&mut hosting.command("snapshot save all.db")?).await?;
-    let mut restored = expect_filled(options, &hosting.cluster.dir().join("all.db")).await?;
+    command::output(&mut hosting.command("snapshot save all.db.zst")?).await?;
+    let mut restored = expect_filled(options, &hosting.cluster.dir().join("all.db.zst")).await?;
     restored.store("create new --client=new").await?;
     expect_content(&restored.client("new")?, "").await?;
     hosting
-        .refused("restore copy all.db", "it has no store")
+        .refused("restore copy all.db.zst", "it has no store")
         .await?;
     hosting
-        .store("restore copy all.db --from-store=a-b --client=copy")
+        .store("restore copy all.db.zst --from-store=a-b --client=copy")
         .await?;
     expect_content(&hosting.client("copy")?, "k=a-b").await
 }
@@ -200,8 +200,8 @@ pub async fn archive(options: &Options) -> Result<()> {
         1,
     )
     .await?;
-    command::output(&mut hosting.program("archive restore --dir=archive all.db")).await?;
-    let mut restored = expect_filled(options, &dir.join("all.db")).await?;
+    command::output(&mut hosting.program("archive restore --dir=archive all.db.zst")).await?;
+    let mut restored = expect_filled(options, &dir.join("all.db.zst")).await?;
     let late = restored.client("late")?;
     ensure!(
         late.granted_ttl(lease.id()).await? == Some(ttl),
