@@ -28,7 +28,6 @@ pub use backup::StoredSnapshot;
 use destination::Destination;
 pub use file_name::FileName;
 pub use find::NotFound;
-pub use mainstay_bbolt::Form;
 use mainstay_bucket::Bucket;
 pub use mainstay_connect::namespace::VARIABLE as NAMESPACE_VARIABLE;
 
@@ -130,7 +129,7 @@ impl SnapshotLocation {
     /// A location in a volume that has the file of an earlier backup with the same name. Also returns the name of that file.
     fn with_earlier_file(path: &Path) -> (SnapshotLocation, String) {
         let name = |uid| FileName::new("n", "db", "first", uid).to_string();
-        let snapshot = backup::sample("content", Form::Compressed);
+        let snapshot = backup::sample("content", mainstay_bbolt::Form::Compressed);
         std::fs::write(path.join(name("11111111")), snapshot).unwrap();
         let location = SnapshotLocation {
             name: name("00000000"),

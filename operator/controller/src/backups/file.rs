@@ -1,10 +1,15 @@
 //! Which file belongs to a backup.
 
 use kube::ResourceExt;
-use mainstay_operator_agent::{FileName, Form};
+use mainstay_bbolt::Form;
+use mainstay_bbolt::version::{Series, series};
+use mainstay_operator_agent::FileName;
 use mainstay_operator_api::MainstayBackup;
 
 use super::labels::SCHEDULE_GENERATION;
+
+/// Earlier servers cannot read a compressed backup.
+const FIRST_WITH_COMPRESSION: Series = (0, 4);
 
 /// The file into which this resource stores a new snapshot.
 pub fn own(backup: &MainstayBackup) -> FileName {
@@ -15,11 +20,11 @@ pub fn own(backup: &MainstayBackup) -> FileName {
     FileName::new(&namespace, &backup.spec.cluster, &backup.name_any(), &uid)
 }
 
-/// Like [`own`], for members of this version. They verify the file, and those of 0.3 cannot read a compressed one.
+/// Like [`own`], for members of this version. Their image verifies the file.
 pub fn for_version(backup: &MainstayBackup, version: Option<&str>) -> FileName {
-    let form = match version.is_some_and(|version| version.starts_with("0.3.")) {
-        true => Form::Plain,
-        false => Form::Compressed,
+    let form = match version.and_then(series) {
+        Some(series) if series < FIRST_WITH_COMPRESSION => Form::Plain,
+        _ => Form::Compressed,
     };
     FileName {
         form,

@@ -1,5 +1,6 @@
 //! `mainstay pod files`: the backups for a person, because the image has no shell and no tar.
 
+use std::fs::File;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ const LIFETIME: Duration = Duration::from_secs(1800);
 
 #[derive(Debug, Subcommand)]
 pub enum Action {
-    /// Keeps a pod running for half an hour, in which `kubectl exec` runs the other commands.
+    /// Keeps a pod running for half an hour, in which `kubectl exec` runs the other commands. A `get` that has begun may finish.
     Wait,
     /// Prints the name of each backup, and its size in bytes.
     List,
@@ -40,6 +41,11 @@ impl Action {
     }
 }
 
+/// Each `get` has a shared lock on this file, because the end of `wait` would kill it. The pod may have no file that it can write.
+fn downloads() -> io::Result<File> {
+    File::open(std::env::current_exe()?)
+}
+
 async fn find(shelf: &Shelf, name: &str) -> Result<Saved> {
     let found = shelf
         .list()
@@ -55,7 +61,10 @@ pub async fn run(config: &Config, action: &Action) -> Result<()> {
     let shelf = Shelf::open(folder)?;
     let mut out = io::stdout();
     match action {
-        Action::Wait => tokio::time::sleep(LIFETIME).await,
+        Action::Wait => {
+            tokio::time::sleep(LIFETIME).await;
+            downloads()?.lock()?;
+        }
         Action::List => {
             for saved in shelf.list().await? {
                 writeln!(out, "{} {}", saved.name.escape_debug(), saved.bytes)?;
@@ -70,6 +79,8 @@ pub async fn run(config: &Config, action: &Action) -> Result<()> {
                 !out.is_terminal(),
                 "a terminal would damage the backup; run `kubectl exec` without -t"
             );
+            let downloads = downloads()?;
+            downloads.lock_shared()?;
             let path = shelf.path(&find(&shelf, name).await?.name);
             io::copy(&mut backup_key::open(&path)?, &mut out)?;
         }

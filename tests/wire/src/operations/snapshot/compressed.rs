@@ -39,14 +39,14 @@ fn unpack(file: &Path) -> Result<Vec<u8>> {
 /// Mainstay compresses its backup itself, and the command compresses that of etcd.
 pub async fn round_trip(tools: &Tools, product: Product) -> Result<()> {
     let (source, plain) = start_with_backup(tools, product).await?;
-    let expected = Contents::read(&source).await?;
     let packed = save_compressed(tools, &source).await?;
+    let expected = Contents::read(&source).await?;
     let unpacked = unpack(&packed)?;
     ensure!(fs::metadata(&packed)?.len() < unpacked.len() as u64);
     // etcd also commits in the background, so two of its snapshots may differ.
     ensure!(product == Product::Etcd || unpacked == fs::read(&plain)?);
     fs::write(&plain, unpacked)?;
-    for line in ["snapshot status -w json", "get / --prefix -o json --backup"] {
+    for line in ["snapshot status -w json", "get key- --prefix -o json --backup"] {
         let of_plain = command::output(tools.command(line).arg(&plain)).await?;
         let of_packed = command::output(tools.command(line).arg(&packed)).await?;
         ensure!(of_packed == of_plain, "{line}: {of_packed}");
