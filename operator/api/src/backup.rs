@@ -172,10 +172,12 @@ pub struct MainstayBackupStatus {
 }
 
 impl MainstayBackupStatus {
-    /// `None` until the backup is complete. The restore of a plain file may not have reported its size, which is at most the file's.
+    /// `None` if it is unknown. The data of a plain file is at most as large as the file.
     pub fn size(&self) -> Option<crate::storage::BackupSize> {
+        let is_plain = !self.path.as_ref()?.ends_with(".zst");
         let file = self.bytes?.unsigned_abs();
-        let restored = self.restored_bytes.map_or(file, i64::unsigned_abs);
+        let restored = self.restored_bytes.map(i64::unsigned_abs);
+        let restored = restored.or(is_plain.then_some(file))?;
         Some(crate::storage::BackupSize { file, restored })
     }
 }

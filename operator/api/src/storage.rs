@@ -14,7 +14,7 @@ const RESTORED_COPIES: u64 = 2;
 pub const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
 /// What a backup takes on a disk.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BackupSize {
     pub file: u64,
     /// The data directory that a restore of the file creates.

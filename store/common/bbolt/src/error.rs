@@ -28,6 +28,8 @@ pub enum Error {
         minor = NEWEST.1
     )]
     UnknownVersion(String),
+    #[error("another tool has compressed the file; first unpack it with `{0}`")]
+    OtherCompression(&'static str),
     /// A key or value exceeds the limits of bbolt.
     #[error("a {what} of {bytes} bytes exceeds the limit of bbolt")]
     TooLarge { what: &'static str, bytes: usize },

@@ -36,7 +36,8 @@ impl Input {
         let declared = Meta::newest(&input)?.bytes();
         if trailer::database_bytes(input.bytes) > declared {
             return Err(Error::damaged(format!(
-                "it unpacks to {} bytes, but its header declares only {declared}",
+                "it unpacks to {} bytes, but its header declares only {declared}. If it is a copy of etcd's database file, first \
+                 unpack it with `zstd -d`",
                 input.bytes
             )));
         }

@@ -14,6 +14,8 @@ use crate::{Error, Form, Input, trailer};
 
 /// A reader unpacks a whole frame for each page that it needs, and the pages of etcd's own files have no order.
 const FRAME_BYTES: usize = 128 << 10;
+/// The pages of a [`crate::Writer`] are read in order. Each frame repeats what its values share, which a store keeps only once.
+const ORDERED_FRAME_BYTES: usize = 1 << 20;
 /// Higher levels make a backup much slower, and hardly smaller.
 const LEVEL: i32 = 1;
 /// The two meta pages, which a [`crate::Writer`] knows last.
@@ -24,6 +26,7 @@ pub struct Output<W: Write = File> {
     out: W,
     /// Less than one frame.
     pending: Vec<u8>,
+    frame_bytes: usize,
     /// `None` for a plain file.
     packer: Option<Packer>,
 }
@@ -50,11 +53,13 @@ impl Packer {
         Ok(Packer {
             context,
             table: SeekTable::new(),
-            frame: Vec::with_capacity(zstd_safe::compress_bound(FRAME_BYTES)),
+            frame: Vec::new(),
         })
     }
 
     fn pack(&mut self, content: &[u8]) -> io::Result<&[u8]> {
+        self.frame.clear();
+        self.frame.reserve(zstd_safe::compress_bound(content.len()));
         let packed = self.context.compress2(&mut self.frame, content);
         self.log(packed.map_err(zstd_error)?, content.len())?;
         Ok(&self.frame)
@@ -70,14 +75,18 @@ impl<W: Write> Output<W> {
     pub fn new(out: W, form: Form) -> io::Result<Output<W>> {
         Ok(Output {
             out,
-            pending: Vec::with_capacity(FRAME_BYTES),
+            pending: Vec::new(),
+            frame_bytes: FRAME_BYTES,
             packer: (form == Form::Compressed).then(Packer::new).transpose()?,
         })
     }
 
     /// Begins with space for the meta pages; see [`Output::seal`].
     pub(crate) fn without_start(out: W, form: Form) -> io::Result<Output<W>> {
-        let mut output = Output::new(out, form)?;
+        let mut output = Output {
+            frame_bytes: ORDERED_FRAME_BYTES,
+            ..Output::new(out, form)?
+        };
         let space = [&header_of_start(form)[..], &[0; START_BYTES]].concat();
         output.out.write_all(&space)?;
         if let Some(packer) = &mut output.packer {
@@ -108,10 +117,10 @@ impl<W: Write> Output<W> {
 
 impl<W: Write> Write for Output<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.pending.len() == FRAME_BYTES {
+        if self.pending.len() == self.frame_bytes {
             self.end_frame()?;
         }
-        let (taken, _) = bytes.split_at(bytes.len().min(FRAME_BYTES - self.pending.len()));
+        let (taken, _) = bytes.split_at(bytes.len().min(self.frame_bytes - self.pending.len()));
         self.pending.extend_from_slice(taken);
         Ok(taken.len())
     }

@@ -13,10 +13,13 @@ pub fn series(version: &str) -> Option<Series> {
     Some((parts.next()?.ok()?, parts.next()?.ok()?))
 }
 
-/// Refuses a storage version whose rows may have a meaning that this release does not know.
-pub fn check(version: &str) -> Result<Series, Error> {
-    let known = series(version).filter(|series| *series <= NEWEST);
-    known.ok_or_else(|| Error::UnknownVersion(version.to_owned()))
+/// Refuses a storage version whose rows may have a meaning that this release does not know. Before 3.6, etcd had none.
+pub fn check(version: &str) -> Result<Option<Series>, Error> {
+    match series(version) {
+        Some(series) if series <= NEWEST => Ok(Some(series)),
+        None if version.is_empty() => Ok(None),
+        _ => Err(Error::UnknownVersion(version.to_owned())),
+    }
 }
 
 #[cfg(test)]
@@ -25,7 +28,7 @@ mod tests {
 
     #[test]
     fn only_known_versions_are_accepted() {
-        for known in ["3.6.0", "3.7.1", "3.8.0", "3.8.0-alpha.0"] {
+        for known in ["", "3.6.0", "3.7.1", "3.8.0", "3.8.0-alpha.0"] {
             check(known).unwrap();
         }
         for unknown in ["3.9.0", "3.10.0", "4.0.0", "3", "next"] {

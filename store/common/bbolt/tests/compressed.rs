@@ -161,6 +161,13 @@ fn every_compressed_file_has_the_bytes_and_the_rows_of_the_plain_one() {
 }
 
 #[test]
+fn what_large_values_share_is_stored_only_a_few_times() {
+    let shared = rows(1, 20_000, true).remove(0).1;
+    let rows = Rows::from_iter((0..500_u64).map(|key| (key.to_be_bytes().into(), shared.clone())));
+    assert!(receive(&send(&rows)).unwrap().len() < 20 * shared.len());
+}
+
+#[test]
 fn a_file_that_is_cut_or_changed_never_gives_other_rows() {
     let rows = rows(40, 4096, false);
     for packed in [
@@ -211,10 +218,18 @@ fn a_file_that_unpacks_beyond_its_declared_size_is_refused_before_that_is_read()
 }
 
 #[test]
-fn a_file_without_a_seek_table_is_refused_with_the_remedy() {
+fn a_file_that_another_tool_has_compressed_is_refused_with_the_remedy() {
     let plain = write(&rows(3, 10, true), Form::Plain);
     let mut by_hand = Vec::with_capacity(plain.len());
     zstd_safe::compress(&mut by_hand, &plain, 3).unwrap();
     let error = read(&by_hand).unwrap_err().to_string();
     assert!(error.contains("zstd -d"), "{error}");
+    for (start, command) in [
+        (&b"\x1f\x8b\x08\0"[..], "gunzip"),
+        (b"PK\x03\x04", "unzip"),
+        (b"\x50\x2a\x4d\x18", "zstd -d"),
+    ] {
+        let error = read(&[start, &by_hand].concat()).unwrap_err().to_string();
+        assert!(error.contains(command), "{error}");
+    }
 }

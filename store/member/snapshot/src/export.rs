@@ -1,6 +1,5 @@
 //! Writes a store into a file in etcd's format.
 
-use std::fs::File;
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -12,7 +11,7 @@ use mainstay_proto::etcdserverpb::AlarmMember;
 use prost::Message;
 use serde::Serialize;
 
-use crate::bbolt::{Form, Layout, Writer, packed};
+use crate::bbolt::{Layout, Writer, packed};
 use crate::schema::LeaseRow;
 use crate::{Auth, Error, raft_state::RaftState, revision::Revision, schema, stores};
 
@@ -36,8 +35,8 @@ impl Control {
         self.0.read_bytes.load(Ordering::Relaxed)
     }
 
-    fn count(&self, bytes: usize) -> Result<(), Error> {
-        self.0.read_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+    fn count(&self, bytes: u64) -> Result<(), Error> {
+        self.0.read_bytes.fetch_add(bytes, Ordering::Relaxed);
         match self.0.is_cancelled.load(Ordering::Relaxed) {
             true => Err(Error::Cancelled),
             false => Ok(()),
@@ -62,14 +61,15 @@ enum Version {
     Omitted,
 }
 
-/// Writes the current state of the store, with all others if it is the default store, into an empty file.
-/// All data is from one commit, even if
+/// Writes the current state of the store, with all others if it is the default store. All data is from one commit, even if
 /// writes continue during the export. Memory use does not grow with the store. This reads the whole
-/// store, so call it on a thread for blocking work. Returns the file, which has its checksum and is not synced.
-pub fn export(store: &Store, file: File, form: Form, control: &Control) -> Result<File, Error> {
-    let mut writer = Writer::new(file, form)?;
-    write_stores(&mut writer, &store.freeze()?, Content::AllStores, control)?;
-    Ok(writer.finish()?)
+/// store, so call it on a thread for blocking work. `progress` gets the size of each record.
+pub fn export(store: &Store, writer: &mut Writer, progress: &dyn Fn(u64)) -> Result<(), Error> {
+    let count = |bytes| {
+        progress(bytes);
+        Ok(())
+    };
+    write_stores(writer, &store.freeze()?, Content::AllStores, &count)
 }
 
 /// Like [`export`], but needs no file, and writes no checksum. The first pages of the format depend on the last ones, so this reads the store
@@ -82,10 +82,10 @@ pub fn export_stream<W: Write>(
 ) -> Result<W, Error> {
     let store = store.freeze()?;
     let mut trial = Writer::stream(io::sink(), Layout::default())?;
-    write_stores(&mut trial, &store, content, control)?;
+    write_stores(&mut trial, &store, content, &|bytes| control.count(bytes))?;
     let (_, layout) = trial.finish_stream()?;
     let mut writer = Writer::stream(begin(layout.bytes()), layout)?;
-    write_stores(&mut writer, &store, content, control)?;
+    write_stores(&mut writer, &store, content, &|bytes| control.count(bytes))?;
     match writer.finish_stream()? {
         (out, written) if written == layout => Ok(out),
         _ => Err(Error::damaged("two reads of the store had different rows")),
@@ -100,25 +100,30 @@ pub fn export_packed<W: Write>(
     out: W,
 ) -> Result<W, Error> {
     let mut writer = packed::begin(out)?;
-    write_stores(&mut writer, &store.freeze()?, content, control)?;
+    write_stores(&mut writer, &store.freeze()?, content, &|bytes| {
+        control.count(bytes)
+    })?;
     Ok(packed::finish(writer)?)
 }
+
+/// Gets the size of each record. Its error ends the export.
+type Count<'a> = &'a dyn Fn(u64) -> Result<(), Error>;
 
 fn write_stores(
     writer: &mut Writer<impl Write>,
     store: &FrozenStore<'_>,
     content: Content,
-    control: &Control,
+    count: Count<'_>,
 ) -> Result<(), Error> {
     if content == Content::ForEtcd {
-        return write_buckets(writer, &[], store, None, Version::Omitted, control);
+        return write_buckets(writer, &[], store, None, Version::Omitted, count);
     }
     if content == Content::OneStore {
         let all = stores::list(&store.other(mainstay_mvcc::DEFAULT_STORE)?)?;
         let own = all.iter().find(|(id, _)| *id == store.id());
         let row =
             own.map(|(_, settings)| (schema::STORE_SETTINGS.to_vec(), settings.encode_to_vec()));
-        write_buckets(writer, &[], store, row, Version::Named, control)?;
+        write_buckets(writer, &[], store, row, Version::Named, count)?;
         return mark_standby(writer, &[], store);
     }
     write_buckets(
@@ -129,7 +134,7 @@ fn write_stores(
             .meta(rows::LAST_STORE)?
             .map(|id| (schema::STORE_ID.to_vec(), id.to_vec())),
         Version::Named,
-        control,
+        count,
     )?;
     mark_standby(writer, &[], store)?;
     for (id, settings) in stores::list(store)? {
@@ -140,7 +145,7 @@ fn write_stores(
             &store.other(id)?,
             Some((schema::STORE_ID.to_vec(), id.0.to_be_bytes().to_vec())),
             Version::Named,
-            control,
+            count,
         )?;
         let row = (schema::SETTINGS.to_vec(), settings.encode_to_vec());
         write_bucket(writer, &[&prefix[..], schema::SETTINGS].concat(), vec![row])?;
@@ -170,7 +175,7 @@ fn write_buckets(
     store: &FrozenStore<'_>,
     meta_row: Option<Row>,
     version: Version,
-    control: &Control,
+    count: Count<'_>,
 ) -> Result<(), Error> {
     let raft = RaftState::read(store)?;
     let auth = Auth::from_store(store)?;
@@ -186,7 +191,7 @@ fn write_buckets(
         meta.retain(|(key, _)| key != schema::STORAGE_VERSION);
     }
     write_bucket(writer, &name(schema::CLUSTER), cluster)?;
-    write_keys(writer, &name(schema::KEY), store, control)?;
+    write_keys(writer, &name(schema::KEY), store, count)?;
     write_bucket(writer, &name(schema::LEASE), leases(store)?)?;
     write_bucket(writer, &name(schema::MEMBERS), members(&raft)?)?;
     write_bucket(writer, &name(schema::MEMBERS_REMOVED), Vec::new())?;
@@ -214,11 +219,11 @@ fn write_keys(
     writer: &mut Writer<impl Write>,
     name: &[u8],
     store: &FrozenStore<'_>,
-    control: &Control,
+    count: Count<'_>,
 ) -> Result<(), Error> {
     let mut bucket = writer.bucket(name);
     store.backend_rows(|key, value| {
-        control.count(value.len())?;
+        count(value.len() as u64)?;
         bucket.put(key, value).map_err(Error::from)
     })?;
     Ok(bucket.finish()?)

@@ -11,8 +11,8 @@ use mainstay_archive::{Key, encrypted_backup};
 use mainstay_bucket::{Bucket, Location};
 use mainstay_cli::stdio::{self, BinaryOutput};
 use mainstay_cli::{Output, Usage};
-use mainstay_connect::backup::NewFile;
-use mainstay_snapshot::bbolt::Form;
+use mainstay_connect::backup::{NewFile, unpack};
+use mainstay_snapshot::bbolt::{Form, Input};
 use serde::Serialize;
 
 use super::offline::stopped::Position;
@@ -118,7 +118,7 @@ pub fn open_as_stored(path: &Path) -> Result<File> {
 
 pub enum NewBackup {
     Local(NewFile),
-    /// The reader gets only a backup that is complete.
+    /// The reader gets only a backup that is complete, as etcd's file. Until then it is compressed.
     Piped {
         out: BinaryOutput,
         file: File,
@@ -160,12 +160,12 @@ impl NewBackup {
         }
     }
 
-    /// The form that its name asks for.
+    /// The form of its [file](NewBackup::file).
     pub fn form(&self) -> Form {
         match self {
             NewBackup::Local(new) => new.form(),
             NewBackup::InBucket { url, .. } => Form::of_name(url),
-            NewBackup::Piped { .. } => Form::Plain,
+            NewBackup::Piped { .. } => Form::Compressed,
         }
     }
 
@@ -182,10 +182,14 @@ impl NewBackup {
         position: Option<Position>,
     ) -> Result<()> {
         let file = self.file().try_clone()?;
+        let bytes = match self {
+            NewBackup::Piped { .. } => Input::open(&file)?.bytes(),
+            _ => file.metadata()?.len(),
+        };
         let path = self.deliver()?;
         let saved = Saved {
             file: path.to_string_lossy().into_owned(),
-            bytes: file.metadata()?.len(),
+            bytes,
             server_version: Some(version).filter(|version| !version.is_empty()),
             position,
         };
@@ -197,7 +201,9 @@ impl NewBackup {
     fn deliver(self) -> Result<PathBuf> {
         match self {
             NewBackup::Local(new) => new.rename(),
-            NewBackup::Piped { out, file } => out.send(&file).map(|()| "-".into()),
+            NewBackup::Piped { out, file } => {
+                out.send_with(|out| unpack(&file, out)).map(|()| "-".into())
+            }
             NewBackup::InBucket {
                 bucket,
                 url,

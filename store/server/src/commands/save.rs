@@ -10,7 +10,8 @@ use mainstay_cli::Output;
 use mainstay_client::Error;
 use mainstay_client::maintenance::Snapshot;
 use mainstay_connect::Server;
-use mainstay_snapshot::bbolt::Form;
+use mainstay_connect::backup::{finish, source};
+use mainstay_snapshot::bbolt::{Db, Form, Writer};
 use mainstay_snapshot::copy_without_version;
 use tokio::time::timeout;
 
@@ -18,6 +19,7 @@ use super::backup_file::{NewBackup, scratch};
 use super::offline::stopped::Stopped;
 use super::online::block_on;
 use super::online::download::{MESSAGE_TIMEOUT, receive};
+use crate::progress;
 
 /// For the login and the first answer. It is longer than a member waits for its quorum.
 const START_TIMEOUT: Duration = Duration::from_secs(15);
@@ -64,9 +66,18 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         ),
     };
     if arguments.for_older_etcd {
-        copy_without_version(&file, backup.file().try_clone()?, backup.form())?.sync_all()?;
+        remove_version(&file, &backup)?;
     }
     backup.finish_as(arguments.output, &version, position)
+}
+
+fn remove_version(file: &File, copy: &NewBackup) -> Result<()> {
+    let db = Db::open(file)?;
+    let mut writer = Writer::new(copy.file().try_clone()?, copy.form())?;
+    let bar = progress::bytes("removing the version", db.bytes());
+    copy_without_version(db.scan_with_progress(&|read| bar.inc(read)), &mut writer)?;
+    drop(bar);
+    Ok(finish(writer)?.sync_all()?)
 }
 
 /// Returns the member's version.
@@ -86,7 +97,7 @@ async fn start(arguments: &Arguments, form: Form) -> Result<Snapshot> {
         Some(cause) if cause.is_unavailable() => anyhow!("{error:#}; {STOPPED_MEMBER}"),
         _ => error,
     })?;
-    let maintenance = mainstay_connect::backup::source(&client, form);
+    let maintenance = source(&client, form);
     if arguments.without_quorum {
         return Ok(maintenance.snapshot_without_quorum().await?);
     }

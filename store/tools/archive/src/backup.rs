@@ -16,7 +16,6 @@ use mainstay_bbolt::schema::{self, LeaseRow};
 use mainstay_bbolt::{BucketWriter, Db, Writer};
 use mainstay_cli::progress;
 use mainstay_client::{Event, EventType, KeyValue};
-use mainstay_connect::backup::CHECKSUM;
 use mainstay_proto::admin::Users;
 use prost::Message;
 
@@ -342,9 +341,4 @@ impl Replay {
         );
         Ok(rows)
     }
-}
-
-/// Completes a new backup.
-pub fn finish(writer: Writer) -> Result<File> {
-    Ok(writer.finish_with_progress(progress::parts(CHECKSUM))?)
 }

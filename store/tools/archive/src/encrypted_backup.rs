@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, Seek as _, Write};
 
 use anyhow::{Result, bail};
+use mainstay_cli::progress;
 
 use crate::{Key, encryption};
 
@@ -20,7 +21,8 @@ pub fn key_id(mut backup: &File) -> io::Result<Option<String>> {
 
 pub fn encrypt(mut backup: &File, key: &Key, to: impl Write) -> Result<()> {
     backup.rewind()?;
-    key.encrypt(NAME, backup, to)
+    let bar = progress::bytes("encrypting", backup.metadata()?.len());
+    key.encrypt(NAME, bar.wrap_read(backup), to)
 }
 
 /// After an error, `to` can have the start of the backup.
@@ -30,7 +32,10 @@ pub fn decrypt(backup: &File, key: &Key, to: impl Write) -> Result<()> {
         (Some(needed), given) if needed != given => {
             bail!("wrong key: it needs the key with the id {needed}, not {given}")
         }
-        _ => key.decrypt(NAME, backup, to),
+        _ => {
+            let bar = progress::bytes("decrypting", backup.metadata()?.len());
+            key.decrypt(NAME, bar.wrap_read(backup), to)
+        }
     }
 }
 

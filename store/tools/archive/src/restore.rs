@@ -3,6 +3,7 @@
 mod revision;
 
 use std::fs::File;
+use std::io::{self, Seek};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -10,12 +11,12 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use jiff::Timestamp;
 use mainstay_bbolt::{Form, Writer, schema};
-use mainstay_connect::backup::NewFile;
+use mainstay_connect::backup::{self, NewFile};
 use mainstay_intent::revision_after_restore;
 use mainstay_proto::admin::StoreSettings;
 use prost::Message;
 
-use crate::backup::{self, Placement, Replay, Written};
+use crate::backup::{Placement, Replay, Written};
 use crate::files::temporary;
 use crate::reader::{Reader, Reading};
 use crate::state::{DEFAULT_STORE, StoreState};
@@ -114,38 +115,30 @@ impl Restore {
             .parent()
             .filter(|dir| !dir.as_os_str().is_empty())
             .unwrap_or(Path::new("."));
-        let failure = || format!("cannot write {shown}");
-        let new = NewFile::create(path).with_context(failure)?;
-        let writer = Writer::new(new.file().try_clone()?, form).with_context(failure)?;
-        let (_, restored) = self.fill(archive, writer, dir).await?;
-        new.rename().with_context(failure)?;
+        // A named file would keep the data after an interruption, so it gets only the finished backup.
+        let (mut file, restored) = self.build(archive, dir).await?;
+        let mut save = || -> Result<()> {
+            let new = NewFile::create(path)?;
+            file.rewind()?;
+            match form {
+                Form::Plain => backup::unpack(&file, new.file())?,
+                Form::Compressed => io::copy(&mut file, &mut new.file()).map(drop)?,
+            }
+            new.rename().map(drop)
+        };
+        save().with_context(|| format!("cannot write {shown}"))?;
         Ok(restored)
     }
 
-    /// A temporary backup.
-    pub async fn build(
-        &self,
-        archive: &Archive,
-        form: Form,
-        scratch: &Path,
-    ) -> Result<(File, Restored)> {
-        let writer = Writer::new(temporary(scratch)?, form)?;
-        self.fill(archive, writer, scratch).await
-    }
-
-    async fn fill(
-        &self,
-        archive: &Archive,
-        writer: Writer,
-        scratch: &Path,
-    ) -> Result<(File, Restored)> {
+    /// A temporary backup, which is compressed.
+    pub async fn build(&self, archive: &Archive, scratch: &Path) -> Result<(File, Restored)> {
         let restore = Restore {
             target: self.target.within(archive),
             ..self.clone()
         };
         let chosen = restore.target.choose(archive).await?;
         let mut output = Output {
-            writer: Some(writer),
+            writer: Some(Writer::new(temporary(scratch)?, Form::Compressed)?),
             scratch: scratch.to_owned(),
             restored: Restored {
                 notes: chosen.notes,

@@ -81,11 +81,15 @@ impl BinaryOutput {
         Ok(BinaryOutput(out))
     }
 
-    /// A closed pipe is an error, because the reader has an incomplete file.
-    pub fn send(mut self, mut file: &File) -> Result<()> {
+    pub fn send(self, mut file: &File) -> Result<()> {
         file.rewind()?;
-        io::copy(&mut file, &mut self.0)
-            .and_then(|_| self.0.flush())
+        self.send_with(|out| Ok(io::copy(&mut file, out).map(drop)?))
+    }
+
+    /// A closed pipe is an error, because the reader has an incomplete file.
+    pub fn send_with(mut self, write: impl FnOnce(&mut io::Stdout) -> Result<()>) -> Result<()> {
+        write(&mut self.0)
+            .and_then(|()| Ok(self.0.flush()?))
             .context("cannot write to the standard output")
     }
 }

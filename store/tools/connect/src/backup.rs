@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use mainstay_bbolt::trailer::{self, Hasher};
-use mainstay_bbolt::{Form, Input, Output, packed};
+use mainstay_bbolt::{Form, Input, Output, Writer, packed};
 use mainstay_cli::progress;
 use mainstay_client::Client;
 use mainstay_client::maintenance::{Maintenance, Snapshot};
@@ -22,7 +22,7 @@ const RANDOM_CHARACTERS: usize = 6;
 const BATCH_BYTES: usize = 1 << 20;
 const FAILURE: &str = "cannot write the backup";
 /// The name of the last step of a new backup.
-pub const CHECKSUM: &str = "computing the checksum";
+const CHECKSUM: &str = "computing the checksum";
 
 /// The metadata of a request for a backup that is saved in this form. A member that compresses it reads its store only once.
 pub fn metadata(form: Form) -> MetadataMap {
@@ -113,6 +113,18 @@ pub async fn receive<W: Write + Send + 'static>(
         version: snapshot.version().to_owned(),
         is_packed,
     })
+}
+
+/// Completes a backup that this process has written, and shows the progress. Blocks.
+pub fn finish(writer: Writer) -> Result<File> {
+    Ok(writer.finish_with_progress(progress::parts(CHECKSUM))?)
+}
+
+/// Writes etcd's file, whichever form the backup has. Blocks.
+pub fn unpack(backup: &File, to: impl Write) -> Result<()> {
+    let input = Input::open(backup)?;
+    let bar = progress::bytes("unpacking", input.bytes());
+    Ok(input.copy_to(&mut bar.wrap_write(to))?)
 }
 
 /// Verifies the checksum of a file, and shows the progress. Blocks.

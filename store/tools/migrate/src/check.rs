@@ -137,21 +137,30 @@ impl<'a> Findings<'a> {
         Ok(())
     }
 
-    /// The files of etcd have the version of its oldest member.
-    fn of_version(&mut self) {
-        let versions = self.members.iter().flat_map(|members| &members.versions);
-        let oldest = versions.min_by_key(|text| version::series(text));
-        if let Some(Err(error)) = oldest.map(|text| version::check(text)) {
+    /// Begins a backup. Its first piece has the storage version, which can be older than etcd's program.
+    async fn of_storage_version(&mut self) -> Result<()> {
+        let Source::Etcd(etcd) = self.source else {
+            return Ok(());
+        };
+        let mut backup = etcd
+            .client
+            .maintenance()
+            .snapshot()
+            .await
+            .map_err(explain)?;
+        backup.next().await.map_err(explain)?;
+        if let Err(error) = version::check(backup.version()) {
             self.block(format!(
                 "the data of the source cannot be imported: {error}"
             ));
         }
+        Ok(())
     }
 
     /// Returns the bytes of the source that would count for a quota. For etcd, this is an estimate.
     async fn of_source_without_standby(&mut self) -> Result<i64> {
         self.of_source(0).await?;
-        self.of_version();
+        self.of_storage_version().await?;
         self.of_clients().await?;
         if let Some(note) = self.members.as_ref().and_then(unreachable) {
             self.note(note);
@@ -164,16 +173,6 @@ impl<'a> Findings<'a> {
 
     pub async fn of_new_cluster(&mut self) -> Result<()> {
         let bytes = self.of_source_without_standby().await?;
-        if let Source::Etcd(etcd) = self.source {
-            etcd.client
-                .maintenance()
-                .snapshot()
-                .await
-                .map_err(explain)?
-                .next()
-                .await
-                .map_err(explain)?;
-        }
         if bytes + bytes / 4 > DEFAULT_QUOTA_BYTES {
             self.note(format!("the source has {}; the new members need a higher --quota-backend-bytes, which is 2 GiB by default", size(bytes)));
         }

@@ -8,6 +8,7 @@ use mainstay_operator_act::render;
 use mainstay_operator_api::backup::{BackupPhase, BackupPodTemplate, Destination};
 use mainstay_operator_api::bootstrap::SnapshotRef;
 use mainstay_operator_api::status::BackupCheck;
+use mainstay_operator_api::storage::BackupSize;
 use mainstay_operator_api::{MainstayBackup, MainstayBackupSchedule, MainstayCluster};
 use sha2::{Digest, Sha256};
 
@@ -40,7 +41,7 @@ struct User {
     /// The flag that tells the agent of its files whose names have no scope.
     flag: Option<String>,
     file: Option<String>,
-    space: u64,
+    space: Option<u64>,
 }
 
 impl User {
@@ -51,7 +52,7 @@ impl User {
             cluster: schedule.spec.cluster,
             overrides: schedule.spec.pod_template,
             file: None,
-            space: 0,
+            space: None,
         }
     }
 
@@ -64,7 +65,7 @@ impl User {
             destination: backup.destination_with_key(),
             cluster: backup.spec.cluster,
             overrides: backup.spec.pod_template,
-            space: status.size().unwrap_or_default().space(),
+            space: status.size().map(BackupSize::space),
             file: status.path,
         })
     }
@@ -117,7 +118,7 @@ fn verification(
         destination: snapshot.at.or_key(key),
         overrides: backup.or(users.first()).and_then(|it| it.overrides.clone()),
         args,
-        space: backup.map_or(cluster.spec.restore_space(), |backup| backup.space),
+        space: (backup.and_then(|backup| backup.space)).unwrap_or(cluster.spec.restore_space()),
     }
 }
 
@@ -132,7 +133,7 @@ fn searches(cluster: &MainstayCluster, check: &BackupCheck, users: Vec<User>) ->
                 let key = user.destination.encryption_key_secret.as_ref();
                 task.destination = task.destination.or_key(key);
                 task.args.extend(user.flag);
-                task.space = task.space.max(user.space);
+                task.space = task.space.max(user.space.unwrap_or(0));
             }
             None => {
                 let archive = mainstay_operator_api::archive::path(&namespace, &name);
@@ -146,7 +147,7 @@ fn searches(cluster: &MainstayCluster, check: &BackupCheck, users: Vec<User>) ->
                     destination: user.destination,
                     overrides: user.overrides,
                     args: args.into_iter().chain(user.flag).collect(),
-                    space: user.space.max(cluster.spec.restore_space()),
+                    space: user.space.unwrap_or(0).max(cluster.spec.restore_space()),
                 });
             }
         }

@@ -337,6 +337,25 @@ mod tests {
     }
 
     #[test]
+    fn similar_values_are_loaded_as_compactly_as_a_running_store_keeps_them() {
+        const VALUES: i64 = 500;
+        for shared_bytes in [3_000, 20_000] {
+            let dir = tempfile::tempdir().unwrap();
+            let mut loader = Loader::create(&Options::new(dir.path().join("new")), -1).unwrap();
+            let noise = (0..shared_bytes).map(|at: u32| crc32c::crc32c(&(at * at).to_le_bytes()));
+            let shared = Bytes::from_iter(noise.map(|number| number as u8));
+            for revision in 2..2 + VALUES {
+                let mut write = write(revision, 0, revision - 1);
+                write.kv.value = shared.clone();
+                loader.write(write).unwrap();
+            }
+            let bytes = loader.finish(b"", -1).unwrap().disk_bytes;
+            let logical = u64::from(shared_bytes) * VALUES.unsigned_abs();
+            assert!(0 < bytes && bytes < logical / 10, "{bytes} of {logical}");
+        }
+    }
+
+    #[test]
     fn a_store_whose_last_record_was_compacted_away_keeps_its_revision() {
         let dir = tempfile::tempdir().unwrap();
         let options = Options::new(dir.path().join("new"));

@@ -33,9 +33,12 @@ const INFO_LOGS: usize = 2;
 
 pub(super) fn rocks_options(options: &Options) -> Result<RocksOptions, Error> {
     // The crate has no setter for this option.
-    let mut rocks = RocksOptions::default().get_options_from_string(format!(
-        "bottommost_compression_opts={{max_dict_buffer_bytes={}}}",
+    let samples = format!(
+        "{{max_dict_buffer_bytes={}}}",
         options.write_buffer_bytes / SAMPLED_DIVISOR
+    );
+    let mut rocks = RocksOptions::default().get_options_from_string(format!(
+        "bottommost_compression_opts={samples};compression_opts={samples}"
     ))?;
     rocks.create_if_missing(true);
     rocks.set_write_buffer_size(options.write_buffer_bytes);
@@ -61,14 +64,13 @@ pub(super) fn rocks_options(options: &Options) -> Result<RocksOptions, Error> {
     Ok(rocks)
 }
 
-/// For a new database that gets its records in order. All levels have the same compression, so RocksDB moves each table down
-/// without a merge. Large blocks compress well without a dictionary, and several times faster. RocksDB rewrites these tables in
-/// the usual form later, as it does with every table that has reached the lowest level with its sequence numbers.
+/// For a new database that gets its records in order. All levels have the compression of the lowest, so RocksDB moves each table
+/// down without a merge, and the database never needs more space than its source. Large blocks compress several times faster.
+/// RocksDB rewrites them later, as it does with every table that has reached the lowest level with its sequence numbers.
 pub(super) fn for_load(options: &Options) -> Result<RocksOptions, Error> {
     let mut rocks = rocks_options(options)?;
     rocks.set_compression_type(DBCompressionType::Zstd);
-    rocks.set_compression_options(WINDOW_BITS, ZSTD_LEVEL, 0, 0);
-    rocks.set_bottommost_compression_options(WINDOW_BITS, ZSTD_LEVEL, 0, 0, true);
+    rocks.set_compression_options(WINDOW_BITS, ZSTD_LEVEL, 0, DICTIONARY_BYTES);
     rocks.set_block_based_table_factory(&table_options(options, LOADED_BLOCK_BYTES));
     Ok(rocks)
 }

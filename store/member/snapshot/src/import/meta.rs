@@ -59,9 +59,9 @@ impl Meta {
 
     /// Refuses a storage version that is too new. Before 3.6, etcd wrote no version.
     pub fn check_version(&self) -> Result<Option<Series>, Error> {
-        let text = self.storage_version.as_deref();
-        let text = text.filter(|text| !text.is_empty());
-        Ok(text.map(version::check).transpose()?)
+        Ok(version::check(
+            self.storage_version.as_deref().unwrap_or_default(),
+        )?)
     }
 }
 

@@ -92,7 +92,9 @@ pub fn open(dir: &Path) -> (Store, Writer) {
 
 fn backup_with_checksum(store: &Store) -> Vec<u8> {
     let file = tempfile::tempfile().unwrap();
-    bytes(export(store, file, Form::Plain, &Control::default()).unwrap())
+    let mut writer = mainstay_snapshot::bbolt::Writer::new(file, Form::Plain).unwrap();
+    export(store, &mut writer, &|_| {}).unwrap();
+    bytes(writer.finish().unwrap())
 }
 
 fn backup(store: &Store) -> Vec<u8> {
@@ -310,6 +312,11 @@ fn invalid_imports_and_cancelled_exports_fail() {
     assert!(existing.is_err(), "an existing store is never overwritten");
     let cancel = Control::default();
     cancel.cancel();
-    let cancelled = export(&store, tempfile::tempfile().unwrap(), Form::Plain, &cancel);
+    let cancelled = mainstay_snapshot::export_packed(
+        &store,
+        mainstay_snapshot::Content::AllStores,
+        &cancel,
+        Vec::new(),
+    );
     assert!(matches!(cancelled, Err(Error::Cancelled)));
 }

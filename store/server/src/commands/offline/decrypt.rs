@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use clap::Args;
 use mainstay_archive::{Key, encrypted_backup};
-use mainstay_snapshot::bbolt::{Form, Input, Output};
+use mainstay_snapshot::bbolt::{Form, Output};
 
 use crate::commands::backup_file::{NewBackup, open_as_stored};
 
@@ -37,7 +37,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
 fn convert(other_form: NewBackup, to: &Path) -> Result<NewBackup> {
     let backup = NewBackup::create(to)?;
     let mut output = Output::new(backup.file(), backup.form())?;
-    Input::open(other_form.file())?.copy_to(&mut output)?;
+    mainstay_connect::backup::unpack(other_form.file(), &mut output)?;
     output.finish()?;
     Ok(backup)
 }

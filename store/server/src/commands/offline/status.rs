@@ -8,7 +8,7 @@ use comfy_table::{Cell, CellAlignment, ContentLineStyle, LineStyle, Table, Table
 use mainstay_cli::text::safe_json;
 use mainstay_cli::{OUTPUT_FLAGS, Output};
 use mainstay_snapshot::Status;
-use mainstay_snapshot::bbolt::Input;
+use mainstay_snapshot::bbolt::{Input, version};
 
 use crate::commands::backup_file::{open, warn_about_standbys};
 use crate::progress;
@@ -44,6 +44,9 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         eprintln!("warning: the file has no checksum, so a restore needs --skip-hash-check");
     } else {
         progress::verify(&file).with_context(name)?;
+    }
+    if let Err(error) = version::check(&status.version) {
+        eprintln!("warning: this program cannot restore the file: {error}");
     }
     let format = arguments.output.etcd.write_out;
     let text = match format {

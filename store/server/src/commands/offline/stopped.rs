@@ -16,8 +16,8 @@ use mainstay_cli::stdio::named_path;
 use mainstay_connect::CONNECTION_FLAGS;
 use mainstay_mvcc::POINTER_FILE;
 use mainstay_raft::{DataError, describe, identity};
-use mainstay_snapshot::bbolt::Form;
-use mainstay_snapshot::{Control, export, origin};
+use mainstay_snapshot::bbolt::{Form, Writer};
+use mainstay_snapshot::{export, origin};
 use mainstay_wal::{MarkOptions, Wal};
 use serde::Serialize;
 
@@ -124,10 +124,18 @@ impl Stopped {
             }
             applier.apply(&read_entries(&wal, next, last)?)?;
         }
-        step.set_message("writing the backup");
-        let file = export(&store, file, form, &Control::default())?;
-        file.sync_all()?;
         drop(step);
+        let tenants = applier.applied_state().tenants();
+        let bytes = tenants
+            .others()
+            .map(|tenant| tenant.store().logical_bytes());
+        let bytes = bytes.sum::<i64>() + store.logical_bytes();
+        let bar = progress::bytes("writing the backup", bytes.unsigned_abs());
+        let mut writer = Writer::new(file, form)?;
+        export(&store, &mut writer, &|read| bar.inc(read))?;
+        drop(bar);
+        let file = mainstay_connect::backup::finish(writer)?;
+        file.sync_all()?;
         // A single voter has committed every entry that is on its disk.
         if origin(file)?.voters > 1 {
             replay::note_uncommitted("backup", last.saturating_sub(committed));
@@ -136,7 +144,7 @@ impl Stopped {
             revision: store.revision(),
             log_index: applier.applied().index(),
             term: applier.applied().term(),
-            other_stores: applier.applied_state().tenants().others().count(),
+            other_stores: tenants.others().count(),
         })
     }
 

@@ -1,4 +1,4 @@
-//! `mainstay pod backup`: saves `TIME-CLUSTER.db.zst`, and deletes old backups.
+//! `mainstay pod backup`: saves `TIME-CLUSTER.db`, compressed, and deletes old backups.
 //!
 //! It deletes only backups whose writes the cluster still has, and never the newest one that is whole. So those of a lost
 //! cluster stay, and those with writes that `continue-alone` or older copies of the volumes have lost.
@@ -47,8 +47,8 @@ pub async fn run(config: &Config, Arguments { dir, keep }: &Arguments) -> Result
     let shelf = Shelf::open(dir)?;
     let (client, list) = connect(config).await?;
     let cluster = format!("{:x}", list.cluster_id);
-    let time = Timestamp::now().strftime(TIME_FORMAT);
-    let name = format!("{time}-{cluster}{}", Form::Compressed.extension());
+    // 0.3 lists only `*.db`. After a rollback it must fail at this file, and not restore an older one or start empty.
+    let name = format!("{}-{cluster}.db", Timestamp::now().strftime(TIME_FORMAT));
     let mut earlier = shelf.list().await?;
     earlier.retain(|saved| saved.name != name);
     let (mut continued, others) = split_continued(earlier, &shelf, &client, &list).await;
@@ -121,12 +121,12 @@ async fn download(client: &Client, shelf: &Shelf, name: &str) -> Result<()> {
             true => NewBackup::Local(NewFile::create(&shelf.path("new"))?.named(shelf.path(name))),
             false => NewBackup::create_with_key(&shelf.path(name), backup_key::read()?)?,
         };
-        let snapshot = source(client, backup.form()).snapshot().await?;
+        let snapshot = source(client, Form::Compressed).snapshot().await?;
         let file = Overflowing {
             file: backup.file().try_clone()?,
             missing_bytes: 0,
         };
-        let received = receive(snapshot, file, backup.form(), progress::download()).await?;
+        let received = receive(snapshot, file, Form::Compressed, progress::download()).await?;
         let missing_bytes = received.out.missing_bytes;
         ensure!(missing_bytes == 0, NoRoom(missing_bytes));
         let version = received.complete(backup.file()).await?;

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use mainstay_bbolt::{Form, Writer};
+use mainstay_connect::backup;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::source::Source;
 use super::{Archiver, Task, expiry};
-use crate::backup::{self, Placement};
+use crate::backup::Placement;
 use crate::files::temporary;
 use crate::locate::partition;
 use crate::place::Damaged;

@@ -20,9 +20,9 @@ pub async fn run(
 ) -> Result<()> {
     let restored = if stdio::is_dash(file) {
         let (out, scratch) = (BinaryOutput::new("a backup")?, std::env::temp_dir());
-        let built = restore.build(archive, Form::Plain, &scratch);
+        let built = restore.build(archive, &scratch);
         let (backup, restored) = with_progress(archive, built).await?;
-        out.send(&backup)?;
+        out.send_with(|out| mainstay_connect::backup::unpack(&backup, out))?;
         restored
     } else {
         with_progress(archive, restore.write(archive, file, Form::of_name(file))).await?

@@ -58,9 +58,7 @@ pub async fn restore(
         keep_revision: true,
         ..Restore::default()
     };
-    let (file, restored) = restore
-        .build(archive, mainstay_bbolt::Form::Compressed, &scratch())
-        .await?;
+    let (file, restored) = restore.build(archive, &scratch()).await?;
     Ok((image::read(file).expect("a valid backup"), restored))
 }
 

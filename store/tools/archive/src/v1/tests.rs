@@ -228,7 +228,7 @@ async fn a_name_that_was_used_again_gives_the_last_store_and_no_old_keys_to_its_
         ..Restore::default()
     };
     let (file, restored) = accepting
-        .build(&sample.archive, Form::Plain, sample.dir.path())
+        .build(&sample.archive, sample.dir.path())
         .await
         .unwrap();
     let settings = crate::backup::Backup::open(file)
@@ -272,7 +272,7 @@ async fn an_ended_timeline_gets_no_store_of_the_next_cluster() {
         ..Restore::default()
     };
     let (file, _) = accepting
-        .build(&sample.archive, Form::Plain, sample.dir.path())
+        .build(&sample.archive, sample.dir.path())
         .await
         .unwrap();
     assert!(
@@ -309,7 +309,7 @@ async fn a_store_that_ends_before_the_target_is_named_or_refused() {
     };
     assert_eq!(
         without
-            .build(&sample.archive, Form::Plain, sample.dir.path())
+            .build(&sample.archive, sample.dir.path())
             .await
             .unwrap()
             .1

@@ -24,8 +24,6 @@ pub struct Members {
     pub unreachable: Vec<String>,
     /// On etcd 3.5, the first alarm NOSPACE lifts the fence.
     pub may_have_3_5: bool,
-    /// Of the voters that answer.
-    pub versions: BTreeSet<String>,
 }
 
 /// The members that a switch knows. The fence does not keep others from joining.
@@ -145,7 +143,6 @@ impl Etcd {
         });
         Ok(Members {
             roster: Roster(list.clone()),
-            versions: BTreeSet::from_iter(statuses.into_iter().flatten().map(|it| it.version)),
             may_have_3_5: !are_newer || !unreachable.is_empty(),
             urls,
             clients,

@@ -46,7 +46,10 @@ pub async fn round_trip(tools: &Tools, product: Product) -> Result<()> {
     // etcd also commits in the background, so two of its snapshots may differ.
     ensure!(product == Product::Etcd || unpacked == fs::read(&plain)?);
     fs::write(&plain, unpacked)?;
-    for line in ["snapshot status -w json", "get key- --prefix -o json --backup"] {
+    for line in [
+        "snapshot status -w json",
+        "get key- --prefix -o json --backup",
+    ] {
         let of_plain = command::output(tools.command(line).arg(&plain)).await?;
         let of_packed = command::output(tools.command(line).arg(&packed)).await?;
         ensure!(of_packed == of_plain, "{line}: {of_packed}");

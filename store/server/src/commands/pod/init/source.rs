@@ -8,7 +8,6 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::{ArgGroup, Args, Command, Id};
 use mainstay_archive::Restore;
 use mainstay_proto::admin::Stamp;
-use mainstay_snapshot::bbolt::Form;
 use tokio::io::AsyncRead;
 
 use crate::commands::online::archive::Location;
@@ -100,7 +99,7 @@ impl Source {
         let archive = location.open_to_read().await?;
         let (mut file, restored) = self
             .from_archive
-            .build(&archive, Form::Compressed, &std::env::temp_dir())
+            .build(&archive, &std::env::temp_dir())
             .await?;
         let target = &self.from_archive.target;
         if target.time.is_some() && target.timeline.is_none() {
