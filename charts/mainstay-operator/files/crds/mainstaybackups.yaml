@@ -504,7 +504,7 @@ spec:
                     nullable: true
                     type: string
                   version:
-                    description: Version that the members ran.
+                    description: Version that the members ran, or `spec.version` if that was older.
                     nullable: true
                     type: string
                 type: object

@@ -115,7 +115,9 @@ impl Restore {
             .parent()
             .filter(|dir| !dir.as_os_str().is_empty())
             .unwrap_or(Path::new("."));
-        // A named file would keep the data after an interruption, so it gets only the finished backup.
+        let failure = || format!("cannot write {shown}");
+        // This only tries the name. A named file would keep its data after an interruption, so it gets only the finished backup.
+        drop(NewFile::create(path).with_context(failure)?);
         let (mut file, restored) = self.build(archive, dir).await?;
         let mut save = || -> Result<()> {
             let new = NewFile::create(path)?;
@@ -126,7 +128,7 @@ impl Restore {
             }
             new.rename().map(drop)
         };
-        save().with_context(|| format!("cannot write {shown}"))?;
+        save().with_context(failure)?;
         Ok(restored)
     }
 

@@ -121,8 +121,10 @@ impl Run {
         self.expect_health().await?;
         let mut files = self.bucket.files();
         files.retain(|name, _| seconds > 0 && name.starts_with("1/"));
+        let mut of_stranger = volume.files();
+        of_stranger.remove(&crate::timeline::mark_name());
         ensure!(
-            files == volume.files(),
+            files == of_stranger,
             "the other archive now has {:?}",
             files.keys()
         );
