@@ -60,9 +60,8 @@ pub async fn cut_download(options: &Options) -> Result<()> {
     s3.change_replies(move |request, reply| {
         let is_download = reply.status == StatusCode::OK && !reply.body.is_empty();
         let mut reply = whole_object(&root, request, reply)?;
-        reply.is_cut = is_download
-            && request.path().ends_with(".db.zst")
-            && paths.lock().insert(request.path());
+        reply.is_cut =
+            is_download && request.path().contains(".db") && paths.lock().insert(request.path());
         Ok(reply)
     });
     keys::expect_in_backup(options, &s3.fixture, BACKUP, 1).await?;
@@ -89,9 +88,11 @@ pub async fn forbidden_if_missing(options: &Options) -> Result<()> {
     }
     let report = s3.fixture.output(&["status"]).await?;
     ensure!(report.matches("timeline ").count() == 1, "{report}");
-    s3.fixture
-        .expect_error(&["verify"], "may have later writes")
-        .await?;
+    let verified = s3.fixture.run(&["verify"]).await?;
+    ensure!(
+        !verified.success() && verified.stderr.contains("may have later writes"),
+        "{verified:?}"
+    );
 
     // Nothing proves where the archive ends. Both steps that the refusal names lead to all keys.
     let refused = s3.fixture.run(&["get", "key00"]).await?;
