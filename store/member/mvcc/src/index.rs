@@ -34,6 +34,8 @@ const KEY_OVERHEAD_BYTES: u64 = (size_of::<Latest>() + 2 * size_of::<u32>()) as 
 const VERSION_BYTES_PER_KEY: u64 = 32;
 /// The number of keys and versions that are pruned each time the lock of the index is taken.
 const PRUNE_WORK: usize = 1024;
+/// While records are replayed, the versions may always have this part of the memory of the keys.
+const FORGOTTEN_DIVISOR: u64 = 32;
 
 #[derive(Debug)]
 pub(crate) struct Index {
@@ -175,6 +177,15 @@ impl Index {
         let known_from = self.forgotten_through.max(compact);
         let middle = newest - (newest - known_from) / 2;
         self.forgotten_through = self.forgotten_through.max(middle.min(newest));
+    }
+
+    /// For an index that is being built, up to the main revision `newest`. Forgets versions if they exceed `bytes_max`.
+    pub fn limit_versions(&mut self, bytes_max: u64, compact: i64, newest: i64) {
+        // Each pass frees about half. The minimum keeps a store without memory for versions from a pass for each record.
+        if self.version_bytes() > bytes_max.max(self.key_bytes() / FORGOTTEN_DIVISOR) {
+            self.begin_to_forget(compact.min(newest), newest);
+            in_steps(|from| self.forget(from));
+        }
     }
 
     /// Like [`Index::remove`], for the versions that [`Index::begin_to_forget`] has given up.

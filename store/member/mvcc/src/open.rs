@@ -36,9 +36,6 @@ use crate::{
     write::{batch::Writer, long_delete},
 };
 
-/// While records are replayed, the versions may always have this part of the memory of the keys.
-const FORGOTTEN_DIVISOR: u64 = 32;
-
 impl Store {
     /// Opens or creates the default store in `options.dir`. Removes replaced databases and snapshots that
     /// were not installed. The store must not be open elsewhere.
@@ -197,11 +194,7 @@ fn build_index(
             record.latest,
             record.needed_previous(state.compact),
         );
-        // Each pass frees about half. The minimum keeps a store without memory for versions from a pass for each record.
-        if index.version_bytes() > version_bytes_max.max(index.key_bytes() / FORGOTTEN_DIVISOR) {
-            index.begin_to_forget(state.compact.min(last), last);
-            in_steps(|from| index.forget(from));
-        }
+        index.limit_versions(version_bytes_max, state.compact, last);
     })?;
     // In a restored etcd backup, compaction may have removed the last record.
     let compacted_away = last < state.revision && state.revision == state.compact;

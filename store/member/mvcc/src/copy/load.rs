@@ -1,5 +1,7 @@
 //! Fills a new store with the history of another one, revision by revision.
 
+use std::path::PathBuf;
+
 use bytes::Bytes;
 use mainstay_ids::StoreId;
 use mainstay_proto::mvccpb::KeyValue;
@@ -15,11 +17,10 @@ use crate::{
         schema::{self, DEFAULT_STORE},
         state::State,
     },
-    index::{
-        Latest,
-        tree::{Tree, Update},
-    },
+    index::{Index, Latest, tree::Update},
     options::Options,
+    shared::checkpoint_schedule::CheckpointSchedule,
+    upkeep::checkpoint,
 };
 
 /// Rows are passed on in groups of at most this many bytes, or alone if they are larger.
@@ -31,6 +32,13 @@ pub type LoadedRows = Vec<(Bytes, Bytes)>;
 enum Target {
     Database(Db),
     Function(Box<dyn FnMut(LoadedRows) -> Result<(), Error>>),
+}
+
+/// Without a checkpoint, the first start would read all records again.
+struct Checkpoint {
+    database: PathBuf,
+    schedule: CheckpointSchedule,
+    version_bytes_max: u64,
 }
 
 /// One write to load.
@@ -60,8 +68,9 @@ pub struct Loader {
     target: Target,
     rows: LoadedRows,
     row_bytes: usize,
-    /// The newest record of every key.
-    newest: Tree,
+    index: Index,
+    /// `None` if the store gets no checkpoint of its index.
+    checkpoint: Option<Checkpoint>,
     /// Revision of the last write.
     last: Option<Revision>,
     accounting: Accounting,
@@ -81,10 +90,15 @@ impl Loader {
             )));
         }
         let database = directory::open_current(&options.dir)?;
-        Ok(Loader::new(
-            Target::Database(Db::open_for_load(&database, options)?),
-            compact,
-        ))
+        let db = Db::open_for_load(&database, options)?;
+        Ok(Loader {
+            checkpoint: options.checkpoint.then(|| Checkpoint {
+                database,
+                schedule: CheckpointSchedule::of_store(DEFAULT_STORE),
+                version_bytes_max: options.version_bytes_max,
+            }),
+            ..Loader::new(Target::Database(db), compact)
+        })
     }
 
     /// Like [`Loader::create`], but passes the rows to `take`. After an error of `take`, the load fails with that error.
@@ -108,7 +122,8 @@ impl Loader {
             target,
             rows: Vec::new(),
             row_bytes: 0,
-            newest: Tree::default(),
+            index: Index::default(),
+            checkpoint: None,
             last: None,
             accounting: Accounting::default(),
             compact: compact.max(NEVER_COMPACTED),
@@ -142,7 +157,7 @@ impl Loader {
             self.accounting.begin_mutation();
         }
         self.last = Some(revision);
-        let previous = self.newest.get(&key).copied();
+        let previous = self.index.get(&key).copied();
         let superseded_len = previous
             .filter(|latest| !latest.is_tombstone())
             .map(|latest| latest.value_len);
@@ -164,11 +179,23 @@ impl Loader {
             key,
         };
         self.update_freed(&record);
-        self.newest
-            .set(&record.key, |_| Update::Replace(Latest::of(&record)));
+        self.add_to_index(&record);
         let mut row = Vec::new();
         record.encode(&mut row);
         self.put(&schema::record_key(revision), row)
+    }
+
+    fn add_to_index(&mut self, record: &Record) {
+        let latest = Latest::of(record);
+        let Some(checkpoint) = &self.checkpoint else {
+            // The loader itself needs only the newest versions.
+            (self.index.tree).set(&record.key, |_| Update::Replace(latest));
+            return;
+        };
+        self.index.add(&record.key, latest);
+        (self.index).limit_versions(checkpoint.version_bytes_max, self.compact, latest.main);
+        let bytes = record.key.len() + record.value.len();
+        checkpoint.schedule.becomes_due(1, bytes as u64);
     }
 
     /// Updates `freed` for the record that was just loaded.
@@ -211,7 +238,7 @@ impl Loader {
     /// Every existing key that has a lease, in the same form as [`crate::Store::leased_keys`].
     pub fn leased_keys(&self) -> Vec<(i64, Bytes)> {
         let mut leased = Vec::new();
-        self.newest.walk(&[], None, true, |key, latest| {
+        self.index.tree.walk(&[], None, true, |key, latest| {
             if latest.lease != 0 {
                 leased.push((latest.lease, Bytes::copy_from_slice(key)));
             }
@@ -251,11 +278,18 @@ impl Loader {
             if is_default {
                 db.flush()?;
             }
+            if let Some(Checkpoint {
+                database, schedule, ..
+            }) = &self.checkpoint
+                && schedule.is_useful_at_close(self.index.size_in_keys())
+            {
+                checkpoint::write_loaded(&self.index, db, database, state.revision)?;
+            }
         }
         Ok(LoadSummary {
             revision: state.revision,
             compact_revision: state.compact,
-            keys: self.newest.live_count(),
+            keys: self.index.tree.live_count(),
             disk_bytes: match &self.target {
                 Target::Database(db) => db.table_bytes(),
                 Target::Function(_) => 0,
@@ -352,6 +386,55 @@ mod tests {
             let bytes = loader.finish(b"", -1).unwrap().disk_bytes;
             let logical = u64::from(shared_bytes) * VALUES.unsigned_abs();
             assert!(0 < bytes && bytes < logical / 10, "{bytes} of {logical}");
+        }
+    }
+
+    /// The keys at some revisions, the hash, and the same after a compaction.
+    fn contents(options: &Options, newest: i64) -> Vec<String> {
+        let (store, mut writer) = Store::open(options.clone()).unwrap();
+        let keys = |revision| {
+            let pinned = store.pin(revision).unwrap();
+            let count = pinned.count(b"\0", b"\0").unwrap();
+            format!("{count} {:?}", store.hash_kv(revision).unwrap())
+        };
+        let mut lines = Vec::from([2, 777, newest / 2, newest].map(keys));
+        let mut batch = writer.begin();
+        batch.compact(newest / 2).unwrap();
+        batch.commit(Bytes::new()).unwrap();
+        store.wait_compacted(newest / 2).unwrap();
+        lines.extend([newest / 2 + 1, newest].map(keys));
+        let rows = store.inner().db.rows(&[schema::RECORDS]).count();
+        lines.push(format!("{rows} records"));
+        lines
+    }
+
+    #[test]
+    fn a_large_load_leaves_a_checkpoint_that_equals_the_index_of_its_records() {
+        const NEWEST: i64 = 15_000;
+        for version_bytes_max in [u64::MAX, 0] {
+            let dir = tempfile::tempdir().unwrap();
+            let [with, without] = [true, false].map(|checkpoint| {
+                let options = Options {
+                    checkpoint,
+                    version_bytes_max,
+                    ..Options::new(dir.path().join(checkpoint.to_string()))
+                };
+                let mut loader = Loader::create(&options, -1).unwrap();
+                for revision in 2..=NEWEST {
+                    let mut write = write(revision, 0, 1);
+                    write.kv.key = (revision % 1009).to_string().into();
+                    write.delete = revision > 1100 && revision % 7 == 0;
+                    loader.write(write).unwrap();
+                }
+                loader.finish(b"", -1).unwrap();
+                let database = directory::open_current(&options.dir).unwrap();
+                let file = database.with_extension(directory::INDEX);
+                assert_eq!(file.exists(), checkpoint);
+                let contents = contents(&options, NEWEST);
+                assert_eq!(file.exists(), checkpoint, "the checkpoint was not used");
+                contents
+            });
+            assert_eq!(with, without);
         }
     }
 

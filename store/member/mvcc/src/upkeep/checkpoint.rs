@@ -20,7 +20,7 @@ use std::{
 use mainstay_ids::StoreId;
 
 use crate::{
-    db::directory,
+    db::{Db, directory},
     error::Error,
     format::{progress::Progress, schema::DEFAULT_STORE, varint},
     index::{
@@ -83,55 +83,95 @@ pub(crate) fn remove_checkpoint(database: &Path) -> Result<(), Error> {
 
 /// Writes a checkpoint. Returns the revision of the checkpoint.
 pub(crate) fn write(inner: &Inner, database: &Path) -> Result<i64, Error> {
-    let target = path(database);
-    let temporary_path = target.with_extension(directory::INDEX_NEW);
     let from = inner.revision();
-    let mut file = BufWriter::new(File::create(&temporary_path)?);
-    file.write_all(MAGIC)?;
-    let mut head = from.to_le_bytes().to_vec();
-    head.extend_from_slice(&inner.db.identity()?);
-    put_block(&mut file, &head)?;
-    let mut next = Some(RunPosition::default());
-    while let Some(first) = next {
-        let block;
-        (block, next) = encode_block(inner, &first);
-        if !block.is_empty() {
-            put_block(&mut file, &block)?;
-        }
-    }
-    // An empty block ends the keys.
-    put_block(&mut file, &[])?;
+    let mut file = NewFile::create(database, &inner.db, from)?;
+    file.put_keys(|first| encode_block(&inner.shared.read().index, first))?;
     let (newest, forgotten_through) = {
         let shared = inner.shared.read();
         (shared.newest_indexed.main, shared.index.forgotten_through())
     };
-    let mut tail = [newest, forgotten_through].map(i64::to_le_bytes).concat();
-    tail.extend(removal::progress(&inner.db)?.encode());
-    put_block(&mut file, &tail)?;
-    file.into_inner()
-        .map_err(|error| error.into_error())?
-        .sync_all()?;
+    file.end(newest, forgotten_through, removal::progress(&inner.db)?)?;
     // A flush for each checkpoint of each store would make many tiny files. Without one, a crash costs the next start a
     // read of all records of this store. The close of a store can interrupt a removal, of which the progress row says nothing.
     if inner.db.prefix.store() == DEFAULT_STORE || inner.compactor.stopped() {
         inner.db.flush()?;
     }
-    fs::rename(&temporary_path, &target)?;
-    if let Some(dir) = target.parent() {
-        directory::sync_dir(dir)?;
+    file.rename().map(|()| from)
+}
+
+/// Like [`write`], for a store that was loaded up to this revision, and is not open yet.
+pub(crate) fn write_loaded(
+    index: &Index,
+    db: &Db,
+    database: &Path,
+    revision: i64,
+) -> Result<(), Error> {
+    let mut file = NewFile::create(database, db, revision)?;
+    file.put_keys(|first| encode_block(index, first))?;
+    file.end(revision, index.forgotten_through(), removal::progress(db)?)?;
+    file.rename()
+}
+
+struct NewFile {
+    out: BufWriter<File>,
+    target: PathBuf,
+    temporary: PathBuf,
+}
+
+impl NewFile {
+    fn create(database: &Path, db: &Db, from: i64) -> Result<NewFile, Error> {
+        let target = path(database);
+        let temporary = target.with_extension(directory::INDEX_NEW);
+        let mut out = BufWriter::new(File::create(&temporary)?);
+        out.write_all(MAGIC)?;
+        let mut head = from.to_le_bytes().to_vec();
+        head.extend_from_slice(&db.identity()?);
+        put_block(&mut out, &head)?;
+        Ok(NewFile {
+            out,
+            target,
+            temporary,
+        })
     }
-    Ok(from)
+
+    fn put_keys(
+        &mut self,
+        encode: impl Fn(&RunPosition) -> (Vec<u8>, Option<RunPosition>),
+    ) -> Result<(), Error> {
+        let mut next = Some(RunPosition::default());
+        while let Some(first) = next {
+            let block;
+            (block, next) = encode(&first);
+            if !block.is_empty() {
+                put_block(&mut self.out, &block)?;
+            }
+        }
+        // An empty block ends the keys.
+        put_block(&mut self.out, &[])
+    }
+
+    fn end(&mut self, newest: i64, forgotten_through: i64, removed: Progress) -> Result<(), Error> {
+        let mut tail = [newest, forgotten_through].map(i64::to_le_bytes).concat();
+        tail.extend(removed.encode());
+        put_block(&mut self.out, &tail)?;
+        self.out.flush()?;
+        Ok(self.out.get_ref().sync_all()?)
+    }
+
+    fn rename(self) -> Result<(), Error> {
+        fs::rename(&self.temporary, &self.target)?;
+        self.target.parent().map_or(Ok(()), directory::sync_dir)
+    }
 }
 
 /// Encodes a block that begins with the run `first`. Also returns where the next block begins.
-fn encode_block(inner: &Inner, first: &RunPosition) -> (Vec<u8>, Option<RunPosition>) {
+fn encode_block(index: &Index, first: &RunPosition) -> (Vec<u8>, Option<RunPosition>) {
     let (mut block, mut previous_key, mut next) = (Vec::new(), Vec::new(), None);
     let span = Span {
         from: &first.key,
         end: None,
     };
-    let tree = &inner.shared.read().index.tree;
-    tree.walk_where(span, &|_| true, |slot| {
+    index.tree.walk_where(span, &|_| true, |slot| {
         let key = slot.key();
         let first_number = if key == first.key { first.number } else { 0 };
         for (number, run) in (first_number..).zip(slot.history().runs(first_number)) {
