@@ -164,11 +164,26 @@ impl Index {
         let step = Prune {
             goal,
             removed: Some(removed),
+            keeps_followed_tombstones: false,
             work_left: PRUNE_WORK,
         };
         let next_key = self.tree.prune(from, step);
         self.leftovers = self.leftovers.saturating_sub(keys_before - self.tree.len());
         next_key
+    }
+
+    /// For an index from a checkpoint: takes out the versions whose records were removed after it. A tombstone that a later record
+    /// follows stays for the next compaction. If the index had forgotten it, its record still exists.
+    pub fn drop_removed(&mut self, progress: Progress) {
+        in_steps(|from| {
+            let step = Prune {
+                goal: progress,
+                removed: Some(&mut Vec::new()),
+                keeps_followed_tombstones: true,
+                work_left: PRUNE_WORK,
+            };
+            self.tree.prune(from, step)
+        });
     }
 
     /// Gives up the older half of the revisions between `compact` and `newest` that it still knows. [`Index::forget`] then frees
@@ -196,6 +211,7 @@ impl Index {
                 tombstones_below: NEVER_COMPACTED,
             },
             removed: None,
+            keeps_followed_tombstones: false,
             work_left: PRUNE_WORK,
         };
         self.tree.prune(from, step)

@@ -20,7 +20,7 @@ use crate::{
         schema,
         state::State,
     },
-    index::{Index, in_steps},
+    index::Index,
     options::Options,
     shared::{
         compactor::Compactor,
@@ -96,8 +96,7 @@ fn open_store(
         version_bytes_max,
     )?;
     if checkpoint_revision.is_some() {
-        // A checkpoint still has the versions whose records were removed after it.
-        in_steps(|from| index.remove(progress, from, &mut Vec::new()));
+        index.drop_removed(progress);
     }
     if state.compact == state.revision {
         index.mark_leftovers();

@@ -94,6 +94,7 @@ impl Both {
             let step = Prune {
                 goal,
                 removed: Some(&mut removed),
+                keeps_followed_tombstones: false,
                 work_left: 100,
             };
             (next_key, steps) = (self.tree.prune(&from, step), steps + 1);

@@ -4,7 +4,10 @@ use std::ops::ControlFlow;
 
 use super::{Leaf, Totals};
 use crate::{
-    format::{progress::Progress, revision::Revision},
+    format::{
+        progress::Progress,
+        revision::{NEVER_COMPACTED, Revision},
+    },
     index::run::Run,
 };
 
@@ -13,6 +16,8 @@ pub(crate) struct Prune<'a> {
     pub goal: Progress,
     /// Gets the revisions of the versions. Without it, their records stay on disk, and count for their keys as before.
     pub removed: Option<&'a mut Vec<Revision>>,
+    /// Whether a key that was written again after `goal` keeps its tombstone.
+    pub keeps_followed_tombstones: bool,
     /// The step ends after it has looked at about this many keys and versions.
     pub work_left: usize,
 }
@@ -46,7 +51,15 @@ impl Leaf {
             if step.work_left == 0 {
                 return ControlFlow::Break(slot.key().to_vec());
             }
-            at = match slot.history().cut(step.goal) {
+            let is_followed = self.latest[at].main > step.goal.superseded_through;
+            let goal = match step.keeps_followed_tombstones && is_followed {
+                true => Progress {
+                    tombstones_below: NEVER_COMPACTED,
+                    ..step.goal
+                },
+                false => step.goal,
+            };
+            at = match slot.history().cut(goal) {
                 Some(cut) => self.prune_key(at, cut, step, totals),
                 None => at + 1,
             };
