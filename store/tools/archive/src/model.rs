@@ -277,11 +277,11 @@ fn a_fault_against_each_rule_is_found() {
         (Fault::TimelineGrowsWithoutProof, 6),
         (Fault::OlderStoreCountsAsExact, 19),
         (Fault::DeletedStoreStays, 2),
-        (Fault::SegmentIsOverwritten, 66),
+        (Fault::SegmentIsOverwritten, 45),
         (Fault::BaseIsNotReadBack, 1),
         (Fault::UnknownUsersAreUnchanged, 11),
         (Fault::PlaceIsNotProved, 1),
-        (Fault::OverlapIsNotMarked, 1),
+        (Fault::OverlapIsNotMarked, 10),
     ] {
         PLANTED.set(Some(fault));
         let found = (first..300).find_map(|seed| Some((seed, run_seed(seed).err()?)));
