@@ -200,6 +200,9 @@ async fn run(seed: u64) -> Result<usize> {
     run.start_archiver();
     for step in 0..STEPS {
         run.step().await.with_context(|| format!("step {step}"))?;
+        if let Some(name) = run.bucket.rewritten() {
+            anyhow::bail!("step {step}: {name} was replaced");
+        }
     }
     run.heal().await.context("after the faults")?;
     match run.random.random() {
@@ -277,7 +280,7 @@ fn a_fault_against_each_rule_is_found() {
         (Fault::TimelineGrowsWithoutProof, 6),
         (Fault::OlderStoreCountsAsExact, 19),
         (Fault::DeletedStoreStays, 2),
-        (Fault::SegmentIsOverwritten, 45),
+        (Fault::SegmentIsOverwritten, 2),
         (Fault::BaseIsNotReadBack, 1),
         (Fault::UnknownUsersAreUnchanged, 11),
         (Fault::PlaceIsNotProved, 1),

@@ -71,6 +71,8 @@ struct Content {
     random: StdRng,
     /// The files that were changed, with what they have now.
     spoiled: BTreeMap<String, Bytes>,
+    /// The segments that were deleted, with what they had.
+    deleted: BTreeMap<String, Bytes>,
     was_damaged: bool,
     spoils_uploads: bool,
     hides_bases: bool,
@@ -83,6 +85,7 @@ impl Bucket {
             health: Some(Health::Good),
             random: StdRng::seed_from_u64(seed),
             spoiled: BTreeMap::new(),
+            deleted: BTreeMap::new(),
             was_damaged: false,
             spoils_uploads: false,
             hides_bases: false,
@@ -129,6 +132,15 @@ impl Bucket {
         Ok(file)
     }
 
+    /// A segment that was deleted, and has come back with other content.
+    pub fn rewritten(&self) -> Option<String> {
+        let content = self.0.lock();
+        let mut deleted = content.deleted.iter();
+        let found =
+            deleted.find(|(name, old)| content.files.get(*name).is_some_and(|new| new != *old));
+        found.map(|(name, _)| name.clone())
+    }
+
     pub fn was_damaged(&self) -> bool {
         self.0.lock().was_damaged
     }
@@ -147,6 +159,7 @@ impl Bucket {
         let Content {
             files,
             spoiled,
+            deleted,
             was_damaged,
             ..
         } = &mut *self.0.lock();
@@ -164,7 +177,11 @@ impl Bucket {
         *was_damaged = true;
         let place = (random.random::<f64>() * file.len() as f64) as usize;
         match random.random_range(0..40) {
-            0 => return files.clear(),
+            0 => {
+                // The numbers begin again.
+                deleted.clear();
+                return files.clear();
+            }
             1..4 => return drop(files.insert(format!("{name}.copy/notes"), file.into())),
             4..14 => return drop(files.remove(&name)),
             // Twice the same change must not undo it.
@@ -259,6 +276,10 @@ impl Place for Bucket {
     }
 
     async fn delete(&self, name: &str) -> Result<()> {
-        self.call(false, |files| drop(files.remove(name))).await
+        let old = self.call(false, |files| files.remove(name)).await?;
+        let segment = old.filter(|_| name.ends_with(".seg"));
+        let deleted = segment.map(|old| (name.to_owned(), old));
+        self.0.lock().deleted.extend(deleted);
+        Ok(())
     }
 }
