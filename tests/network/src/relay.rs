@@ -3,14 +3,19 @@
 use std::future::pending;
 use std::io;
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Semaphore, mpsc};
 use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::{Instant, sleep_until};
 
 const BUFFER_BYTES: usize = 64 << 10;
+/// The most delayed bytes in one direction of a connection, like the window of TCP.
+const WINDOW_BYTES: usize = 8 << 20;
 
 /// The direction of bytes on a connection. The dialler has opened the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,9 +41,29 @@ pub trait Link: Send + Sync + 'static {
     /// The bytes wait until this returns. No bytes mean that the sender has closed the connection.
     fn pass(&self, flow: Flow, bytes: &[u8]) -> impl Future<Output = Action> + Send;
 
+    /// How long bytes travel after they have passed. They do not hold back later bytes.
+    /// The end of the connection travels as long.
+    fn delay(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// The relay closes the connection when this returns.
     fn broken(&self) -> impl Future<Output = ()> + Send {
         pending()
+    }
+}
+
+/// A link without faults that has this delay in each direction.
+#[derive(Clone, Copy, Debug)]
+pub struct Delayed(pub Duration);
+
+impl Link for Delayed {
+    async fn pass(&self, _flow: Flow, _bytes: &[u8]) -> Action {
+        Action::Forward
+    }
+
+    fn delay(&self) -> Duration {
+        self.0
     }
 }
 
@@ -95,16 +120,44 @@ async fn forward(mut from: TcpStream, target_port: u16, link: impl Link) -> io::
 }
 
 async fn copy(mut reader: ReadHalf<'_>, mut writer: WriteHalf<'_>, flow: Flow, link: &impl Link) {
-    let mut buffer = vec![0; BUFFER_BYTES];
-    loop {
-        let length = reader.read(&mut buffer).await.unwrap_or(0);
-        let action = link.pass(flow, &buffer[..length]).await;
-        if length == 0 || action == Action::Close {
-            return;
+    let window = Semaphore::new(WINDOW_BYTES);
+    let (sender, mut in_flight) = mpsc::unbounded_channel();
+    let read = async {
+        let mut buffer = vec![0; BUFFER_BYTES];
+        loop {
+            let length = reader.read(&mut buffer).await.unwrap_or(0);
+            let bytes = match link.pass(flow, &buffer[..length]).await {
+                Action::Forward => buffer[..length].to_vec(),
+                Action::Close => Vec::new(),
+            };
+            let is_end = bytes.is_empty();
+            let delay = link.delay();
+            let arrival = (!delay.is_zero()).then(|| Instant::now() + delay);
+            // A link without a delay has no bytes in flight, so a slow receiver slows the sender at once.
+            let share = arrival.map_or(WINDOW_BYTES, |_| length);
+            let permit = window.acquire_many(share as u32).await;
+            if sender.send((arrival, bytes, permit)).is_err() || is_end {
+                return pending().await;
+            }
         }
-        if writer.write_all(&buffer[..length]).await.is_err() {
-            // The receiver has closed. The other direction passes that on, if its link works.
-            return pending().await;
+    };
+    let write = async {
+        while let Some((arrival, bytes, _permit)) = in_flight.recv().await {
+            if let Some(arrival) = arrival {
+                sleep_until(arrival).await;
+            }
+            if bytes.is_empty() {
+                return;
+            }
+            if writer.write_all(&bytes).await.is_err() {
+                // The receiver has closed. The other direction passes that on, if its link works.
+                return pending().await;
+            }
         }
+    };
+    tokio::select! {
+        biased;
+        () = read => {}
+        () = write => {}
     }
 }
