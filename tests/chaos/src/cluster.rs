@@ -21,10 +21,11 @@ use crate::{
     connection::Connection,
     convert,
     disk::{Disk, IMAGE_MIB},
-    links::Links,
+    links::{Links, Regions},
     name_server::{self, Names},
     options::Options,
     relay::{self, Target},
+    replica,
     storage::{Layout, Storage},
     stores::{Certificates, Identity, ROOT},
 };
@@ -79,6 +80,12 @@ pub struct Setup {
     pub environment: Vec<(String, String)>,
     /// Members reach each other through TCP relays.
     pub uses_relays: bool,
+    /// Needs [`Setup::uses_relays`].
+    pub regions: Option<Regions>,
+    /// This many of the members join as replicas. They are the last ones.
+    pub replicas: u32,
+    /// The `--leader-priority` of the first members.
+    pub priorities: Vec<u32>,
     pub layout: Layout,
     /// Members reach each other by host names, and have their own name server.
     pub names: Option<Names>,
@@ -101,6 +108,22 @@ impl Setup {
             mounted_members: Some(Vec::new()),
             ..Setup::default()
         }
+    }
+
+    /// The members from `first_far` on lie in another region.
+    #[must_use]
+    pub fn in_regions(self, options: &Options, first_far: usize) -> Setup {
+        Setup {
+            uses_relays: true,
+            regions: Some(options.flags.regions(first_far)),
+            ..self
+        }
+    }
+
+    /// The number of members that found the cluster.
+    #[must_use]
+    pub fn voters(&self) -> usize {
+        (self.members - self.replicas) as usize
     }
 
     /// For a run that measures times, beside other runs. The members do not wait for the machine's disk.
@@ -142,12 +165,27 @@ impl Cluster {
         static STARTS: Semaphore = Semaphore::const_new(2);
         let _turn = STARTS.acquire().await?;
         let mut cluster = Cluster::prepare(options, setup, directory)?;
-        let started = cluster.recover().await;
+        let started = cluster.found(setup.voters()).await;
         started.context("the cluster did not start")?;
         if setup.uses_relays {
             cluster.links.set_ids(cluster.ids().await?);
         }
         Ok(cluster)
+    }
+
+    /// Starts the first members as voters, and adds the others as replicas.
+    async fn found(&mut self, voters: usize) -> anyhow::Result<()> {
+        let founders = &mut self.members[..voters];
+        founders.iter_mut().try_for_each(Member::start)?;
+        self.wait_serving(&Vec::from_iter(0..voters), HEAL_TIMEOUT)
+            .await?;
+        for index in voters..self.members.len() {
+            let flags = replica::add(&self.members[0], &self.members[index]).await?;
+            self.members[index].set_flags(flags);
+            self.members[index].start()?;
+            self.wait_serving(&[index], HEAL_TIMEOUT).await?;
+        }
+        Ok(())
     }
 
     /// Like [`Cluster::start`], but does not start the members.
@@ -163,6 +201,11 @@ impl Cluster {
             cluster.name_server = Some(name_server::start(directory, names, &mut members)?);
         }
         form(&mut members);
+        // The founders must not list the replicas.
+        form(&mut members[..setup.voters()]);
+        if let Some(regions) = setup.regions {
+            cluster.links.set_regions(regions);
+        }
         for (index, mut member) in (0..).zip(members) {
             let home = directory.join(&member.name);
             let mounted = setup.mounted_members.as_ref();
@@ -193,12 +236,10 @@ impl Cluster {
                     links: cluster.links.clone(),
                     seed: options.seed ^ (u64::from(index) << 48),
                 };
-                member.set_flags([format!(
-                    "--listen-peer-urls=http://127.0.0.1:{}",
-                    target.port
-                )]);
-                cluster.relays.push(relay::start(member.peer_port, target)?);
+                cluster.relays.push(relay::put_before(&mut member, target)?);
             }
+            let priority = setup.priorities.get(index as usize);
+            member.set_flags(priority.map(|it| format!("--leader-priority={it}")));
             member.set_flags(setup.flags.iter().cloned());
             member.environment.extend(setup.environment.iter().cloned());
             cluster

@@ -34,6 +34,7 @@ pub mod pattern;
 pub mod progress;
 pub mod recorder;
 pub mod relay;
+pub mod replica;
 pub mod route;
 pub mod scenario;
 pub mod session;

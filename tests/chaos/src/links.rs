@@ -2,6 +2,8 @@
 //!
 //! A link has a direction, and a direction can mean two things. [`Break::Cut`] is about who opens a
 //! connection. All other breaks are about who sends the bytes.
+//!
+//! The members can lie in two regions, with a delay between them.
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
@@ -52,31 +54,99 @@ impl fmt::Display for Break {
     }
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Region {
+    Home,
+    Far,
+}
+
+/// Where the members of a cluster lie.
+#[derive(Clone, Copy, Debug)]
+pub struct Regions {
+    /// The members from this index on are in the far region.
+    pub first_far: usize,
+    pub round_trip: Duration,
+}
+
+impl Regions {
+    fn of(self, member: usize) -> Region {
+        match member < self.first_far {
+            true => Region::Home,
+            false => Region::Far,
+        }
+    }
+}
+
 /// The links of one cluster. Clones share the state.
 #[derive(Clone, Debug, Default)]
 pub struct Links(watch::Sender<State>);
 
 #[derive(Debug, Default)]
 pub(crate) struct State {
-    /// The id of each member, by its index.
-    ids: Vec<u64>,
+    /// The index of the member for each id.
+    indexes: BTreeMap<u64, usize>,
+    /// The index for all other ids.
+    stranger: Option<usize>,
     broken: BTreeMap<(usize, usize), Break>,
+    regions: Option<Regions>,
+    /// The break of all links that lead out of a region.
+    broken_exits: BTreeMap<Region, Break>,
 }
 
 impl State {
     pub(crate) fn index_of(&self, id: u64) -> Option<usize> {
-        self.ids.iter().position(|known| *known == id)
+        self.indexes.get(&id).copied().or(self.stranger)
     }
 
     pub(crate) fn get(&self, from: usize, to: usize) -> Option<Break> {
-        self.broken.get(&(from, to)).copied()
+        let of_region = || self.broken_exits.get(&self.crossed(from, to)?.of(from));
+        self.broken.get(&(from, to)).or_else(of_region).copied()
+    }
+
+    /// How long bytes travel from one member to the other.
+    pub(crate) fn delay(&self, from: usize, to: usize) -> Duration {
+        let crossed = self.crossed(from, to);
+        crossed.map_or(Duration::ZERO, |regions| regions.round_trip / 2)
+    }
+
+    /// `None` if both members are in the same region.
+    fn crossed(&self, from: usize, to: usize) -> Option<Regions> {
+        self.regions.filter(|it| it.of(from) != it.of(to))
     }
 }
 
 impl Links {
     /// Tells the relays the id of each member. Without the ids, they cannot break a link.
     pub fn set_ids(&self, ids: Vec<u64>) {
-        self.0.send_modify(|state| state.ids = ids);
+        self.0
+            .send_modify(|state| state.indexes.extend(ids.into_iter().zip(0..)));
+    }
+
+    /// Adds an id of one member. Its earlier ids stay valid.
+    pub fn add_id(&self, member: usize, id: u64) {
+        self.0
+            .send_modify(|state| state.indexes.extend([(id, member)]));
+    }
+
+    /// Callers with an unknown id count as this member. A member that joins or is forced may call with the id 0.
+    pub fn set_stranger(&self, member: usize) {
+        self.0.send_modify(|state| state.stranger = Some(member));
+    }
+
+    pub fn set_regions(&self, regions: Regions) {
+        self.0.send_modify(|state| state.regions = Some(regions));
+    }
+
+    /// Breaks all links from one region to the other.
+    pub fn break_from(&self, region: Region, kind: Break) {
+        self.0
+            .send_modify(|state| state.broken_exits.extend([(region, kind)]));
+    }
+
+    /// Breaks all links between the regions, in both directions.
+    pub fn separate_regions(&self, kind: Break) {
+        self.break_from(Region::Home, kind);
+        self.break_from(Region::Far, kind);
     }
 
     /// Breaks one direction of a link.
@@ -86,9 +156,12 @@ impl Links {
         });
     }
 
-    /// Repairs all links.
+    /// Repairs all links. The delay between the regions stays.
     pub fn repair(&self) {
-        self.0.send_modify(|state| state.broken.clear());
+        self.0.send_modify(|state| {
+            state.broken.clear();
+            state.broken_exits.clear();
+        });
     }
 
     /// Whether the link between two members works in both directions.
@@ -96,6 +169,10 @@ impl Links {
     pub fn is_whole(&self, one: usize, other: usize) -> bool {
         let state = self.0.borrow();
         state.get(one, other).or(state.get(other, one)).is_none()
+    }
+
+    pub(crate) fn state(&self) -> watch::Ref<'_, State> {
+        self.0.borrow()
     }
 
     pub(crate) fn subscribe(&self) -> watch::Receiver<State> {

@@ -14,7 +14,12 @@ use xtask::{
     tools::{self, Tool},
 };
 
-use crate::{disk, links::Break, pattern::Selection, volume};
+use crate::{
+    disk,
+    links::{Break, Regions},
+    pattern::Selection,
+    volume,
+};
 
 /// The flags of the command line, besides those of every Rust test. The names in parentheses are the suites that use a flag.
 #[derive(Args, Clone, Debug)]
@@ -22,7 +27,7 @@ pub struct Flags {
     /// Seed of all random choices; by default it comes from the clock
     #[arg(long)]
     pub seed: Option<u64>,
-    /// How long faults are injected (run, application, stores, quorum, half)
+    /// How long faults are injected (run, application, stores, quorum, half, regions)
     #[arg(long, default_value_t = 60)]
     pub seconds: u64,
     /// Size of the cluster (run, planted, malformed, disk-full)
@@ -46,7 +51,7 @@ pub struct Flags {
     /// How many schedules run; their seeds count up from --seed (half, histories)
     #[arg(long, default_value_t = 3)]
     pub seeds: u64,
-    /// How many clusters run at the same time (patterns, half, disks, files, names; at most 2 in migrate)
+    /// How many clusters run at the same time (patterns, half, disks, files, names, histories; at most 2 in migrate)
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=24))]
     pub jobs: u32,
     /// all, three, five, one-way, named, a name such as chained, or broken links such as '3:AB,C>A'; can be repeated (patterns)
@@ -55,6 +60,9 @@ pub struct Flags {
     /// How links break: cut, black-hole, slow or lossy; can be repeated (patterns)
     #[arg(long = "break", default_values = ["cut", "black-hole"], value_parser = Break::parse)]
     pub breaks: Vec<Break>,
+    /// The round trip between two regions, in milliseconds (regions, histories)
+    #[arg(long, default_value_t = 80)]
+    pub round_trip_millis: u64,
     /// Every second member runs this server program, such as that of the previous release. Both programs lead in turn (application)
     #[arg(long, value_name = "PROGRAM")]
     pub mixed_with: Option<PathBuf>,
@@ -83,6 +91,15 @@ impl Flags {
     #[must_use]
     pub fn has_volumes(&self) -> bool {
         !self.no_mounts && volume::is_available()
+    }
+
+    /// Two regions. The members from `first_far` on lie in the far one.
+    #[must_use]
+    pub fn regions(&self, first_far: usize) -> Regions {
+        Regions {
+            first_far,
+            round_trip: Duration::from_millis(self.round_trip_millis),
+        }
     }
 
     /// Enforces a time limit only with `--timed`, because a busy machine can exceed any limit.

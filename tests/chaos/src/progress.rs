@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, bail};
 use mainstay_harness::{member::Member, process::wait_async};
-use mainstay_model::{Outcome, Request};
+use mainstay_model::{History, Outcome, Request};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep},
@@ -191,6 +191,19 @@ pub async fn leader_changes(cluster: &Cluster, mut term: u64, time: Duration) ->
         sleep(INTERVAL * 2).await;
     }
     changes
+}
+
+/// The longest time between two successful writes in a part of the history.
+#[must_use]
+pub fn longest_write_gap(history: &History, begin: u64, end: u64) -> Duration {
+    let answered = history.answered().map(|(operation, _)| operation);
+    let writes = answered.filter(|operation| matches!(operation.request, Request::Put(_)));
+    let mut times: Vec<u64> = writes.map(|operation| operation.ret).collect();
+    times.retain(|at| (begin..end).contains(at));
+    times.extend([begin, end]);
+    times.sort_unstable();
+    let gaps = times.windows(2).map(|pair| pair[1] - pair[0]);
+    Duration::from_nanos(gaps.max().unwrap_or(0))
 }
 
 #[cfg(test)]

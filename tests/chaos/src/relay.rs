@@ -1,9 +1,10 @@
 //! A TCP relay in front of the peer port of one member. It simulates a load balancer or a service
-//! mesh: the member advertises one address and listens on another. It also breaks links
+//! mesh: the member advertises one address and listens on another. It also breaks and delays links
 //! ([`crate::links`]). For that, it reads which member has opened a connection.
 
 use std::{io, sync::OnceLock, time::Duration};
 
+use mainstay_harness::member::Member;
 use mainstay_network::relay::{Action, Flow, Link, Relay};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use tokio::{net::TcpStream, sync::Mutex, time::sleep};
@@ -27,11 +28,18 @@ pub struct Target {
     pub seed: u64,
 }
 
-/// Listens on one port of loopback and connects to another.
+/// Takes over the peer port of `member`, which then listens on the port of `target`.
 ///
 /// # Errors
 /// If the port is in use.
-pub fn start(listen_port: u16, mut target: Target) -> anyhow::Result<Relay> {
+pub fn put_before(member: &mut Member, target: Target) -> anyhow::Result<Relay> {
+    let url = format!("http://127.0.0.1:{}", target.port);
+    member.set_flags([format!("--listen-peer-urls={url}")]);
+    start(member.peer_port, target)
+}
+
+/// Listens on one port of loopback and connects to another.
+fn start(listen_port: u16, mut target: Target) -> anyhow::Result<Relay> {
     Relay::start(listen_port, target.port, move || {
         target.seed = target.seed.wrapping_add(1);
         let random = |flow: u64| Mutex::new(StdRng::seed_from_u64(target.seed ^ (flow << 32)));
@@ -86,6 +94,12 @@ impl Link for Relayed {
         Action::Forward
     }
 
+    fn delay(&self) -> Duration {
+        let state = self.target.links.state();
+        let dialler = self.dialler(&state);
+        dialler.map_or(Duration::ZERO, |it| state.delay(it, self.target.member))
+    }
+
     async fn broken(&self) {
         let mut state = self.target.links.subscribe();
         let is_cut = |state: &State| self.link(state, Flow::FromDialler) == Some(Break::Cut);
@@ -102,8 +116,12 @@ impl Relayed {
         self.link(&state, flow)
     }
 
+    fn dialler(&self, state: &State) -> Option<usize> {
+        state.index_of(*self.dialler.get()?)
+    }
+
     fn link(&self, state: &State, flow: Flow) -> Option<Break> {
-        let dialler = state.index_of(*self.dialler.get()?)?;
+        let dialler = self.dialler(state)?;
         match flow {
             Flow::FromDialler => state.get(dialler, self.target.member),
             Flow::ToDialler => state.get(self.target.member, dialler),
@@ -139,9 +157,10 @@ mod tests {
     use mainstay_harness::ports::free_port;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
-    use tokio::time::timeout;
+    use tokio::time::{Instant, timeout};
 
     use super::*;
+    use crate::links::Regions;
 
     const HELLO: &[u8] = b"GET /raft HTTP/1.1\r\nX-Server-From: a1\r\n\r\n";
 
@@ -174,6 +193,24 @@ mod tests {
         acceptor.write_u8(7).await.unwrap();
         assert_eq!(dialler.read_u8().await.unwrap(), 7);
         links.set(0, 1, Break::Cut);
+        assert!(dialler.read_u8().await.is_err());
+    }
+
+    #[tokio::test]
+    async fn bytes_between_regions_are_delayed_and_can_be_cut() {
+        let (links, round_trip) = (Links::default(), Duration::from_millis(80));
+        links.set_regions(Regions {
+            first_far: 1,
+            round_trip,
+        });
+        let (_relay, mut dialler, mut acceptor) = connect(&links).await;
+        let begin = Instant::now();
+        dialler.write_u8(7).await.unwrap();
+        assert_eq!(acceptor.read_u8().await.unwrap(), 7);
+        acceptor.write_u8(8).await.unwrap();
+        assert_eq!(dialler.read_u8().await.unwrap(), 8);
+        assert!(begin.elapsed() >= round_trip);
+        links.separate_regions(Break::Cut);
         assert!(dialler.read_u8().await.is_err());
     }
 

@@ -17,6 +17,7 @@ pub mod names;
 pub mod patterns;
 pub mod planted;
 pub mod quorum;
+pub mod regions;
 mod side_by_side;
 pub mod snapshot;
 pub mod stores;
@@ -134,8 +135,13 @@ pub const SUITES: &[Suite] = &[
     },
     Suite {
         name: "histories",
-        about: "members are wiped, forced, restored, copied and rehearsed: one history serves, and watchers miss nothing",
+        about: "members are wiped, forced, restored, copied, rehearsed and failed over: one history serves, and watchers miss nothing",
         cases: histories::cases,
+    },
+    Suite {
+        name: "regions",
+        about: "voters and replicas in two regions: faults and planned switches under load, and leader priorities",
+        cases: regions::cases,
     },
     Suite {
         name: "upgrade",

@@ -3,7 +3,7 @@
 
 mod plan;
 
-use std::{fmt, time::Duration};
+use std::time::Duration;
 
 use anyhow::Context;
 use mainstay_harness::process::POLL;
@@ -40,8 +40,6 @@ const LIMITS: Limits = Limits {
     store: 64,
 };
 
-struct Seed(u64);
-
 /// # Errors
 /// Never: the failures are in `tally`.
 pub async fn run(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
@@ -49,19 +47,9 @@ pub async fn run(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
     if !is_root {
         println!("skipped: faults of disks and of the name server (they need root and FUSE)");
     }
-    let seeds = (0..options.flags.seeds).map(|number| Seed(options.seed.wrapping_add(number)));
-    side_by_side::run(
-        options,
-        &Vec::from_iter(seeds),
-        tally,
-        async |options, seed, tally| {
-            let options = Options {
-                seed: seed.0,
-                ..options.clone()
-            };
-            run_schedule(&options, is_root, tally).await
-        },
-    );
+    side_by_side::run_seeds(options, tally, async |options, tally| {
+        run_schedule(options, is_root, tally).await
+    });
     Ok(())
 }
 
@@ -222,10 +210,4 @@ async fn start_damaged(
     );
     tally.outcome(&check, damage::check_advice(member));
     Ok(Some(damaged))
-}
-
-impl fmt::Display for Seed {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "seed {}:", self.0)
-    }
 }

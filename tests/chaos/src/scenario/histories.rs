@@ -2,21 +2,27 @@
 //!
 //! A seeded search does what administrators do after a disaster (`acts`). After each act, the members that serve must have one
 //! history, and a watcher must have missed nothing without an error (`judge`). Then the manual's way out must work (`world`).
+//! Some acts use a learner or a replica in another region (`far`).
 
 mod acts;
+mod far;
 mod judge;
+mod membership;
+mod network;
 mod recoveries;
 mod world;
 
 use std::fs;
+use std::time::Instant;
 
 use anyhow::{Context, Result};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
 use self::acts::{Act, Others};
+use self::network::Network;
 use self::world::{Beginning, World};
-use super::{Case, scenario};
+use super::{Case, scenario, side_by_side};
 use crate::options::{Flags, Options};
 use crate::tally::Tally;
 
@@ -90,6 +96,8 @@ pub fn cases(_: &Flags) -> Vec<Case> {
         })
     };
     let mut cases = Vec::from(stories.map(story));
+    let far_story = |(name, acts)| story((name, Beginning::Listed, acts));
+    cases.extend(far::stories().into_iter().map(far_story));
     cases.extend(recoveries::cases());
     cases.push(scenario("search", search));
     cases
@@ -110,29 +118,24 @@ fn case(
 }
 
 async fn search(options: &Options, tally: &mut Tally) -> Result<()> {
-    for seed in (options.seed..).take(usize::try_from(options.flags.seeds)?) {
-        let mut random = StdRng::seed_from_u64(seed);
+    side_by_side::run_seeds(options, tally, async |options, tally| {
+        let mut random = StdRng::seed_from_u64(options.seed);
         let beginning = Beginning::draw(&mut random);
         let acts = Vec::from_iter((0..ACTS_PER_SEED).map(|_| Act::draw(&mut random)));
-        let options = Options {
-            directory: options.directory.join(seed.to_string()),
-            ..options.clone()
-        };
         fs::create_dir(&options.directory)?;
-        let outcome = play(&options, beginning, acts).await;
-        if tally.outcome(
-            &format!("seed {seed}"),
-            outcome.map_err(|error| format!("{error:#}")),
-        ) && !options.flags.keep
-        {
-            fs::remove_dir_all(&options.directory)?;
-        }
-    }
+        let begin = Instant::now();
+        tally.outcome("one history", play(options, beginning, acts).await);
+        Ok(format!("{:.0?}", begin.elapsed()))
+    });
     Ok(())
 }
 
 async fn play(options: &Options, beginning: Beginning, acts: Vec<Act>) -> Result<()> {
-    let mut world = World::begin(options, beginning).await?;
+    let network = match acts.iter().any(Act::is_far) {
+        true => Network::in_regions(options)?,
+        false => Network::direct()?,
+    };
+    let mut world = World::begin_in(options, beginning, network).await?;
     for (done, act) in acts.iter().enumerate() {
         let outcome = async {
             let left = act.perform(&mut world).await?;

@@ -1,7 +1,7 @@
 //! Runs several clusters at the same time. Most runs only wait, so this costs little CPU time.
 
 use std::{
-    fmt::Display,
+    fmt::{self, Display},
     fs,
     sync::{Mutex, PoisonError},
     thread,
@@ -53,6 +53,31 @@ pub fn run<T: Display + Sync, R: Display + Send>(
     tally.passed += passed as u32;
     tally.failed += (items.len() - passed) as u32;
     Vec::from_iter(finished.into_iter().filter_map(|(.., result)| result))
+}
+
+struct Seed(u64);
+
+impl Display for Seed {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "seed {}:", self.0)
+    }
+}
+
+/// Like [`run`], for `--seeds` seeds from `--seed` on. The options of each run have its seed.
+pub fn run_seeds<R: Display + Send>(
+    options: &Options,
+    tally: &mut Tally,
+    steps: impl AsyncFn(&Options, &mut Tally) -> anyhow::Result<R> + Sync,
+) {
+    let seeds = (0..options.flags.seeds).map(|number| Seed(options.seed.wrapping_add(number)));
+    let seeds = Vec::from_iter(seeds);
+    run(options, &seeds, tally, async |options, seed, tally| {
+        let options = Options {
+            seed: seed.0,
+            ..options.clone()
+        };
+        steps(&options, tally).await
+    });
 }
 
 /// Prints the result of one run, and returns whether it has passed.

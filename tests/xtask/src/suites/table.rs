@@ -115,7 +115,7 @@ pub const SUITES: &[Suite] = &[
     suite(Ci, "controllers", 15, 80, "mainstay-wire controllers --seeds 1").long("mainstay-wire controllers --long --seeds 3").after("etcd"),
     suite(Ci, "commands", 15, 50, "mainstay-wire commands").after("etcd").root_part("the default endpoint"),
     // The first run also builds the servers of two earlier releases.
-    suite(Ci, "histories", 40, 50, "mainstay-chaos histories --skip search && mainstay-wire histories")
+    suite(Ci, "histories", 40, 50, "mainstay-chaos histories --skip search --skip far && mainstay-wire histories")
         .after("etcd api-server").root_part("a full volume"),
     suite(Full, "admin-mistakes", 10, 40, "mainstay-wire admin-mistakes").after("etcd old-servers"),
     suite(Ci, "member", 15, 50, "mainstay-wire member").long("mainstay-wire member --long").after("etcd")
@@ -175,6 +175,8 @@ pub const SUITES: &[Suite] = &[
     demanding(Ci, "files", 12, 100, "mainstay-chaos files --jobs 3"),
     demanding(Full, "names", 6, 60, "mainstay-chaos names").long("mainstay-chaos names --timed").requires(Root),
     demanding(Full, "members", 12, 100, "mainstay-chaos members --skip without").long("mainstay-chaos members --timed"),
+    demanding(Full, "regions", 15, 100, "mainstay-chaos regions --seconds 20").long("mainstay-chaos regions --seconds 300 --timed"),
+    suite(Full, "failovers", 15, 50, "mainstay-chaos histories::far"),
     demanding(Full, "replace", 10, 80, "mainstay-chaos replace --rounds 6").long("mainstay-chaos replace --rounds 6 --timed"),
     demanding(Full, "quorum", 12, 170, "mainstay-chaos quorum --seconds 10").long("mainstay-chaos quorum --timed"),
     demanding(All, "unauthenticated", 6, 200, "mainstay-chaos unauthenticated"),

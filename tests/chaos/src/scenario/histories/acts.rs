@@ -7,6 +7,7 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::time::sleep;
 
+use super::far;
 use super::judge::{self, REHEARSAL_KEY};
 use super::world::{ALL, Beginning, FORCE, WAIT, World};
 
@@ -48,6 +49,7 @@ pub enum Act {
         is_forced: bool,
     },
     Restart,
+    Far(far::Act),
 }
 
 /// What an act has left of the cluster.
@@ -60,7 +62,15 @@ pub struct Left {
 }
 
 impl Left {
-    fn of(good: Vec<usize>) -> Left {
+    /// One machine that serves as a cluster of its own.
+    pub fn alone(machine: usize) -> Left {
+        Left {
+            has_quorum: true,
+            ..Left::of(vec![machine])
+        }
+    }
+
+    pub fn of(good: Vec<usize>) -> Left {
         Left {
             has_quorum: good.len() > 1,
             good,
@@ -83,7 +93,7 @@ impl Act {
             Others::Running
         };
         let (machine, yes) = (random.random_range(0..3), random.random());
-        match random.random_range(0..11) {
+        match random.random_range(0..16) {
             0..3 => Act::Wipe { machines, others },
             3..6 => Act::Force {
                 machine,
@@ -105,8 +115,13 @@ impl Act {
                 machines,
                 is_forced: yes,
             },
-            _ => Act::Restart,
+            10 => Act::Restart,
+            _ => Act::Far(far::Act::draw(random)),
         }
+    }
+
+    pub fn is_far(&self) -> bool {
+        matches!(self, Act::Far(_))
     }
 
     pub async fn perform(&self, world: &mut World<'_>) -> Result<Left> {
@@ -146,6 +161,7 @@ impl Act {
                 world.kill(&ALL)?;
                 Left::of(ALL.to_vec())
             }
+            Act::Far(act) => act.perform(world).await?,
         };
         world.start(&ALL)?;
         Ok(left)
@@ -190,10 +206,7 @@ async fn force(world: &mut World<'_>, machine: usize, others: Others) -> Result<
         return Ok(Left::of(ALL.to_vec()));
     }
     world.write(machine).await?;
-    Ok(Left {
-        has_quorum: true,
-        ..Left::of(vec![machine])
-    })
+    Ok(Left::alone(machine))
 }
 
 async fn restore(

@@ -6,11 +6,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use futures::future::join_all;
 use mainstay_harness::member::Member;
-use mainstay_proto::etcdserverpb::{Member as Listed, MemberAddRequest, MemberListRequest};
+use mainstay_proto::etcdserverpb::{ResponseHeader, StatusRequest};
 use mainstay_proto::mvccpb::KeyValue;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
+use super::membership;
 use super::world::WAIT;
 use crate::connection::Connection;
 use crate::convert;
@@ -51,20 +52,24 @@ pub async fn call<T>(
     answer.with_context(|| member.name.clone())
 }
 
-pub async fn members(member: &Member) -> Result<Vec<Listed>> {
-    let request = MemberListRequest { linearizable: true };
-    let listed = call(member, async |to| to.cluster().member_list(request).await).await?;
-    Ok(listed.into_inner().members)
+/// The ids of the member and of its cluster, and its revision.
+pub async fn header(member: &Member) -> Result<ResponseHeader> {
+    let status = async |to: Connection| to.maintenance().status(StatusRequest {}).await;
+    let status = eventually(async || call(member, &status).await).await?;
+    status.into_inner().header.context("no header")
 }
 
-/// Adds a voter with this peer URL. Returns all members.
-pub async fn add(member: &Member, url: String) -> Result<Vec<Listed>> {
-    let request = MemberAddRequest {
-        peer_ur_ls: vec![url],
-        is_learner: false,
-    };
-    let added = call(member, async |to| to.cluster().member_add(request).await).await?;
-    Ok(added.into_inner().members)
+pub async fn wait_for_line(member: &Member, text: &str) -> Result<()> {
+    eventually(async || {
+        let log = member.log_since_start()?;
+        ensure!(
+            log.contains(text),
+            "{} has not logged {text:?}: {log}",
+            member.name
+        );
+        Ok(())
+    })
+    .await
 }
 
 /// Returns the revision of the write.
@@ -83,6 +88,20 @@ pub async fn list(member: &Member, revision: i64) -> Result<Keys> {
     let all = convert::range("\0", "\0", revision, 0, false);
     let found = call(member, async |to| to.kv().range(all).await).await?;
     Ok(found.into_inner().kvs.iter().map(last_write).collect())
+}
+
+/// Waits until a member has applied this revision. Unlike a read, this also works at a learner.
+pub async fn wait_for_revision(member: &Member, revision: i64) -> Result<()> {
+    eventually(async || {
+        let own = header(member).await?.revision;
+        ensure!(
+            own >= revision,
+            "{} has revision {own}, not {revision}",
+            member.name
+        );
+        Ok(())
+    })
+    .await
 }
 
 fn last_write(kv: &KeyValue) -> (String, i64) {
@@ -159,7 +178,7 @@ pub async fn one_history(
         !keys.contains_key(REHEARSAL_KEY),
         "a rehearsal has written to production"
     );
-    let listed = self::members(first).await?;
+    let listed = membership::list(first).await?;
     let urls = listed.iter().flat_map(|member| &member.client_ur_ls);
     for url in urls {
         ensure!(

@@ -2,16 +2,15 @@
 
 use std::fs;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use futures::future::join_all;
 use mainstay_harness::command;
 use mainstay_harness::member::Member;
-use mainstay_proto::etcdserverpb::MemberUpdateRequest;
 use tokio::time::sleep;
 
-use super::judge::{self, FIRST_KEY, REHEARSAL_KEY, call, eventually};
+use super::judge::{self, FIRST_KEY, REHEARSAL_KEY, call, eventually, wait_for_line};
 use super::world::{ALL, Beginning, FORCE, WAIT, World};
-use super::{Case, case};
+use super::{Case, case, membership};
 use crate::connection::Connection;
 use crate::convert;
 use crate::options::Options;
@@ -32,15 +31,6 @@ pub fn cases() -> Vec<Case> {
         ),
         case("a store that was moved into a founder is kept", moved_store),
     ]
-}
-
-async fn wait_for_line(member: &Member, text: &str) -> Result<()> {
-    eventually(async || {
-        let log = member.log_since_start()?;
-        ensure!(log.contains(text), "{log}");
-        Ok(())
-    })
-    .await
 }
 
 async fn old_members_return(options: &Options) -> Result<()> {
@@ -117,27 +107,8 @@ async fn growing_rehearsal(options: &Options) -> Result<()> {
     judge::put(&copy, REHEARSAL_KEY).await?;
 
     let mut joiner = world.outsider()?;
-    let grow = async || {
-        let id = judge::members(&copy).await?[0].id;
-        let request = MemberUpdateRequest {
-            id,
-            peer_ur_ls: vec![copy.peer_url()],
-        };
-        call(&copy, async |to| to.cluster().member_update(request).await).await?;
-        judge::add(&copy, joiner.peer_url()).await
-    };
-    let listed = eventually(grow).await?;
-    let added = listed.iter().find(|member| member.name.is_empty());
-    let as_leader = format!("\"leader\":\"{:x}\"", added.context("no new member")?.id);
-    joiner.set_cluster_flags(&format!(
-        "{}={},{}={}",
-        copy.name,
-        copy.peer_url(),
-        joiner.name,
-        joiner.peer_url()
-    ));
-    joiner.set_flags(["--initial-cluster-state=existing".to_owned()]);
-    joiner.start()?;
+    let id = membership::grow(&copy, &mut joiner).await?;
+    let as_leader = format!("\"leader\":\"{id:x}\"");
     judge::put(&joiner, REHEARSAL_KEY).await?;
 
     world.judge(false).await?;

@@ -1,4 +1,4 @@
-//! Three machines, a watcher, a backup and old copies, with the procedures of the manual.
+//! Three machines at home and three in a far region, a watcher, a backup and old copies, with the procedures of the manual.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,18 +9,22 @@ use anyhow::{Context, Result};
 use mainstay_harness::cluster::{self, initial_cluster};
 use mainstay_harness::command::{self, copy_directory};
 use mainstay_harness::member::Member;
-use mainstay_harness::ports::free_port;
-use mainstay_proto::etcdserverpb::MemberRemoveRequest;
 use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::time::sleep;
 
 use super::acts::Left;
-use super::judge::{self, FIRST_KEY, Watcher, call, eventually};
+use super::judge::{self, FIRST_KEY, Watcher, eventually};
+use super::membership::{self, Role};
+use super::network::Network;
 use crate::options::Options;
 
+/// The machines at home. Between two acts, they form the cluster.
 pub const ALL: [usize; 3] = [0, 1, 2];
+/// The machines in the far region. They run only during an act.
+pub const FAR: [usize; 3] = [3, 4, 5];
 pub const FORCE: &str = "--force-new-cluster";
+pub const FORCE_AS: &str = "--force-as";
 pub const WAIT: Duration = Duration::from_secs(60);
 /// The time that members get to do something wrong. No test passes because of it.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
@@ -50,6 +54,8 @@ pub struct World<'a> {
     pub beginning: Beginning,
     watcher: Watcher,
     writes: u32,
+    /// After `members`, so that the ports stay reserved until the members are dead.
+    pub network: Network,
 }
 
 fn remove_directory(dir: &Path) -> Result<()> {
@@ -61,9 +67,20 @@ fn remove_directory(dir: &Path) -> Result<()> {
 
 impl<'a> World<'a> {
     pub async fn begin(options: &'a Options, beginning: Beginning) -> Result<World<'a>> {
-        let mut members =
-            cluster::new_members(&options.bin, &options.directory, ALL.len(), free_port)?;
+        World::begin_in(options, beginning, Network::direct()?).await
+    }
+
+    pub async fn begin_in(
+        options: &'a Options,
+        beginning: Beginning,
+        mut network: Network,
+    ) -> Result<World<'a>> {
+        let count = ALL.len() + FAR.len();
+        let mut members = cluster::new_members(&options.bin, &options.directory, count, || {
+            network.free_port()
+        })?;
         cluster::form(&mut members);
+        network.connect(&mut members)?;
         for member in &mut members {
             member.set_flags(
                 [
@@ -80,6 +97,7 @@ impl<'a> World<'a> {
             beginning,
             watcher: Watcher::default(),
             writes: 0,
+            network,
         };
         let founders = if beginning == Beginning::Grown {
             &ALL[..1]
@@ -171,17 +189,27 @@ impl<'a> World<'a> {
         .await
     }
 
-    /// Follows the warning about a flag that has taken effect before.
     pub fn start_forced(&mut self, machine: usize) -> Result<()> {
+        self.start_forced_with(machine, FORCE)
+    }
+
+    /// Follows the warning about a flag that has taken effect before.
+    pub fn start_forced_with(&mut self, machine: usize, flag: &str) -> Result<()> {
+        self.network.links.set_stranger(machine);
         let member = &mut self.members[machine];
         fs::remove_file(member.data().join("member/forced")).unwrap_or_default();
-        member.set_flags([FORCE.to_owned()]);
+        member.set_flags([flag.to_owned()]);
         member.start()
     }
 
-    /// A member with its own URLs and no data, which is not one of the three.
-    pub fn outsider(&self) -> Result<Member> {
-        let ports = (free_port()?, free_port()?);
+    pub fn drop_force_flags(&mut self, machine: usize) {
+        self.members[machine].drop_flag(FORCE);
+        self.members[machine].drop_flag(FORCE_AS);
+    }
+
+    /// A member with its own URLs and no data, which is on none of the machines.
+    pub fn outsider(&mut self) -> Result<Member> {
+        let ports = (self.network.free_port()?, self.network.free_port()?);
         let name = format!("outsider-{}", ports.0);
         Ok(Member::local(
             &self.members[0].program,
@@ -192,7 +220,7 @@ impl<'a> World<'a> {
     }
 
     /// A copy of a stopped member, with other URLs in its flags.
-    pub fn copy(&self, machine: usize) -> Result<Member> {
+    pub fn copy(&mut self, machine: usize) -> Result<Member> {
         let mut copy = self.outsider()?;
         copy_directory(&self.members[machine].data(), &copy.data())?;
         // If the original has kept the flag, its copy knows that the flag has taken effect.
@@ -204,12 +232,16 @@ impl<'a> World<'a> {
     /// Kills the member, deletes its data, and gives it its usual flags.
     pub fn empty(&mut self, machine: usize) -> Result<()> {
         self.kill(&[machine])?;
-        self.members[machine].drop_flag(FORCE);
+        self.drop_force_flags(machine);
         self.set_usual_flags(machine);
         remove_directory(&self.members[machine].data())
     }
 
+    /// A far machine keeps the flags with which it has joined.
     fn set_usual_flags(&mut self, machine: usize) {
+        if FAR.contains(&machine) {
+            return;
+        }
         let is_grown = self.beginning == Beginning::Grown;
         let listed = initial_cluster(&self.members[..=if is_grown { machine } else { 2 }]);
         let state = if is_grown && machine > 0 {
@@ -229,13 +261,13 @@ impl<'a> World<'a> {
         format!("key-{}", self.writes)
     }
 
-    /// Writes at a member that must serve. The watcher sees the write.
-    pub async fn write(&mut self, machine: usize) -> Result<()> {
+    /// Writes at a member that must serve. The watcher sees the write. Returns the key and its revision.
+    pub async fn write(&mut self, machine: usize) -> Result<(String, i64)> {
         let key = self.next_key();
         let member = &self.members[machine];
         eventually(async || judge::list(member, 0).await).await?;
         self.watcher = eventually(async || self.watcher.follow(member, &key).await).await?;
-        Ok(())
+        Ok((key, self.watcher.revision))
     }
 
     /// A member that has started alone learns of the others only when they connect, so the judgement may be repeated.
@@ -259,7 +291,7 @@ impl<'a> World<'a> {
         let member = &self.members[machine];
         restore.arg(format!(
             "--initial-cluster={}",
-            initial_cluster(&self.members)
+            initial_cluster(&self.members[..ALL.len()])
         ));
         restore.args([
             "--name",
@@ -272,7 +304,7 @@ impl<'a> World<'a> {
 
     async fn wait_ready(&mut self) -> Result<()> {
         let serves = async |_, member: &Member| judge::list(member, 0).await.is_ok();
-        cluster::wait_ready(&mut self.members, WAIT, sleep, serves).await
+        cluster::wait_ready(&mut self.members[..ALL.len()], WAIT, sleep, serves).await
     }
 
     /// Restores a majority with the flags of all three, which become their usual flags.
@@ -286,7 +318,7 @@ impl<'a> World<'a> {
         }
         self.start(machines)?;
         self.save(machines).await?;
-        self.write(machines[0]).await
+        self.write(machines[0]).await.map(drop)
     }
 
     /// Makes all three serve one history again.
@@ -328,39 +360,38 @@ impl<'a> World<'a> {
         Ok(newest)
     }
 
-    /// Removes the member of this machine if the cluster has one, and adds an empty one.
     async fn replace(&mut self, machine: usize, at: usize) -> Result<()> {
+        self.join(machine, at, Role::Voter).await
+    }
+
+    /// Removes the member of this machine if the cluster has one, and deletes its data.
+    pub async fn dismiss(&mut self, machine: usize, at: usize) -> Result<()> {
         self.empty(machine)?;
-        let (url, members) = (self.members[machine].peer_url(), &self.members);
-        let add = async || {
-            let listed = judge::members(&members[at]).await?;
-            if let Some(old) = listed
-                .iter()
-                .find(|member| member.peer_ur_ls.contains(&url))
-            {
-                let request = MemberRemoveRequest { id: old.id };
-                call(&members[at], async |to| {
-                    to.cluster().member_remove(request).await
-                })
-                .await?;
+        membership::remove(&self.members[at], &self.members[machine]).await
+    }
+
+    /// Dismisses the member of this machine, and adds an empty one.
+    pub async fn join(&mut self, machine: usize, at: usize, role: Role) -> Result<()> {
+        self.dismiss(machine, at).await?;
+        let added = membership::add(&self.members[at], &self.members[machine], role).await?;
+        let mut listed = Vec::new();
+        for (index, member) in self.members.iter().enumerate() {
+            if let Some(id) = membership::id_of(&added, member) {
+                self.network.links.add_id(index, id);
+                listed.push(format!("{}={}", member.name, member.peer_url()));
             }
-            judge::add(&members[at], url.clone()).await
-        };
-        let added = eventually(add).await?;
-        let urls = Vec::from_iter(added.iter().flat_map(|member| &member.peer_ur_ls));
-        let listed = members
-            .iter()
-            .filter(|member| urls.contains(&&member.peer_url()));
-        let listed =
-            Vec::from_iter(listed.map(|member| format!("{}={}", member.name, member.peer_url())))
-                .join(",");
+        }
+        self.network.links.set_stranger(machine);
         let member = &mut self.members[machine];
         member.set_flags([
-            format!("--initial-cluster={listed}"),
+            format!("--initial-cluster={}", listed.join(",")),
             "--initial-cluster-state=existing".to_owned(),
         ]);
         member.start()?;
-        eventually(async || judge::list(member, 0).await).await?;
+        match role {
+            Role::Learner => judge::wait_for_revision(member, self.watcher.revision).await?,
+            _ => drop(eventually(async || judge::list(member, 0).await).await?),
+        }
         self.set_usual_flags(machine);
         Ok(())
     }

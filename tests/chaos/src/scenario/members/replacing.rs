@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use mainstay_harness::process::wait_async;
-use mainstay_model::{History, Request};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use tokio::time::{Instant, sleep};
 
@@ -75,7 +74,7 @@ async fn run_on_cluster(
     }
     let end = session.recorder.now();
     let findings = session.finish(tally).await?;
-    let gap = longest_write_gap(&findings.history, begin, end);
+    let gap = progress::longest_write_gap(&findings.history, begin, end);
     println!("{name}: the longest time without a successful write was {gap:.2?}");
     let flags = &options.flags;
     let in_time = flags.check_time("a pause of all writes", gap, WRITE_GAP_MAX);
@@ -122,16 +121,4 @@ async fn wait_for_write(recorder: &Recorder, what: &str) -> anyhow::Result<()> {
     let has_written = async || Ok(recorder.revision() > before);
     wait_async(what, HEAL_TIMEOUT, sleep, has_written).await?;
     Ok(())
-}
-
-/// The longest time between two successful writes in a part of the history.
-fn longest_write_gap(history: &History, begin: u64, end: u64) -> Duration {
-    let answered = history.answered().map(|(operation, _)| operation);
-    let writes = answered.filter(|operation| matches!(operation.request, Request::Put(_)));
-    let mut times: Vec<u64> = writes.map(|operation| operation.ret).collect();
-    times.retain(|at| (begin..end).contains(at));
-    times.extend([begin, end]);
-    times.sort_unstable();
-    let gaps = times.windows(2).map(|pair| pair[1] - pair[0]);
-    Duration::from_nanos(gaps.max().unwrap_or(0))
 }
