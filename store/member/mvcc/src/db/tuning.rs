@@ -17,6 +17,9 @@ pub(super) const BLOCK_BYTES: usize = 4 << 10;
 const LOADED_BLOCK_BYTES: usize = 32 << 10;
 /// The size of a table file. A snapshot that was interrupted sends at most one file again.
 const TABLE_BYTES: u64 = 32 << 20;
+/// Each flushed table spans nearly all keys, so merging it rewrites the whole first level. With RocksDB's default of 256 MiB,
+/// a large store falls behind with these merges, and RocksDB then delays a commit for seconds.
+const FIRST_LEVEL_BYTES: u64 = 64 << 20;
 /// Each table of the lowest level has samples of its own blocks as a dictionary. So similar values
 /// compress as well as if they were in one block.
 const DICTIONARY_BYTES: i32 = 64 << 10;
@@ -52,6 +55,7 @@ pub(super) fn rocks_options(options: &Options) -> Result<RocksOptions, Error> {
     rocks.set_allow_concurrent_memtable_write(false);
     rocks.set_enable_write_thread_adaptive_yield(false);
     rocks.set_target_file_size_base(TABLE_BYTES);
+    rocks.set_max_bytes_for_level_base(FIRST_LEVEL_BYTES);
     // The upper levels have a tenth of the data and are rewritten often, so they use the faster method.
     rocks.set_compression_type(DBCompressionType::Lz4);
     rocks.set_bottommost_compression_type(DBCompressionType::Zstd);
