@@ -528,3 +528,24 @@ tests:
           - exp_labels: {severity: warning, namespace: n, cluster: db, store: default}
             exp_annotations:
               summary: The standby default of cluster n/db is more than 30 seconds behind its source.
+
+  - name: a replica that is cut off lags, and is no reason for a critical alert
+    interval: 1m
+    input_series:
+      - series: etcd_server_has_leader{job="mainstay", namespace="n", cluster="db", pod="db-3"}
+        values: 1 0x5
+      - series: etcd_server_is_learner{job="mainstay", namespace="n", cluster="db", pod="db-3"}
+        values: 1x6
+      - series: mainstay_replica_lag_seconds{job="mainstay", namespace="n", cluster="db", pod="db-3"}
+        values: 0+60x6
+      - series: mainstay_replica_lag_seconds{job="mainstay", namespace="n", cluster="db", pod="db-4"}
+        values: 0.5x6
+    alert_rule_test:
+      - alertname: MainstayNoLeader
+        eval_time: 5m
+      - alertname: MainstayReplicaLags
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: mainstay, namespace: n, cluster: db, pod: db-3}
+            exp_annotations:
+              summary: The data of member db-3 of n/db is 5m 0s old.

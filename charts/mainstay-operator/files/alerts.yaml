@@ -16,7 +16,7 @@ groups:
         annotations:
           summary: "Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is down."
       - alert: MainstayNoLeader
-        expr: etcd_server_has_leader{job="mainstay"} == 0 unless (mainstay_starting{job="mainstay"} == 1 and on (namespace, cluster) etcd_server_has_leader{job="mainstay"} == 1)
+        expr: etcd_server_has_leader{job="mainstay"} == 0 unless (mainstay_starting{job="mainstay"} == 1 and on (namespace, cluster) etcd_server_has_leader{job="mainstay"} == 1) unless etcd_server_is_learner{job="mainstay"} == 1
         for: 1m
         labels:
           severity: critical
@@ -43,6 +43,13 @@ groups:
           severity: warning
         annotations:
           summary: "The store {{ $labels.store }} of cluster {{ $labels.namespace }}/{{ $labels.cluster }} is in the state {{ $labels.limit }}."
+      - alert: MainstayReplicaLags
+        expr: mainstay_replica_lag_seconds{job="mainstay"} > 30
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The data of member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is {{ $value | humanizeDuration }} old."
       - alert: MainstayStandbyBehind
         expr: min by (namespace, cluster, store) (mainstay_standby_lag_seconds{job="mainstay"}) > 30
         for: 2m

@@ -58,6 +58,7 @@ mod lease;
 pub mod maintenance;
 mod outage;
 pub mod reflector;
+pub mod replicas;
 pub mod resource;
 mod route;
 pub mod stores;

@@ -18,7 +18,7 @@ use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use mainstay_cli::{Exit, Output, stdio};
 
 use self::offline::{certs, decrypt, documents, import, inspect, raise, restore, status};
-use self::online::{archive, doctor, keys, migrate, store, top, usage};
+use self::online::{archive, doctor, keys, migrate, replica, store, top, usage};
 use crate::flags::help;
 
 #[derive(Debug, Parser)]
@@ -51,6 +51,11 @@ enum Command {
     Store {
         #[command(subcommand)]
         action: store::Action,
+    },
+    /// Adds and lists replicas, which serve clients without a vote, and switches the voters to another region.
+    Replica {
+        #[command(subcommand)]
+        action: replica::Action,
     },
     /// Moves a running etcd, or a store of another cluster, into Mainstay with the same revisions.
     Migrate {
@@ -143,6 +148,7 @@ fn run(command: Command) -> Result<Exit> {
         },
         Command::Archive { action } => archive::run(action),
         Command::Store { action } => online::block_on(store::run(action)),
+        Command::Replica { action } => online::block_on(replica::run(action)),
         Command::Migrate { action } => migrate::run(*action),
         Command::Import(arguments) => import::run(&arguments),
         Command::Inspect(arguments) => inspect::run(&arguments),

@@ -42,7 +42,8 @@ pub struct Settings {
     pub discovery: Option<Discovery>,
     pub membership_policy: MembershipPolicy,
     /// The member continues as the only member of its cluster.
-    pub force_new_cluster: bool,
+    pub force: Option<mainstay_raft::Force>,
+    pub leader_priority: u32,
     /// A majority of the initial cluster may form it.
     pub accept_absent_founders: bool,
     /// If the data directory contains the data of a stopped etcd member, import that data.

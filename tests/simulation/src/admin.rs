@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use futures::FutureExt;
 use mainstay_ids::MemberId;
-use mainstay_raft::{Member, MembershipChange, Refusal, WriteError};
+use mainstay_raft::{Member, MembershipChange, Refusal, Role, SwitchError, WriteError};
 use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::task::JoinHandle;
@@ -83,15 +83,32 @@ impl Admin {
     }
 
     pub fn add_voter(&mut self, cluster: &Cluster) {
-        self.change = Some(self.addition(false));
+        self.change = Some(self.addition(Role::Voter));
         self.request_change(cluster, 0);
     }
 
-    fn addition(&self, learner: bool) -> MembershipChange {
+    pub fn add_replica(&mut self, cluster: &Cluster) {
+        self.change = Some(self.addition(Role::Replica));
+        self.request_change(cluster, 0);
+    }
+
+    /// Asks the member on the host `at` to make the members on the hosts `to` the voters.
+    pub fn switch(
+        &self,
+        cluster: &Cluster,
+        at: usize,
+        to: &[usize],
+    ) -> Option<JoinHandle<Result<(), SwitchError>>> {
+        let targets = to.iter().map(|host| self.ids[*host]).collect();
+        trace::record(&format!("m{at} switches the voters to {to:?}"));
+        cluster.machines[at].spawn(|node| async move { node.switch_voters(targets, false).await })
+    }
+
+    fn addition(&self, role: Role) -> MembershipChange {
         MembershipChange::Add {
             id: self.ids[self.next_spare],
             peer_urls: vec![peer_url(self.next_spare)],
-            learner,
+            role,
         }
     }
 
@@ -140,7 +157,11 @@ impl Admin {
     /// The voters, and what the changes that are under way would make of them.
     pub fn possible_voters(&self) -> Vec<BTreeSet<usize>> {
         let changed = match &self.change {
-            Some(MembershipChange::Remove { id } | MembershipChange::Promote { id }) => Some(*id),
+            Some(
+                MembershipChange::Remove { id }
+                | MembershipChange::Promote { id }
+                | MembershipChange::MakeReplica { id },
+            ) => Some(*id),
             _ => None,
         };
         let mut lists = vec![self.voters()];
@@ -154,17 +175,25 @@ impl Admin {
 
     fn draw_change(&self, random: &mut StdRng) -> Option<MembershipChange> {
         let members = &self.members.1;
-        if let Some(learner) = members.iter().find(|member| member.learner) {
+        if let Some(learner) = members.iter().find(|member| member.learner)
+            && (!learner.replica || random.random_bool(0.3))
+        {
             return Some(MembershipChange::Promote { id: learner.id });
         }
         if members.len() < MEMBERS_MAX && self.next_spare < HOSTS && random.random_bool(0.6) {
-            return self
-                .joining()
-                .is_none()
-                .then(|| self.addition(random.random_bool(0.4)));
+            return self.joining().is_none().then(|| {
+                self.addition(pick(
+                    random,
+                    &[Role::Voter, Role::Voter, Role::Learner, Role::Replica],
+                ))
+            });
         }
         let id = self.ids[pick(random, &self.members())];
-        (self.voters().len() > 1).then_some(MembershipChange::Remove { id })
+        let votes = members.iter().any(|it| it.id == id && it.is_voter);
+        (self.voters().len() > 1).then_some(match votes && random.random_bool(0.4) {
+            true => MembershipChange::MakeReplica { id },
+            false => MembershipChange::Remove { id },
+        })
     }
 
     fn is_applied(&self, change: &MembershipChange) -> bool {
@@ -175,6 +204,7 @@ impl Admin {
             }
             MembershipChange::Remove { id } => find(id).is_none(),
             MembershipChange::Promote { id } => find(id).is_some_and(|member| member.is_voter),
+            MembershipChange::MakeReplica { id } => find(id).is_some_and(|member| member.replica),
         }
     }
 

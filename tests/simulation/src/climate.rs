@@ -12,6 +12,10 @@ pub const HOSTS: usize = 7;
 pub const LOG_BYTES_MAX: u64 = 2 << 20;
 pub const QUOTA_BYTES: i64 = 12 << 20;
 
+const ONE_REGION: [u8; HOSTS] = [0; HOSTS];
+pub const TWO_REGIONS: [u8; HOSTS] = [0, 0, 0, 1, 1, 1, 1];
+pub const THREE_REGIONS: [u8; HOSTS] = [0, 1, 2, 0, 1, 2, 0];
+
 #[derive(Clone, Debug)]
 pub struct Climate {
     pub initial_members: usize,
@@ -25,6 +29,10 @@ pub struct Climate {
     pub has_late_member: bool,
     pub log_limits: LogCompactionLimits,
     pub link_delay: Duration,
+    pub regions: [u8; HOSTS],
+    /// The further delay of a link between two regions.
+    pub region_delay: Duration,
+    pub priorities: [u32; HOSTS],
     pub sync_delay: Duration,
     /// The step of the simulated time. Packets and syncs end between two steps.
     pub tick: Duration,
@@ -62,6 +70,15 @@ impl Climate {
             sync_delay: timeout.mul_f64(pick(random, &[0.0, 0.0, 0.01, 0.04])),
             tick: timeout / pick(random, &[100, 100, 250]),
             has_late_member: random.random_bool(0.05),
+            regions: pick(
+                random,
+                &[ONE_REGION, ONE_REGION, TWO_REGIONS, THREE_REGIONS],
+            ),
+            region_delay: timeout.mul_f64(pick(random, &[0.015, 0.04])),
+            priorities: match random.random_bool(0.2) {
+                true => [(); HOSTS].map(|()| random.random_range(0..3)),
+                false => [0; HOSTS],
+            },
         }
     }
 
@@ -83,6 +100,9 @@ impl Climate {
                 free_percent_min: 0,
             },
             link_delay: Duration::ZERO,
+            regions: ONE_REGION,
+            region_delay: Duration::from_millis(40),
+            priorities: [0; HOSTS],
             sync_delay: Duration::ZERO,
             tick: timeout / 100,
         }

@@ -58,6 +58,7 @@ fn peer(host: usize) -> Peer {
         name: format!("m{host}"),
         peer_urls: vec![peer_url(host)],
         joining: false,
+        lasting: false,
     }
 }
 
@@ -136,7 +137,8 @@ fn settings(climate: &Climate, host: usize, files: &Files) -> Settings {
         initial: initial_cluster(climate),
         joined: host >= climate.initial_members,
         accept_absent_founders: false,
-        force_new_cluster: false,
+        force: None,
+        leader_priority: climate.priorities[host],
         members: MembershipPolicy {
             strict: true,
             learners_max: 1,

@@ -76,7 +76,12 @@ impl Weather {
             is_background_starved: false,
         };
         Weather {
-            links: [[link; HOSTS]; HOSTS],
+            links: climate.regions.map(|from| {
+                climate.regions.map(|to| Link {
+                    delay: link.delay + climate.region_delay * u32::from(from != to),
+                    ..link
+                })
+            }),
             hosts: [host; HOSTS],
         }
     }

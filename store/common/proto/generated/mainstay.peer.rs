@@ -28,6 +28,9 @@ pub struct Node {
     /// log. The flag is ignored once the member counts in the quorum.
     #[prost(bool, tag = "4")]
     pub joining: bool,
+    /// The member is a replica: a learner that stays one, and serves clients. 0.3 takes it for an ordinary learner.
+    #[prost(bool, tag = "5")]
+    pub lasting: bool,
 }
 /// Voter ids of one configuration. A joint membership has two of these.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -168,6 +171,9 @@ pub struct TransferRequest {
     /// leadership, such as a load, further hand-overs do not help. So each leader waits longer.
     #[prost(uint32, tag = "4")]
     pub hand_overs: u32,
+    /// An administrator has chosen the receiver, so it leads whatever the priorities are.
+    #[prost(bool, tag = "5")]
+    pub is_chosen: bool,
 }
 /// The condition of a member. A leader hands over to a member that is in a far better condition.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -189,6 +195,12 @@ pub struct Health {
     pub is_volume_full: bool,
     #[prost(bool, tag = "6")]
     pub refuses_small_writes: bool,
+    /// Its `--leader-priority`.
+    #[prost(uint32, tag = "7")]
+    pub priority: u32,
+    /// Only of a learner or a replica; see `raft/src/requests/lag.rs`.
+    #[prost(uint64, optional, tag = "8")]
+    pub lag_millis: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadIndexRequest {}
@@ -388,6 +400,13 @@ pub struct FirstData {
     /// The receiver has started in the sender's cluster before.
     #[prost(bool, tag = "6")]
     pub remembers_receiver: bool,
+    /// The revision of the last recovery in the sender's log, or 0. Not set while the sender may lack a recovery of its own
+    /// cluster. See `raft/src/peer/first_data/recoveries.rs`.
+    #[prost(int64, optional, tag = "7")]
+    pub recovery: ::core::option::Option<i64>,
+    /// The revision of a recovery that has stopped the sender.
+    #[prost(int64, optional, tag = "8")]
+    pub superseded_by: ::core::option::Option<i64>,
 }
 /// What a member of etcd had when it was imported in place. See `raft/src/peer/first_data/imports.rs`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -513,7 +532,7 @@ pub struct SnapshotEnd {
 /// A membership change. The member that received it from a client sends it to the leader.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeRequest {
-    #[prost(oneof = "change_request::Change", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "change_request::Change", tags = "1, 2, 3, 4, 5")]
     pub change: ::core::option::Option<change_request::Change>,
 }
 /// Nested message and enum types in `ChangeRequest`.
@@ -528,6 +547,8 @@ pub mod change_request {
         Update(super::UpdateMember),
         #[prost(uint64, tag = "4")]
         Promote(u64),
+        #[prost(uint64, tag = "5")]
+        MakeReplica(u64),
     }
 }
 /// The sender computes the id from the URLs and the time.
@@ -539,6 +560,9 @@ pub struct AddMember {
     pub peer_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(bool, tag = "3")]
     pub learner: bool,
+    /// Only beside `learner`.
+    #[prost(bool, tag = "4")]
+    pub lasting: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateMember {

@@ -33,7 +33,7 @@ use crate::outcome::CallWrites;
 use crate::rights::{self, InStandby, Learner, Method, Rpc, RpcKind, Scope};
 use crate::services::{
     archive, auth, cluster, downgrade, election, health, kv, lease, lock, maintenance, migration,
-    reflection, snapshot, stores, usage, watch,
+    reflection, replicas, snapshot, stores, usage, watch,
 };
 use grpc_request::GrpcRequest;
 
@@ -158,7 +158,7 @@ fn admit(
     if rpc.scope == Scope::Cluster && !context.tenant.is_default() {
         return Err(Error::PermissionDenied);
     }
-    if rpc.learner == Learner::Refuses && context.node.is_learner() {
+    if rpc.learner == Learner::Refuses && context.node.is_ordinary_learner() {
         return Err(Error::NotSupportedForLearner);
     }
     let version = client_version(headers)?;
@@ -273,6 +273,11 @@ async fn route_infrequent<B: IncomingBody>(request: GrpcRequest<B>) -> Response<
         Method::StoreDelete => request.unary_with_metadata(stores::delete).await,
         Method::StoreList => request.unary_with_metadata(stores::list).await,
         Method::StoreRestore => request.stream(stores::restore).await,
+        Method::ReplicaAdd => request.unary_with_metadata(replicas::add).await,
+        Method::ReplicaDeclare => request.unary_with_metadata(replicas::declare).await,
+        Method::ReplicaList => request.unary(replicas::list).await,
+        Method::ReplicaSwitch => request.unary(replicas::switch).await,
+        Method::ReplicaForget => request.unary(replicas::forget).await,
         Method::ArchiveChanges => request.unary_encoded(archive::changes).await,
         Method::ArchiveExport => {
             let form = snapshot::form(request.request.headers());

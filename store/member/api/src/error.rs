@@ -193,6 +193,11 @@ errors! {
         NoRefill => FailedPrecondition, "mainstay: only a standby outside a switch can be filled anew, and the default store only without other stores";
         MemberTooOld => FailedPrecondition, "mainstay: a member needs a newer release";
         MemberSilent => FailedPrecondition, "mainstay: a member does not say which formats it knows";
+        SwitchRefused => FailedPrecondition, "mainstay: the voters were not switched";
+        SwitchNeedsConsent => FailedPrecondition,
+            "mainstay: the cluster would have fewer voters; consent with `mainstay replica switch --accept-fewer-voters`";
+        SwitchInterrupted => Unknown, "mainstay: the switch has stopped before its end";
+        ReplicaIsVoter => FailedPrecondition, "mainstay: the member is a voter; only a switch turns it into a replica";
         DamagedBackup => InvalidArgument, "mainstay: the leases, users or alarms of the backup are damaged";
         NoSpaceForBackup => ResourceExhausted, "mainstay: the disk of this member has no space for the backup";
         // Not in etcd: a failure or a bug of this member. The log has the cause.

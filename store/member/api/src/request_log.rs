@@ -200,6 +200,10 @@ impl LoggedRequest<'_> {
             Method::StoreUpdate => "StoreUpdate",
             Method::StoreDelete => "StoreDelete",
             Method::StoreRestore => "StoreRestore",
+            Method::ReplicaAdd => "ReplicaAdd",
+            Method::ReplicaDeclare => "ReplicaDeclare",
+            Method::ReplicaSwitch => "ReplicaSwitch",
+            Method::ReplicaForget => "ReplicaForget",
             _ => self.rpc.name,
         };
         let line = Line::new(

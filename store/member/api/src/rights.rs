@@ -45,7 +45,7 @@ pub enum Right {
     RootOrOwn,
 }
 
-/// Whether a learner serves the RPC.
+/// Whether a learner serves the RPC. A replica serves all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Learner {
     Serves,
@@ -198,6 +198,13 @@ rpcs! {
         StoreDelete "Delete" Unary Root Refuses Cluster Open;
         StoreList "List" Unary Root Refuses Cluster Open;
         StoreRestore "Restore" Bidi Root Refuses Cluster Open;
+    }
+    "mainstay.admin.Replicas" {
+        ReplicaAdd "Add" Unary Root Refuses Cluster Open;
+        ReplicaDeclare "Declare" Unary Root Refuses Cluster Open;
+        ReplicaList "List" Unary Root Refuses Cluster Open;
+        ReplicaSwitch "Switch" Unary Root Refuses Cluster Open;
+        ReplicaForget "Forget" Unary Root Refuses Cluster Open;
     }
     "mainstay.admin.Archive" {
         ArchiveChanges "Changes" Unary Root Refuses Cluster Open;

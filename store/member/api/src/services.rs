@@ -16,6 +16,7 @@ pub mod lock;
 pub mod maintenance;
 pub mod migration;
 pub mod reflection;
+pub mod replicas;
 pub mod snapshot;
 pub mod stores;
 pub mod usage;

@@ -9,7 +9,7 @@ use mainstay_proto::{etcdserverpb::AlarmMember, peer::Membership};
 use tokio::sync::watch;
 
 use crate::publish::RemovedBy;
-use crate::{LogPosition, Tenant, Tenants, sync::RwLock};
+use crate::{LogPosition, Recovery, Tenant, Tenants, sync::RwLock};
 
 /// What a member publishes about itself after it started.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -121,6 +121,20 @@ impl AppliedState {
             .iter()
             .filter(|(_, it)| it.is_founding_mark());
         marks.map(|(mark, _)| mark.0).collect()
+    }
+
+    pub fn recoveries(&self) -> Vec<Recovery> {
+        let tables = self.0.tables.read();
+        tables.attributes.iter().filter_map(Recovery::of).collect()
+    }
+
+    /// The revision of the last recovery, or 0. `None` until `member` has published its name: a member that joins applies
+    /// the log from its beginning, and only then has it passed all recoveries.
+    pub fn last_recovery_before(&self, member: MemberId) -> Option<i64> {
+        let tables = self.0.tables.read();
+        tables.attributes.get(&member)?;
+        let recoveries = tables.attributes.iter().filter_map(Recovery::of);
+        Some(recoveries.map(|it| it.revision).max().unwrap_or(0))
     }
 
     /// Whether `member` is in the applied membership, or was removed from it.

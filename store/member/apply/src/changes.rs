@@ -86,6 +86,9 @@ pub(crate) fn log_members(index: u64, old: &Membership, new: &Membership) {
         if before.peer_urls != node.peer_urls {
             info!(index, member, urls, "updated member");
         }
+        if node.lasting && learner && !(before.lasting && is_learner(old, before)) {
+            info!(index, member, "a member is a replica now");
+        }
         if is_learner(old, before) && !learner {
             info!(index, member, "promote member");
         }

@@ -89,6 +89,7 @@ pub fn encode_membership(membership: &Membership) -> peer::Membership {
                 name: node.name.clone(),
                 peer_urls: node.peer_urls.clone(),
                 joining: node.joining,
+                lasting: node.lasting,
             })
             .collect(),
     }
@@ -108,6 +109,7 @@ pub fn decode_membership(membership: peer::Membership) -> Result<Membership, Dec
                 name: node.name,
                 peer_urls: node.peer_urls,
                 joining: node.joining,
+                lasting: node.lasting,
             };
             (MemberId(node.id), peer)
         })
@@ -247,6 +249,7 @@ mod tests {
             name: name.into(),
             peer_urls: vec![format!("http://{name}:2380")],
             joining: name == "d",
+            lasting: name == "e",
         };
         Membership::new(
             vec![

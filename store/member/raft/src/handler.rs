@@ -319,8 +319,13 @@ impl Handler {
         self.health
             .hand_overs
             .store(message.hand_overs, Ordering::Relaxed);
+        let from = codec::decode_vote(message.from)?;
+        if message.is_chosen {
+            let chosen_term = &self.health.chosen_term;
+            chosen_term.store(from.leader_id.term + 1, Ordering::Relaxed);
+        }
         let request = TransferLeaderRequest::new(
-            codec::decode_vote(message.from)?,
+            from,
             MemberId(message.to),
             message.last.map(codec::decode_log_id),
         );

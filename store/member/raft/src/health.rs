@@ -9,7 +9,7 @@
 pub mod backlog;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use mainstay_proto::peer;
@@ -32,6 +32,13 @@ pub struct Stall {
     pub longest_timeout: Duration,
 }
 
+/// How old the data of this member `was` at some time. An `Instant` alone cannot name a time before the machine has started.
+#[derive(Clone, Copy)]
+pub struct Age {
+    pub was: Duration,
+    pub at: Instant,
+}
+
 /// The free space of this member, from much to little.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Room {
@@ -49,6 +56,12 @@ pub enum Room {
 /// What this member knows about its own condition.
 pub struct Health {
     pub election_timeout: Duration,
+    /// `--leader-priority`.
+    pub priority: u32,
+    /// The term in which a member leads, or is about to lead, because an administrator has chosen it.
+    pub chosen_term: AtomicU64,
+    /// Only of a learner or a replica (`requests/lag.rs`).
+    pub lag: Mutex<Option<Age>>,
     /// Changes of the log that are not on disk yet.
     pub log: Arc<Backlog>,
     /// Committed entries that are not applied yet.
@@ -74,6 +87,9 @@ impl Health {
     pub fn new(election_timeout: Duration) -> Health {
         Health {
             election_timeout,
+            priority: 0,
+            chosen_term: AtomicU64::new(0),
+            lag: Mutex::new(None),
             log: Arc::new(Backlog::new(election_timeout)),
             apply: Arc::new(Backlog::new(election_timeout)),
             refuses_since: Mutex::new(None),
@@ -99,6 +115,11 @@ impl Health {
             is_stopping: self.is_stopping(),
             is_volume_full: self.room() >= Room::OnlyReserve,
             refuses_small_writes: self.room() >= Room::NoneForData,
+            priority: self.priority,
+            lag_millis: self
+                .lag
+                .lock()
+                .map(|age| millis(age.was + age.at.elapsed())),
         }
     }
 

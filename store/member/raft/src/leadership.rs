@@ -12,6 +12,7 @@ pub mod heartbeat_timer;
 pub mod loyalty;
 pub mod monitor;
 pub mod pauses;
+pub mod preference;
 mod rare_metrics;
 mod recent;
 pub mod successor;
@@ -243,6 +244,22 @@ impl Leadership {
             has_all_entries: matched(id) >= metrics.last_log.map(|last| last.index),
         });
         others.collect()
+    }
+
+    /// The round trip to the leader, or to the nearest quorum if that is longer. Members that do not answer do not count.
+    pub fn distance(&self) -> Duration {
+        let to = |id: MemberId| match id == self.own_id {
+            true => Some(Duration::ZERO),
+            false => Some(self.peers.link(id).contacts().probe?.distance),
+        };
+        let to_quorum = |voters: &BTreeSet<MemberId>| {
+            let mut distances = Vec::from_iter(voters.iter().copied().filter_map(to));
+            distances.sort();
+            distances.get(voters.len() / 2).copied()
+        };
+        let to_quorum = self.voters().iter().filter_map(to_quorum).max();
+        let to_leader = self.known_leader_id().and_then(to);
+        to_quorum.max(to_leader).unwrap_or_default()
     }
 
     /// True if this member still leads in `term`, according to raft.

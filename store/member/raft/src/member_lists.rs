@@ -27,8 +27,10 @@ pub struct Member {
     pub name: String,
     pub peer_urls: Vec<String>,
     pub client_urls: Vec<String>,
-    /// True only for members that were added as learners and not promoted.
+    /// True for learners and replicas, but not for a voter that does not count yet.
     pub learner: bool,
+    /// The member is a learner that stays one, and serves clients.
+    pub replica: bool,
     /// True if the member counts in the quorum. A voter that was just added does not count yet.
     pub is_voter: bool,
 }
@@ -107,15 +109,34 @@ impl Members {
     }
 }
 
-/// True if a member was added as a learner and not promoted. This function is called for every
-/// request, so it does not build the member list.
-pub fn is_learner(applied_state: &AppliedState, id: MemberId) -> bool {
-    let membership = applied_state.membership();
-    let node = membership.nodes.iter().find(|node| MemberId(node.id) == id);
-    node.is_some_and(|node| !node.joining && !is_voter(&membership, id))
+/// What a member is, or is added as.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// Also one that does not count in the quorum yet.
+    Voter,
+    Learner,
+    Replica,
 }
 
-fn is_voter(membership: &peer::Membership, id: MemberId) -> bool {
+/// `None` unless the member is in the applied membership. This function is called for every request, so it does not build
+/// the member list.
+pub fn role(applied_state: &AppliedState, id: MemberId) -> Option<Role> {
+    let membership = applied_state.membership();
+    let node = membership.nodes.iter().find(|it| MemberId(it.id) == id)?;
+    Some(role_in(&membership, node))
+}
+
+fn role_in(membership: &peer::Membership, node: &peer::Node) -> Role {
+    if node.joining || is_voter(membership, MemberId(node.id)) {
+        Role::Voter
+    } else if node.lasting {
+        Role::Replica
+    } else {
+        Role::Learner
+    }
+}
+
+pub fn is_voter(membership: &peer::Membership, id: MemberId) -> bool {
     let mut voters = membership.configs.iter().flat_map(|voters| &voters.ids);
     voters.any(|voter| MemberId(*voter) == id)
 }
@@ -134,14 +155,15 @@ pub fn list_members(applied_state: &AppliedState) -> Vec<Member> {
                     name: node.name.clone(),
                     ..Attributes::default()
                 });
-            let is_voter = is_voter(&membership, MemberId(node.id));
+            let role = role_in(&membership, node);
             Member {
                 id: MemberId(node.id),
                 name: published.name,
                 peer_urls: node.peer_urls.clone(),
                 client_urls: published.client_urls,
-                learner: !is_voter && !node.joining,
-                is_voter,
+                learner: role != Role::Voter,
+                replica: role == Role::Replica,
+                is_voter: is_voter(&membership, MemberId(node.id)),
             }
         })
         .collect();

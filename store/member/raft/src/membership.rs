@@ -12,4 +12,5 @@ pub mod newer_list;
 pub mod own_urls;
 pub mod rules;
 pub mod same_urls;
+pub mod switch;
 pub mod versions;

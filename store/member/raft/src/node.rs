@@ -4,7 +4,9 @@ mod ask_versions;
 mod first_entries;
 mod patrol;
 mod reached;
+mod recoveries;
 pub mod status;
+pub mod switch;
 
 use std::future::pending;
 use std::path::PathBuf;
@@ -22,14 +24,14 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, timeout, timeout_at};
 
 pub use self::patrol::OnDifference;
-use self::status::{NodeMetrics, NodeStatus};
+use self::status::{MemberReport, NodeMetrics, NodeStatus};
 use crate::corruption::CorruptionChecker;
 use crate::health::Health;
 use crate::leadership::Leadership;
 use crate::leadership::changes::ClusterChanges;
 use crate::leadership::pauses::{HeartbeatGaps, LongestPauses, Pauses};
 use crate::leadership::transfer::{LeadershipTransfer, TransferError};
-use crate::member_lists::{Member, is_learner, list_members};
+use crate::member_lists::{Member, Role, list_members, role};
 use crate::membership::change::MembershipChanger;
 use crate::membership::rules::MembershipChange;
 use crate::peer::peers::Peers;
@@ -71,6 +73,7 @@ pub(crate) struct Inner {
     pub applied_state: AppliedState,
     pub pauses: Arc<Pauses>,
     pub election_timeout: Duration,
+    pub started: Instant,
     pub store_dir: PathBuf,
     pub tasks: Tasks,
     pub stop: tokio_util::sync::CancellationToken,
@@ -118,8 +121,40 @@ impl Node {
         self.0.leadership.leading_term().is_some()
     }
 
+    /// `None` while this member joins.
+    pub fn role(&self) -> Option<Role> {
+        role(&self.0.applied_state, self.0.own_id)
+    }
+
+    /// True for a replica too, as in etcd's member list.
     pub fn is_learner(&self) -> bool {
-        is_learner(&self.0.applied_state, self.0.own_id)
+        matches!(self.role(), Some(Role::Learner | Role::Replica))
+    }
+
+    /// True for a learner that is no replica. It refuses most calls of clients, as in etcd.
+    pub fn is_ordinary_learner(&self) -> bool {
+        self.role() == Some(Role::Learner)
+    }
+
+    /// What a member has said in its last answer. `None` if it does not answer.
+    pub fn report_of(&self, id: MemberId) -> Option<MemberReport> {
+        let health = match id == self.0.own_id {
+            true => self.0.health.report(),
+            false => {
+                self.0
+                    .peers
+                    .existing(id)?
+                    .traffic()
+                    .link
+                    .contacts()
+                    .probe?
+                    .health
+            }
+        };
+        Some(MemberReport {
+            priority: health.priority,
+            lag: health.lag_millis.map(Duration::from_millis),
+        })
     }
 
     /// Notifies when the leader, the term or the members may have changed.
@@ -229,9 +264,9 @@ impl Node {
     }
 
     /// Transfers the leadership to the voter `target`, and waits at most one election timeout for
-    /// `target` to become the leader.
+    /// `target` to become the leader. It then leads whatever the priorities are.
     pub async fn move_leader(&self, target: MemberId) -> Result<(), TransferError> {
-        self.0.transfer.move_to(target).await
+        self.0.transfer.move_to_chosen(target).await
     }
 
     /// Renews leases with one round of the quorum. Returns the new time to live of each in seconds; 0 if it does not exist.

@@ -14,6 +14,7 @@ pub mod pace;
 pub mod peers;
 pub mod protocol;
 pub mod reachability;
+pub mod rehearsal;
 pub mod simulated;
 pub mod spare;
 

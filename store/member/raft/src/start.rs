@@ -12,7 +12,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use mainstay_apply::{AppliedState, Applier, Waiters};
+use mainstay_apply::{AppliedState, Applier, RemovedBy, Waiters};
 use mainstay_wal::Wal;
 use tokio_util::sync::CancellationToken;
 
@@ -24,7 +24,7 @@ use crate::handler::spares::keep_spares;
 use crate::membership::change::MembershipPolicy;
 use crate::membership::identity::{Identity, InitialCluster};
 use crate::node::Node;
-use crate::offline::force_new;
+use crate::offline::force_new::{self, Force};
 use crate::peer::handshake::Dialler;
 use crate::process::observer::Observer;
 use crate::process::random;
@@ -44,8 +44,10 @@ pub struct Settings {
     pub joined: bool,
     /// `--accept-absent-founders`: a majority of the initial cluster may found it.
     pub accept_absent_founders: bool,
-    /// `--force-new-cluster`: the member continues alone, with its data.
-    pub force_new_cluster: bool,
+    /// The member continues alone, with its data.
+    pub force: Option<Force>,
+    /// A leader hands over to a voter with a higher one.
+    pub leader_priority: u32,
     pub members: MembershipPolicy,
     pub heartbeat: Duration,
     pub election_timeout: Duration,
@@ -113,10 +115,10 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
     let applied = parts.applier.applied();
     let first_data = parts.dialler.first_data.clone();
     first_data
-        .open_store(&parts.applied_state)
+        .open_store(&parts.applied_state, identity.member, parts.removal.clone())
         .map_err(StartError::FirstData)?;
     let last_index = state.last.map_or(0, |last| last.index).max(applied.index());
-    let is_just_restored = first_data.is_just_restored(last_index) && !settings.force_new_cluster;
+    let is_just_restored = first_data.is_just_restored(last_index) && settings.force.is_none();
     if !has_cluster {
         first_data.begin_empty().map_err(StartError::FirstData)?;
     } else if settings.joined && !has_data {
@@ -124,13 +126,20 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
     } else if !is_just_restored {
         first_data.take_part().map_err(StartError::FirstData)?;
     }
-    // Without data, `--force-new-cluster` has no effect and the member starts normally, as in etcd.
-    let raise_index = match settings.force_new_cluster && has_data {
-        true => force_new::continue_alone(&settings, &parts)
+    let raise_index = match settings.force {
+        Some(force) if has_data => force_new::continue_alone(force, &settings, &parts)
             .await
             .map_err(StartError::ForceNew)?,
-        false => None,
+        Some(Force::Rehearsal | Force::Failover) => {
+            let reason = "this member has not received any data of its cluster";
+            return Err(StartError::ForceNew(std::io::Error::other(reason)));
+        }
+        // Without data, `--force-new-cluster` has no effect and the member starts normally, as in etcd.
+        _ => None,
     };
+    if settings.force.is_none() && first_data.superseded_by().is_some() {
+        parts.removal.record(RemovedBy::Force);
+    }
     if applied.term() > 0 {
         let raised = stored_data::raise_vote(&parts.wal, applied.term(), identity.member).await;
         raised.map_err(StartError::Log)?;
@@ -216,5 +225,8 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
         let finished = force_new::finish(&node, index, &settings.store.dir).await;
         finished.map_err(StartError::ForceNew)?;
     }
+    // Only now has a forced member applied its own recovery.
+    let calls = node.clone().call_former_members();
+    node.tasks().spawn_until_done("call former members", calls);
     Ok(node)
 }

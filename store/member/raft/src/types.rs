@@ -34,6 +34,8 @@ pub struct Peer {
     /// The member was added as a voter, but does not vote until it has caught up with the log. The
     /// field is ignored once the member votes.
     pub joining: bool,
+    /// The member is a replica: a learner that stays one, and serves clients. The field is ignored while the member votes.
+    pub lasting: bool,
 }
 
 openraft::declare_raft_types!(

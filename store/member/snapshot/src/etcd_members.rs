@@ -142,6 +142,7 @@ impl Members {
                     name: String::new(),
                     peer_urls: member.peer_urls.clone(),
                     joining: false,
+                    lasting: false,
                 })
                 .collect(),
         };

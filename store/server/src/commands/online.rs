@@ -5,6 +5,7 @@ pub mod doctor;
 pub mod download;
 pub mod keys;
 pub mod migrate;
+pub mod replica;
 pub mod store;
 pub mod top;
 pub mod usage;

@@ -9,7 +9,10 @@ use crate::flags::help;
 
 const GROUPS: [(&str, &[&str]); 5] = [
     ("Keys", &["get", "put", "edit", "del", "watch", "history"]),
-    ("Cluster", &["doctor", "top", "usage", "store", "inspect"]),
+    (
+        "Cluster",
+        &["doctor", "top", "usage", "store", "replica", "inspect"],
+    ),
     ("Backup", &["snapshot", "archive"]),
     ("Migration", &["migrate", "import"]),
     (

@@ -72,7 +72,12 @@ pub fn settings(mut values: Values) -> Result<Settings, FlagError> {
         join,
         discovery: discovery::read(&values, has_data)?,
         accept_absent_founders: values.boolean(name::ACCEPT_ABSENT_FOUNDERS),
-        force_new_cluster: values.boolean(name::FORCE_NEW_CLUSTER),
+        force: cluster::force(&values)?,
+        leader_priority: in_range(
+            &values,
+            name::LEADER_PRIORITY,
+            values.unsigned(name::LEADER_PRIORITY),
+        )?,
         import_etcd_data: values.boolean(name::IMPORT_ETCD_DATA)
             || values.boolean(name::REQUIRE_ETCD_DATA),
         require_etcd_data: values.boolean(name::REQUIRE_ETCD_DATA),

@@ -1,6 +1,7 @@
 //! `--initial-cluster`: the members of a new cluster, including this one.
 
 use anyhow::bail;
+use mainstay_raft::Force;
 use mainstay_raft::same_urls::{RESOLVE_TIMEOUT, UrlComparison, compare_text, same_urls};
 use mainstay_transport::Resolver;
 use tokio::time::Instant;
@@ -65,6 +66,23 @@ pub fn members(
     match listed {
         Err(_) if has_data => Ok(vec![(name.to_owned(), advertised.to_vec())]),
         listed => listed,
+    }
+}
+
+/// `--force-as`, or else `--force-new-cluster`.
+pub fn force(values: &Values) -> Result<Option<Force>, FlagError> {
+    match values.text(name::FORCE_AS) {
+        "" => Ok(values
+            .boolean(name::FORCE_NEW_CLUSTER)
+            .then_some(Force::Plain)),
+        _ if !values.text(name::MEMBERSHIP_INTENT_FILE).is_empty() => Err(FlagError::new(
+            "--force-as cannot be used with --membership-intent-file, which decides how the member starts",
+        )),
+        "rehearsal" => Ok(Some(Force::Rehearsal)),
+        "failover" => Ok(Some(Force::Failover)),
+        other => Err(FlagError::new(format!(
+            "invalid value {other:?} for flag -force-as: expected rehearsal or failover"
+        ))),
     }
 }
 

@@ -157,7 +157,8 @@ fn raft_settings(
         initial: initial_cluster,
         joined: false,
         accept_absent_founders: settings.accept_absent_founders,
-        force_new_cluster: settings.force_new_cluster,
+        force: settings.force,
+        leader_priority: settings.leader_priority,
         members: settings.membership_policy,
         heartbeat: settings.heartbeat,
         election_timeout: settings.election_timeout,
@@ -197,7 +198,7 @@ fn open_wal(
     options.mark = Some(mainstay_wal::MarkOptions {
         path: dir.log_mark.clone(),
         owner: identity.member.0,
-        accept_loss: settings.force_new_cluster,
+        accept_loss: settings.force.is_some(),
     });
     faults.plant_wal(&mut options);
     mainstay_raft::release_start_space(&dir.store).context("the reserve of the volume")?;

@@ -20,7 +20,10 @@ pub fn save(dir: &Path, member: MemberId, by: RemovedBy) -> Result<()> {
 pub fn log(dir: &Path, member: MemberId) {
     let member = member.to_string();
     if identity::is_split_off(dir) {
-        tracing::error!(member, "{SPLIT_OFF}");
+        tracing::error!(
+            member,
+            "{SPLIT_OFF}. If this member has the right data, start it with --force-as=failover, which stops the other side"
+        );
     } else {
         // Bitnami's entry point deletes the data when it reads this.
         tracing::warn!(

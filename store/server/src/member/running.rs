@@ -266,7 +266,7 @@ impl RunningMember<'_> {
             }
         };
         first_start::end(self.dir)?;
-        if self.settings.force_new_cluster && self.watched_intent.is_none() {
+        if self.settings.force.is_some() && self.watched_intent.is_none() {
             force_once::record(&self.dir.member);
         }
         let incarnation = self
@@ -408,6 +408,7 @@ impl RunningMember<'_> {
             // read older data than before the restart.
             let urls = settings.advertise_client_urls.clone();
             node.publish(settings.name.clone(), urls).await;
+            node.wait_for_absent_members().await;
             anyhow::Ok(())
         };
         let probes = |reason: &'static str| {

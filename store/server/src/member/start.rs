@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, bail};
 use mainstay_api::{InactiveMember, NotReady, Start};
 use mainstay_intent::reason::{Cause, Reason};
 use mainstay_intent::{Decision, Intent, Mode, SavedData};
-use mainstay_raft::{DataError, identity};
+use mainstay_raft::{DataError, Force, identity};
 use mainstay_transport::Side;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -78,7 +78,7 @@ async fn follow_flags(
     if settings.initial_cluster.len() > 1 {
         first_start::undo(&dir)?;
     }
-    settings.force_new_cluster = force_once::is_due(&dir.member, settings.force_new_cluster)?;
+    settings.force = force_once::due(&dir.member, settings.force)?;
     let tls = tls.map_or_else(|| tls::open(&settings), Ok)?;
     match running::run(&settings, dir, &tls, signals, None).await? {
         // A removed member exits with code 0, as in etcd.
@@ -188,7 +188,7 @@ async fn follow_intent(
             start_over(&settings)?;
         }
         settings.join = matches!(decision, Decision::Join | Decision::StartOver);
-        settings.force_new_cluster = decision == Decision::ForceNew;
+        settings.force = (decision == Decision::ForceNew).then_some(Force::Ordered);
         if let Some(members) = intent::members(intent).map_err(anyhow::Error::msg)? {
             settings.initial_cluster = members;
         }

@@ -194,7 +194,7 @@ impl Search {
             }
         };
         // These refuse reads by design.
-        if member.is(metrics::IS_LEARNER)
+        if (member.is(metrics::IS_LEARNER) && !member.is(metrics::IS_REPLICA))
             || member
                 .all("mainstay_standby_revision")
                 .any(|it| it.label("store") == "default")

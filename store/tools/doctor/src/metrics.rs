@@ -9,6 +9,7 @@ pub use mainstay_probe::metrics_page::{Metrics, Sample};
 pub const HAS_LEADER: &str = "etcd_server_has_leader";
 pub const IS_LEADER: &str = "etcd_server_is_leader";
 pub const IS_LEARNER: &str = "etcd_server_is_learner";
+pub const IS_REPLICA: &str = "mainstay_is_replica";
 pub const APPLIED: &str = "etcd_server_proposals_applied_total";
 pub const SIZE: &str = "etcd_mvcc_db_total_size_in_bytes";
 pub const SIZE_IN_USE: &str = "etcd_mvcc_db_total_size_in_use_in_bytes";

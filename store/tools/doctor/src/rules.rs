@@ -44,6 +44,7 @@ pub enum Kind {
     NotServing,
     CertificateRefused,
     Behind,
+    ReplicaLags,
     Restarted,
     Election,
     Flapping,
@@ -155,6 +156,10 @@ impl Kind {
                 "stores.md",
             ),
             Kind::Refusals => ("Find the client in the member's log.", "logs.md#limits"),
+            Kind::ReplicaLags => (
+                "Check its link to the leader, and its disk. A failover would lose the writes of that time.",
+                "regions.md#watch-the-replicas",
+            ),
             Kind::Standby => ("See `mainstay migrate status`.", "migrate/overview.md"),
             Kind::Versions => ("Finish the upgrade.", "upgrade.md"),
             Kind::Quotas => (

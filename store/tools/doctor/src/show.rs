@@ -130,6 +130,7 @@ fn row(facts: &Facts, id: MemberId, member: &Member, now: SystemTime) -> Row {
         _ if member.samples.is_none() => "does not answer",
         _ if !member.is(metrics::HAS_LEADER) => "no leader",
         _ if member.is(metrics::IS_LEADER) => "leader",
+        _ if member.is(metrics::IS_REPLICA) => "replica",
         _ if member.is_learner => "learner",
         _ => "follower",
     };

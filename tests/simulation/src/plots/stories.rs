@@ -4,6 +4,7 @@
 mod disks;
 mod failover;
 mod leases;
+mod regions;
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use crate::call::is_served;
-use crate::climate::{Climate, HOSTS};
+use crate::climate::{Climate, HOSTS, THREE_REGIONS, TWO_REGIONS};
 use crate::load::is_read;
 use crate::load::roles::Bulk;
 use crate::run::Run;
@@ -68,6 +69,13 @@ pub const ALL: &[Story] = &[
     ("one-bad-link-at-a-time", |_| {}, failover::one_bad_link_at_a_time),
     ("dead-successor", |it| it.initial_members = 5, failover::dead_successor),
     ("follower-cut-for-long", |_| {}, failover::follower_cut_for_long),
+    ("switch-and-back", |it| it.regions = TWO_REGIONS, regions::switch_and_back),
+    ("cut-during-switch", |it| it.regions = TWO_REGIONS, regions::cut_during_switch),
+    ("replica-lags", |it| it.regions = TWO_REGIONS, regions::replica_lags),
+    ("far-reads", |it| (it.regions, it.tick) = (THREE_REGIONS, SECOND / 1000), regions::far_reads),
+    ("nearest-successor", |it| it.regions = [0, 1, 0, 1, 1, 1, 1], regions::nearest_successor),
+    ("priorities", |it| (it.regions, it.priorities[2]) = (THREE_REGIONS, 1), regions::priorities),
+    ("preferred-member-fails", |it| it.priorities[2] = 1, regions::preferred_member_fails),
 ];
 
 pub fn run(name: &str, seed: u64, dir: &Path) -> Result<()> {

@@ -128,7 +128,7 @@ async fn run(context: &Context, check: Check) -> Result<(), String> {
         CheckTest::ClusterRead => try_read(context, false)
             .await
             .map_err(|error| error.to_string()),
-        CheckTest::NotLearner if context.node.is_learner() => {
+        CheckTest::NotLearner if context.node.is_ordinary_learner() => {
             Err("not supported for learner".to_owned())
         }
         CheckTest::NotLearner => Ok(()),

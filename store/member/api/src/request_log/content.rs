@@ -13,6 +13,7 @@ use prost::Message;
 use crate::rights::Method;
 
 const CLIENTS_MAX: usize = 64;
+const VOTERS_MAX: usize = 64;
 
 /// The keys, names or ids in the encoded request of a method.
 pub struct Content<'a>(pub Method, pub &'a Bytes);
@@ -95,6 +96,16 @@ impl Display for Content<'_> {
                 name(f, "name", &r.role)?;
                 write!(f, " {}", Keys(&r.key, &r.range_end))
             }),
+            Method::ReplicaAdd => {
+                self.show(|r: &admin::AddReplicaRequest| name(f, "urls", &r.peer_urls.join(",")))
+            }
+            Method::ReplicaDeclare => {
+                self.show(|r: &admin::DeclareReplicaRequest| member(f, MemberId(r.id)))
+            }
+            Method::ReplicaSwitch => self.show(|r: &admin::SwitchVotersRequest| {
+                let voters = r.voters.iter().take(VOTERS_MAX).copied().map(MemberId);
+                write!(f, "voters:{:?}", Vec::from_iter(voters))
+            }),
             // The first field of all these requests is the name of a user, role or store.
             Method::Authenticate
             | Method::UserAdd
@@ -162,6 +173,10 @@ pub fn is_administrative(method: Method, message: &Bytes) -> bool {
         | Method::MemberRemove
         | Method::MemberUpdate
         | Method::MemberPromote
+        | Method::ReplicaAdd
+        | Method::ReplicaDeclare
+        | Method::ReplicaSwitch
+        | Method::ReplicaForget
         | Method::MoveLeader
         | Method::Downgrade
         | Method::AuthEnable

@@ -9,7 +9,7 @@ use mainstay_proto::etcdserverpb::{
     MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
     MemberUpdateRequest, MemberUpdateResponse, ResponseHeader,
 };
-use mainstay_raft::{Member, MembershipChange, new_member_id};
+use mainstay_raft::{Member, MembershipChange, Role, new_member_id};
 use tonic::Status;
 
 use crate::check;
@@ -33,23 +33,15 @@ pub async fn member_list(
     })
 }
 
-/// Adds a voter or a learner. Its id depends on its URLs and the time, as in etcd.
+/// Adds a voter or a learner.
 pub async fn member_add(
     context: Arc<Context>,
     metadata: RequestMetadata,
     request: MemberAddRequest,
 ) -> Result<MemberAddResponse, Status> {
-    let mut peer_urls = check::peer_urls(&request.peer_ur_ls)?;
-    peer_urls.sort();
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    let id = new_member_id(&peer_urls, now.map_or(0, |now| now.as_secs()));
     let learner = request.is_learner;
-    let change = MembershipChange::Add {
-        id,
-        peer_urls: peer_urls.clone(),
-        learner,
-    };
-    propose_change(&context, &metadata, change).await?;
+    let role = if learner { Role::Learner } else { Role::Voter };
+    let (id, peer_urls) = add(&context, &metadata, &request.peer_ur_ls, role).await?;
     Ok(MemberAddResponse {
         header: header(&context),
         member: Some(pb::Member {
@@ -60,6 +52,26 @@ pub async fn member_add(
         }),
         members: members(&context),
     })
+}
+
+/// Returns the id and the URLs of the new member. The id depends on the URLs and the time, as in etcd.
+pub(super) async fn add(
+    context: &Context,
+    metadata: &RequestMetadata,
+    urls: &[String],
+    role: Role,
+) -> Result<(MemberId, Vec<String>), Status> {
+    let mut peer_urls = check::peer_urls(urls)?;
+    peer_urls.sort();
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
+    let id = new_member_id(&peer_urls, now.map_or(0, |now| now.as_secs()));
+    let change = MembershipChange::Add {
+        id,
+        peer_urls: peer_urls.clone(),
+        role,
+    };
+    propose_change(context, metadata, change).await?;
+    Ok((id, peer_urls))
 }
 
 /// Removes a member. Its id can never be used again.
@@ -120,7 +132,7 @@ pub async fn member_promote(
     })
 }
 
-async fn propose_change(
+pub(super) async fn propose_change(
     context: &Context,
     metadata: &RequestMetadata,
     change: MembershipChange,

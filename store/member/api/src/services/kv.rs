@@ -83,7 +83,7 @@ async fn range_keys(
     request: RangeRequest,
     encoding: Encoding,
 ) -> Result<Reply, Status> {
-    if !request.serializable && context.node.is_learner() {
+    if !request.serializable && context.node.is_ordinary_learner() {
         return Err(Error::NotSupportedForLearner.into());
     }
     check::range(&request)?;

@@ -222,13 +222,8 @@ pub async fn move_leader(
     if context.node.leader() != Some(own_id) {
         return Err(Error::NotLeader.into());
     }
-    if MemberId(request.target_id) != own_id {
-        context
-            .node
-            .move_leader(MemberId(request.target_id))
-            .await
-            .map_err(Error::from)?;
-    }
+    let moved = context.node.move_leader(MemberId(request.target_id)).await;
+    moved.map_err(Error::from)?;
     Ok(MoveLeaderResponse { header: None })
 }
 

@@ -154,6 +154,12 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
         server.meet_stranger(&preamble, &mut connection).await;
         return;
     }
+    if preamble.kind == ConnectionKind::Recovery {
+        if preamble.cluster == server.cluster {
+            server.meet(preamble.from, &mut connection).await;
+        }
+        return;
+    }
     let compare_histories = async |connection: &mut Connection| {
         let exchange = dialler
             .first_data
@@ -236,7 +242,8 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
         | ConnectionKind::Snapshot
         | ConnectionKind::MemberList
         | ConnectionKind::Removed
-        | ConnectionKind::SplitOff => {}
+        | ConnectionKind::SplitOff
+        | ConnectionKind::Recovery => {}
     }
 }
 

@@ -8,6 +8,9 @@ use tokio::time::Instant;
 
 use crate::peer::links::Contacts;
 
+/// A leader hands over if its delays stay above this time, and another member is far faster (`monitor/rules.rs`).
+pub const SLOW_ELECTION_TIMEOUTS: f32 = 0.2;
+
 /// Another voter, as this member sees it.
 pub struct Other {
     pub id: MemberId,
@@ -36,9 +39,40 @@ impl Other {
         };
         (delay < election_timeout).then_some(delay)
     }
+
+    /// Whether the member could lead, and would not soon hand over because of its disk.
+    pub fn is_quick(&self, election_timeout: Duration, now: Instant) -> bool {
+        let delay = self.delay_if_fit(election_timeout, now);
+        delay.is_some_and(|delay| delay <= election_timeout.mul_f32(SLOW_ELECTION_TIMEOUTS))
+    }
+
+    /// The greater is the better place for a leader: a higher priority, and then a shorter round trip to this member.
+    /// Differences below a millisecond are noise.
+    pub fn place(&self) -> Option<(u32, Reverse<u128>)> {
+        let probe = self.contacts.probe?;
+        Some((probe.health.priority, Reverse(probe.distance.as_millis())))
+    }
 }
 
-/// Prefers a member that is fit, then one that answers, then one that is up to date, and then the fastest.
+/// For a healthy leader that gives way: the members that are fit, by their place, and then the others.
+pub fn best_first(mut others: Vec<Other>, election_timeout: Duration, now: Instant) -> Vec<Other> {
+    others.retain(|other| other.matched.is_some());
+    others.sort_by_key(|other| {
+        let delay = other.delay_if_fit(election_timeout, now);
+        Reverse((
+            delay.is_some(),
+            other.is_quick(election_timeout, now),
+            other.place(),
+            other.is_up_to_date,
+            Reverse(delay),
+            other.matched,
+            Reverse(other.id),
+        ))
+    });
+    others
+}
+
+/// For a leader that is unfit. Prefers a member that is fit, then one that answers, then one that is up to date, and then the fastest.
 pub fn choose(others: &[Other], election_timeout: Duration, now: Instant) -> Option<&Other> {
     let known = others.iter().filter(|other| other.matched.is_some());
     known.max_by_key(|other| {

@@ -44,21 +44,39 @@ pub struct LeadershipTransfer {
 }
 
 impl LeadershipTransfer {
+    /// Like [`LeadershipTransfer::move_to`], for an administrator. No priority moves the leadership away from `target`.
+    pub async fn move_to_chosen(&self, target: MemberId) -> Result<(), TransferError> {
+        self.move_to(target, true).await
+    }
+
+    /// Like [`LeadershipTransfer::move_to`], and logs the result.
+    pub async fn hand_over(&self, target: MemberId) {
+        log_result(self.move_to(target, false).await, target);
+    }
+
     /// Transfers the leadership to the voter `target`, and waits at most one election timeout for
     /// `target` to become the leader, as in etcd. If it does not, this member makes itself the leader again.
-    pub async fn move_to(&self, target: MemberId) -> Result<(), TransferError> {
+    async fn move_to(&self, target: MemberId, is_chosen: bool) -> Result<(), TransferError> {
         let Some(term) = self.leadership.leading_term() else {
             return Err(TransferError::NotLeader);
         };
         if !self.members.is_voter(target) {
             return Err(TransferError::BadTarget);
         }
+        let choose = |term: u64| {
+            if is_chosen {
+                let chosen_term = &self.leadership.health.chosen_term;
+                chosen_term.store(term, Ordering::Relaxed);
+            }
+        };
         if target == self.members.own_id() {
+            choose(term);
             return Ok(());
         }
         if !self.is_willing(target).await {
             return Err(TransferError::Timeout);
         }
+        choose(term.saturating_add(1));
         let moved = self.transfer_to(term, target, 0).await;
         if moved == Err(TransferError::Timeout) && self.leadership.is_leader_of(term) {
             // Boxed: otherwise the type of the request's future is too deep for the compiler.
@@ -185,7 +203,7 @@ impl LeadershipTransfer {
     /// fails, this member continues to lead.
     pub async fn resign(&self) {
         if let Some(target) = self.successor().await {
-            log_result(self.move_to(target).await, target);
+            self.hand_over(target).await;
         }
     }
 
@@ -200,20 +218,31 @@ impl LeadershipTransfer {
         }
     }
 
-    /// The best new leader that is willing, if this member leads.
+    /// The best new leader that is willing, if this member leads. One that has caught up comes before one that has not.
     async fn successor(&self) -> Option<MemberId> {
         self.leadership.leading_term()?;
-        let mut others = self
-            .leadership
-            .other_voters(&self.raft, committed_index(&self.raft));
-        let mut answers = FuturesOrdered::new();
-        while let Some(id) =
-            successor::choose(&others, self.election_timeout, Instant::now()).map(|best| best.id)
-        {
-            others.retain(|other| other.id != id);
-            answers.push_back(async move { self.is_willing(id).await.then_some(id) });
+        let (needed, now) = (committed_index(&self.raft), Instant::now());
+        let others = || self.leadership.other_voters(&self.raft, needed);
+        let candidates = successor::best_first(others(), self.election_timeout, now);
+        let mut answers =
+            FuturesOrdered::from_iter(candidates.iter().map(|it| self.is_willing(it.id)));
+        let mut behind = None;
+        for candidate in &candidates {
+            if behind.is_some() && candidate.delay_if_fit(self.election_timeout, now).is_none() {
+                break;
+            }
+            if answers.next().await? {
+                // The question has taken a round trip, in which the entries that were on their way have been confirmed.
+                if others()
+                    .iter()
+                    .any(|it| it.id == candidate.id && it.is_up_to_date)
+                {
+                    return Some(candidate.id);
+                }
+                behind = behind.or(Some(candidate.id));
+            }
         }
-        answers.filter_map(std::future::ready).next().await
+        behind
     }
 }
 

@@ -30,7 +30,7 @@ use super::identity::id_from_hash;
 use super::rules::{self, MembershipChange, MembershipRefusal};
 use crate::leadership::Leadership;
 use crate::leadership::transfer::LeadershipTransfer;
-use crate::member_lists::{Members, list_members};
+use crate::member_lists::{Members, Role, list_members};
 use crate::peer::frame::MessageKind;
 use crate::peer::peers::Peers;
 use crate::process::removal::Removal;
@@ -73,7 +73,9 @@ enum ChangeOutcome {
 /// The change to append.
 enum RaftChange {
     Membership(Membership),
-    Address(MemberId, Peer),
+    Node(MemberId, Peer),
+    /// openraft changes no node together with the voters. So a voter gets the flags of a replica first, and they have no effect.
+    Preparation(MemberId, Peer),
 }
 
 pub struct MembershipChanger {
@@ -203,6 +205,14 @@ impl MembershipChanger {
         {
             self.transfer.resign().await;
         }
+        // openraft would go on leading without a vote. So only the next leader takes the vote of this member.
+        let own_id = self.members.own_id();
+        if *change == (MembershipChange::MakeReplica { id: own_id })
+            && !self.members.is_only_voter()
+        {
+            self.transfer.resign().await;
+            return ChangeOutcome::NotMade;
+        }
         loop {
             let term = self.leadership.leading_term();
             let Some(term) = term.filter(|_| Instant::now() < deadline) else {
@@ -234,7 +244,9 @@ impl MembershipChanger {
                 self.announce_removal(*id).await;
             }
             let remaining = deadline.saturating_duration_since(Instant::now());
+            let prepares = matches!(raft_change, RaftChange::Preparation(..));
             match timeout(remaining, self.append(&stored, raft_change)).await {
+                Ok(Some(ChangeOutcome::Done)) if prepares => {}
                 Ok(Some(outcome)) => return outcome,
                 Ok(None) => sleep(RETRY_PAUSE).await,
                 Err(_) => return ChangeOutcome::Unknown,
@@ -315,12 +327,13 @@ impl MembershipChanger {
             MembershipChange::Add {
                 id,
                 peer_urls,
-                learner,
+                role,
             } => {
                 let node = Peer {
                     name: String::new(),
                     peer_urls: peer_urls.clone(),
-                    joining: !learner,
+                    joining: *role == Role::Voter,
+                    lasting: *role == Role::Replica,
                 };
                 nodes.insert(*id, node);
             }
@@ -331,10 +344,23 @@ impl MembershipChanger {
             MembershipChange::Promote { id } => {
                 voters.insert(*id);
             }
+            MembershipChange::MakeReplica { id } => {
+                let node = nodes.get(id).ok_or(MembershipRefusal::NotFound)?;
+                let replica = Peer {
+                    joining: false,
+                    lasting: true,
+                    ..node.clone()
+                };
+                match voters.remove(id) {
+                    false => return Ok(RaftChange::Node(*id, replica)),
+                    true if replica != *node => return Ok(RaftChange::Preparation(*id, replica)),
+                    true => {}
+                }
+            }
             MembershipChange::Update { id, peer_urls } => {
                 let mut node = nodes.remove(id).ok_or(MembershipRefusal::NotFound)?;
                 node.peer_urls.clone_from(peer_urls);
-                return Ok(RaftChange::Address(*id, node));
+                return Ok(RaftChange::Node(*id, node));
             }
         }
         // A cluster without voters could never do anything again, not even add a member.
@@ -371,7 +397,7 @@ impl MembershipChanger {
                     .append_membership(next, blank, preconditions)
                     .await
             }
-            RaftChange::Address(id, node) => {
+            RaftChange::Node(id, node) | RaftChange::Preparation(id, node) => {
                 let nodes = ChangeMembers::SetNodes([(id, node)].into());
                 self.raft
                     .change_membership_if(nodes, true, preconditions)

@@ -100,6 +100,7 @@ impl InitialCluster {
                     name: member.name,
                     peer_urls: member.peer_urls,
                     joining: false,
+                    lasting: false,
                 })
                 .collect(),
         };
@@ -230,6 +231,13 @@ pub fn save_split_off(dir: &Path) -> Result<(), IdentityError> {
     )
 }
 
+/// Undoes [`save_removed`] and [`save_split_off`], for a member that is forced itself.
+pub(crate) fn clear_split_off(dir: &Path) -> io::Result<()> {
+    [REMOVED_FILE, SPLIT_OFF_FILE]
+        .iter()
+        .try_for_each(|name| small_file::set_number(&dir.join(name), None))
+}
+
 pub fn is_split_off(dir: &Path) -> bool {
     dir.join(SPLIT_OFF_FILE).exists()
 }
@@ -251,6 +259,7 @@ mod tests {
                 name: "default".into(),
                 peer_urls: vec!["http://localhost:2380".into()],
                 joining: false,
+                lasting: false,
             }],
             token: "etcd-cluster".into(),
         };

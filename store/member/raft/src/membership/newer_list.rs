@@ -45,6 +45,7 @@ impl NewerList {
                     name: row.name.clone(),
                     peer_urls: row.peer_urls.clone(),
                     joining: false,
+                    lasting: false,
                 };
                 (MemberId(row.id), peer)
             });

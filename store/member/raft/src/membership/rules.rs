@@ -7,7 +7,7 @@
 
 use mainstay_ids::MemberId;
 
-use crate::member_lists::Member;
+use crate::member_lists::{Member, Role};
 
 /// A change of the members.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub enum MembershipChange {
     Add {
         id: MemberId,
         peer_urls: Vec<String>,
-        learner: bool,
+        role: Role,
     },
     Remove {
         id: MemberId,
@@ -25,6 +25,10 @@ pub enum MembershipChange {
         peer_urls: Vec<String>,
     },
     Promote {
+        id: MemberId,
+    },
+    /// Turns a learner or a voter into a replica.
+    MakeReplica {
         id: MemberId,
     },
 }
@@ -80,12 +84,12 @@ pub fn check_quorum_is_safe(
         connected.count()
     };
     match change {
-        MembershipChange::Add { learner, .. } => {
+        MembershipChange::Add { role, .. } => {
             let is_single = voter_count == 1;
             let enough_started = count_started(voters(members)) >= quorum(voter_count + 1);
             // Without this exception, a cluster of one could never grow.
             let may_grow = is_single && count_started(voters(members)) == 1;
-            if !(*learner || enough_started || may_grow) {
+            if !(*role != Role::Voter || enough_started || may_grow) {
                 return Err(MembershipRefusal::NotEnoughStarted);
             }
             match is_single || healthy_voters() >= quorum(voter_count + 1) {
@@ -116,7 +120,9 @@ pub fn check_quorum_is_safe(
                 false => Err(MembershipRefusal::Unhealthy),
             }
         }
-        MembershipChange::Update { .. } | MembershipChange::Promote { .. } => Ok(()),
+        MembershipChange::Update { .. }
+        | MembershipChange::Promote { .. }
+        | MembershipChange::MakeReplica { .. } => Ok(()),
     }
 }
 
@@ -136,7 +142,7 @@ pub fn check(
         MembershipChange::Add {
             id,
             peer_urls,
-            learner,
+            role,
         } => {
             if is_removed(*id) {
                 return Err(MembershipRefusal::IdRemoved);
@@ -147,13 +153,15 @@ pub fn check(
             if in_use(peer_urls, None) {
                 return Err(MembershipRefusal::UrlExists);
             }
-            let learners = members.iter().filter(|member| member.learner).count();
-            match *learner && learners >= learners_max {
+            let learners = members.iter().filter(|it| it.learner && !it.replica);
+            match *role == Role::Learner && learners.count() >= learners_max {
                 true => Err(MembershipRefusal::TooManyLearners),
                 false => Ok(()),
             }
         }
-        MembershipChange::Remove { id } => find(*id).map(drop).ok_or(MembershipRefusal::NotFound),
+        MembershipChange::Remove { id } | MembershipChange::MakeReplica { id } => {
+            find(*id).map(drop).ok_or(MembershipRefusal::NotFound)
+        }
         MembershipChange::Update { id, peer_urls } => {
             find(*id).ok_or(MembershipRefusal::NotFound)?;
             match in_use(peer_urls, Some(*id)) {
@@ -188,6 +196,7 @@ pub fn is_applied(members: &[Member], change: &MembershipChange) -> bool {
             find(*id).is_some_and(|member| member.peer_urls == *peer_urls)
         }
         MembershipChange::Promote { id } => find(*id).is_some_and(|member| !member.learner),
+        MembershipChange::MakeReplica { id } => find(*id).is_some_and(|member| member.replica),
     }
 }
 
@@ -206,6 +215,7 @@ mod tests {
             peer_urls: vec![format!("http://m{id}:2380")],
             client_urls: Vec::new(),
             learner: false,
+            replica: false,
             is_voter: started,
         }
     }
@@ -218,11 +228,15 @@ mod tests {
         }
     }
 
+    fn role(learner: bool) -> Role {
+        if learner { Role::Learner } else { Role::Voter }
+    }
+
     fn add(learner: bool) -> MembershipChange {
         MembershipChange::Add {
             id: MemberId(9),
             peer_urls: vec!["http://m9:2380".into()],
-            learner,
+            role: role(learner),
         }
     }
 
@@ -314,7 +328,7 @@ mod tests {
         let add = |id, url: &str, learner| MembershipChange::Add {
             id,
             peer_urls: vec![url.into()],
-            learner,
+            role: role(learner),
         };
         assert_eq!(
             result(&add(MemberId(7), "http://x:1", false)),
@@ -353,6 +367,29 @@ mod tests {
         assert_eq!(
             result(&MembershipChange::Remove { id: MemberId(5) }),
             Err(MembershipRefusal::NotFound)
+        );
+    }
+
+    #[test]
+    fn replicas_and_learners_do_not_share_their_slots() {
+        let add = |role| MembershipChange::Add {
+            id: MemberId(9),
+            peer_urls: vec!["http://x:1".to_owned()],
+            role,
+        };
+        let replica = Member {
+            replica: true,
+            ..learner(2)
+        };
+        let with_replica = [member(1, true), replica];
+        assert_eq!(
+            check(&with_replica, &add(Role::Learner), |_| false, 1),
+            Ok(())
+        );
+        let with_learner = [member(1, true), learner(2)];
+        assert_eq!(
+            check(&with_learner, &add(Role::Replica), |_| false, 1),
+            Ok(())
         );
     }
 

@@ -50,6 +50,7 @@ impl Node {
                 name: member.name,
                 peer_urls: member.peer_urls,
                 joining: false,
+                lasting: false,
             };
             (member.id, peer)
         });

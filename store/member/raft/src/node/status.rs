@@ -1,5 +1,7 @@
 //! Status values of a member, for `Maintenance.Status`, health checks and metrics.
 
+use std::time::Duration;
+
 use mainstay_ids::MemberId;
 
 use crate::peer::peers::PeerMetrics;
@@ -34,4 +36,12 @@ pub struct NodeMetrics {
     pub slow_read_indexes: u64,
     pub is_volume_full: bool,
     pub peers: Vec<PeerMetrics>,
+}
+
+/// What a member says about itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemberReport {
+    pub priority: u32,
+    /// The age of the data of a learner or a replica.
+    pub lag: Option<Duration>,
 }

@@ -3,26 +3,32 @@
 //!
 //! Before raft starts, this module appends a membership with only this member to the log. Raft uses the last membership in
 //! its log, so the member elects itself and commits its log. Applying the new entry permanently removes the other members.
-//! They may have had later writes, so a second entry raises the revisions.
+//! They may have had later writes, so a further entry raises the revisions. An entry before both records the recovery.
 
 mod announce;
+mod consent;
 mod others;
 
 use std::io;
 use std::path::Path;
 use std::time::SystemTime;
 
-use mainstay_apply::{AppliedPosition, AppliedState};
+use mainstay_apply::{AppliedPosition, Recovery};
 use mainstay_auth::Caller;
 use mainstay_ids::MemberId;
 use mainstay_intent::revision_after_restore;
+use mainstay_proto::entry::command::Body;
 use mainstay_proto::peer;
 use mainstay_threads::Work;
 use mainstay_wal::{Entry, EntryId, Wal};
 use prost::Message;
 use tokio::sync::oneshot;
 
+pub use self::consent::Force;
+use self::others::Place;
 use crate::codec::{KIND_COMMAND, KIND_MEMBERSHIP};
+use crate::member_lists::is_voter;
+use crate::membership::identity;
 use crate::node::Node;
 use crate::start::stored_data::{loss, raise_vote};
 use crate::start::{Parts, Settings, raise};
@@ -33,31 +39,82 @@ const READ_BYTES_MAX: usize = 4 << 20;
 
 /// Makes this member the only one. If that may drop acknowledged writes, returns the index of the entry that raises the
 /// revisions; pass it to [`finish`].
-pub async fn continue_alone(settings: &Settings, parts: &Parts) -> io::Result<Option<u64>> {
+pub async fn continue_alone(
+    force: Force,
+    settings: &Settings,
+    parts: &Parts,
+) -> io::Result<Option<u64>> {
     let (wal, applied, own_id) = (
         &parts.wal,
         parts.applier.applied(),
         settings.identity.member,
     );
+    let (store_dir, first_data) = (&settings.store.dir, &parts.dialler.first_data);
+    let dir = store_dir.parent().unwrap_or(store_dir);
     let last = last_entry(wal, applied)?;
     let membership = last_membership(wal, applied, last.index)?;
-    let own = own_node(&membership, own_id)?;
-    let place = others::ensure_lost(&membership, own, last, settings, parts).await?;
-    if place == others::Place::Copy {
-        parts.dialler.first_data.begin_as_copy()?;
-    }
+    let start = consent::Start {
+        force,
+        membership: &membership,
+        own: own_node(&membership, own_id)?,
+        last,
+        was_voter: is_voter(&membership, own_id),
+        was_stopped: identity::is_split_off(dir) || first_data.superseded_by().is_some(),
+        dir,
+    };
+    let place = start.check(settings, parts).await?;
     let mut voters = membership.configs.iter().flat_map(|voters| &voters.ids);
-    if voters.any(|id| MemberId(*id) != own_id) {
-        loss::begin(&settings.store.dir).map_err(io::Error::other)?;
+    if voters.any(|id| MemberId(*id) != own_id) || start.was_stopped || force == Force::Rehearsal {
+        loss::begin(store_dir).map_err(io::Error::other)?;
     }
+    if place == Place::Copy {
+        first_data.begin_as_copy()?;
+    }
+    if force == Force::Rehearsal {
+        identity::save(dir, settings.identity, settings.joined).map_err(io::Error::other)?;
+    }
+    identity::clear_split_off(dir)?;
     raise_vote(wal, last.term, own_id).await?;
-    remove_other_members(wal, applied, own_id).await?;
+    begin_log(wal, last).await?;
     // The check of the data has begun a loss too, if the log was damaged or missing.
-    match loss::is_unfinished(&settings.store.dir) {
-        true => raise_revisions(wal, applied, &parts.applied_state)
+    if !loss::is_unfinished(store_dir) {
+        return remove_other_members(wal, applied, own_id)
             .await
-            .map(Some),
-        false => Ok(None),
+            .map(|()| None);
+    }
+    let revision = next_revision(parts);
+    // This entry comes first, so that no member knows the new membership without it.
+    let recovery = Recovery {
+        revision,
+        peer_urls: start.urls_to_call(place),
+    };
+    append_command(wal, applied, Body::Publish(recovery.command())).await?;
+    remove_other_members(wal, applied, own_id).await?;
+    // Clients may have seen the revisions of lost entries. This makes their watches fail as compacted, so that they read anew.
+    append_command(wal, applied, raise::command(revision))
+        .await
+        .map(Some)
+}
+
+/// Above all revisions that this member knows of. A fixed increase would not do: another copy of this data may have been
+/// forced before.
+fn next_revision(parts: &Parts) -> i64 {
+    let (tenants, first_data) = (parts.applied_state.tenants(), &parts.dialler.first_data);
+    let known = tenants.all().map(|tenant| tenant.store().revision());
+    let known = known.chain(first_data.superseded_by());
+    let highest = known.fold(first_data.last_recovery(), i64::max);
+    revision_after_restore(highest, SystemTime::now())
+}
+
+/// A store from a backup or a snapshot has no log. The log then starts after `last`, the last entry that the store contains.
+async fn begin_log(wal: &Wal, last: EntryId) -> io::Result<()> {
+    match wal
+        .state()
+        .last
+        .is_none_or(|entry| entry.index < last.index)
+    {
+        true => wait_until_durable(|done| wal.purge(last, done)).await,
+        false => Ok(()),
     }
 }
 
@@ -79,15 +136,6 @@ async fn remove_other_members(
     own_id: MemberId,
 ) -> io::Result<()> {
     let last = last_entry(wal, applied)?;
-    // A store from a backup or a snapshot has no log. The log then starts after the last entry that
-    // the store contains.
-    if wal
-        .state()
-        .last
-        .is_none_or(|entry| entry.index < last.index)
-    {
-        wait_until_durable(|done| wal.purge(last, done)).await?;
-    }
     let membership = last_membership(wal, applied, last.index)?;
     let node = own_node(&membership, own_id)?;
     let only_this_member = peer::Membership {
@@ -115,17 +163,8 @@ async fn remove_other_members(
     Ok(())
 }
 
-/// Clients may have seen the revisions of lost entries. This makes their watches fail as compacted, so that they read anew.
-async fn raise_revisions(
-    wal: &Wal,
-    applied: &AppliedPosition,
-    state: &AppliedState,
-) -> io::Result<u64> {
-    let tenants = state.tenants();
-    let highest = tenants.all().map(|tenant| tenant.store().revision()).max();
-    // A fixed increase would not do: another copy of this data may have been forced before.
-    let revision = revision_after_restore(highest.unwrap_or(0), SystemTime::now());
-    let body = raise::command(revision);
+/// Returns the index of the entry once it is on disk.
+async fn append_command(wal: &Wal, applied: &AppliedPosition, body: Body) -> io::Result<u64> {
     let last = last_entry(wal, applied)?;
     let index = last.index + 1;
     let entry = Entry {

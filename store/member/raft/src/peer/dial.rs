@@ -18,11 +18,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::PeerError;
 use super::connection::Connection;
+use super::first_data::Standing;
 use super::frame::{ConnectionKind, Preamble};
 use super::handshake::{Dialler, exchange_preambles, negotiate};
 use super::protocol::PROTOCOL;
 use super::reachability::Reachability;
 use super::spare::Spare;
+use crate::peer::rehearsal::is_rehearsal;
 use crate::process::removal::Removal;
 
 /// If an attempt has not ended after this time, the next one begins beside it.
@@ -223,6 +225,12 @@ async fn check_member(
             first_data
                 .exchange(connection, response.from, false)
                 .await?;
+        } else if first_data.meet(connection, response.from).await?.standing
+            == Standing::OtherIsSuperseded
+        {
+            return Err(io::Error::other(
+                "a later forced start has left that member behind",
+            ));
         }
         target.removal.record(by);
         return Err(io::Error::other(
@@ -230,8 +238,11 @@ async fn check_member(
         ));
     }
     if response.cluster != target.cluster || response.from != target.to {
-        let reachability = &target.reachability;
-        reachability.record_cluster(target.to, response.cluster, target.cluster);
+        // A rehearsal at the URLs of replicas has not replaced this cluster.
+        if is_rehearsal(response.cluster) == is_rehearsal(target.cluster) {
+            let reachability = &target.reachability;
+            reachability.record_cluster(target.to, response.cluster, target.cluster);
+        }
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
             format!(

@@ -6,6 +6,7 @@
 //! missing mark fits to all but that of a rehearsal's copy.
 
 mod imports;
+mod recoveries;
 mod restores;
 
 use std::collections::BTreeMap;
@@ -23,9 +24,12 @@ use prost::Message;
 use tokio::time::Instant;
 
 use self::imports::{Imports, conflict, conflict_in_history};
+use self::recoveries::Recoveries;
+pub use self::recoveries::Standing;
 use self::restores::{NOT_RESTORED, Restores, is_another};
 use super::connection::Connection;
 use super::frame::{MessageKind, put_frame, read_frame, send};
+use crate::process::removal::Removal;
 use crate::process::{random, small_file};
 
 /// In the member's directory.
@@ -48,6 +52,13 @@ const RAN_AS_ETCD: u64 = 1;
 #[derive(Clone, Debug, Default)]
 pub struct FirstData(Arc<Mutex<State>>);
 
+/// What [`FirstData::meet`] has learned about the other side.
+pub struct Meeting {
+    /// It belongs to a forced copy.
+    pub is_copy: bool,
+    pub standing: Standing,
+}
+
 #[derive(Debug, Default)]
 struct State {
     /// Without a directory, nothing is saved.
@@ -62,6 +73,7 @@ struct State {
     is_remembered: bool,
     restores: Restores,
     imports: Imports,
+    recoveries: Recoveries,
     /// The members that have shown another mark, and when that was logged.
     strangers: BTreeMap<MemberId, Instant>,
 }
@@ -86,12 +98,19 @@ impl FirstData {
             mark: small_file::number(&dir.join(MARK_FILE))?,
             restores: Restores::load(dir)?,
             imports: Imports::load(dir)?,
+            recoveries: Recoveries::load(dir)?,
             ..State::default()
         }))))
     }
 
-    pub(crate) fn open_store(&self, state: &AppliedState) -> io::Result<()> {
+    pub(crate) fn open_store(
+        &self,
+        state: &AppliedState,
+        own_id: MemberId,
+        removal: Removal,
+    ) -> io::Result<()> {
         let mut own = self.0.lock();
+        own.recoveries.open(own_id, removal);
         own.applied = Some(state.clone());
         own.imports.open_store(state)
     }
@@ -150,6 +169,11 @@ impl FirstData {
         state.inherits = state.mark.is_none();
     }
 
+    /// The member's directory.
+    pub(crate) fn dir(&self) -> Option<PathBuf> {
+        self.0.lock().dir.clone()
+    }
+
     pub(crate) fn mark(&self) -> Option<u64> {
         self.0.lock().mark
     }
@@ -175,21 +199,21 @@ impl FirstData {
                 .set_mark(other)
                 .inspect_err(|error| tracing::error!(%error, "cannot join the cluster"))?;
         }
-        Ok(match (state.mark, other) {
-            (Some(own), Some(other)) => own == other,
-            // The original of a copy may have no mark.
-            (own, other) => !own.or(other).is_some_and(is_copy),
-        })
+        Ok(marks_fit(state.mark, other))
     }
 
-    /// Like [`FirstData::exchange`], but only finds out whether the other side belongs to a forced copy.
-    pub(crate) async fn meets_copy(
+    /// Like [`FirstData::exchange`], with a process that need not be a member. It only compares the recoveries.
+    pub(crate) async fn meet(
         &self,
         connection: &mut Connection,
         member: MemberId,
-    ) -> io::Result<bool> {
+    ) -> io::Result<Meeting> {
         let own = self.0.lock().introduction(member);
-        Ok(swap(connection, &own).await?.mark.is_some_and(is_copy))
+        let other = swap(connection, &own).await?;
+        Ok(Meeting {
+            is_copy: other.mark.is_some_and(is_copy),
+            standing: self.compare_recoveries(&own, &other),
+        })
     }
 
     /// Both sides call this after the preambles. After an error the connection must not be used. The other side is
@@ -202,6 +226,10 @@ impl FirstData {
     ) -> io::Result<()> {
         let own = self.0.lock().introduction(member);
         let other = swap(connection, &own).await?;
+        if self.compare_recoveries(&own, &other) != Standing::Equal {
+            let reason = format!("a forced start has separated member {member} from this member");
+            return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
+        }
         let state = self.0.lock().applied.clone();
         let reason = if !self.fits(other.mark)? {
             format!(
@@ -271,6 +299,8 @@ impl State {
             expected_restore: self.restores.expected(member),
             import: self.imports.own.clone(),
             founding_marks: self.founding_marks(),
+            recovery: self.last_recovery(),
+            superseded_by: self.recoveries.superseded_by,
             remembers_receiver: self
                 .applied
                 .as_ref()
@@ -312,6 +342,14 @@ async fn swap(connection: &mut Connection, own: &peer::FirstData) -> io::Result<
         .await?
         .ok_or(io::ErrorKind::UnexpectedEof)?;
     Ok(peer::FirstData::decode(frame.payload)?)
+}
+
+fn marks_fit(own: Option<u64>, other: Option<u64>) -> bool {
+    match (own, other) {
+        (Some(own), Some(other)) => own == other,
+        // The original of a copy may have no mark.
+        (own, other) => !own.or(other).is_some_and(is_copy),
+    }
 }
 
 fn is_copy(mark: u64) -> bool {

@@ -51,6 +51,8 @@ pub enum ConnectionKind {
     Spare = 6,
     /// Like `Removed`, after a forced start.
     SplitOff = 7,
+    /// Only compares the recoveries of two processes, whichever members they are (`first_data/recoveries.rs`).
+    Recovery = 8,
 }
 
 impl ConnectionKind {
@@ -72,6 +74,7 @@ impl ConnectionKind {
             5 => Some(ConnectionKind::Removed),
             6 => Some(ConnectionKind::Spare),
             7 => Some(ConnectionKind::SplitOff),
+            8 => Some(ConnectionKind::Recovery),
             _ => None,
         }
     }

@@ -8,6 +8,11 @@ use mainstay_proto::peer;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+/// A slower probe raises the distance by at most this fraction of it. So a busy moment does not make a member look far away.
+const DISTANCE_GROWTH_DIVISOR: u32 = 8;
+/// So that a short distance grows too.
+const DISTANCE_GROWTH_MIN: Duration = Duration::from_micros(100);
+
 #[derive(Debug, Default)]
 pub struct Link {
     contacts: Mutex<Contacts>,
@@ -37,6 +42,8 @@ pub struct Contacts {
 pub struct AnsweredProbe {
     pub sent_at: Instant,
     pub round_trip: Duration,
+    /// About the shortest round trip of the recent probes.
+    pub distance: Duration,
     pub health: peer::Health,
     /// See [`peer::ProbeResponse::has_spare`].
     pub has_spare: Option<bool>,
@@ -67,9 +74,16 @@ impl Link {
             let millis = response.health.map(|health| health.election_timeout_millis);
             contacts.election_timeout = millis.map(Duration::from_millis);
         }
+        let round_trip = sent_at.elapsed();
+        let distance = contacts.probe.map_or(round_trip, |last| {
+            round_trip.min(
+                last.distance + DISTANCE_GROWTH_MIN.max(last.distance / DISTANCE_GROWTH_DIVISOR),
+            )
+        });
         contacts.probe = response.map(|response| AnsweredProbe {
             sent_at,
-            round_trip: sent_at.elapsed(),
+            round_trip,
+            distance,
             health: response.health.unwrap_or_default(),
             has_spare: response.has_spare,
         });

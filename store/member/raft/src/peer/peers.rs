@@ -162,6 +162,7 @@ mod tests {
             name: "other".into(),
             peer_urls: vec![format!("http://127.0.0.1:{port}")],
             joining: false,
+            lasting: false,
         }
     }
 

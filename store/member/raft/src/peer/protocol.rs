@@ -21,6 +21,8 @@ pub const PROTOCOL: u8 = 6;
 pub const OLDEST_PROTOCOL: u8 = 5;
 /// From this version on, a member knows `MessageKind::LoneForward`, and a leader omits heartbeats beside appends.
 pub const FEWER_MESSAGES: u8 = 6;
+/// From this version on, a member knows replicas.
+pub const REPLICAS: u8 = 6;
 
 /// An older member counts as stopped if it was not met for this long. Running members connect more often.
 const MEMORY: Duration = Duration::from_secs(5);

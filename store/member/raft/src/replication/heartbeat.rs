@@ -18,7 +18,7 @@ use crate::peer::PeerError;
 use crate::peer::client::PeerClient;
 use crate::peer::frame::MessageKind;
 use crate::replication::network::{append_response, rpc_error};
-use crate::types::{AppendRequest, AppendResponse, TypeConfig};
+use crate::types::{AppendRequest, AppendResponse, TypeConfig, Vote};
 
 /// A later response would not confirm the leader.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -59,6 +59,22 @@ impl HeartbeatSender {
         let member = client.target().to;
         let late = self.late.lock().take();
         late.ok_or_else(|| rpc_error(PeerError::Timeout { member }))
+    }
+}
+
+/// Sends a heartbeat that names no entry, beside those of openraft. The link records a confirmation.
+pub async fn confirm(client: PeerClient, health: &Health, term: u64) {
+    if health.is_silent_in(term) {
+        return;
+    }
+    let request = AppendRequest {
+        vote: Vote::new_committed(term, client.target().from),
+        prev_log_id: None,
+        entries: Vec::new(),
+        leader_commit: None,
+    };
+    if let Err(error) = call(client, request).await {
+        tracing::debug!(%error, "a member has not confirmed a read");
     }
 }
 

@@ -158,6 +158,8 @@ impl RaftNetworkV2<TypeConfig> for Network {
             to: request.to_node_id().0,
             last: request.last_log_id().map(codec::encode_log_id),
             hand_overs: self.health.hand_overs.load(Ordering::Relaxed),
+            is_chosen: self.health.chosen_term.load(Ordering::Relaxed)
+                > request.from_leader().leader_id.term,
         };
         let _: peer::Empty = self
             .client

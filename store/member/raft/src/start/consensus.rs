@@ -20,7 +20,7 @@ use crate::leadership::failover::Failover;
 use crate::leadership::monitor::Monitor;
 use crate::leadership::pauses::Pauses;
 use crate::leadership::transfer::LeadershipTransfer;
-use crate::leadership::{Leadership, heartbeat_timer, track_leader};
+use crate::leadership::{Leadership, heartbeat_timer, preference, track_leader};
 use crate::member_lists::Members;
 use crate::membership::change::MembershipChanger;
 use crate::membership::connectivity::{self, Connectivity};
@@ -35,6 +35,7 @@ use crate::process::tasks::Tasks;
 use crate::replication::admission::Admission;
 use crate::replication::lost_entries::CommittedAtStart;
 use crate::replication::network::NetworkFactory;
+use crate::requests::lag::LagMeter;
 use crate::requests::lease::local::LocalLeases;
 use crate::requests::lease::{self, LeaseCalls};
 use crate::requests::propose::{self, Proposer};
@@ -89,7 +90,10 @@ impl Consensus {
         let peers = Peers::new(parts.dialler, cluster, member, parts.removal.clone());
         let peers = Arc::new(peers);
         let pins = Arc::new(LogPins::default());
-        let health = Arc::new(Health::new(settings.election_timeout));
+        let health = Arc::new(Health {
+            priority: settings.leader_priority,
+            ..Health::new(settings.election_timeout)
+        });
         let factory = NetworkFactory {
             applied_state: applied_state.clone(),
             health: health.clone(),
@@ -302,6 +306,18 @@ impl Consensus {
         tasks.spawn("check connections", check_connections);
         tasks.spawn_until_done("wait for the removal of this member", watch_removal);
         tasks.spawn("promote joining members", promote);
+        tasks.spawn(
+            "follow the priorities",
+            preference::run(self.changer.transfer.clone()),
+        );
+        let lag = LagMeter {
+            own_id,
+            applied_state: state.clone(),
+            read_index: self.read_index.clone(),
+            health: self.health.clone(),
+            dir: self.peers.dialler().first_data.dir(),
+        };
+        tasks.spawn("measure the lag", lag.run());
     }
 
     /// Creates the handle for the rest of the server. [`Node::stop`] ends the `tasks`.
@@ -338,6 +354,7 @@ impl Consensus {
             applied_state: self.applied_state,
             pauses: self.pauses,
             election_timeout: settings.election_timeout,
+            started: tokio::time::Instant::now(),
             store_dir: settings.store.dir.clone(),
             tasks,
             stop,

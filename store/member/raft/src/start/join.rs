@@ -16,6 +16,7 @@ use crate::membership::identity::{Identity, InitialCluster};
 use crate::membership::same_urls::{RESOLVE_TIMEOUT, UrlComparison, compare_text, same_urls};
 use crate::peer::handshake::{Dialler, fetch_members};
 use crate::peer::protocol::OlderMember;
+use crate::peer::rehearsal::is_rehearsal;
 use crate::types::Peer;
 
 /// Timeout of one request to one member.
@@ -64,7 +65,13 @@ pub async fn join(
         )
         .await
         {
-            Ok(Ok(list)) => return identify(initial, own_peer, &list, &dialler.resolver).await,
+            Ok(Ok(list)) => match identify(initial, own_peer, &list, &dialler.resolver).await {
+                // A rehearsal may run at the URL of a replica.
+                Err(error) if is_rehearsal(ClusterId(list.cluster)) => {
+                    last_error = error.to_string()
+                }
+                identity => return identity,
+            },
             Ok(Err(error)) => last_error = error.to_string(),
             Err(_) => last_error = format!("{url} did not respond in time"),
         }
@@ -165,6 +172,7 @@ mod tests {
             name: name.into(),
             peer_urls: vec![url(name)],
             joining: false,
+            lasting: false,
         }
     }
 

@@ -25,7 +25,7 @@ fn settled_cluster(size: usize) -> Vec<Member> {
         let addition = MembershipChange::Add {
             id: MemberId(1),
             peer_urls: vec![first.peer_url().to_owned()],
-            learner: true,
+            role: mainstay_raft::Role::Learner,
         };
         let added = first.node.change(addition, Instant::now() + TIMEOUT);
         first.runtime.block_on(added) == Err(MembershipRefusal::UrlExists.into())

@@ -217,6 +217,7 @@ pub fn cluster_with_timeout(size: usize, election_timeout: Duration) -> Vec<Memb
                 name: format!("m{number}"),
                 peer_urls: vec![format!("http://{}", listener.local_addr().expect("bound"))],
                 joining: false,
+                lasting: false,
             })
             .collect(),
         token: "test".to_owned(),
@@ -378,7 +379,8 @@ fn settings(
         initial,
         joined: false,
         accept_absent_founders: false,
-        force_new_cluster: false,
+        force: None,
+        leader_priority: 0,
         members: MembershipPolicy {
             strict: true,
             learners_max: 1,

@@ -54,6 +54,7 @@ impl NewCluster {
                     name,
                     peer_urls,
                     joining: false,
+                    lasting: false,
                 })
                 .collect(),
             token: self.initial_cluster_token.clone(),

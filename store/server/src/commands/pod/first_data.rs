@@ -29,6 +29,7 @@ pub fn create(config: &Config, member: &Member, backup: Option<File>) -> Result<
             name: member.name.clone(),
             peer_urls: vec![member.peer_url.clone()],
             joining: false,
+            lasting: false,
         }],
         // A cluster that replaces another one has the same names, but must get other ids.
         token: jiff::Timestamp::now().to_string(),

@@ -28,10 +28,12 @@ pub const CLUSTER: &[Flag] = &[
     flag("pre-vote", "true", Bool, "",
         "A member asks whether it could win before it starts an election. So a returning member \
          does not disturb the leader."),
+    flag("leader-priority", "0", Uint, "NUMBER",
+        "A leader hands over to a healthy voter with a higher priority. Not in etcd."),
     flag("strict-reconfig-check", "true", Bool, "",
         "Refuses membership changes after which too few members would run for a quorum."),
     flag("max-learners", "1", Int, "COUNT",
-        "The most learners that the cluster can have at one time."),
+        "The most learners that the cluster can have at one time. Replicas do not count."),
 ];
 
 #[rustfmt::skip]

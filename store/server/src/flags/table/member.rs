@@ -113,6 +113,10 @@ pub const UNSAFE: &[Flag] = &[
     flag("force-new-cluster", "false", Bool, "",
         "Continues with the data of this member as a cluster of one. Removes all other members, \
          loses the writes that only they have, and raises the revision. Takes effect once."),
+    flag("force-as", "", Text, "PURPOSE",
+        "Like `--force-new-cluster`, and also for a replica or a learner. `rehearsal` forms a cluster \
+         with a new id, and leaves the old one alone. `failover` stops the old members as soon as \
+         it reaches them. Not in etcd."),
     flag("unsafe-no-fsync", "false", Bool, "",
         "Does not sync the log to disk. A power cut then loses acknowledged writes."),
 ];

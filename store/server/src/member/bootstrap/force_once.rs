@@ -1,4 +1,4 @@
-//! `--force-new-cluster` takes effect only once, however long it stays in the configuration.
+//! `--force-new-cluster` and `--force-as` take effect only once, however long they stay in the configuration.
 //!
 //! A file records that a start with the flag has succeeded. A start without the flag deletes it, so the flag works again in
 //! the next disaster. With an intent file, the incarnation tells one recovery from the next instead.
@@ -8,13 +8,31 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
+use mainstay_raft::{Force, identity, is_rehearsal};
 
 use crate::data_dir::sync;
 
 const FILE: &str = "forced";
 
-/// Whether this start is forced. `member` is the member's directory.
-pub fn is_due(member: &Path, has_flag: bool) -> Result<bool> {
+/// How this start is forced, if the flags say `force`. `member` is the member's directory.
+pub fn due(member: &Path, force: Option<Force>) -> Result<Option<Force>> {
+    if matches!(force, Some(Force::Rehearsal | Force::Failover)) {
+        let saved = identity::load(member)?.with_context(|| {
+            format!(
+                "--force-as needs the data of a member, but {} has none. Check --data-dir",
+                member.display()
+            )
+        })?;
+        // Whatever an earlier start has recorded, a rehearsal must never run as a member of production.
+        if force == Some(Force::Rehearsal) && !is_rehearsal(saved.identity.cluster) {
+            is_due(member, false)?;
+        }
+    }
+    let is_due = is_due(member, force.is_some())?;
+    Ok(force.filter(|_| is_due))
+}
+
+fn is_due(member: &Path, has_flag: bool) -> Result<bool> {
     let path = member.join(FILE);
     if !has_flag {
         return match fs::remove_file(&path) {
@@ -30,7 +48,7 @@ pub fn is_due(member: &Path, has_flag: bool) -> Result<bool> {
         .with_context(|| path.display().to_string())?;
     if has_forced {
         tracing::warn!(
-            "--force-new-cluster is ignored, because this member has already started with it. If this is a new recovery, delete {}, and \
+            "--force-new-cluster is ignored, and so is --force-as, because this member has already been forced. If this is a new recovery, delete {}, and \
              start again. Otherwise remove the flag",
             path.display()
         );
@@ -44,7 +62,7 @@ pub fn record(member: &Path) {
     if let Err(error) = created.and_then(|_| sync(member)) {
         tracing::warn!(
             error = format!("{error:#}"),
-            "the next start may be forced too; remove --force-new-cluster"
+            "the next start may be forced too; remove --force-new-cluster and --force-as"
         );
     }
 }

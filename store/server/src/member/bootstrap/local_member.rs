@@ -5,7 +5,9 @@ use std::fs;
 use std::io::ErrorKind;
 
 use anyhow::{Context as _, Result};
-use mainstay_raft::{Dialler, Identity, InitialCluster, JoinError, Peer, identity, join};
+use mainstay_raft::{
+    Dialler, Force, Identity, InitialCluster, JoinError, Peer, identity, join, rehearsal_id,
+};
 
 use super::{discovery, first_start};
 use crate::data_dir::DataDir;
@@ -15,6 +17,9 @@ use crate::settings::{Discovery, Settings};
 /// File in the member's directory with the initial cluster: one line with the members, then the token. A member
 /// that has not formed its cluster yet continues with this list, as in etcd, unless the flags name several members.
 pub const INITIAL_CLUSTER: &str = "initial-cluster";
+
+const REMOVED_AND_FORCED: &str = "this member was removed from its cluster, so it cannot be forced. To use its data, save it with \
+    `mainstay snapshot save FILE --data-dir DIR`, and restore that backup";
 
 /// The member in the data directory.
 pub enum LocalMember {
@@ -52,16 +57,28 @@ pub async fn determine(
     // With an intent file, the list of initial members is not saved: the operator can give another list at each start.
     let use_saved_list = settings.intent_file.is_none();
     if let Some(saved) = saved {
-        if saved.removed {
+        let is_revived = settings.force.is_some() && identity::is_split_off(&dir.member);
+        if saved.removed && !is_revived {
+            if matches!(settings.force, Some(Force::Rehearsal | Force::Failover)) {
+                return Err(anyhow::Error::msg(REMOVED_AND_FORCED).into());
+            }
             return Ok(LocalMember::Removed(saved.identity));
         }
+        // The forced start saves the new id, once it is sure to go ahead.
+        let cluster = match settings.force {
+            Some(Force::Rehearsal) => rehearsal_id(),
+            _ => saved.identity.cluster,
+        };
         let saved_list = if use_saved_list {
             load_initial(dir)?
         } else {
             None
         };
         return Ok(LocalMember::Active(ActiveMember {
-            identity: saved.identity,
+            identity: Identity {
+                cluster,
+                ..saved.identity
+            },
             joined: saved.joined,
             initial_cluster: saved_list.unwrap_or_else(|| initial_cluster(settings, None)),
         }));
@@ -163,6 +180,7 @@ fn peers(members: Members) -> Vec<Peer> {
         name,
         peer_urls,
         joining: false,
+        lasting: false,
     });
     members.collect()
 }

@@ -101,7 +101,7 @@ fn check_flags_fit_one_member(settings: &Settings) -> Result<()> {
     let named = settings.initial_cluster.len();
     // A forced start and an intent say that the member is meant to be alone.
     ensure!(
-        named == 1 || settings.force_new_cluster || settings.intent_file.is_some(),
+        named == 1 || settings.force.is_some() || settings.intent_file.is_some(),
         "{} was restored as a cluster of one, but --initial-cluster names {named} members. Move the directory away, and restore it with \
          this member's --name, --initial-cluster and --initial-advertise-peer-urls. For a cluster of one, name only this member in \
          --initial-cluster. {RESTORE_ADVICE}",
@@ -120,7 +120,7 @@ struct Dirs {
 /// Refuses an import after which each member would serve a cluster of its own. `etcd` is `None` if it could not be read.
 pub fn check_members(settings: &Settings, etcd: Option<&EtcdMigration>) -> Result<()> {
     // The flag is often left over from a recovery.
-    if settings.force_new_cluster
+    if settings.force.is_some()
         && etcd.is_none_or(|etcd| etcd.members.len() > 1)
         && !Dirs::of(settings)?.has_begun_import()
     {

@@ -14,6 +14,7 @@ const SYNCS_SECONDS_MIN: f64 = 0.3;
 const ROUND_TRIP_SECONDS_MAX: f64 = 0.15;
 const THREAD_DELAY_SECONDS_MAX: f64 = 0.5;
 const DISK_WAIT_SECONDS_MAX: f64 = 2.0;
+const REPLICA_LAG_SECONDS_MAX: f64 = 5.0;
 
 pub fn check(facts: &Facts, found: &mut Findings) {
     for (id, member) in &facts.members {
@@ -179,6 +180,15 @@ fn speed(facts: &Facts, member: &Member, samples: &Samples, add: &mut impl FnMut
         add(
             Kind::Behind,
             format!("is {entries} entries behind the leader"),
+        );
+    }
+    if let Some(lag) = member
+        .get("mainstay_replica_lag_seconds")
+        .filter(|lag| *lag > REPLICA_LAG_SECONDS_MAX && member.is(metrics::IS_REPLICA))
+    {
+        add(
+            Kind::ReplicaLags,
+            format!("is a replica, and lags by {lag:.0} s"),
         );
     }
     if samples.rise(metrics::STARTED, |_| true) > 1.0 {

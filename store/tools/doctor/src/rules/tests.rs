@@ -53,6 +53,14 @@ fn the_first_finding_names_the_cause_and_its_member() {
             Some(Kind::SlowDisk),
         ),
         ("etcd_server_proposals_applied_total 3", Some(Kind::Behind)),
+        (
+            "mainstay_is_replica 1\nmainstay_replica_lag_seconds 9",
+            Some(Kind::ReplicaLags),
+        ),
+        (
+            "mainstay_is_replica 1\nmainstay_replica_lag_seconds 0.6",
+            None,
+        ),
         ("etcd_server_has_leader 0", Some(Kind::CutOff)),
         (
             "etcd_server_has_leader 0\nmainstay_disk_wait_seconds 5",

@@ -1,5 +1,7 @@
 //! Leadership, proposals, delays, versions and alarms.
 
+use mainstay_raft::Role;
+
 use crate::context::{Context, SERVER_VERSION};
 use crate::metrics::MetricsText;
 use crate::services::maintenance::alarm_name;
@@ -32,6 +34,27 @@ fn leadership(context: &Context, text: &mut MetricsText) {
         "Whether or not this member is a learner. 1 if is, 0 otherwise.",
     )
     .value(u8::from(node.is_learner()));
+    text.gauge(
+        "mainstay_is_replica",
+        "1 if this member is a replica: a learner that serves clients.",
+    )
+    .value(u8::from(node.role() == Some(Role::Replica)));
+    let report = node.report_of(node.member_id());
+    text.gauge(
+        "mainstay_leader_priority",
+        "The value of --leader-priority.",
+    )
+    .value(report.map_or(0, |it| u64::from(it.priority)));
+    text.gauge(
+        "mainstay_replica_lag_seconds",
+        "Time since this replica or learner last had every committed write. 0 on a voter.",
+    )
+    .value(
+        report
+            .and_then(|it| it.lag)
+            .unwrap_or_default()
+            .as_secs_f64(),
+    );
     let metrics = node.metrics();
     text.counter(
         "etcd_server_leader_changes_seen_total",

@@ -5,7 +5,7 @@ use tokio::time::timeout;
 
 use super::{PREAMBLE_TIMEOUT, PeerServer};
 use crate::peer::connection::Connection;
-use crate::peer::first_data::ADVICE;
+use crate::peer::first_data::{ADVICE, Meeting, Standing};
 use crate::peer::frame::{ConnectionKind, Preamble};
 
 /// A process that connects as a member of this cluster, but is none.
@@ -47,22 +47,39 @@ impl PeerServer {
         if stranger.cluster != self.cluster || !self.handler.is_raft_enabled() {
             return false;
         }
-        if matches!(
+        let first_data = &self.handler.peers.dialler().first_data;
+        let serves = matches!(
             stranger.kind,
             ConnectionKind::Append | ConnectionKind::Snapshot
-        ) {
+        );
+        if first_data.last_recovery() > 0 {
+            // The members that a recovery has left behind may have added others. Then those stop, or this member is superseded.
+            let meeting = self.meet(stranger.from, connection).await;
+            return serves && meeting.is_some_and(|it| it.standing == Standing::Equal);
+        }
+        if serves {
             return true;
         }
-        let first_data = &self.handler.peers.dialler().first_data;
         if first_data.is_restored() || self.handler.applied_state.has_removed_any() {
             return false;
         }
         // A rehearsal finds this member's own id in its log.
-        let meets_copy = timeout(
-            PREAMBLE_TIMEOUT,
-            first_data.meets_copy(connection, stranger.from),
-        );
-        stranger.to != self.own_id || matches!(meets_copy.await, Ok(Ok(false)))
+        stranger.to != self.own_id
+            || self
+                .meet(stranger.from, connection)
+                .await
+                .is_some_and(|it| !it.is_copy)
+    }
+
+    /// `None` if the caller says nothing about its history.
+    pub(super) async fn meet(
+        &self,
+        caller: MemberId,
+        connection: &mut Connection,
+    ) -> Option<Meeting> {
+        let first_data = &self.handler.peers.dialler().first_data;
+        let meeting = timeout(PREAMBLE_TIMEOUT, first_data.meet(connection, caller)).await;
+        meeting.ok()?.ok()
     }
 
     /// Clients of the old cluster come to this member too, so it must not serve them.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use mainstay_ids::MemberId;
 use tokio::time::Instant;
 
-use crate::leadership::successor::{self, Other};
+use crate::leadership::successor::{self, Other, SLOW_ELECTION_TIMEOUTS};
 use crate::leadership::{WRITABLE_ELECTION_TIMEOUTS, quorum_of_each};
 use crate::peer::links::Contacts;
 use crate::peer::pace::Pace;
@@ -19,8 +19,7 @@ use crate::peer::pace::Pace;
 const FAR_FASTER: u32 = 5;
 /// A leader hands over at once if it has waited this long for a disk.
 const HUNG_ELECTION_TIMEOUTS: f32 = 1.0;
-/// A leader hands over if its delays stay above this time for [`SLOW_FOR_ELECTION_TIMEOUTS`].
-const SLOW_ELECTION_TIMEOUTS: f32 = 0.2;
+/// How long the delays must stay above [`SLOW_ELECTION_TIMEOUTS`].
 /// Twice as long as `backlog` remembers a delay, so that a few slow syncs cause no election.
 const SLOW_FOR_ELECTION_TIMEOUTS: f32 = 6.0;
 /// A member refuses requests if it has waited this long for a disk.

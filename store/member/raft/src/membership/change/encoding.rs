@@ -4,6 +4,7 @@ use mainstay_ids::MemberId;
 use mainstay_proto::peer;
 
 use super::ChangeOutcome;
+use crate::member_lists::Role;
 use crate::membership::rules::{MembershipChange, MembershipRefusal};
 
 pub(super) fn encode_request(change: &MembershipChange) -> peer::ChangeRequest {
@@ -12,11 +13,12 @@ pub(super) fn encode_request(change: &MembershipChange) -> peer::ChangeRequest {
         MembershipChange::Add {
             id,
             peer_urls,
-            learner,
+            role,
         } => Out::Add(peer::AddMember {
             id: id.0,
             peer_urls,
-            learner,
+            learner: role != Role::Voter,
+            lasting: role == Role::Replica,
         }),
         MembershipChange::Remove { id } => Out::Remove(id.0),
         MembershipChange::Update { id, peer_urls } => Out::Update(peer::UpdateMember {
@@ -24,6 +26,7 @@ pub(super) fn encode_request(change: &MembershipChange) -> peer::ChangeRequest {
             peer_urls,
         }),
         MembershipChange::Promote { id } => Out::Promote(id.0),
+        MembershipChange::MakeReplica { id } => Out::MakeReplica(id.0),
     };
     peer::ChangeRequest {
         change: Some(change),
@@ -38,10 +41,15 @@ pub(super) fn decode_request(request: peer::ChangeRequest) -> Option<MembershipC
             id,
             peer_urls,
             learner,
+            lasting,
         }) => MembershipChange::Add {
             id: MemberId(id),
             peer_urls,
-            learner,
+            role: match (learner, lasting) {
+                (false, _) => Role::Voter,
+                (true, false) => Role::Learner,
+                (true, true) => Role::Replica,
+            },
         },
         In::Remove(id) => MembershipChange::Remove { id: MemberId(id) },
         In::Update(peer::UpdateMember { id, peer_urls }) => MembershipChange::Update {
@@ -49,6 +57,7 @@ pub(super) fn decode_request(request: peer::ChangeRequest) -> Option<MembershipC
             peer_urls,
         },
         In::Promote(id) => MembershipChange::Promote { id: MemberId(id) },
+        In::MakeReplica(id) => MembershipChange::MakeReplica { id: MemberId(id) },
     })
 }
 

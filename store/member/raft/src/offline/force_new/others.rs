@@ -12,6 +12,7 @@ use mainstay_wal::EntryId;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::announce::announce;
+use super::consent::Start;
 use crate::membership::identity::Identity;
 use crate::membership::own_urls::{ANSWER_TIMEOUT, DEFAULT_URL};
 use crate::membership::same_urls::same_urls;
@@ -24,24 +25,30 @@ const ROUND_PAUSE: Duration = Duration::from_millis(200);
 const CALL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Whether the other members reach this process at the member's URLs.
-#[derive(PartialEq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Place {
-    Listed,
+    /// It answers there.
+    Confirmed,
+    /// Nothing says otherwise.
+    Assumed,
+    /// It removes nobody, because nobody connects to it.
     Copy,
 }
 
-/// Fails if the other members have a quorum, or if one of them runs and has a later log than `last` or is too old to say.
-/// A copy at another URL may always continue: it removes nobody, because nobody connects to it.
-pub async fn ensure_lost(
-    membership: &Membership,
-    own: &Node,
-    last: EntryId,
-    settings: &Settings,
-    parts: &Parts,
-) -> io::Result<Place> {
+pub struct Findings {
+    pub place: Place,
+    /// The other members have a quorum, or one of them runs and has a later log or is too old to say.
+    pub objection: Option<String>,
+}
+
+pub async fn ask_all(start: &Start<'_>, settings: &Settings, parts: &Parts) -> Findings {
     let (dialler, process) = (&parts.dialler, random::number());
+    let Start { own, last, .. } = *start;
     let check = async {
-        let objection = find_objection(membership, settings.identity, last, dialler).await;
+        let (objection, answers) = tokio::join!(
+            find_objection(start, settings.identity, dialler),
+            ask(dialler, MemberId(own.id), own)
+        );
         let advertised = &settings.advertised_urls;
         let is_advertised = same_urls(
             advertised,
@@ -50,20 +57,20 @@ pub async fn ensure_lost(
             Instant::now(),
         )
         .await;
-        if objection.is_none() && is_advertised == Ok(true) {
-            return Ok(Place::Listed);
-        }
         let has_other_urls = is_advertised == Ok(false) && advertised != &[DEFAULT_URL];
-        let answers = ask(dialler, MemberId(own.id), own).await;
-        let is_here = answers
+        let place = if answers
             .iter()
-            .any(|list| list.forced_process == Some(process));
-        if !is_here && (has_other_urls || !answers.is_empty()) {
-            return Ok(Place::Copy);
-        }
-        objection.map_or(Ok(Place::Listed), |objection| {
-            Err(io::Error::other(objection))
-        })
+            .any(|list| list.forced_process == Some(process))
+        {
+            Place::Confirmed
+        } else if objection.is_none() && is_advertised == Ok(true) {
+            Place::Assumed
+        } else if has_other_urls || !answers.is_empty() {
+            Place::Copy
+        } else {
+            Place::Assumed
+        };
+        Findings { place, objection }
     };
     let announcement = MembersResponse {
         cluster: settings.identity.cluster.0,
@@ -75,19 +82,20 @@ pub async fn ensure_lost(
         ..MembersResponse::default()
     };
     tokio::select! {
-        place = check => place,
+        findings = check => findings,
         never = announce(&parts.peer_listeners, &announcement, &dialler.older_members) => match never {},
     }
 }
 
 /// Of members that are forced at the same time, the one with the latest log and then the lowest id goes first. It waits until
 /// the others have given up or started, because they may have asked before it listened.
-async fn find_objection(
-    membership: &Membership,
-    own: Identity,
-    last: EntryId,
-    dialler: &Dialler,
-) -> Option<String> {
+async fn find_objection(start: &Start<'_>, own: Identity, dialler: &Dialler) -> Option<String> {
+    let Start {
+        membership, last, ..
+    } = *start;
+    let has_taken_over = |list: &MembersResponse| {
+        list.forced_process.is_none() && list.members.iter().all(|it| MemberId(it.id) != own.member)
+    };
     loop {
         let others = membership
             .nodes
@@ -104,6 +112,8 @@ async fn find_objection(
             ))
         }));
         let answers = answers.await.into_iter().flatten();
+        let answers =
+            answers.filter(|(_, list)| !(start.overrules_successors() && has_taken_over(list)));
         let (forced, running): (Vec<_>, Vec<_>) =
             answers.partition(|(_, list)| list.forced_process.is_some());
         let first = forced.iter().find(|(node, list)| {
@@ -140,7 +150,8 @@ fn objection(
     if are_majority || running.iter().any(|(_, list)| list.has_quorum) {
         return Some(
             "the other members run and have a quorum, and this member would remove them. If they have the right data, start it \
-             without the flag. If only this member has the right data, first stop all other members"
+             without the flag. If only this member has the right data, first stop all other members. To move the voters without loss, use \
+             `mainstay replica switch`"
                 .to_owned(),
         );
     }

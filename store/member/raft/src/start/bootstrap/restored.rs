@@ -24,6 +24,7 @@ impl Bootstrap {
                 name: member.name,
                 peer_urls: member.peer_urls,
                 joining: false,
+                lasting: false,
             };
             (member.id, peer)
         }));

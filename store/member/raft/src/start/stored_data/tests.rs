@@ -104,6 +104,7 @@ fn restored() -> Option<AppliedPosition> {
             name: "a".into(),
             peer_urls: vec!["http://a:1".into()],
             joining: false,
+            lasting: false,
         }],
         token: String::new(),
     };

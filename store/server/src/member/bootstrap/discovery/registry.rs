@@ -86,6 +86,7 @@ fn own_id(registry: &Registry, settings: &Settings) -> MemberId {
         name: settings.name.clone(),
         peer_urls: own_entries.flat_map(|(_, urls)| urls.clone()).collect(),
         joining: false,
+        lasting: false,
     };
     let cluster = InitialCluster {
         members: Vec::new(),

@@ -26,7 +26,7 @@ const REASON: &str = "the member waits until a majority of its cluster runs Main
 pub async fn wait(import: &Import, settings: &Settings, tls: &TlsConfigs) -> Result<()> {
     let members = import.migration.members.iter();
     let voters = Vec::from_iter(members.filter(|member| !member.is_learner));
-    if settings.force_new_cluster || voters.is_empty() {
+    if settings.force.is_some() || voters.is_empty() {
         return Ok(());
     }
     // As in any member without a quorum, the client URLs accept connections and stay silent.
