@@ -25,6 +25,7 @@ mod ordinary;
 mod page;
 mod product;
 mod readings;
+mod regions;
 mod report;
 mod requests;
 mod rounds;
@@ -100,6 +101,8 @@ enum Command {
     Stores(stores::Options),
     /// Measure the pause and the failed calls when a member stops, dies or freezes
     Failover(failover::Options),
+    /// Measure puts, reads and the loss of the leader, with members that are 30, 70 and 90 ms apart
+    Regions,
     /// Measure the pause and the lag of a live migration from etcd
     Migrate,
     /// Count the locks that clients with passwords lose in a live migration
@@ -156,6 +159,7 @@ fn run(options: Options) -> Result<()> {
         Some(
             Command::Archive
             | Command::Failover(_)
+            | Command::Regions
             | Command::Migrate
             | Command::MigrateLocks
             | Command::Client
@@ -215,6 +219,7 @@ fn run(options: Options) -> Result<()> {
         Some(Command::Wide(_)) => unreachable!("`wide` has rows of its own, and has run above"),
         Some(Command::Train) => return train::run(options.scale),
         Some(Command::Page { tables }) => return page::run(tables),
+        Some(Command::Regions) => regions::measure(&plan)?,
         Some(Command::Ordinary) => ordinary::table(&plan.measure()?, plan.scale),
         Some(Command::Threads) => threads::table(&plan.measure()?, plan.scale),
         None => {

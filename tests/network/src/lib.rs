@@ -2,5 +2,6 @@
 //!
 //! Unit tests in `store/` use this crate, so it must not depend on another crate of the workspace.
 
+pub mod distances;
 pub mod name_server;
 pub mod relay;
