@@ -1,4 +1,4 @@
-//! Runs the commands of the manual's pages, as they are written there. Those for administrators run on three simulated
+//! Runs the commands of the manual's pages, as they are written there. Those for administrators run on simulated
 //! machines, and `examples` follows those for users.
 
 mod computer;
@@ -6,6 +6,7 @@ pub mod controller;
 mod examples;
 pub mod last_release;
 mod machines;
+mod regions;
 mod terminal;
 
 use anyhow::{Result, ensure};
@@ -26,8 +27,21 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
             case("three members with TLS, an upgrade, a restore", operate),
         ),
         case("a migration from etcd, and back", migrate),
+        case("a standby in a second region", regions::follow),
     ]);
     cases
+}
+
+/// The lines of a block that export variables.
+fn exports(block: &str) -> String {
+    let lines = block.split_inclusive('\n');
+    lines.filter(|line| line.starts_with("export ")).collect()
+}
+
+/// A page runs this command in the foreground. Here it runs until the script ends.
+fn beside_script(command: &str) -> String {
+    let command = command.trim_end();
+    format!("{command} >>\"$MACHINE/log\" 2>&1 &\ntrap \"kill $!\" EXIT\n")
 }
 
 async fn operate(options: &Options) -> Result<()> {
@@ -37,12 +51,8 @@ async fn operate(options: &Options) -> Result<()> {
     machines
         .run_on_all(&[copy, configure, start].concat())
         .await?;
-    // The first lines of this block export the credentials.
-    let exports: Vec<&str> = connect
-        .lines()
-        .filter(|line| line.starts_with("export "))
-        .collect();
-    let as_root = |block: &str| format!("{}\n{block}", exports.join("\n"));
+    let credentials = exports(&connect);
+    let as_root = |block: &str| format!("{credentials}{block}");
     machines
         .run(0, &[connect.as_str(), &users].concat())
         .await?;
@@ -77,11 +87,7 @@ async fn operate(options: &Options) -> Result<()> {
         load,
         ..,
     ] = page::<14>("docs/continuous-backup.md")?;
-    // The page runs the archiver in the foreground.
-    let archive = format!(
-        "{} >>\"$MACHINE/log\" 2>&1 &\ntrap \"kill $!\" EXIT\n",
-        archive.trim_end()
-    );
+    let archive = beside_script(&archive);
     let order = "etcdctl get orders/1 --print-value-only";
     let script = [
         ARCHIVE_SETTINGS,

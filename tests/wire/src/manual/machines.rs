@@ -1,6 +1,7 @@
-//! Three machines for the commands of the manual. Each is a folder, two ports and a set of variables.
+//! Machines for the commands of the manual. Each is a folder, two ports and a set of variables.
 
 use std::fs;
+use std::ops::Range;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -17,7 +18,8 @@ use crate::support::options::Options;
 
 const SYSTEMCTL: &str = include_str!("systemctl.sh");
 const SCRIPT_LIMIT: Duration = Duration::from_secs(120);
-const COUNT: usize = 3;
+/// The first machines form the cluster.
+pub const FOUNDERS: usize = 3;
 
 pub struct Machines {
     dir: TempDir,
@@ -28,6 +30,17 @@ pub struct Machines {
 impl Machines {
     /// The service of each machine runs `installed`. The command `mainstay` is always the subject.
     pub fn new(options: &Options, scheme: &str, installed: &Path) -> Result<Machines> {
+        Machines::with_spares(options, scheme, installed, 0)
+    }
+
+    /// Like [`Machines::new`], with further machines that `CLUSTER` and `ENDPOINTS` do not name.
+    pub fn with_spares(
+        options: &Options,
+        scheme: &str,
+        installed: &Path,
+        spares: usize,
+    ) -> Result<Machines> {
+        let count = FOUNDERS + spares;
         let dir = tempfile::tempdir()?;
         let root = dir.path();
         fs::create_dir(root.join("bin"))?;
@@ -37,13 +50,13 @@ impl Machines {
             symlink(options.program(name)?, root.join("bin").join(name))?;
         }
         let url = |_| anyhow::Ok(format!("{scheme}://127.0.0.1:{}", free_port()?));
-        let client_urls = (0..COUNT).map(url).collect::<Result<Vec<_>>>()?;
-        let peer_urls = (0..COUNT).map(url).collect::<Result<Vec<_>>>()?;
+        let client_urls = (0..count).map(url).collect::<Result<Vec<_>>>()?;
+        let peer_urls = (0..count).map(url).collect::<Result<Vec<_>>>()?;
         let members = (1..)
-            .zip(&peer_urls)
+            .zip(&peer_urls[..FOUNDERS])
             .map(|(number, url)| format!("m{number}={url}"));
         let cluster = Vec::from_iter(members).join(",");
-        let (endpoints, mut variables) = (client_urls.join(","), Vec::new());
+        let (endpoints, mut variables) = (client_urls[..FOUNDERS].join(","), Vec::new());
         for (index, (client_url, peer_url)) in client_urls.iter().zip(&peer_urls).enumerate() {
             let name = format!("m{}", index + 1);
             fs::create_dir_all(root.join(&name).join("etc"))?;
@@ -72,9 +85,13 @@ impl Machines {
         Ok(output.stdout)
     }
 
-    /// Runs a script on one machine after the other.
+    /// Runs a script on one founder after the other.
     pub async fn run_on_all(&self, script: &str) -> Result<()> {
-        for machine in 0..COUNT {
+        self.run_on(0..FOUNDERS, script).await
+    }
+
+    pub async fn run_on(&self, machines: Range<usize>, script: &str) -> Result<()> {
+        for machine in machines {
             self.run(machine, script).await?;
         }
         Ok(())
@@ -87,7 +104,7 @@ impl Machines {
 
 impl Drop for Machines {
     fn drop(&mut self) {
-        for machine in 0..COUNT {
+        for machine in 0..self.variables.len() {
             let pid = fs::read_to_string(self.folder(machine).join("pid")).unwrap_or_default();
             if let Ok(pid) = pid.trim().parse() {
                 process::kill(pid);

@@ -1,11 +1,9 @@
 # Stands in for systemd on a machine of machines.rs. A machine runs one unit at a time: etcd or mainstay.
 systemctl() {
-    local unit=${*: -1} pid
+    local unit=${*: -1}
     if [[ $1 =~ stop|disable|restart && -e $MACHINE/pid ]]; then
-        pid=$(<"$MACHINE/pid")
-        kill "$pid"
-        # The process is not our child, and nobody may collect its exit status.
-        while grep -qsE '^State:\s+[^Z[:space:]]' /proc/"$pid"/task/*/status; do sleep 0.05; done
+        if is_active; then kill "$(<"$MACHINE/pid")"; fi
+        wait_for_exit
         rm "$MACHINE/pid"
     fi
     [[ $1 =~ start|enable ]] || return 0
@@ -18,4 +16,13 @@ systemctl() {
     fi
     "$@" >>"$MACHINE/log" 2>&1 &
     echo $! >"$MACHINE/pid"
+}
+
+# The process is not our child, and nobody may collect its exit status.
+is_active() {
+    grep -qsE '^State:\s+[^Z[:space:]]' /proc/"$(<"$MACHINE/pid")"/task/*/status
+}
+
+wait_for_exit() {
+    while is_active; do sleep 0.05; done
 }
