@@ -132,6 +132,16 @@ pub const SUITES: &[Suite] = &[
         cases: operations::member::cases,
     },
     Suite {
+        name: "replicas",
+        about: "what a replica serves, its lag, and the consents for a switch and a forced start",
+        cases: operations::replicas::cases,
+    },
+    Suite {
+        name: "regions",
+        about: "kube-apiserver through a switch and a failover, with 80 ms between the regions",
+        cases: operations::replicas::kubernetes::cases,
+    },
+    Suite {
         name: "snapshot",
         about: "backups of each server restored by the other, import of a stopped etcd, damaged files",
         cases: operations::snapshot::cases,
@@ -178,7 +188,7 @@ pub const SUITES: &[Suite] = &[
     },
     Suite {
         name: "manual",
-        about: "the commands of the manual: three members with TLS, upgrade, restore, migration",
+        about: "the commands of the manual: three members with TLS, upgrade, restore, migration, regions",
         cases: manual::cases,
     },
     Suite {

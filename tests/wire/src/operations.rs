@@ -7,6 +7,7 @@ pub mod commands;
 pub mod diagnostics;
 pub mod histories;
 pub mod member;
+pub mod replicas;
 pub mod snapshot;
 pub mod stores;
 pub mod telemetry;

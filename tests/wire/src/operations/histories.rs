@@ -1,6 +1,6 @@
 //! Starts and imports that are refused, each beside its lawful neighbour. `mainstay-chaos histories` searches for more.
 
-mod calls;
+pub mod calls;
 mod imports;
 mod kubernetes;
 mod revisions;

@@ -118,6 +118,8 @@ pub const SUITES: &[Suite] = &[
     suite(Ci, "histories", 40, 50, "mainstay-chaos histories --skip search --skip far && mainstay-wire histories")
         .after("etcd api-server").root_part("a full volume"),
     suite(Full, "admin-mistakes", 10, 40, "mainstay-wire admin-mistakes").after("etcd old-servers"),
+    suite(Ci, "replicas", 7, 40, "mainstay-wire replicas").after("etcd"),
+    demanding(Full, "regions-apiserver", 10, 100, "mainstay-wire regions").long("mainstay-wire regions --timed").after("etcd api-server"),
     suite(Ci, "member", 15, 50, "mainstay-wire member").long("mainstay-wire member --long").after("etcd")
         .root_part("SRV records, cut links").with(&[Ip]),
     demanding(Ci, "auth", 15, 50, "mainstay-wire auth")

@@ -167,6 +167,24 @@ pub const STORIES: &[Story] = &[
         ],
     },
     Story {
+        name: "examples: a replica",
+        scene: Kind::Replicas,
+        steps: &[
+            Examples("replica declare"),
+            Examples("replica add"),
+            Examples("replica list"),
+            Formats("replica declare", "mainstay replica declare m2 $FORMAT"),
+            Examples("replica switch"),
+            Examples("replica forget"),
+            Formats("replica list", "mainstay replica list $FORMAT"),
+            Formats(
+                "replica switch",
+                "mainstay replica switch --to m1,m2,m3 $FORMAT",
+            ),
+            Formats("replica forget", "mainstay replica forget $FORMAT"),
+        ],
+    },
+    Story {
         name: "examples: migration into a cluster",
         scene: Kind::EtcdToCluster,
         steps: &[

@@ -10,6 +10,7 @@ use mainstay_harness::ports::free_port;
 use tokio::process::Command;
 use xtask::paths;
 
+use crate::operations::replicas;
 use crate::operations::stores::hosting::{self, Hosting};
 use crate::support::cluster::{Cluster, Plan};
 use crate::support::command;
@@ -23,6 +24,8 @@ pub enum Kind {
     SmallQuota,
     /// Two members with TLS and authentication.
     Stores,
+    /// The voter m0, the replicas m1 and m3, and the learner m2.
+    Replicas,
     /// A member, and an etcd.
     EtcdToCluster,
     /// Like `Stores`, with an etcd.
@@ -47,6 +50,13 @@ impl Scene {
                 Cluster::start(&plain(1).flag("--quota-backend-bytes=4000000")).await?
             }
             Kind::ThreeMembers => Cluster::start(&plain(3)).await?,
+            Kind::Replicas => {
+                let mut scene = replicas::scene::Scene::start(options, &plain(4), 1).await?;
+                scene.add_replica().await?;
+                scene.add_learner().await?;
+                scene.add_replica().await?;
+                scene.cluster
+            }
             Kind::Stores | Kind::EtcdToStore => {
                 Hosting::start(&hosting::plan(options, 2), &[])
                     .await?
@@ -86,6 +96,7 @@ impl Scene {
         }
         let mut replacements = vec![
             ("http://db-1:2379", url),
+            ("http://db-4:2380", peer.clone()),
             (
                 "mainstay --data-dir data",
                 format!(
@@ -114,7 +125,9 @@ impl Scene {
     fn shell(&self, line: &str) -> Result<Command> {
         let replace = |line: String, (from, to): &(&str, String)| line.replace(from, to);
         let line = self.replacements.iter().fold(line.to_owned(), replace);
-        let has_foreign_host = line.contains(":2379 ") || line.ends_with(":2379");
+        let has_foreign_host = line
+            .split(' ')
+            .any(|word| word.ends_with(":2379") || word.ends_with(":2380"));
         ensure!(
             !has_foreign_host,
             "`{line}` names a host that the scene does not have"

@@ -1,12 +1,11 @@
 //! A real API server keeps running while a member that lags is forced to continue alone.
 
 use anyhow::{Result, ensure};
-use etcd_client::GetOptions;
 
 use super::FORCE;
-use super::calls::{call, eventually};
+use super::calls::eventually;
 use crate::clients::apiserver::control_plane::ControlPlane;
-use crate::clients::apiserver::load::{self, Load, NAMESPACE};
+use crate::clients::apiserver::load::{self, Load};
 use crate::support::cluster::{Cluster, Plan};
 use crate::support::options::Options;
 
@@ -28,22 +27,7 @@ pub async fn forced_start(options: &Options) -> Result<()> {
     for number in 0..60 {
         load::create(plane.port, &format!("new-{number}"), "value").await?;
     }
-    let prefix = format!("/registry/configmaps/{NAMESPACE}/");
-    eventually(async || {
-        let keys = Some(GetOptions::new().with_prefix().with_keys_only());
-        let found = call(survivor, async |client| client.get(&*prefix, keys).await).await?;
-        let stored = Vec::from_iter(
-            found
-                .kvs()
-                .iter()
-                .map(|kv| String::from_utf8_lossy(&kv.key()[prefix.len()..])),
-        );
-        let listed = Vec::from_iter(load::list(&plane).await?.into_keys());
-        ensure!(
-            stored.len() == 80 && listed == stored,
-            "the API server lists {listed:?}, but the store has {stored:?}"
-        );
-        Ok(())
-    })
-    .await
+    let stored = eventually(async || load::check_lists(&plane, survivor).await).await?;
+    ensure!(stored == 80, "the store has {stored} objects");
+    Ok(())
 }

@@ -112,6 +112,10 @@ pub fn client(cluster: &mut Cluster, name: &str) -> Result<Client> {
 
 pub fn builder(cluster: &mut Cluster, name: &str) -> Result<Builder> {
     let urls = cluster.endpoints();
+    Ok(builder_without_endpoints(cluster, name)?.endpoints(urls.split(',')))
+}
+
+pub fn builder_without_endpoints(cluster: &mut Cluster, name: &str) -> Result<Builder> {
     let certificates = certificates(cluster)?;
     certificates.select(name)?;
     let files = TlsFiles {
@@ -122,10 +126,7 @@ pub fn builder(cluster: &mut Cluster, name: &str) -> Result<Builder> {
         )),
         skip_verify: false,
     };
-    Ok(Client::builder()
-        .endpoints(urls.split(','))
-        .tls(files)
-        .deadline(command::LIMIT / 10))
+    Ok(Client::builder().tls(files).deadline(command::LIMIT / 10))
 }
 
 pub async fn enable_auth(client: &Client, password: &str) -> Result<()> {

@@ -57,6 +57,11 @@ fn weight(method: Method) -> u32 {
         | StoreDelete
         | StoreList
         | StoreRestore
+        | ReplicaAdd
+        | ReplicaDeclare
+        | ReplicaList
+        | ReplicaSwitch
+        | ReplicaForget
         | ArchiveChanges
         | ArchiveExport
         | ArchiveProve

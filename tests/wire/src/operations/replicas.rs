@@ -1,0 +1,20 @@
+//! Replicas as their users see them. `mainstay-chaos` tests them under faults, and `manual` follows their guide.
+
+mod consents;
+pub mod kubernetes;
+pub mod scene;
+mod serving;
+
+use crate::support::case::{Case, case};
+use crate::support::options::Flags;
+
+pub fn cases(_: &Flags) -> Vec<Case> {
+    vec![
+        case("a replica serves like a follower", serving::plain),
+        case("a replica checks permissions", serving::with_users),
+        case("a learner refuses until it is declared", serving::learner),
+        case("the lag shows while the voter is paused", serving::lag),
+        case("a switch needs targets and consent", consents::switch),
+        case("a forced replica needs a purpose", consents::force),
+    ]
+}

@@ -1,0 +1,95 @@
+//! What a switch and a forced start refuse, each beside the command that works.
+
+use anyhow::{Result, ensure};
+use tokio::time::sleep;
+
+use super::scene::Scene;
+use crate::clients::mainstay_client::WAIT;
+use crate::support::cluster::{self, Plan};
+use crate::support::options::Options;
+
+pub async fn switch(options: &Options) -> Result<()> {
+    let mut scene = Scene::start(options, &Plan::new(options.subject(), "subject", 3), 1).await?;
+    scene.add_replica().await?;
+    let last = scene.add_replica().await?;
+    let switch = |arguments| format!("mainstay replica switch --to {arguments}");
+    scene.expect_refusal(0, &switch("m1,m7"), "m7").await?;
+    scene.cluster.members[last].kill()?;
+    scene.expect_refusal(0, &switch("m1,m2"), "m2").await?;
+    scene.expect_voters(0, &["m0"]).await?;
+    scene.cluster.start_all().await?;
+    scene.output(0, &switch("m1,m2")).await?;
+    scene.expect_voters(0, &["m1", "m2"]).await?;
+
+    let consent = "--accept-fewer-voters";
+    scene.expect_refusal(0, &switch("m0"), consent).await?;
+    scene.expect_voters(0, &["m1", "m2"]).await?;
+    // The second run finds nothing to do.
+    for arguments in [&format!("m0 {consent}"), "m0"] {
+        let line = format!("mainstay replica switch --to {arguments}");
+        scene.output(last, &line).await?;
+        scene.expect_voters(0, &["m0"]).await?;
+    }
+    Ok(())
+}
+
+pub async fn force(options: &Options) -> Result<()> {
+    let mut scene = Scene::start(options, &Plan::new(options.subject(), "subject", 3), 1).await?;
+    let (rehearsal, failover) = (scene.add_replica().await?, scene.add_replica().await?);
+    scene.output(0, "etcdctl put order paid").await?;
+    scene.cluster.wait_ready().await?;
+    let production = cluster_id(&scene, 0).await?;
+    for (flag, reason) in [
+        ("--force-new-cluster", "--force-as"),
+        ("--force-as=drill", "rehearsal"),
+        ("--force-as=failover", "quorum"),
+    ] {
+        restart_with(&mut scene, failover, flag).await?;
+        let member = &mut scene.cluster.members[failover];
+        let status = member.wait_exit(WAIT, sleep).await?;
+        let log = member.log_since_start()?;
+        ensure!(!status.success() && log.contains(reason), "{flag}: {log}");
+    }
+    // The refusals have not harmed the replica.
+    scene.cluster.start_all().await?;
+
+    force_alone(&mut scene, rehearsal, "--force-as=rehearsal").await?;
+    ensure!(cluster_id(&scene, rehearsal).await? != production);
+    scene.output(failover, "etcdctl put still serving").await?;
+
+    scene.cluster.members[0].kill()?;
+    force_alone(&mut scene, failover, "--force-as=failover").await?;
+    ensure!(cluster_id(&scene, failover).await? == production);
+    Ok(())
+}
+
+/// Later starts do not have the flag.
+async fn restart_with(scene: &mut Scene, at: usize, flag: &str) -> Result<()> {
+    let member = &mut scene.cluster.members[at];
+    if member.pid().is_some() {
+        cluster::stop(member).await?;
+    }
+    member.flags.push(flag.to_owned());
+    member.start()?;
+    member.flags.pop();
+    Ok(())
+}
+
+async fn force_alone(scene: &mut Scene, at: usize, flag: &str) -> Result<()> {
+    restart_with(scene, at, flag).await?;
+    scene.wait_until_serving(at).await?;
+    let member = &scene.cluster.members[at];
+    let log = member.log_since_start()?;
+    let warnings = ["the data of this member is", "users"];
+    ensure!(warnings.iter().all(|it| log.contains(it)), "{flag}: {log}");
+    let order = scene.output(at, "etcdctl get order").await?;
+    ensure!(order.contains("paid"), "{flag}: {order}");
+    scene.expect_voters(at, &[&member.name]).await
+}
+
+async fn cluster_id(scene: &Scene, at: usize) -> Result<u64> {
+    let mut maintenance = scene.cluster.connect(at).await?.maintenance;
+    let request = mainstay_proto::etcdserverpb::StatusRequest {};
+    let status = maintenance.status(request).await?.into_inner();
+    Ok(status.header.unwrap_or_default().cluster_id)
+}
