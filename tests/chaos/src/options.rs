@@ -51,7 +51,7 @@ pub struct Flags {
     /// How many schedules run; their seeds count up from --seed (half, histories)
     #[arg(long, default_value_t = 3)]
     pub seeds: u64,
-    /// How many clusters run at the same time (patterns, half, disks, files, names, histories; at most 2 in migrate)
+    /// How many clusters run at the same time (patterns, half, disks, files, names; at most 2 in migrate, and 2 for each core in histories)
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=24))]
     pub jobs: u32,
     /// all, three, five, one-way, named, a name such as chained, or broken links such as '3:AB,C>A'; can be repeated (patterns)

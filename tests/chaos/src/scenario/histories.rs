@@ -13,6 +13,7 @@ mod recoveries;
 mod world;
 
 use std::fs;
+use std::thread;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
@@ -27,6 +28,8 @@ use crate::options::{Flags, Options};
 use crate::tally::Tally;
 
 const ACTS_PER_SEED: usize = 3;
+/// With more, members wait for the CPU for longer than their election timeout.
+const SEEDS_PER_CORE: u32 = 2;
 
 pub fn cases(_: &Flags) -> Vec<Case> {
     let wipe = |machines: &[usize], others| Act::Wipe {
@@ -118,7 +121,10 @@ fn case(
 }
 
 async fn search(options: &Options, tally: &mut Tally) -> Result<()> {
-    side_by_side::run_seeds(options, tally, async |options, tally| {
+    let cores = u32::try_from(thread::available_parallelism()?.get())?;
+    let mut options = options.clone();
+    options.flags.jobs = options.flags.jobs.min(SEEDS_PER_CORE * cores);
+    side_by_side::run_seeds(&options, tally, async |options, tally| {
         let mut random = StdRng::seed_from_u64(options.seed);
         let beginning = Beginning::draw(&mut random);
         let acts = Vec::from_iter((0..ACTS_PER_SEED).map(|_| Act::draw(&mut random)));

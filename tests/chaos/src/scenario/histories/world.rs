@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::slice;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -388,10 +389,12 @@ impl<'a> World<'a> {
             "--initial-cluster-state=existing".to_owned(),
         ]);
         member.start()?;
-        match role {
-            Role::Learner => judge::wait_for_revision(member, self.watcher.revision).await?,
-            _ => drop(eventually(async || judge::list(member, 0).await).await?),
-        }
+        let serves = async |_, member: &Member| match role {
+            // A learner refuses linearizable reads.
+            Role::Learner => member.is_serving().is_ok_and(|is_serving| is_serving),
+            _ => judge::list(member, 0).await.is_ok(),
+        };
+        cluster::wait_ready(slice::from_mut(member), WAIT, sleep, serves).await?;
         self.set_usual_flags(machine);
         Ok(())
     }

@@ -66,6 +66,8 @@ impl Failover {
     pub async fn perform(&self, world: &mut World<'_>) -> Result<Left> {
         if self.has_old_replica {
             world.join(OLD_REPLICA, 0, Role::Replica).await?;
+            // It must miss the next writes, because a failover is refused beside a member with more entries.
+            world.kill(&[OLD_REPLICA])?;
         }
         let lost_key = self.fail_over(world).await?;
         if self.has_old_replica {
@@ -101,6 +103,9 @@ impl Failover {
         }
         if self.loss == Loss::Off {
             world.kill(&ALL)?;
+        }
+        if self.has_old_replica {
+            world.start(&[OLD_REPLICA])?;
         }
         world.start_forced_with(STANDBY, AS_FAILOVER)?;
         world.drop_force_flags(STANDBY);
