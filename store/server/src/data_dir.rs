@@ -12,6 +12,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use anyhow::Context as _;
 use rustix::fs::{AtFlags, CWD, FlockOperation, StatxFlags, flock, statx};
@@ -72,6 +73,8 @@ pub struct DataDir {
     pub transfer: PathBuf,
     /// Locked until it is dropped.
     _lock: File,
+    /// The same for the directory of `--wal-dir`, which a copy of the data directory may name too.
+    log_lock: OnceLock<File>,
 }
 
 impl DataDir {
@@ -83,7 +86,7 @@ impl DataDir {
         let lock = lock(data_dir, &member.join(LOCK))?;
         let wal = wal_dir.map_or_else(|| member.join(WAL), Path::to_path_buf);
         check_log_dir(&member, &wal)?;
-        Ok(DataDir {
+        let dir = DataDir {
             wal,
             has_wal_flag: wal_dir.is_some(),
             log_mark: member.join(LOG_MARK),
@@ -91,7 +94,34 @@ impl DataDir {
             transfer: member.join("transfer"),
             member,
             _lock: lock,
-        })
+            log_lock: OnceLock::new(),
+        };
+        dir.lock_log()?;
+        Ok(dir)
+    }
+
+    fn lock_log(&self) -> Result<(), DataDirError> {
+        if self.has_wal_flag && self.log_lock.get().is_none() && self.wal.is_dir() {
+            let file = File::open(&self.wal).map_err(io_error(&self.wal))?;
+            let locked = lock_file(file, &self.wal)?;
+            self.log_lock.get_or_init(|| locked);
+        }
+        Ok(())
+    }
+
+    /// Whether the log lies outside the data directory, where it was at the last start. If this directory is a copy, the log is
+    /// that of its original.
+    pub fn may_share_log(&self) -> bool {
+        let recorded =
+            fs::read_to_string(self.member.join(LOG_DIR_FILE)).and_then(fs::canonicalize);
+        match (
+            recorded,
+            self.wal.canonicalize(),
+            parent(&self.member).canonicalize(),
+        ) {
+            (Ok(recorded), Ok(log), Ok(data)) => recorded == log && !log.starts_with(data),
+            _ => false,
+        }
     }
 
     /// Deletes the member's directory if it contains nothing but the lock and an empty folder for the log.
@@ -124,6 +154,7 @@ impl DataDir {
         for dir in [&self.wal, &self.store, &self.transfer] {
             create_private(dir)?;
         }
+        self.lock_log()?;
         etcd_guard::place(&self.member);
         save_log_dir(&self.member, self.has_wal_flag.then_some(&self.wal))
     }
@@ -217,13 +248,17 @@ fn lock(data_dir: &Path, path: &Path) -> Result<File, DataDirError> {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => File::open(path),
         open => open,
     };
-    let file = file.map_err(&to_error)?;
+    lock_file(file.map_err(to_error)?, data_dir)
+}
+
+/// `file` stands for the directory `dir`.
+fn lock_file(file: File, dir: &Path) -> Result<File, DataDirError> {
     match flock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(file),
         Err(rustix::io::Errno::WOULDBLOCK) => Err(DataDirError::InUse {
-            path: data_dir.to_owned(),
+            path: dir.to_owned(),
         }),
-        Err(error) => Err(to_error(error.into())),
+        Err(error) => Err(io_error(dir)(error.into())),
     }
 }
 
@@ -307,6 +342,17 @@ mod tests {
             let member = fs::metadata(dir.path().join(MEMBER)).unwrap();
             assert_eq!(member.permissions().mode() & PERMISSIONS, MODE);
         }
+    }
+
+    #[test]
+    fn two_data_directories_do_not_use_one_log_at_once() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = |name| DataDir::open(&dir.path().join(name), Some(&dir.path().join("log")));
+        let original = open("original").unwrap();
+        original.prepare().unwrap();
+        assert!(matches!(open("copy"), Err(DataDirError::InUse { .. })));
+        drop(original);
+        open("copy").unwrap();
     }
 
     #[test]

@@ -38,7 +38,11 @@ enum Command {
     /// Runs one seed.
     Seed(seed::Options),
     /// Runs the stories that are written by hand.
-    Stories,
+    Stories {
+        /// Also runs those that take long.
+        #[arg(long)]
+        long: bool,
+    },
     /// Checks that each planted fault is found. Needs the cargo feature `planted-faults`.
     Planted,
 }
@@ -47,7 +51,7 @@ fn main() -> Result<ExitCode> {
     let has_passed = match Options::parse().command {
         Command::Search(options) => search::run(&options)?,
         Command::Seed(options) => seed::run(&options)?,
-        Command::Stories => search::run_stories()?,
+        Command::Stories { long } => search::run_stories(long)?,
         Command::Planted => search::find_planted()?,
     };
     Ok(match has_passed {

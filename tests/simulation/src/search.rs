@@ -77,9 +77,11 @@ pub fn run(options: &Options) -> Result<bool> {
 }
 
 /// True if all stories pass.
-pub fn run_stories() -> Result<bool> {
+pub fn run_stories(with_long: bool) -> Result<bool> {
+    let long = stories::LONG.iter().filter(|_| with_long);
+    let chosen = Vec::from_iter(stories::SHORT.iter().chain(long));
     let mut failed = 0;
-    for (name, ..) in stories::ALL {
+    for (name, ..) in &chosen {
         let story = Some((*name).to_owned());
         let case = Case {
             story,
@@ -93,10 +95,7 @@ pub fn run_stories() -> Result<bool> {
             failed += 1;
         }
     }
-    println!(
-        "stories: {} passed, {failed} failed",
-        stories::ALL.len() - failed
-    );
+    println!("stories: {} passed, {failed} failed", chosen.len() - failed);
     Ok(failed == 0)
 }
 

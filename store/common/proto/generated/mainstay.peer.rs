@@ -668,6 +668,9 @@ pub struct MembersResponse {
     /// The random id of a process that is about to be forced. It sends no members.
     #[prost(fixed64, optional, tag = "7")]
     pub forced_process: ::core::option::Option<u64>,
+    /// As in `FirstData`, or 0.
+    #[prost(int64, tag = "8")]
+    pub recovery: i64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MemberRow {

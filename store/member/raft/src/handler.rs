@@ -237,6 +237,7 @@ impl Handler {
             last_log: last_log.as_ref().map(codec::encode_log_id),
             has_quorum,
             forced_process: None,
+            recovery: self.peers.dialler().first_data.last_recovery(),
         }
     }
 

@@ -88,6 +88,11 @@ pub enum StartError {
     Apply(std::io::Error),
     #[error("--force-new-cluster: {0}")]
     ForceNew(std::io::Error),
+    #[error("{}: {}", .0.flag(), .1)]
+    ForceRefused(Force, String),
+    /// The same start may succeed when the other members do not answer.
+    #[error("{}: {}", .0.flag(), .1)]
+    ForceOpposed(Force, String),
     #[error(transparent)]
     FirstData(std::io::Error),
     #[error("raft settings: {0}")]
@@ -127,12 +132,10 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
         first_data.take_part().map_err(StartError::FirstData)?;
     }
     let raise_index = match settings.force {
-        Some(force) if has_data => force_new::continue_alone(force, &settings, &parts)
-            .await
-            .map_err(StartError::ForceNew)?,
-        Some(Force::Rehearsal | Force::Failover) => {
+        Some(force) if has_data => force_new::continue_alone(force, &settings, &parts).await?,
+        Some(force @ (Force::Rehearsal | Force::Failover)) => {
             let reason = "this member has not received any data of its cluster";
-            return Err(StartError::ForceNew(std::io::Error::other(reason)));
+            return Err(StartError::ForceRefused(force, reason.to_owned()));
         }
         // Without data, `--force-new-cluster` has no effect and the member starts normally, as in etcd.
         _ => None,

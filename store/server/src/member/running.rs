@@ -363,6 +363,10 @@ impl RunningMember<'_> {
             started = starting => match started {
                 Ok(node) => Ok(Ok(node)),
                 Err(StartError::Bootstrap(error)) => Ok(Err(StopReason::Refused(intent::refused_bootstrap(&error)))),
+                Err(error @ StartError::ForceOpposed(..)) if self.watched_intent.is_none() => {
+                    force_once::record_refusal(&self.dir.member).with_context(|| error.to_string())?;
+                    Err(error.into())
+                }
                 Err(error) => Err(error.into()),
             },
             () = serve_not_ready(listeners, self.watched_intent, Start::BeforeRaft, self.not_ready("the member is waiting for the others to form a cluster")) => {

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use mainstay_api::{InactiveMember, NotReady, Start};
 use mainstay_intent::reason::{Cause, Reason};
 use mainstay_intent::{Decision, Intent, Mode, SavedData};
@@ -79,6 +79,11 @@ async fn follow_flags(
         first_start::undo(&dir)?;
     }
     settings.force = force_once::due(&dir.member, settings.force)?;
+    ensure!(
+        settings.force != Some(Force::Rehearsal) || !dir.may_share_log(),
+        "a rehearsal would change the log in {}, which the real member uses. Copy the log too, and name the copy in --wal-dir",
+        dir.wal.display()
+    );
     let tls = tls.map_or_else(|| tls::open(&settings), Ok)?;
     match running::run(&settings, dir, &tls, signals, None).await? {
         // A removed member exits with code 0, as in etcd.

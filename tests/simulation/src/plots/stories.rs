@@ -25,7 +25,7 @@ const SECOND: Duration = Duration::from_secs(1);
 type Story = (&'static str, fn(&mut Climate), fn(&mut Run) -> Result<()>);
 
 #[rustfmt::skip]
-pub const ALL: &[Story] = &[
+pub const SHORT: &[Story] = &[
     ("no-new-connections", |_| {}, no_new_connections),
     ("large-packets-lost", |_| {}, large_packets_lost),
     ("large-packets-return", |_| {}, large_packets_return),
@@ -69,17 +69,22 @@ pub const ALL: &[Story] = &[
     ("one-bad-link-at-a-time", |_| {}, failover::one_bad_link_at_a_time),
     ("dead-successor", |it| it.initial_members = 5, failover::dead_successor),
     ("follower-cut-for-long", |_| {}, failover::follower_cut_for_long),
-    ("switch-and-back", |it| it.regions = TWO_REGIONS, regions::switch_and_back),
-    ("cut-during-switch", |it| it.regions = TWO_REGIONS, regions::cut_during_switch),
     ("replica-lags", |it| it.regions = TWO_REGIONS, regions::replica_lags),
     ("far-reads", |it| (it.regions, it.tick) = (THREE_REGIONS, SECOND / 1000), regions::far_reads),
     ("nearest-successor", |it| it.regions = [0, 1, 0, 1, 1, 1, 1], regions::nearest_successor),
+];
+
+/// These take too long without optimisation.
+#[rustfmt::skip]
+pub const LONG: &[Story] = &[
+    ("switch-and-back", |it| it.regions = TWO_REGIONS, regions::switch_and_back),
+    ("cut-during-switch", |it| it.regions = TWO_REGIONS, regions::cut_during_switch),
     ("priorities", |it| (it.regions, it.priorities[2]) = (THREE_REGIONS, 1), regions::priorities),
     ("preferred-member-fails", |it| it.priorities[2] = 1, regions::preferred_member_fails),
 ];
 
 pub fn run(name: &str, seed: u64, dir: &Path) -> Result<()> {
-    let story = ALL.iter().find(|story| story.0 == name);
+    let story = SHORT.iter().chain(LONG).find(|story| story.0 == name);
     let (_, adjust, plot) = story.with_context(|| format!("no story has the name {name:?}"))?;
     let mut climate = Climate::usual();
     adjust(&mut climate);

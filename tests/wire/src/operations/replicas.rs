@@ -4,6 +4,7 @@ mod consents;
 pub mod kubernetes;
 pub mod scene;
 mod serving;
+mod slips;
 
 use crate::support::case::{Case, case};
 use crate::support::options::Flags;
@@ -16,5 +17,12 @@ pub fn cases(_: &Flags) -> Vec<Case> {
         case("the lag shows while the voter is paused", serving::lag),
         case("a switch needs targets and consent", consents::switch),
         case("a forced replica needs a purpose", consents::force),
+        case(
+            "a refused failover does not stay armed",
+            slips::repeated_refusal,
+        ),
+        case("only the first revival overrules", slips::revivals),
+        case("the only voter is revived unreached", slips::only_voter),
+        case("a rehearsal needs its own log", slips::shared_log),
     ]
 }

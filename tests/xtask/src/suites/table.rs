@@ -74,8 +74,8 @@ pub const SUITES: &[Suite] = &[
         .long("mainstay-wire script --long && mainstay-wire script::cluster --tls")
         .after("etcd"),
     demanding(Ci, "planted", 25, 100, "mainstay-chaos planted").after("etcd").root_part("power cuts").with(&[Mkfs]),
-    suite(Full, "simulation", 20, 100, "mainstay-simulation stories && mainstay-simulation search --seeds 25 --jobs 1")
-        .long("mainstay-simulation stories && mainstay-simulation search --new --seeds 5000 && mainstay-simulation-planted planted"),
+    suite(Full, "simulation", 20, 100, "mainstay-simulation stories --long && mainstay-simulation search --seeds 25 --jobs 1")
+        .long("mainstay-simulation stories --long && mainstay-simulation search --new --seeds 5000 && mainstay-simulation-planted planted"),
     suite(Full, "node-search", 30, 100, "xtask step node-search 0..1000").after("build"),
     suite(Full, "mainstay-client", 15, 45, "mainstay-wire mainstay-client --seeds 1 --skip etcd --skip reflector")
         .long("mainstay-wire mainstay-client --long --seeds 3")

@@ -31,7 +31,7 @@ use crate::member_lists::is_voter;
 use crate::membership::identity;
 use crate::node::Node;
 use crate::start::stored_data::{loss, raise_vote};
-use crate::start::{Parts, Settings, raise};
+use crate::start::{Parts, Settings, StartError, raise};
 use crate::storage::state_machine::{Raft, read_state};
 
 /// Bytes of log entries to read at a time.
@@ -43,28 +43,56 @@ pub async fn continue_alone(
     force: Force,
     settings: &Settings,
     parts: &Parts,
+) -> Result<Option<u64>, StartError> {
+    let (wal, applied, own_id) = (
+        &parts.wal,
+        parts.applier.applied(),
+        settings.identity.member,
+    );
+    let dir = settings.store.dir.parent().unwrap_or(&settings.store.dir);
+    let last = last_entry(wal, applied).map_err(StartError::ForceNew)?;
+    let membership = last_membership(wal, applied, last.index).map_err(StartError::ForceNew)?;
+    let superseded_by = parts.dialler.first_data.superseded_by();
+    let start = consent::Start {
+        force,
+        membership: &membership,
+        own: own_node(&membership, own_id).map_err(StartError::ForceNew)?,
+        last,
+        was_voter: is_voter(&membership, own_id),
+        was_stopped: identity::is_split_off(dir) || superseded_by.is_some(),
+        superseded_by,
+        dir,
+    };
+    let place = start.check(settings, parts).await?;
+    let written = write_changes(&start, place, settings, parts).await;
+    written.map_err(StartError::ForceNew)
+}
+
+async fn write_changes(
+    start: &consent::Start<'_>,
+    place: Place,
+    settings: &Settings,
+    parts: &Parts,
 ) -> io::Result<Option<u64>> {
+    let consent::Start {
+        force, last, dir, ..
+    } = *start;
     let (wal, applied, own_id) = (
         &parts.wal,
         parts.applier.applied(),
         settings.identity.member,
     );
     let (store_dir, first_data) = (&settings.store.dir, &parts.dialler.first_data);
-    let dir = store_dir.parent().unwrap_or(store_dir);
-    let last = last_entry(wal, applied)?;
-    let membership = last_membership(wal, applied, last.index)?;
-    let start = consent::Start {
-        force,
-        membership: &membership,
-        own: own_node(&membership, own_id)?,
-        last,
-        was_voter: is_voter(&membership, own_id),
-        was_stopped: identity::is_split_off(dir) || first_data.superseded_by().is_some(),
-        dir,
-    };
-    let place = start.check(settings, parts).await?;
-    let mut voters = membership.configs.iter().flat_map(|voters| &voters.ids);
-    if voters.any(|id| MemberId(*id) != own_id) || start.was_stopped || force == Force::Rehearsal {
+    let mut voters = start
+        .membership
+        .configs
+        .iter()
+        .flat_map(|voters| &voters.ids);
+    // Even the only voter may have been replaced by a failover that it does not know of.
+    if voters.any(|id| MemberId(*id) != own_id)
+        || start.was_stopped
+        || matches!(force, Force::Rehearsal | Force::Failover)
+    {
         loss::begin(store_dir).map_err(io::Error::other)?;
     }
     if place == Place::Copy {

@@ -238,6 +238,12 @@ async fn check_member(
         ));
     }
     if response.cluster != target.cluster || response.from != target.to {
+        // That member may have replaced the expected one after a recovery.
+        if response.cluster == target.cluster
+            && let Err(error) = first_data.meet(connection, response.from).await
+        {
+            tracing::debug!(url, %error, "cannot compare the histories");
+        }
         // A rehearsal at the URLs of replicas has not replaced this cluster.
         if is_rehearsal(response.cluster) == is_rehearsal(target.cluster) {
             let reachability = &target.reachability;

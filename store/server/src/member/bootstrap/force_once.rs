@@ -1,18 +1,23 @@
 //! `--force-new-cluster` and `--force-as` take effect only once, however long they stay in the configuration.
 //!
 //! A file records that a start with the flag has succeeded. A start without the flag deletes it, so the flag works again in
-//! the next disaster. With an intent file, the incarnation tells one recovery from the next instead.
+//! the next disaster. A flag that is refused again and again loses its effect too: a supervisor repeats the start, and would get
+//! through at the next broken link, without a person. With an intent file, the incarnation tells one recovery from the next instead.
 
 use std::fs::{self, File};
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Write as _};
 use std::path::Path;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use mainstay_raft::{Force, identity, is_rehearsal};
 
-use crate::data_dir::sync;
+use crate::data_dir::{parent, sync};
 
 const FILE: &str = "forced";
+/// Has one byte for each forced start in a row that was refused.
+const REFUSALS_FILE: &str = "force-refused";
+/// A person may remove the cause of a refusal, and try once more.
+const REFUSALS_MAX: u64 = 2;
 
 /// How this start is forced, if the flags say `force`. `member` is the member's directory.
 pub fn due(member: &Path, force: Option<Force>) -> Result<Option<Force>> {
@@ -29,19 +34,24 @@ pub fn due(member: &Path, force: Option<Force>) -> Result<Option<Force>> {
         }
     }
     let is_due = is_due(member, force.is_some())?;
+    let refusals = member.join(REFUSALS_FILE);
+    match force.filter(|_| is_due) {
+        None => remove(&refusals)?,
+        Some(force) => ensure!(
+            !refusals.metadata().is_ok_and(|it| it.len() >= REFUSALS_MAX),
+            "{} was refused {REFUSALS_MAX} times, so it has no effect any more; the log of those starts has the reason. Remove \
+             the setting. To try again, delete {}",
+            force.flag(),
+            refusals.display()
+        ),
+    }
     Ok(force.filter(|_| is_due))
 }
 
 fn is_due(member: &Path, has_flag: bool) -> Result<bool> {
     let path = member.join(FILE);
     if !has_flag {
-        return match fs::remove_file(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
-            removed => {
-                removed.with_context(|| format!("cannot remove {}", path.display()))?;
-                sync(member).map(|()| false)
-            }
-        };
+        return remove(&path).map(|()| false);
     }
     let has_forced = path
         .try_exists()
@@ -56,10 +66,31 @@ fn is_due(member: &Path, has_flag: bool) -> Result<bool> {
     Ok(!has_forced)
 }
 
+fn remove(path: &Path) -> Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => {
+            removed.with_context(|| format!("cannot remove {}", path.display()))?;
+            sync(parent(path))
+        }
+    }
+}
+
+pub fn record_refusal(member: &Path) -> Result<()> {
+    let mut file = File::options()
+        .create(true)
+        .append(true)
+        .open(member.join(REFUSALS_FILE))?;
+    file.write_all(b"\n")?;
+    file.sync_all()?;
+    sync(member)
+}
+
 /// A failure is only logged, because a member must be able to start on a full disk.
 pub fn record(member: &Path) {
     let created = File::create(member.join(FILE)).map_err(anyhow::Error::new);
-    if let Err(error) = created.and_then(|_| sync(member)) {
+    let recorded = created.and_then(|_| sync(member));
+    if let Err(error) = recorded.and_then(|()| remove(&member.join(REFUSALS_FILE))) {
         tracing::warn!(
             error = format!("{error:#}"),
             "the next start may be forced too; remove --force-new-cluster and --force-as"

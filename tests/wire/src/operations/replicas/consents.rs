@@ -44,11 +44,7 @@ pub async fn force(options: &Options) -> Result<()> {
         ("--force-as=drill", "rehearsal"),
         ("--force-as=failover", "quorum"),
     ] {
-        restart_with(&mut scene, failover, flag).await?;
-        let member = &mut scene.cluster.members[failover];
-        let status = member.wait_exit(WAIT, sleep).await?;
-        let log = member.log_since_start()?;
-        ensure!(!status.success() && log.contains(reason), "{flag}: {log}");
+        expect_refused_start(&mut scene, failover, flag, reason).await?;
     }
     // The refusals have not harmed the replica.
     scene.cluster.start_all().await?;
@@ -63,8 +59,22 @@ pub async fn force(options: &Options) -> Result<()> {
     Ok(())
 }
 
+pub async fn expect_refused_start(
+    scene: &mut Scene,
+    at: usize,
+    flag: &str,
+    reason: &str,
+) -> Result<()> {
+    restart_with(scene, at, flag).await?;
+    let member = &mut scene.cluster.members[at];
+    let status = member.wait_exit(WAIT, sleep).await?;
+    let log = member.log_since_start()?;
+    ensure!(!status.success() && log.contains(reason), "{flag}: {log}");
+    Ok(())
+}
+
 /// Later starts do not have the flag.
-async fn restart_with(scene: &mut Scene, at: usize, flag: &str) -> Result<()> {
+pub async fn restart_with(scene: &mut Scene, at: usize, flag: &str) -> Result<()> {
     let member = &mut scene.cluster.members[at];
     if member.pid().is_some() {
         cluster::stop(member).await?;
@@ -75,7 +85,7 @@ async fn restart_with(scene: &mut Scene, at: usize, flag: &str) -> Result<()> {
     Ok(())
 }
 
-async fn force_alone(scene: &mut Scene, at: usize, flag: &str) -> Result<()> {
+pub async fn force_alone(scene: &mut Scene, at: usize, flag: &str) -> Result<()> {
     restart_with(scene, at, flag).await?;
     scene.wait_until_serving(at).await?;
     let member = &scene.cluster.members[at];

@@ -15,14 +15,28 @@ pub enum Stranger {
 }
 
 impl PeerServer {
-    /// Returns true if the caller is a stranger. This member then remembers the call, and stops if it must yield.
+    /// Returns true if the caller is a stranger, or on the other side of a recovery. This member remembers the call of a stranger, and stops if it must yield.
     pub(super) async fn meet_stranger(
         &self,
         caller: &Preamble,
         connection: &mut Connection,
     ) -> bool {
         let member = caller.from;
-        if caller.kind == ConnectionKind::MemberList || !self.is_stranger(member) {
+        if caller.kind == ConnectionKind::MemberList {
+            return false;
+        }
+        let is_stranger = self.is_stranger(member);
+        // After a recovery, either side may have replaced its members. Only the two histories tell which side must stop.
+        let has_recovered = self.handler.peers.dialler().first_data.last_recovery() > 0;
+        let is_misdirected = caller.to != self.own_id;
+        if caller.cluster == self.cluster && (is_misdirected || (is_stranger && has_recovered)) {
+            let standing = self.meet(member, connection).await.map(|it| it.standing);
+            // A caller of 0.3 hangs up on another member than it has called.
+            if standing.map_or(!is_misdirected, |it| it != Standing::Equal) {
+                return true;
+            }
+        }
+        if !is_stranger {
             return false;
         }
         *self.last_stranger.lock() = Some(Stranger::Mainstay { member });
@@ -47,19 +61,13 @@ impl PeerServer {
         if stranger.cluster != self.cluster || !self.handler.is_raft_enabled() {
             return false;
         }
-        let first_data = &self.handler.peers.dialler().first_data;
-        let serves = matches!(
+        if matches!(
             stranger.kind,
             ConnectionKind::Append | ConnectionKind::Snapshot
-        );
-        if first_data.last_recovery() > 0 {
-            // The members that a recovery has left behind may have added others. Then those stop, or this member is superseded.
-            let meeting = self.meet(stranger.from, connection).await;
-            return serves && meeting.is_some_and(|it| it.standing == Standing::Equal);
-        }
-        if serves {
+        ) {
             return true;
         }
+        let first_data = &self.handler.peers.dialler().first_data;
         if first_data.is_restored() || self.handler.applied_state.has_removed_any() {
             return false;
         }

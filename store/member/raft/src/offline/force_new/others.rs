@@ -93,9 +93,6 @@ async fn find_objection(start: &Start<'_>, own: Identity, dialler: &Dialler) -> 
     let Start {
         membership, last, ..
     } = *start;
-    let has_taken_over = |list: &MembersResponse| {
-        list.forced_process.is_none() && list.members.iter().all(|it| MemberId(it.id) != own.member)
-    };
     loop {
         let others = membership
             .nodes
@@ -112,8 +109,7 @@ async fn find_objection(start: &Start<'_>, own: Identity, dialler: &Dialler) -> 
             ))
         }));
         let answers = answers.await.into_iter().flatten();
-        let answers =
-            answers.filter(|(_, list)| !(start.overrules_successors() && has_taken_over(list)));
+        let answers = answers.filter(|(_, list)| !start.overrules(list));
         let (forced, running): (Vec<_>, Vec<_>) =
             answers.partition(|(_, list)| list.forced_process.is_some());
         let first = forced.iter().find(|(node, list)| {
