@@ -17,9 +17,11 @@ pub(super) const BLOCK_BYTES: usize = 4 << 10;
 const LOADED_BLOCK_BYTES: usize = 32 << 10;
 /// The size of a table file. A snapshot that was interrupted sends at most one file again.
 const TABLE_BYTES: u64 = 32 << 20;
-/// Each flushed table spans nearly all keys, so merging it rewrites the whole first level. With RocksDB's default of 256 MiB,
-/// a large store falls behind with these merges, and RocksDB then delays a commit for seconds.
-const FIRST_LEVEL_BYTES: u64 = 64 << 20;
+/// A member with write buffers of this size has the memory for a further merge.
+const LARGE_WRITE_BUFFER_BYTES: usize = 32 << 20;
+/// RocksDB delays writes when so many flushed tables wait for a merge, and stops them at the second number. Its defaults, 20 and
+/// 36, are reached during one long merge of a large store, and a commit then waits for seconds.
+const LARGE_BACKLOG_TABLES: (i32, i32) = (48, 64);
 /// Each table of the lowest level has samples of its own blocks as a dictionary. So similar values
 /// compress as well as if they were in one block.
 const DICTIONARY_BYTES: i32 = 64 << 10;
@@ -47,7 +49,14 @@ pub(super) fn rocks_options(options: &Options) -> Result<RocksOptions, Error> {
     rocks.set_write_buffer_size(options.write_buffer_bytes);
     rocks.set_write_buffer_manager(&options.early_flush.0);
     rocks.set_max_write_buffer_number(WRITE_BUFFERS);
-    rocks.set_max_background_jobs(i32::try_from(options.background_threads).unwrap_or(i32::MAX));
+    let is_large = options.write_buffer_bytes >= LARGE_WRITE_BUFFER_BYTES;
+    // One job flushes. RocksDB runs a second merge only while the flushed tables pile up.
+    let jobs = options.background_threads + usize::from(is_large);
+    rocks.set_max_background_jobs(i32::try_from(jobs).unwrap_or(i32::MAX));
+    if is_large {
+        rocks.set_level_zero_slowdown_writes_trigger(LARGE_BACKLOG_TABLES.0);
+        rocks.set_level_zero_stop_writes_trigger(LARGE_BACKLOG_TABLES.1);
+    }
     rocks.set_disable_auto_compactions(options.manual_background);
     rocks.set_max_open_files(options.open_files_max.into());
     // The default of 4 MiB would take the last free space of a full volume, and so fail the start.
@@ -55,7 +64,6 @@ pub(super) fn rocks_options(options: &Options) -> Result<RocksOptions, Error> {
     rocks.set_allow_concurrent_memtable_write(false);
     rocks.set_enable_write_thread_adaptive_yield(false);
     rocks.set_target_file_size_base(TABLE_BYTES);
-    rocks.set_max_bytes_for_level_base(FIRST_LEVEL_BYTES);
     // The upper levels have a tenth of the data and are rewritten often, so they use the faster method.
     rocks.set_compression_type(DBCompressionType::Lz4);
     rocks.set_bottommost_compression_type(DBCompressionType::Zstd);
