@@ -549,3 +549,36 @@ tests:
           - exp_labels: {severity: warning, job: mainstay, namespace: n, cluster: db, pod: db-3}
             exp_annotations:
               summary: The data of member db-3 of n/db is 5m 0s old.
+
+  - name: only a link between voters can be slow
+    interval: 1m
+    input_series:
+      - series: etcd_network_peer_round_trip_time_seconds_bucket{job="mainstay", namespace="n", cluster="db", pod="db-0", To="b", le="0.1"}
+        values: 0x30
+      - series: etcd_network_peer_round_trip_time_seconds_bucket{job="mainstay", namespace="n", cluster="db", pod="db-0", To="b", le="0.2"}
+        values: 0+60x30
+      - series: etcd_network_peer_round_trip_time_seconds_bucket{job="mainstay", namespace="n", cluster="db", pod="db-0", To="b", le="+Inf"}
+        values: 0+60x30
+      - series: etcd_network_peer_round_trip_time_seconds_bucket{job="mainstay", namespace="n", cluster="db", pod="db-0", To="d", le="0.1"}
+        values: 0x30
+      - series: etcd_network_peer_round_trip_time_seconds_bucket{job="mainstay", namespace="n", cluster="db", pod="db-0", To="d", le="0.2"}
+        values: 0+60x30
+      - series: etcd_network_peer_round_trip_time_seconds_bucket{job="mainstay", namespace="n", cluster="db", pod="db-0", To="d", le="+Inf"}
+        values: 0+60x30
+      - series: etcd_network_peer_round_trip_time_seconds_bucket{job="mainstay", namespace="n", cluster="db", pod="db-3", To="a", le="0.1"}
+        values: 0x30
+      - series: etcd_network_peer_round_trip_time_seconds_bucket{job="mainstay", namespace="n", cluster="db", pod="db-3", To="a", le="0.2"}
+        values: 0+60x30
+      - series: etcd_network_peer_round_trip_time_seconds_bucket{job="mainstay", namespace="n", cluster="db", pod="db-3", To="a", le="+Inf"}
+        values: 0+60x30
+      - series: mainstay_is_replica{job="mainstay", namespace="n", cluster="db", pod="db-3"}
+        values: 1x30
+      - series: etcd_server_id{job="mainstay", namespace="n", cluster="db", pod="db-3", server_id="d"}
+        values: 1x30
+    alert_rule_test:
+      - alertname: MainstayPeerSlow
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: mainstay, namespace: n, cluster: db, pod: db-0, To: b}
+            exp_annotations:
+              summary: Messages from db-0 of n/db to b have a round trip time of 199ms.

@@ -102,7 +102,12 @@ groups:
         annotations:
           summary: "Database commits of {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} are slow: the 99th percentile is {{ $value | humanizeDuration }}."
       - alert: MainstayPeerSlow
-        expr: histogram_quantile(0.99, rate(etcd_network_peer_round_trip_time_seconds_bucket{job="mainstay"}[5m])) > 0.15
+        # No write waits for a link from or to a replica.
+        expr: >-
+          histogram_quantile(0.99, rate(etcd_network_peer_round_trip_time_seconds_bucket{job="mainstay"}[5m])) > 0.15
+          unless ignoring (To) mainstay_is_replica{job="mainstay"} == 1
+          unless on (namespace, cluster, To)
+          label_replace(etcd_server_id{job="mainstay"} and ignoring (server_id) mainstay_is_replica{job="mainstay"} == 1, "To", "$1", "server_id", "(.+)")
         for: 10m
         labels:
           severity: warning

@@ -532,6 +532,9 @@ pub struct SnapshotEnd {
 /// A membership change. The member that received it from a client sends it to the leader.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeRequest {
+    /// Unless this is empty, the change is refused with NOT_READY if the leader has other voters.
+    #[prost(uint64, repeated, tag = "6")]
+    pub planned_for: ::prost::alloc::vec::Vec<u64>,
     #[prost(oneof = "change_request::Change", tags = "1, 2, 3, 4, 5")]
     pub change: ::core::option::Option<change_request::Change>,
 }

@@ -135,10 +135,8 @@ impl Handler {
             let mut response = self.probe_responder.probe(MemberId(message.member));
             response.health = Some(self.health.report());
             response.leads = self.leadership.is_leader_of(self.leadership.term());
-            response.unreached = self.peers.ids().iter().map(|id| id.0).collect();
-            response
-                .unreached
-                .retain(|id| self.peers.link(MemberId(*id)).contacts().probe.is_none());
+            let unreached = self.peers.unreached_by(self.leadership.own_id);
+            response.unreached = unreached.iter().map(|id| id.0).collect();
             let client = self.peers.existing(MemberId(message.member));
             response.has_spare = client.map(|client| client.target().spare.is_present());
             let applied = self.applied_state.applied_index();

@@ -244,7 +244,7 @@ impl Node {
         change: MembershipChange,
         deadline: Instant,
     ) -> Result<(), WriteError> {
-        self.0.changer.change(change, deadline).await
+        self.0.changer.change(change, None, deadline).await
     }
 
     /// Returns once this member takes part in its cluster. A voter takes part when it counts in the

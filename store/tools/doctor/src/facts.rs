@@ -177,11 +177,12 @@ impl Facts {
         Some((of_leader - member.get(metrics::APPLIED)?).max(0.0))
     }
 
-    /// To each member that it reaches, the fastest first.
+    /// To each member that it reaches, the fastest first. No write waits for a replica, so only its lag counts.
     pub(crate) fn round_trips(&self, member: &Member) -> Vec<(&str, Mean)> {
         let peers = self
             .members
             .iter()
+            .filter(|(_, peer)| !peer.is(metrics::IS_REPLICA) && !member.is(metrics::IS_REPLICA))
             .filter(|(id, _)| member.sees(**id) == Some(true) && self.serves(**id) != Some(false));
         let own = member
             .samples

@@ -128,6 +128,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         to: 2,
         last: id(7),
         hand_overs: 1,
+        is_chosen: false,
     };
     let seeds = [
         frame(APPEND, 0, &append),

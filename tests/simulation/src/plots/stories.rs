@@ -79,6 +79,9 @@ pub const SHORT: &[Story] = &[
 pub const LONG: &[Story] = &[
     ("switch-and-back", |it| it.regions = TWO_REGIONS, regions::switch_and_back),
     ("cut-during-switch", |it| it.regions = TWO_REGIONS, regions::cut_during_switch),
+    ("undo-beside-switch", |it| it.regions = TWO_REGIONS, regions::undo_beside_switch),
+    ("unlinked-targets", |it| it.regions = TWO_REGIONS, regions::unlinked_targets),
+    ("preferred-member-is-cut", |it| it.priorities[2] = 1, regions::preferred_member_is_cut),
     ("priorities", |it| (it.regions, it.priorities[2]) = (THREE_REGIONS, 1), regions::priorities),
     ("preferred-member-fails", |it| it.priorities[2] = 1, regions::preferred_member_fails),
 ];

@@ -138,7 +138,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Steps 1 to 5. The first replica is chosen: the others have stopped, and cannot show a newer log.
+    /// Steps 1 to 5. All replicas stop, so that the first one can be chosen whichever has the newest log.
     async fn force_replica(&self) -> Result<()> {
         let [compare, stop, force, remove_setting, ..] = page::<7>("docs/regions.md#fail-over")?;
         self.machines.run_on(HOME, LOSE_POWER).await?;

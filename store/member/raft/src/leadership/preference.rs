@@ -61,7 +61,16 @@ fn is_preferred(other: &Other, leadership: &Leadership, now: Instant) -> bool {
     let outranks = other.contacts.probe.is_some_and(|probe| {
         probe.health.priority > health.priority && !probe.health.is_volume_full
     });
-    outranks && is_as_quick && other.is_up_to_date
+    // Otherwise a member that serves now would lose its leader.
+    let reaches_as_many = || {
+        let unreached = leadership.peers.unreached_by(leadership.own_id);
+        leadership
+            .peers
+            .unreached_by(other.id)
+            .iter()
+            .all(|id| unreached.contains(id))
+    };
+    outranks && is_as_quick && other.is_up_to_date && reaches_as_many()
 }
 
 fn healthy_time(election_timeout: Duration, recent_elections: u64) -> Duration {

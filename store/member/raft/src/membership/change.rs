@@ -28,6 +28,7 @@ use self::majority::Majority;
 use super::connectivity::Connectivity;
 use super::identity::id_from_hash;
 use super::rules::{self, MembershipChange, MembershipRefusal};
+use super::switch::Voters;
 use crate::leadership::Leadership;
 use crate::leadership::transfer::LeadershipTransfer;
 use crate::member_lists::{Members, Role, list_members};
@@ -104,10 +105,12 @@ pub fn new_member_id(peer_urls: &[String], unix_seconds: u64) -> MemberId {
 }
 
 impl MembershipChanger {
-    /// Makes the change and waits until this member has applied it.
+    /// Makes the change and waits until this member has applied it. The leader refuses a change that was `planned_for` other
+    /// voters than it has.
     pub async fn change(
         &self,
         change: MembershipChange,
+        planned_for: Option<&Voters>,
         deadline: Instant,
     ) -> Result<(), WriteError> {
         if self.policy.strict {
@@ -122,7 +125,7 @@ impl MembershipChanger {
             )?;
         }
         loop {
-            match self.request_change(&change, deadline).await {
+            match self.request_change(&change, planned_for, deadline).await {
                 ChangeOutcome::Refused(refusal) => return Err(refusal.into()),
                 // If the result is unknown, the change may have been made. Then this member will apply it.
                 ChangeOutcome::Done | ChangeOutcome::Unknown => break,
@@ -149,12 +152,17 @@ impl MembershipChanger {
     }
 
     /// Sends the change to the current leader once.
-    async fn request_change(&self, change: &MembershipChange, deadline: Instant) -> ChangeOutcome {
+    async fn request_change(
+        &self,
+        change: &MembershipChange,
+        planned_for: Option<&Voters>,
+        deadline: Instant,
+    ) -> ChangeOutcome {
         let Some(leader) = self.leadership.known_leader_id() else {
             return ChangeOutcome::NotMade;
         };
         if leader == self.members.own_id() {
-            return self.change_as_leader(change).await;
+            return self.change_as_leader(change, planned_for).await;
         }
         let Some(node) = self.members.peer(leader) else {
             return ChangeOutcome::NotMade;
@@ -163,7 +171,7 @@ impl MembershipChanger {
         let response: Result<peer::ChangeResponse, _> = client
             .call_until(
                 MessageKind::Change,
-                &encode_request(change),
+                &encode_request(change, planned_for),
                 REQUEST_TIMEOUT,
                 sleep_until(deadline),
             )
@@ -177,8 +185,10 @@ impl MembershipChanger {
 
     /// Handles a request from another member that considers this one the leader.
     pub async fn handle(&self, request: peer::ChangeRequest) -> peer::ChangeResponse {
+        let voters = Voters::from_iter(request.planned_for.iter().copied().map(MemberId));
+        let planned_for = Some(&voters).filter(|voters| !voters.is_empty());
         let outcome = match decode_request(request) {
-            Some(change) => self.change_as_leader(&change).await,
+            Some(change) => self.change_as_leader(&change, planned_for).await,
             None => ChangeOutcome::NotMade,
         };
         let mut response = peer::ChangeResponse::default();
@@ -186,7 +196,11 @@ impl MembershipChanger {
         response
     }
 
-    async fn change_as_leader(&self, change: &MembershipChange) -> ChangeOutcome {
+    async fn change_as_leader(
+        &self,
+        change: &MembershipChange,
+        planned_for: Option<&Voters>,
+    ) -> ChangeOutcome {
         let deadline = Instant::now() + self.peers.pace().stretch(LEADER_TIMEOUT);
         if let MembershipChange::Promote { id } = change {
             self.wait_for_learner(*id).await;
@@ -223,6 +237,9 @@ impl MembershipChanger {
                 sleep(RETRY_PAUSE).await;
                 continue;
             };
+            if planned_for.is_some_and(|voters| !stored.voter_ids().eq(voters.iter().copied())) {
+                return ChangeOutcome::Refused(MembershipRefusal::NotReady);
+            }
             let raft_change = match self.raft_change(stored.membership(), change) {
                 Ok(raft_change) => raft_change,
                 Err(refusal) => return ChangeOutcome::Refused(refusal),

@@ -7,7 +7,9 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use super::Node;
+use crate::membership::rules::MembershipChange;
 use crate::membership::switch::{self, Voters};
+use crate::requests::write_error::WriteError;
 
 /// A target whose data is older would hold up the writes once it votes.
 const LAG_MAX: Duration = Duration::from_secs(5);
@@ -15,6 +17,8 @@ const LAG_MAX: Duration = Duration::from_secs(5);
 const TARGET_TIMEOUT: Duration = Duration::from_secs(5);
 /// Enough for an election, and for several attempts.
 const STEP_TIMEOUT: Duration = Duration::from_secs(15);
+/// Another switch has ended if the voters stay the same for this long.
+const QUIET_TIME: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -29,6 +33,8 @@ pub enum SwitchError {
     NeedsConsent { voters: usize, targets: usize },
     #[error("member {0} does not answer, or has not caught up")]
     NotReady(String),
+    #[error("member {0} does not reach member {1}")]
+    NoLink(String, String),
     #[error("member {0} is still joining; wait for it, or remove it")]
     Joining(String),
     /// Unlike after the other errors, the voters may have changed.
@@ -49,7 +55,7 @@ impl Node {
         self.0
             .tasks
             .spawn_until_done("switch the voters", async move {
-                let switched = node.take_steps(&targets).await;
+                let switched = node.take_steps(&targets, || !sender.is_closed()).await;
                 match &switched {
                     Ok(()) => tracing::info!(?targets, "switched the voters"),
                     Err(reason) => {
@@ -84,44 +90,79 @@ impl Node {
             let (voters, targets) = (voters.len(), targets.len());
             return Err(SwitchError::NeedsConsent { voters, targets });
         }
-        for target in future_voters {
-            let is_ready = || {
-                let report = self.report_of(target.id);
-                report.is_some_and(|it| target.is_voter || it.lag.is_some_and(|lag| lag <= LAG_MAX))
-            };
-            while !is_ready() {
-                if Instant::now() >= deadline {
-                    return Err(SwitchError::NotReady(label(target)));
+        let obstacle = |target: &&crate::Member| {
+            let report = self.report_of(target.id);
+            if !report.is_some_and(|it| target.is_voter || it.lag.is_some_and(|lag| lag <= LAG_MAX))
+            {
+                return Some(SwitchError::NotReady(label(target)));
+            }
+            let unreached = self.0.peers.unreached_by(target.id);
+            let other = future_voters.iter().find(|it| unreached.contains(&it.id))?;
+            Some(SwitchError::NoLink(label(target), label(other)))
+        };
+        while let Some(error) = future_voters.iter().find_map(obstacle) {
+            if Instant::now() >= deadline {
+                return Err(error);
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// A switch that meets another one lets that one finish. It then goes on only if its caller still waits, so an undo wins over
+    /// a switch that was abandoned. The error says why the switch has stopped.
+    async fn take_steps(
+        &self,
+        targets: &Voters,
+        is_awaited: impl Fn() -> bool,
+    ) -> Result<(), String> {
+        let mut voters = self.voters();
+        // A voter that is down goes first. The leader goes last, so that it hands over once, and to a target.
+        let keep_rank = |id| (self.leader() == Some(id), self.report_of(id).is_some());
+        while let Some(step) = switch::next_step(&voters, targets, keep_rank) {
+            let planned = switch::after(&voters, &step);
+            voters = self
+                .take_step(step, &voters)
+                .await
+                .map_err(|error| error.to_string())?;
+            if voters != planned {
+                voters = self.wait_for_quiet(voters).await;
+                if !is_awaited() && voters != *targets {
+                    return Err("somebody else has changed the voters".to_owned());
                 }
-                sleep(RETRY_PAUSE).await;
             }
         }
         Ok(())
     }
 
-    /// The error says why the switch has stopped.
-    async fn take_steps(&self, targets: &Voters) -> Result<(), String> {
-        let mut voters = self.voters();
-        // A voter that is down goes first. The leader goes last, so that it hands over once, and to a target.
-        let keep_rank = |id| (self.leader() == Some(id), self.report_of(id).is_some());
-        while let Some(step) = switch::next_step(&voters, targets, keep_rank) {
-            let next = switch::after(&voters, &step);
-            let deadline = Instant::now() + self.0.peers.pace().stretch(STEP_TIMEOUT);
-            loop {
-                let changed = self.change(step.clone(), deadline).await;
-                match (self.voters(), changed) {
-                    (now, _) if now == next => break,
-                    // Two switches must not work against each other.
-                    (now, _) if now != voters => {
-                        return Err("somebody else has changed the voters".to_owned());
-                    }
-                    (_, Err(error)) if Instant::now() >= deadline => return Err(error.to_string()),
-                    _ => sleep(RETRY_PAUSE).await,
-                }
+    /// Returns the voters once they have changed, by this step or by another one.
+    async fn take_step(
+        &self,
+        step: MembershipChange,
+        voters: &Voters,
+    ) -> Result<Voters, WriteError> {
+        let deadline = Instant::now() + self.0.peers.pace().stretch(STEP_TIMEOUT);
+        loop {
+            let changed = self
+                .0
+                .changer
+                .change(step.clone(), Some(voters), deadline)
+                .await;
+            match (self.voters(), changed) {
+                (now, _) if now != *voters => return Ok(now),
+                (_, Err(error)) if Instant::now() >= deadline => return Err(error),
+                _ => sleep(RETRY_PAUSE).await,
             }
-            voters = next;
         }
-        Ok(())
+    }
+
+    async fn wait_for_quiet(&self, mut voters: Voters) -> Voters {
+        loop {
+            sleep(self.0.peers.pace().stretch(QUIET_TIME)).await;
+            if std::mem::replace(&mut voters, self.voters()) == voters {
+                return voters;
+            }
+        }
     }
 
     fn voters(&self) -> Voters {

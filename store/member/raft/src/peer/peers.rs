@@ -114,6 +114,16 @@ impl Peers {
         self.links.lock().entry(id).or_default().clone()
     }
 
+    /// The members that have not answered the last probe of `id`, which may be this member.
+    pub fn unreached_by(&self, id: MemberId) -> Vec<MemberId> {
+        if id != self.own_id {
+            return self.link(id).unreached().unwrap_or_default();
+        }
+        let mut ids = self.ids();
+        ids.retain(|id| self.link(*id).contacts().probe.is_none());
+        ids
+    }
+
     /// Records that a request has arrived. `id` may be any number.
     pub fn record_request(&self, id: MemberId) {
         if let Some(link) = self.links.lock().get(&id) {

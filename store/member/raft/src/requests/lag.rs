@@ -47,16 +47,24 @@ pub struct LagMeter {
 impl LagMeter {
     /// Runs until the member stops.
     pub async fn run(self) {
-        let mut first_age = self.dir.as_deref().and_then(saved_age);
+        if let Some(age) = self.dir.as_deref().and_then(saved_age) {
+            match self.is_learner() {
+                true => self.set_age(age, Instant::now()),
+                false => self.save(None).await,
+            }
+        }
+        let mut was_voter = false;
         loop {
             if self.is_learner() {
-                self.set_age(first_age.take().unwrap_or_default(), Instant::now());
+                // It has just applied the entry that took its vote. Otherwise the lag is unknown until it has caught up.
+                if was_voter {
+                    self.set_age(Duration::ZERO, Instant::now());
+                }
                 self.measure_while_learner().await;
                 *self.health.lag.lock() = None;
                 self.save(None).await;
-            } else if first_age.take().is_some() {
-                self.save(None).await;
             }
+            was_voter = role(&self.applied_state, self.own_id) == Some(Role::Voter);
             tick(INTERVAL).await;
         }
     }

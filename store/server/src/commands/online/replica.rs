@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::Subcommand;
 use mainstay_cli::{Output, Usage, stdio, text};
-use mainstay_client::replicas::{MemberRole, Roles};
+use mainstay_client::replicas::{MemberRole, Role, Roles};
 use mainstay_connect::Server;
 use mainstay_ids::{ClusterId, MemberId};
 use serde_json::{Value, json};
@@ -108,14 +108,18 @@ async fn add(name: &str, peer_urls: &[String], server: &Server) -> Result<()> {
         before.members.iter().all(|member| member.name != name),
         "the cluster has a member {name:?} already"
     );
+    // A member joins only if its --initial-cluster names exactly the members of the cluster.
+    if let Some(unstarted) = before.members.iter().find(|member| member.name.is_empty()) {
+        bail!(
+            "member {} has not started yet; start it or remove it first",
+            MemberId(unstarted.id)
+        );
+    }
     let roles = replicas.add(peer_urls).await?;
-    let is_new = |member: &&MemberRole| {
-        before.members.iter().all(|old| old.id != member.id) && member.name.is_empty()
-    };
     let added = roles
         .members
         .iter()
-        .find(is_new)
+        .find(|member| member.name.is_empty())
         .context("the response lacks the new member")?;
     let entries = roles.members.iter().flat_map(|member| {
         let name = if member.id == added.id {
@@ -189,6 +193,7 @@ fn row(member: &MemberRole) -> Vec<String> {
     let lag = match (member.priority, member.lag) {
         (None, _) => "does not answer".to_owned(),
         (_, Some(lag)) => format!("{:.1} s", lag.as_secs_f64()),
+        (_, None) if matches!(member.role, Role::Learner | Role::Replica) => "unknown".to_owned(),
         (_, None) => "-".to_owned(),
     };
     vec![

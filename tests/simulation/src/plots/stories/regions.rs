@@ -50,6 +50,49 @@ pub fn cut_during_switch(run: &mut Run) -> Result<()> {
     Ok(())
 }
 
+/// The administrator leaves a switch at each of its steps, and at once asks for the way back.
+pub fn undo_beside_switch(run: &mut Run) -> Result<()> {
+    add_replicas(run, AWAY.len())?;
+    for step in 1..10 {
+        let first = run.admin.switch(&run.cluster, 0, &AWAY);
+        run.wait(SECOND / 5 * step)?;
+        first.context("m0 does not run")?.abort();
+        switch(run, step as usize % 2, HOME)?;
+        run.wait(SECOND * 8)?;
+        ensure!(
+            run.admin.voters() == BTreeSet::from(HOME),
+            "{:?} vote",
+            run.admin.voters()
+        );
+    }
+    Ok(())
+}
+
+pub fn unlinked_targets(run: &mut Run) -> Result<()> {
+    add_replicas(run, AWAY.len())?;
+    run.set_faults(vec![Fault::Links(LinkFault::Cut, pairs(&[4, 5]))]);
+    run.wait(SECOND * 3)?;
+    let refused = try_switch(run, 0, &AWAY)?;
+    ensure!(
+        matches!(refused, Err(SwitchError::NoLink(..))),
+        "{refused:?}"
+    );
+    run.set_faults(Vec::new());
+    switch(run, 0, AWAY)
+}
+
+/// m2 has the highest priority, but could not lead m0 or m1.
+pub fn preferred_member_is_cut(run: &mut Run) -> Result<()> {
+    run.set_faults(vec![killed(2)]);
+    run.admin.resign(&run.cluster);
+    run.wait(SECOND * 3)?;
+    run.set_faults(vec![Fault::Links(LinkFault::Cut, pairs(&[0, 2]))]);
+    expect_to_lead(run, 1)?;
+    run.set_faults(Vec::new());
+    run.wait(SECOND * 15)?;
+    expect_to_lead(run, 2)
+}
+
 pub fn replica_lags(run: &mut Run) -> Result<()> {
     add_replicas(run, 1)?;
     let lag = |run: &Run| {

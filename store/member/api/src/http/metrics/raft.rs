@@ -1,5 +1,7 @@
 //! Leadership, proposals, delays, versions and alarms.
 
+use std::time::Duration;
+
 use mainstay_raft::Role;
 
 use crate::context::{Context, SERVER_VERSION};
@@ -45,16 +47,18 @@ fn leadership(context: &Context, text: &mut MetricsText) {
         "The value of --leader-priority.",
     )
     .value(report.map_or(0, |it| u64::from(it.priority)));
-    text.gauge(
-        "mainstay_replica_lag_seconds",
-        "Time since this replica or learner last had every committed write. 0 on a voter.",
-    )
-    .value(
-        report
-            .and_then(|it| it.lag)
-            .unwrap_or_default()
-            .as_secs_f64(),
-    );
+    // A voter without a leader may have lost its vote, and not know it.
+    let is_current = node.role() == Some(Role::Voter) && node.leader().is_some();
+    if let Some(lag) = report
+        .and_then(|it| it.lag)
+        .or(is_current.then_some(Duration::ZERO))
+    {
+        text.gauge(
+            "mainstay_replica_lag_seconds",
+            "Time since this replica or learner last had every committed write. 0 on a voter. Missing while that is unknown.",
+        )
+        .value(lag.as_secs_f64());
+    }
     let metrics = node.metrics();
     text.counter(
         "etcd_server_leader_changes_seen_total",

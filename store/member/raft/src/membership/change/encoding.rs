@@ -6,8 +6,12 @@ use mainstay_proto::peer;
 use super::ChangeOutcome;
 use crate::member_lists::Role;
 use crate::membership::rules::{MembershipChange, MembershipRefusal};
+use crate::membership::switch::Voters;
 
-pub(super) fn encode_request(change: &MembershipChange) -> peer::ChangeRequest {
+pub(super) fn encode_request(
+    change: &MembershipChange,
+    planned_for: Option<&Voters>,
+) -> peer::ChangeRequest {
     use peer::change_request::Change as Out;
     let change = match change.clone() {
         MembershipChange::Add {
@@ -30,6 +34,7 @@ pub(super) fn encode_request(change: &MembershipChange) -> peer::ChangeRequest {
     };
     peer::ChangeRequest {
         change: Some(change),
+        planned_for: planned_for.into_iter().flatten().map(|id| id.0).collect(),
     }
 }
 
@@ -112,8 +117,9 @@ mod tests {
             MembershipChange::Add {
                 id: MemberId(1),
                 peer_urls: urls.clone(),
-                learner: true,
+                role: Role::Replica,
             },
+            MembershipChange::MakeReplica { id: MemberId(5) },
             MembershipChange::Remove { id: MemberId(2) },
             MembershipChange::Update {
                 id: MemberId(3),
@@ -121,7 +127,7 @@ mod tests {
             },
             MembershipChange::Promote { id: MemberId(4) },
         ] {
-            assert_eq!(decode_request(encode_request(&change)), Some(change));
+            assert_eq!(decode_request(encode_request(&change, None)), Some(change));
         }
         assert_eq!(decode_request(peer::ChangeRequest::default()), None);
         for refusal in [

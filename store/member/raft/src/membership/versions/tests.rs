@@ -79,7 +79,7 @@ fn a_format_is_used_only_if_every_voter_and_learner_knows_it() {
         let add = MembershipChange::Add {
             id: LEARNER,
             peer_urls: vec![format!("http://{}", socket.local_addr().unwrap())],
-            learner: true,
+            role: crate::Role::Learner,
         };
         node.change(add, tokio::time::Instant::now() + LIMIT)
             .await
@@ -133,7 +133,7 @@ fn a_member_tells_its_versions_and_does_not_store_a_newer_command() {
     let add = MembershipChange::Add {
         id: LEARNER,
         peer_urls: vec!["http://127.0.0.1:1".to_owned()],
-        learner: true,
+        role: crate::Role::Learner,
     };
     let deadline = tokio::time::Instant::now() + LIMIT;
     runtime.block_on(member.node.change(add, deadline)).unwrap();

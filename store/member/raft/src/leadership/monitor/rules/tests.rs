@@ -36,6 +36,7 @@ fn other(id: u64, voter: Voter, now: Instant) -> Other {
     let probe = AnsweredProbe {
         sent_at: now - round_trip,
         round_trip,
+        distance: round_trip,
         has_spare: None,
         health,
     };
