@@ -390,6 +390,7 @@ mod tests {
             "memory-bytes",
             "cache-bytes",
             "write-buffer-bytes",
+            "leader-priority",
         ];
         for flag in table::all() {
             let largest = match flag.kind {
