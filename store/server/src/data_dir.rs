@@ -49,6 +49,11 @@ pub enum DataDirError {
         "the log of this member is in {actual}, not in {given}: start with --wal-dir={actual}, or move the log files"
     )]
     OtherLogDir { actual: PathBuf, given: PathBuf },
+    #[error(
+        "this data directory is a copy, and the log in {log} belongs to its original, {original}. Copy the log too, and name the \
+         copy in --wal-dir. If the original is no longer used, delete or rename it"
+    )]
+    LogOfOriginal { log: PathBuf, original: PathBuf },
 }
 
 /// The files and directories of a member:
@@ -86,6 +91,7 @@ impl DataDir {
         let lock = lock(data_dir, &member.join(LOCK))?;
         let wal = wal_dir.map_or_else(|| member.join(WAL), Path::to_path_buf);
         check_log_dir(&member, &wal)?;
+        check_log_owner(&member, &wal)?;
         let dir = DataDir {
             wal,
             has_wal_flag: wal_dir.is_some(),
@@ -112,14 +118,13 @@ impl DataDir {
     /// Whether the log lies outside the data directory, where it was at the last start. If this directory is a copy, the log is
     /// that of its original.
     pub fn may_share_log(&self) -> bool {
-        let recorded =
-            fs::read_to_string(self.member.join(LOG_DIR_FILE)).and_then(fs::canonicalize);
+        let recorded = saved_path(&self.member.join(LOG_DIR_FILE));
         match (
             recorded,
             self.wal.canonicalize(),
             parent(&self.member).canonicalize(),
         ) {
-            (Ok(recorded), Ok(log), Ok(data)) => recorded == log && !log.starts_with(data),
+            (Some(recorded), Ok(log), Ok(data)) => recorded == log && !log.starts_with(data),
             _ => false,
         }
     }
@@ -156,7 +161,9 @@ impl DataDir {
         }
         self.lock_log()?;
         etcd_guard::place(&self.member);
-        save_log_dir(&self.member, self.has_wal_flag.then_some(&self.wal))
+        let (member, has_flag) = (&self.member, self.has_wal_flag);
+        save_path(&member.join(LOG_OWNER_FILE), has_flag.then_some(member))?;
+        save_path(&member.join(LOG_DIR_FILE), has_flag.then_some(&self.wal))
     }
 }
 
@@ -212,28 +219,55 @@ fn check_log_dir(member: &Path, wal: &Path) -> Result<(), DataDirError> {
     }
 }
 
+/// File beside [`LOG_DIR_FILE`] with the path of the member's directory itself. In a copy, it names the original.
+pub const LOG_OWNER_FILE: &str = "wal-dir-owner";
+
+/// Fails if `member` is a copy of a directory that still has its log in `wal`.
+fn check_log_owner(member: &Path, wal: &Path) -> Result<(), DataDirError> {
+    let is_other = |owner: &PathBuf| member.canonicalize().is_ok_and(|own| own != *owner);
+    let uses_log = |owner: &PathBuf| {
+        saved_path(&owner.join(LOG_DIR_FILE))
+            .is_some_and(|log| wal.canonicalize().is_ok_and(|own| own == log))
+    };
+    match saved_path(&member.join(LOG_OWNER_FILE))
+        .filter(is_other)
+        .filter(uses_log)
+    {
+        Some(owner) => Err(DataDirError::LogOfOriginal {
+            log: wal.to_owned(),
+            original: parent(&owner).to_owned(),
+        }),
+        None => Ok(()),
+    }
+}
+
+/// The directory that [`save_path`] has written into this file, if both exist.
+fn saved_path(file: &Path) -> Option<PathBuf> {
+    fs::read_to_string(file).and_then(fs::canonicalize).ok()
+}
+
 fn has_log(dir: &Path) -> bool {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let mut names = entries.map(|entry| entry.file_name());
     names.any(|name| is_own_segment(&name.to_string_lossy()))
 }
 
-fn save_log_dir(member: &Path, wal_dir: Option<&Path>) -> Result<(), DataDirError> {
-    let path = member.join(LOG_DIR_FILE);
-    let saved = match wal_dir {
+/// Writes the absolute path of `dir` into the file at `path`. `None` removes the file.
+fn save_path(path: &Path, dir: Option<&Path>) -> Result<(), DataDirError> {
+    let saved = match dir {
         Some(dir) => std::path::absolute(dir).and_then(|dir| {
             let text = dir.as_os_str().as_encoded_bytes();
-            match fs::read(&path) {
+            match fs::read(path) {
                 Ok(old_text) if old_text == text => Ok(()),
-                _ => fs::write(&path, text),
+                _ => fs::write(path, text),
             }
         }),
-        None => match fs::remove_file(&path) {
+        None => match fs::remove_file(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         },
     };
-    saved.map_err(io_error(&path))
+    saved.map_err(io_error(path))
 }
 
 fn lock(data_dir: &Path, path: &Path) -> Result<File, DataDirError> {
@@ -353,6 +387,27 @@ mod tests {
         assert!(matches!(open("copy"), Err(DataDirError::InUse { .. })));
         drop(original);
         open("copy").unwrap();
+    }
+
+    #[test]
+    fn a_copy_gets_the_log_only_when_its_original_is_gone() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = |name: &str| dir.path().join(name);
+        let open = |data, log| DataDir::open(&path(data), Some(&path(log)));
+        open("original", "log").unwrap().prepare().unwrap();
+        fs::create_dir_all(path("copy/member")).unwrap();
+        for name in [LOG_DIR_FILE, LOG_OWNER_FILE] {
+            let [from, to] = ["original/member", "copy/member"].map(|it| path(it).join(name));
+            fs::copy(from, to).unwrap();
+        }
+        assert!(matches!(
+            open("copy", "log"),
+            Err(DataDirError::LogOfOriginal { .. })
+        ));
+        open("copy", "copied-log").unwrap();
+        open("original", "log").unwrap();
+        fs::rename(path("original"), path("old")).unwrap();
+        open("copy", "log").unwrap();
     }
 
     #[test]

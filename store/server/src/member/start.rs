@@ -81,7 +81,7 @@ async fn follow_flags(
     settings.force = force_once::due(&dir.member, settings.force)?;
     ensure!(
         settings.force != Some(Force::Rehearsal) || !dir.may_share_log(),
-        "a rehearsal would change the log in {}, which the real member uses. Copy the log too, and name the copy in --wal-dir",
+        "a rehearsal would change the log in {}, which the real member may use. Copy the log to a new path, and name that in --wal-dir",
         dir.wal.display()
     );
     let tls = tls.map_or_else(|| tls::open(&settings), Ok)?;

@@ -12,7 +12,7 @@ use mainstay_raft::identity;
 
 use super::local_member::INITIAL_CLUSTER;
 use crate::data_dir::foreign_data::ETCD_SNAP;
-use crate::data_dir::{DataDir, LOG_DIR_FILE};
+use crate::data_dir::{DataDir, LOG_DIR_FILE, LOG_OWNER_FILE};
 
 /// Exists until raft has started. It spares all later starts a second reading of their log.
 const FILE: &str = "first-start";
@@ -45,7 +45,13 @@ pub fn undo(dir: &DataDir) -> Result<()> {
     mainstay_raft::remove_first_files(&dir.member)
         .with_context(|| dir.member.display().to_string())?;
     identity::delete(&dir.member)?;
-    for name in [ETCD_SNAP, LOG_DIR_FILE, INITIAL_CLUSTER, FILE] {
+    for name in [
+        ETCD_SNAP,
+        LOG_DIR_FILE,
+        LOG_OWNER_FILE,
+        INITIAL_CLUSTER,
+        FILE,
+    ] {
         remove(&dir.member.join(name))?;
     }
     Ok(())

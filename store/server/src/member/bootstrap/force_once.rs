@@ -1,7 +1,7 @@
 //! `--force-new-cluster` and `--force-as` take effect only once, however long they stay in the configuration.
 //!
 //! A file records that a start with the flag has succeeded. A start without the flag deletes it, so the flag works again in
-//! the next disaster. A flag that is refused again and again loses its effect too: a supervisor repeats the start, and would get
+//! the next disaster. A flag that is refused loses its effect too: a supervisor repeats the start, and would get
 //! through at the next broken link, without a person. With an intent file, the incarnation tells one recovery from the next instead.
 
 use std::fs::{self, File};
@@ -16,8 +16,8 @@ use crate::data_dir::{parent, sync};
 const FILE: &str = "forced";
 /// Has one byte for each forced start in a row that was refused.
 const REFUSALS_FILE: &str = "force-refused";
-/// A person may remove the cause of a refusal, and try once more.
-const REFUSALS_MAX: u64 = 2;
+/// etcd's flag may be tried again after its refusal. A supervisor uses these attempts up within a minute.
+const PLAIN_REFUSALS_MAX: u64 = 10;
 
 /// How this start is forced, if the flags say `force`. `member` is the member's directory.
 pub fn due(member: &Path, force: Option<Force>) -> Result<Option<Force>> {
@@ -37,13 +37,20 @@ pub fn due(member: &Path, force: Option<Force>) -> Result<Option<Force>> {
     let refusals = member.join(REFUSALS_FILE);
     match force.filter(|_| is_due) {
         None => remove(&refusals)?,
-        Some(force) => ensure!(
-            !refusals.metadata().is_ok_and(|it| it.len() >= REFUSALS_MAX),
-            "{} was refused {REFUSALS_MAX} times, so it has no effect any more; the log of those starts has the reason. Remove \
-             the setting. To try again, delete {}",
-            force.flag(),
-            refusals.display()
-        ),
+        Some(force) => {
+            let refusals_max = if force == Force::Plain {
+                PLAIN_REFUSALS_MAX
+            } else {
+                1
+            };
+            ensure!(
+                !refusals.metadata().is_ok_and(|it| it.len() >= refusals_max),
+                "{} was refused at an earlier start, so it has no effect any more; the log of that start has the reason. Remove \
+                 the setting. To try again, delete {}",
+                force.flag(),
+                refusals.display()
+            );
+        }
     }
     Ok(force.filter(|_| is_due))
 }

@@ -104,8 +104,8 @@ pub async fn lag(options: &Options) -> Result<()> {
     let endpoint = scene.cluster.http_endpoint(replica);
     let wait_for_lag = async |what, is_expected: fn(f64) -> bool| {
         poll(what, async || {
-            let lag = metric(&endpoint, LAG).await?.context("no lag metric")?;
-            Ok(is_expected(lag).then_some(()))
+            let lag = metric(&endpoint, LAG).await?;
+            Ok(lag.is_some_and(is_expected).then_some(()))
         })
         .await
     };

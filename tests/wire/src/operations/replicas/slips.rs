@@ -36,9 +36,7 @@ async fn expect_to_stop(scene: &mut Scene, at: usize) -> Result<()> {
 /// A supervisor repeats the start until the voters do not answer.
 pub async fn repeated_refusal(options: &Options) -> Result<()> {
     let (mut scene, replica) = start(options, 1).await?;
-    for _ in 0..2 {
-        expect_refused_start(&mut scene, replica, FAILOVER, "quorum").await?;
-    }
+    expect_refused_start(&mut scene, replica, FAILOVER, "quorum").await?;
     scene.cluster.members[0].kill()?;
     expect_refused_start(&mut scene, replica, FAILOVER, "force-refused").await?;
     std::fs::remove_file(scene.cluster.data_dir(replica).join("member/force-refused"))?;
