@@ -87,6 +87,13 @@ pub fn cases(_: &Flags) -> Vec<Case> {
                 restores::mixed_tools,
             ),
         ),
+        release::with_server(
+            release::PREVIOUS,
+            case(
+                "a replica is added during an upgrade",
+                super::replicas::consents::beside_last_release,
+            ),
+        ),
         case(
             "check-flags tries the certificates",
             before_import::certificates,

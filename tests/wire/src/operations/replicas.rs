@@ -1,6 +1,6 @@
 //! Replicas as their users see them. `mainstay-chaos` tests them under faults, and `manual` follows their guide.
 
-mod consents;
+pub mod consents;
 pub mod kubernetes;
 pub mod scene;
 mod serving;
@@ -24,5 +24,9 @@ pub fn cases(_: &Flags) -> Vec<Case> {
         case("only the first revival overrules", slips::revivals),
         case("the only voter is revived unreached", slips::only_voter),
         case("a rehearsal needs its own log", slips::shared_log),
+        case("a copy does not get its original's log", slips::copied_data),
+        case("etcd's flag is tried ten times", slips::plain_refusals),
+        case("one replica is announced at a time", consents::add),
+        case("hashes are equal after a restart", serving::hashes),
     ]
 }

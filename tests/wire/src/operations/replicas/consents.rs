@@ -1,12 +1,63 @@
-//! What a switch and a forced start refuse, each beside the command that works.
+//! What the commands for replicas and a forced start refuse, each beside the command that works.
 
-use anyhow::{Result, ensure};
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, ensure};
+use mainstay_harness::ports::free_port;
 use tokio::time::sleep;
+use xtask::release;
 
 use super::scene::Scene;
 use crate::clients::mainstay_client::WAIT;
 use crate::support::cluster::{self, Plan};
 use crate::support::options::Options;
+
+/// The printed settings must name all members, and one that has not started has no name.
+pub async fn add(options: &Options) -> Result<()> {
+    let mut scene = Scene::start(options, &Plan::new(options.subject(), "subject", 2), 1).await?;
+    let add = |name| {
+        anyhow::Ok(format!(
+            "mainstay replica add {name} --peer-urls=http://127.0.0.1:{}",
+            free_port()?
+        ))
+    };
+    scene.expect_refusal(0, &add("m0")?, "already").await?;
+    scene
+        .expect_refusal(0, &add("a=b")?, "cannot be a name")
+        .await?;
+    let printed = scene.output(0, &add("absent")?).await?;
+    scene
+        .expect_refusal(0, &add("next")?, "has not started")
+        .await?;
+    let id = printed.split(' ').nth(1).context("no id")?;
+    scene
+        .output(0, &format!("etcdctl member remove {id}"))
+        .await?;
+    scene.add_replica().await.map(drop)
+}
+
+/// The last release would treat a replica as an ordinary learner.
+pub async fn beside_last_release(options: &Options) -> Result<()> {
+    let mut scene = Scene::start(options, &Plan::new(options.subject(), "subject", 4), 3).await?;
+    let run_with = async |scene: &mut Scene, program: PathBuf| {
+        cluster::stop(&mut scene.cluster.members[2]).await?;
+        scene.cluster.members[2].program = program;
+        scene.cluster.start_all().await
+    };
+    run_with(&mut scene, release::server(release::PREVIOUS)?).await?;
+    let add = format!(
+        "mainstay replica add far --peer-urls=http://127.0.0.1:{}",
+        free_port()?
+    );
+    for line in [
+        &add,
+        "mainstay replica switch --to m0 --accept-fewer-voters",
+    ] {
+        scene.expect_refusal(0, line, "newer release").await?;
+    }
+    run_with(&mut scene, options.subject().to_owned()).await?;
+    scene.add_replica().await.map(drop)
+}
 
 pub async fn switch(options: &Options) -> Result<()> {
     let mut scene = Scene::start(options, &Plan::new(options.subject(), "subject", 3), 1).await?;

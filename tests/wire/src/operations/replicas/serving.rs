@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::scene::Scene;
 use crate::clients::mainstay_client::{poll, wait_for};
 use crate::operations::stores::hosting;
-use crate::support::cluster::Plan;
+use crate::support::cluster::{self, Plan};
 use crate::support::options::Options;
 use crate::support::plain_http::{call, metric};
 
@@ -27,6 +27,25 @@ pub async fn plain(options: &Options) -> Result<()> {
     let replica = scene.add_replica().await?;
     expect_service(&client(&scene, 0)?, &client(&scene, replica)?).await?;
     expect_checks(&scene, replica).await
+}
+
+/// A member keeps the hash of a compaction only until it restarts.
+pub async fn hashes(options: &Options) -> Result<()> {
+    let mut scene = Scene::start(options, &Plan::new(options.subject(), "subject", 2), 1).await?;
+    let replica = scene.add_replica().await?;
+    for line in ["put key old", "put key new", "compact 3 --physical"] {
+        scene.output(0, &format!("etcdctl {line}")).await?;
+    }
+    scene.output(replica, "etcdctl get key").await?;
+    cluster::stop(&mut scene.cluster.members[replica]).await?;
+    scene.cluster.start_all().await?;
+    let compare = format!(
+        "mainstay store hashes --endpoints={}",
+        scene.cluster.endpoints()
+    );
+    let verdict = scene.output(0, &compare).await?;
+    ensure!(verdict.contains("equal at revision 3"), "{verdict}");
+    Ok(())
 }
 
 pub async fn with_users(options: &Options) -> Result<()> {

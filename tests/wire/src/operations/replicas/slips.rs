@@ -10,6 +10,8 @@ use crate::clients::mainstay_client::WAIT;
 use crate::support::cluster::{self, Plan};
 use crate::support::options::Options;
 
+const PLAIN: &str = "--force-new-cluster";
+const PLAIN_REFUSALS_MAX: usize = 10;
 const FAILOVER: &str = "--force-as=failover";
 const REHEARSAL: &str = "--force-as=rehearsal";
 
@@ -55,7 +57,7 @@ pub async fn revivals(options: &Options) -> Result<()> {
     }
     // The word is needed even if the other side does not answer.
     cluster::stop(&mut scene.cluster.members[replica]).await?;
-    expect_refused_start(&mut scene, 0, "--force-new-cluster", FAILOVER).await?;
+    expect_refused_start(&mut scene, 0, PLAIN, FAILOVER).await?;
     scene.start_member(replica)?;
     scene.wait_until_serving(replica).await?;
 
@@ -90,4 +92,49 @@ pub async fn shared_log(options: &Options) -> Result<()> {
     copy_directory(&log, &copy)?;
     scene.cluster.members[replica].set_flags([format!("--wal-dir={}", copy.display())]);
     force_alone(&mut scene, replica, REHEARSAL).await
+}
+
+pub async fn copied_data(options: &Options) -> Result<()> {
+    let (mut scene, replica) = start(options, 1).await?;
+    let [log, copy, old] = ["log", "copy", "old"].map(|name| scene.cluster.dir().join(name));
+    let (original, flag) = (
+        scene.cluster.data_dir(replica),
+        format!("--wal-dir={}", log.display()),
+    );
+    cluster::stop(&mut scene.cluster.members[replica]).await?;
+    std::fs::rename(original.join("member/wal"), &log)?;
+    restart_with(&mut scene, replica, &flag).await?;
+    scene.wait_until_serving(replica).await?;
+    cluster::stop(&mut scene.cluster.members[replica]).await?;
+
+    copy_directory(&original, &copy)?;
+    scene.cluster.members[replica].set_data(&copy);
+    expect_refused_start(&mut scene, replica, &flag, "belongs to its original").await?;
+    // A member may move to another disk.
+    std::fs::rename(original, old)?;
+    restart_with(&mut scene, replica, &flag).await?;
+    scene.wait_until_serving(replica).await?;
+    let order = scene.output(replica, "etcdctl get order").await?;
+    ensure!(order.contains("paid"), "{order}");
+    Ok(())
+}
+
+/// A person tries again after stopping the other members. A supervisor uses up its attempts before they fail.
+pub async fn plain_refusals(options: &Options) -> Result<()> {
+    let mut scene = Scene::start(options, &Plan::new(options.subject(), "subject", 3), 3).await?;
+    scene.output(0, "etcdctl put order paid").await?;
+    for _ in 0..PLAIN_REFUSALS_MAX {
+        expect_refused_start(&mut scene, 0, PLAIN, "quorum").await?;
+    }
+    scene.cluster.kill_all()?;
+    expect_refused_start(&mut scene, 0, PLAIN, "force-refused").await?;
+    scene.cluster.start_all().await?;
+
+    expect_refused_start(&mut scene, 0, PLAIN, "quorum").await?;
+    scene.cluster.kill_all()?;
+    restart_with(&mut scene, 0, PLAIN).await?;
+    scene.wait_until_serving(0).await?;
+    let order = scene.output(0, "etcdctl get order").await?;
+    ensure!(order.contains("paid"), "{order}");
+    scene.expect_voters(0, &["m0"]).await
 }

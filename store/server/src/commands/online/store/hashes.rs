@@ -19,6 +19,8 @@ const DEADLINE: Duration = Duration::from_secs(600);
 const BYTES_PER_SECOND_MIN: u64 = 10_000_000;
 /// Members that have compacted to different revisions have different hashes, so the comparison begins again.
 const ATTEMPTS_MAX: usize = 3;
+/// In a request for a hash, this stands for the newest revision.
+const NEWEST: i64 = 0;
 
 pub async fn compare(server: &Server, stores: &[Store], output: Output) -> Result<()> {
     let members = server.connect_to_each(DEADLINE).await?;
@@ -80,13 +82,15 @@ async fn hashes(server: &Server, members: &[Client], name: &str) -> Result<(i64,
                 "one member has the revision {revision}, but another only {newest}"
             );
         }
-        // All begin at once. Otherwise a compaction could remove the revision while the first member hashes a large store.
-        let found =
-            try_join_all(members.iter().map(|member| hash(server, member, revision))).await?;
-        if found.windows(2).all(
-            |pair| matches!(pair, [one, other] if one.compact_revision == other.compact_revision),
-        ) {
-            return Ok((revision, found.iter().map(|found| found.hash).collect()));
+        // At the compact revision, a member returns the hash that its compaction has computed, unless it has restarted since.
+        // The hash of the newest revision is always computed anew.
+        for asked in [revision, NEWEST] {
+            // All begin at once. Otherwise a compaction could remove the revision while the first member hashes a large store.
+            let found = try_join_all(members.iter().map(|it| hash(server, it, asked))).await?;
+            let covered = found.iter().map(|it| (it.revision, it.compact_revision));
+            if let [(revision, _)] = Vec::from_iter(BTreeSet::from_iter(covered))[..] {
+                return Ok((revision, found.iter().map(|found| found.hash).collect()));
+            }
         }
     }
     bail!("the members have different compact revisions")
