@@ -5,6 +5,7 @@
 
 pub mod etcd_guard;
 pub mod foreign_data;
+mod log_place;
 pub mod new_dir;
 pub mod revisions;
 
@@ -17,7 +18,7 @@ use std::sync::OnceLock;
 use anyhow::Context as _;
 use rustix::fs::{AtFlags, CWD, FlockOperation, StatxFlags, flock, statx};
 
-use self::foreign_data::is_own_segment;
+pub use self::log_place::{LOG_DIR_FILE, LOG_OWNER_FILE};
 
 /// Mode of new directories: only the owner may read the keys and the hashes of passwords.
 pub const MODE: u32 = 0o700;
@@ -90,8 +91,7 @@ impl DataDir {
         create_private(&member)?;
         let lock = lock(data_dir, &member.join(LOCK))?;
         let wal = wal_dir.map_or_else(|| member.join(WAL), Path::to_path_buf);
-        check_log_dir(&member, &wal)?;
-        check_log_owner(&member, &wal)?;
+        log_place::check(&member, &wal)?;
         let dir = DataDir {
             wal,
             has_wal_flag: wal_dir.is_some(),
@@ -118,15 +118,7 @@ impl DataDir {
     /// Whether the log lies outside the data directory, where it was at the last start. If this directory is a copy, the log is
     /// that of its original.
     pub fn may_share_log(&self) -> bool {
-        let recorded = saved_path(&self.member.join(LOG_DIR_FILE));
-        match (
-            recorded,
-            self.wal.canonicalize(),
-            parent(&self.member).canonicalize(),
-        ) {
-            (Some(recorded), Ok(log), Ok(data)) => recorded == log && !log.starts_with(data),
-            _ => false,
-        }
+        log_place::is_recorded_outside(&self.member, &self.wal)
     }
 
     /// Deletes the member's directory if it contains nothing but the lock and an empty folder for the log.
@@ -161,9 +153,7 @@ impl DataDir {
         }
         self.lock_log()?;
         etcd_guard::place(&self.member);
-        let (member, has_flag) = (&self.member, self.has_wal_flag);
-        save_path(&member.join(LOG_OWNER_FILE), has_flag.then_some(member))?;
-        save_path(&member.join(LOG_DIR_FILE), has_flag.then_some(&self.wal))
+        log_place::record(&self.member, self.has_wal_flag.then_some(&self.wal))
     }
 }
 
@@ -198,76 +188,6 @@ fn io_error(path: &Path) -> impl Fn(io::Error) -> DataDirError {
         path: path.to_owned(),
         source,
     }
-}
-
-/// File in the member's directory with the path of the log directory, if `--wal-dir` is set.
-pub const LOG_DIR_FILE: &str = "wal-dir";
-
-/// Fails if the log of this member is in another directory than `wal`, and says where it is.
-fn check_log_dir(member: &Path, wal: &Path) -> Result<(), DataDirError> {
-    if has_log(wal) {
-        return Ok(());
-    }
-    let configured = fs::read_to_string(member.join(LOG_DIR_FILE)).map(PathBuf::from);
-    let mut candidates = [member.join(WAL)].into_iter().chain(configured);
-    match candidates.find(|dir| dir != wal && has_log(dir)) {
-        Some(actual) => Err(DataDirError::OtherLogDir {
-            actual,
-            given: wal.to_owned(),
-        }),
-        None => Ok(()),
-    }
-}
-
-/// File beside [`LOG_DIR_FILE`] with the path of the member's directory itself. In a copy, it names the original.
-pub const LOG_OWNER_FILE: &str = "wal-dir-owner";
-
-/// Fails if `member` is a copy of a directory that still has its log in `wal`.
-fn check_log_owner(member: &Path, wal: &Path) -> Result<(), DataDirError> {
-    let is_other = |owner: &PathBuf| member.canonicalize().is_ok_and(|own| own != *owner);
-    let uses_log = |owner: &PathBuf| {
-        saved_path(&owner.join(LOG_DIR_FILE))
-            .is_some_and(|log| wal.canonicalize().is_ok_and(|own| own == log))
-    };
-    match saved_path(&member.join(LOG_OWNER_FILE))
-        .filter(is_other)
-        .filter(uses_log)
-    {
-        Some(owner) => Err(DataDirError::LogOfOriginal {
-            log: wal.to_owned(),
-            original: parent(&owner).to_owned(),
-        }),
-        None => Ok(()),
-    }
-}
-
-/// The directory that [`save_path`] has written into this file, if both exist.
-fn saved_path(file: &Path) -> Option<PathBuf> {
-    fs::read_to_string(file).and_then(fs::canonicalize).ok()
-}
-
-fn has_log(dir: &Path) -> bool {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    let mut names = entries.map(|entry| entry.file_name());
-    names.any(|name| is_own_segment(&name.to_string_lossy()))
-}
-
-/// Writes the absolute path of `dir` into the file at `path`. `None` removes the file.
-fn save_path(path: &Path, dir: Option<&Path>) -> Result<(), DataDirError> {
-    let saved = match dir {
-        Some(dir) => std::path::absolute(dir).and_then(|dir| {
-            let text = dir.as_os_str().as_encoded_bytes();
-            match fs::read(path) {
-                Ok(old_text) if old_text == text => Ok(()),
-                _ => fs::write(path, text),
-            }
-        }),
-        None => match fs::remove_file(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        },
-    };
-    saved.map_err(io_error(path))
 }
 
 fn lock(data_dir: &Path, path: &Path) -> Result<File, DataDirError> {

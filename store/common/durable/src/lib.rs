@@ -33,6 +33,14 @@ fn write_with_mode(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     sync_parent(path)
 }
 
+/// Returns when the removal is on the disk. A missing file is no error.
+pub fn remove(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.and_then(|()| sync_parent(path)),
+    }
+}
+
 /// Makes it durable that `path` was created, renamed or removed.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
     File::open(path.with_file_name("."))?.sync_all()

@@ -118,6 +118,13 @@ pub enum Role {
     Replica,
 }
 
+impl Role {
+    /// etcd's API shows a replica as a learner.
+    pub fn is_learner(self) -> bool {
+        self != Role::Voter
+    }
+}
+
 /// `None` unless the member is in the applied membership. This function is called for every request, so it does not build
 /// the member list.
 pub fn role(applied_state: &AppliedState, id: MemberId) -> Option<Role> {
@@ -161,7 +168,7 @@ pub fn list_members(applied_state: &AppliedState) -> Vec<Member> {
                 name: published.name,
                 peer_urls: node.peer_urls.clone(),
                 client_urls: published.client_urls,
-                learner: role != Role::Voter,
+                learner: role.is_learner(),
                 replica: role == Role::Replica,
                 is_voter: is_voter(&membership, MemberId(node.id)),
             }

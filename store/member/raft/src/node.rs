@@ -128,7 +128,7 @@ impl Node {
 
     /// True for a replica too, as in etcd's member list.
     pub fn is_learner(&self) -> bool {
-        matches!(self.role(), Some(Role::Learner | Role::Replica))
+        self.role().is_some_and(Role::is_learner)
     }
 
     /// True for a learner that is no replica. It refuses most calls of clients, as in etcd.

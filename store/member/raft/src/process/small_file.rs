@@ -4,7 +4,6 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use mainstay_durable::sync_parent;
 pub use mainstay_durable::write;
 
 const DIGITS: usize = 16;
@@ -29,8 +28,7 @@ pub fn number(path: &Path) -> io::Result<Option<u64>> {
 pub fn set_number(path: &Path, number: Option<u64>) -> io::Result<()> {
     let result = match number {
         Some(number) => write(path, format!("{number:0DIGITS$x}\n")),
-        None if path.try_exists()? => fs::remove_file(path).and_then(|()| sync_parent(path)),
-        None => Ok(()),
+        None => mainstay_durable::remove(path),
     };
     result.map_err(|error| with_path(path, &error))
 }

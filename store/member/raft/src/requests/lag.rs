@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use crate::health::{Age, Health};
 use crate::member_lists::{Role, role};
+use crate::peer::pace::Pace;
 use crate::process::small_file;
 use crate::requests::read_index::ReadIndex;
 
@@ -73,7 +74,7 @@ impl LagMeter {
         let (mut unsaved, mut next_save) = (None, Instant::now());
         while self.is_learner() {
             let (began, time) = (Instant::now(), SystemTime::now());
-            let deadline = began + READ_TIMEOUT.max(self.health.election_timeout * 3);
+            let deadline = began + Pace::new(self.health.election_timeout).stretch(READ_TIMEOUT);
             if let Ok(index) = self.read_index.index(deadline).await {
                 self.applied_state.wait_applied(index).await;
                 self.set_age(Duration::ZERO, began);
@@ -88,7 +89,7 @@ impl LagMeter {
     }
 
     fn is_learner(&self) -> bool {
-        role(&self.applied_state, self.own_id).is_some_and(|role| role != Role::Voter)
+        role(&self.applied_state, self.own_id).is_some_and(Role::is_learner)
     }
 
     fn set_age(&self, was: Duration, at: Instant) {

@@ -4,14 +4,14 @@
 //! the next disaster. A flag that is refused loses its effect too: a supervisor repeats the start, and would get
 //! through at the next broken link, without a person. With an intent file, the incarnation tells one recovery from the next instead.
 
-use std::fs::{self, File};
-use std::io::{ErrorKind, Write as _};
+use std::fs::File;
+use std::io::Write as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use mainstay_raft::{Force, identity, is_rehearsal};
 
-use crate::data_dir::{parent, sync};
+use crate::data_dir::sync;
 
 const FILE: &str = "forced";
 /// Has one byte for each forced start in a row that was refused.
@@ -21,6 +21,7 @@ const PLAIN_REFUSALS_MAX: u64 = 10;
 
 /// How this start is forced, if the flags say `force`. `member` is the member's directory.
 pub fn due(member: &Path, force: Option<Force>) -> Result<Option<Force>> {
+    let (forced, refusals) = (member.join(FILE), member.join(REFUSALS_FILE));
     if matches!(force, Some(Force::Rehearsal | Force::Failover)) {
         let saved = identity::load(member)?.with_context(|| {
             format!(
@@ -30,36 +31,31 @@ pub fn due(member: &Path, force: Option<Force>) -> Result<Option<Force>> {
         })?;
         // Whatever an earlier start has recorded, a rehearsal must never run as a member of production.
         if force == Some(Force::Rehearsal) && !is_rehearsal(saved.identity.cluster) {
-            is_due(member, false)?;
+            remove(&forced)?;
         }
     }
-    let is_due = is_due(member, force.is_some())?;
-    let refusals = member.join(REFUSALS_FILE);
-    match force.filter(|_| is_due) {
-        None => remove(&refusals)?,
-        Some(force) => {
-            let refusals_max = if force == Force::Plain {
-                PLAIN_REFUSALS_MAX
-            } else {
-                1
-            };
-            ensure!(
-                !refusals.metadata().is_ok_and(|it| it.len() >= refusals_max),
-                "{} was refused at an earlier start, so it has no effect any more; the log of that start has the reason. Remove \
-                 the setting. To try again, delete {}",
-                force.flag(),
-                refusals.display()
-            );
-        }
+    let Some(force) = force else {
+        remove(&forced)?;
+        return remove(&refusals).map(|()| None);
+    };
+    if has_forced(&forced)? {
+        return remove(&refusals).map(|()| None);
     }
-    Ok(force.filter(|_| is_due))
+    let refusals_max = match force {
+        Force::Plain => PLAIN_REFUSALS_MAX,
+        _ => 1,
+    };
+    ensure!(
+        !refusals.metadata().is_ok_and(|it| it.len() >= refusals_max),
+        "{} was refused at an earlier start, so it has no effect any more; the log of that start has the reason. Remove \
+         the setting. To try again, delete {}",
+        force.flag(),
+        refusals.display()
+    );
+    Ok(Some(force))
 }
 
-fn is_due(member: &Path, has_flag: bool) -> Result<bool> {
-    let path = member.join(FILE);
-    if !has_flag {
-        return remove(&path).map(|()| false);
-    }
+fn has_forced(path: &Path) -> Result<bool> {
     let has_forced = path
         .try_exists()
         .with_context(|| path.display().to_string())?;
@@ -70,17 +66,11 @@ fn is_due(member: &Path, has_flag: bool) -> Result<bool> {
             path.display()
         );
     }
-    Ok(!has_forced)
+    Ok(has_forced)
 }
 
 fn remove(path: &Path) -> Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => {
-            removed.with_context(|| format!("cannot remove {}", path.display()))?;
-            sync(parent(path))
-        }
-    }
+    mainstay_durable::remove(path).with_context(|| format!("cannot remove {}", path.display()))
 }
 
 pub fn record_refusal(member: &Path) -> Result<()> {
