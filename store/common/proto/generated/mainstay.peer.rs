@@ -345,6 +345,9 @@ pub struct ProbeRequest {
     /// The sender is about to remove the receiver, which responds when it has finished its writes.
     #[prost(bool, tag = "2")]
     pub announces_removal: bool,
+    /// The sender is about to hand over to the receiver, which responds when it has connections for its entries.
+    #[prost(bool, tag = "3")]
+    pub announces_transfer: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ProbeResponse {

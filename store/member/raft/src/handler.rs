@@ -132,6 +132,9 @@ impl Handler {
             if message.announces_removal {
                 self.proposer.prepare_for_removal().await;
             }
+            if message.announces_transfer && self.is_raft_enabled() {
+                self.leadership.prepare_to_lead().await;
+            }
             let mut response = self.probe_responder.probe(MemberId(message.member));
             response.health = Some(self.health.report());
             response.leads = self.leadership.is_leader_of(self.leadership.term());

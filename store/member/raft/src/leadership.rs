@@ -23,6 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures::future::join_all;
 use mainstay_apply::AppliedState;
 use mainstay_ids::MemberId;
 use mainstay_threads::tick;
@@ -37,6 +38,7 @@ use self::loyalty::Loyalty;
 use self::recent::RecentElections;
 use self::successor::Other;
 use crate::health::Health;
+use crate::peer::client::PeerClient;
 use crate::peer::links::Contacts;
 use crate::peer::peers::Peers;
 use crate::storage::state_machine::Raft;
@@ -244,6 +246,18 @@ impl Leadership {
             has_all_entries: matched(id) >= metrics.last_log.map(|last| last.index),
         });
         others.collect()
+    }
+
+    /// Opens the connections on which this member would send its entries to the voters that answer.
+    pub async fn prepare_to_lead(&self) {
+        let voters = BTreeSet::from_iter(self.voters().into_iter().flatten());
+        let clients = voters.into_iter().filter_map(|id| self.peers.existing(id));
+        let answers = |client: &PeerClient| client.traffic().link.contacts().probe.is_some();
+        let open = async |client: PeerClient| {
+            client.idle().open(client.target());
+            client.idle().wait_until_opened().await;
+        };
+        join_all(clients.filter(answers).map(open)).await;
     }
 
     /// The round trip to the leader, or to the nearest quorum if that is longer. Members that do not answer do not count.

@@ -8,6 +8,7 @@ pub mod first_data;
 pub mod frame;
 pub mod fuzzing;
 pub mod handshake;
+pub mod idle;
 pub mod links;
 pub mod own_place;
 pub mod pace;

@@ -71,6 +71,7 @@ pub const SHORT: &[Story] = &[
     ("follower-cut-for-long", |_| {}, failover::follower_cut_for_long),
     ("replica-lags", |it| it.regions = TWO_REGIONS, regions::replica_lags),
     ("far-reads", |it| (it.regions, it.tick) = (THREE_REGIONS, SECOND / 1000), regions::far_reads),
+    ("far-successors", |it| (it.regions, it.tick) = (THREE_REGIONS, SECOND / 1000), regions::far_successors),
     ("nearest-successor", |it| it.regions = [0, 1, 0, 1, 1, 1, 1], regions::nearest_successor),
 ];
 

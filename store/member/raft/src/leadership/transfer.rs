@@ -13,18 +13,22 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesOrdered;
 use mainstay_ids::MemberId;
+use mainstay_proto::peer;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{TransferLeaderRequest, VoteRequest};
 use tokio::time::Instant;
 
 use crate::leadership::{Leadership, committed_index, successor};
 use crate::member_lists::Members;
+use crate::peer::frame::MessageKind;
 use crate::storage::state_machine::Raft;
 use crate::types::{LogId, TypeConfig, Vote};
 
 /// openraft sends no heartbeats during a transfer, and the followers elect after one silent timeout. So the target must ask for
 /// the vote of this member sooner.
 const VOTE_ELECTION_TIMEOUTS: f32 = 0.75;
+/// Enough for a request and a new connection with TLS, at round trips of 100 ms.
+const PREPARATION_TIMEOUT: Duration = Duration::from_millis(600);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
@@ -73,7 +77,7 @@ impl LeadershipTransfer {
             choose(term);
             return Ok(());
         }
-        if !self.is_willing(target).await {
+        if !self.prepare(target).await {
             return Err(TransferError::Timeout);
         }
         choose(term.saturating_add(1));
@@ -130,6 +134,29 @@ impl LeadershipTransfer {
             self.leadership.pause_before_retry().await;
         }
         Ok(())
+    }
+
+    /// Like [`LeadershipTransfer::is_willing`]. The member also opens its connections, while this one still takes writes. If that
+    /// takes too long, the member is willing all the same.
+    async fn prepare(&self, target: MemberId) -> bool {
+        let (is_willing, ()) = tokio::join!(self.is_willing(target), self.announce(target));
+        is_willing
+    }
+
+    async fn announce(&self, target: MemberId) {
+        let Some(client) = self.leadership.peers.existing(target) else {
+            return;
+        };
+        let request = peer::ProbeRequest {
+            member: self.members.own_id().0,
+            announces_transfer: true,
+            ..Default::default()
+        };
+        let response =
+            client.call::<peer::ProbeResponse>(MessageKind::Probe, &request, PREPARATION_TIMEOUT);
+        if let Err(error) = response.await {
+            tracing::debug!(%error, "the next leader has not prepared its connections");
+        }
     }
 
     /// True if the member answers now, and does not stop.
@@ -224,8 +251,12 @@ impl LeadershipTransfer {
         let (needed, now) = (committed_index(&self.raft), Instant::now());
         let others = || self.leadership.other_voters(&self.raft, needed);
         let candidates = successor::best_first(others(), self.election_timeout, now);
-        let mut answers =
-            FuturesOrdered::from_iter(candidates.iter().map(|it| self.is_willing(it.id)));
+        let best = candidates.first()?.id;
+        let ask = async |id: MemberId| match id == best {
+            true => self.prepare(id).await,
+            false => self.is_willing(id).await,
+        };
+        let mut answers = FuturesOrdered::from_iter(candidates.iter().map(|it| ask(it.id)));
         let mut behind = None;
         for candidate in &candidates {
             if behind.is_some() && candidate.delay_if_fit(self.election_timeout, now).is_none() {

@@ -7,6 +7,7 @@
 
 mod encoding;
 mod majority;
+mod raft_change;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,13 +26,14 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use self::encoding::{decode_outcome, decode_request, encode_outcome, encode_request};
 use self::majority::Majority;
+use self::raft_change::RaftChange;
 use super::connectivity::Connectivity;
 use super::identity::id_from_hash;
 use super::rules::{self, MembershipChange, MembershipRefusal};
 use super::switch::Voters;
 use crate::leadership::Leadership;
 use crate::leadership::transfer::LeadershipTransfer;
-use crate::member_lists::{Members, Role, list_members};
+use crate::member_lists::{Members, list_members};
 use crate::peer::frame::MessageKind;
 use crate::peer::peers::Peers;
 use crate::process::removal::Removal;
@@ -69,14 +71,6 @@ enum ChangeOutcome {
     NotMade,
     /// The change was given to raft with an unknown result.
     Unknown,
-}
-
-/// The change to append.
-enum RaftChange {
-    Membership(Membership),
-    Node(MemberId, Peer),
-    /// openraft changes no node together with the voters. So a voter gets the flags of a replica first, and they have no effect.
-    Preparation(MemberId, Peer),
 }
 
 pub struct MembershipChanger {
@@ -208,24 +202,16 @@ impl MembershipChanger {
         let Ok(_guard) = timeout_at(deadline, self.change_lock.lock()).await else {
             return ChangeOutcome::NotMade;
         };
-        // If this member is to be removed, it transfers its leadership first. A transfer after the removal is
-        // impossible, because the other members then refuse its connections. If another member takes over, the
-        // caller sends the change there. If not, this member makes the change itself.
-        if *change
-            == (MembershipChange::Remove {
-                id: self.members.own_id(),
-            })
+        // A leader that loses its vote hands over first, and the caller sends the change to the next leader. If nobody takes
+        // over, this member removes itself. It never makes itself a replica, because openraft would go on leading without a vote.
+        if let MembershipChange::Remove { id } | MembershipChange::MakeReplica { id } = change
+            && *id == self.members.own_id()
             && !self.members.is_only_voter()
         {
             self.transfer.resign().await;
-        }
-        // openraft would go on leading without a vote. So only the next leader takes the vote of this member.
-        let own_id = self.members.own_id();
-        if *change == (MembershipChange::MakeReplica { id: own_id })
-            && !self.members.is_only_voter()
-        {
-            self.transfer.resign().await;
-            return ChangeOutcome::NotMade;
+            if matches!(change, MembershipChange::MakeReplica { .. }) {
+                return ChangeOutcome::NotMade;
+            }
         }
         loop {
             let term = self.leadership.leading_term();
@@ -301,6 +287,7 @@ impl MembershipChanger {
         let request = peer::ProbeRequest {
             member: self.members.own_id().0,
             announces_removal: true,
+            ..Default::default()
         };
         let response =
             client.call::<peer::ProbeResponse>(MessageKind::Probe, &request, FINISH_TIMEOUT);
@@ -317,76 +304,6 @@ impl MembershipChanger {
         let is_committed = metrics.committed_membership_config == stored;
         let index = stored.log_id().map_or(0, |id| id.index);
         (is_committed && self.applied_state.applied_index() >= index).then_some(stored)
-    }
-
-    fn raft_change(
-        &self,
-        membership: &Membership,
-        change: &MembershipChange,
-    ) -> Result<RaftChange, MembershipRefusal> {
-        let members = list_members(&self.applied_state);
-        let is_removed = |id| self.applied_state.is_removed(id);
-        // For a promotion, check first whether the member has caught up, as in etcd. So for a voter that has never
-        // started, the error is `MembershipRefusal::NotReady` instead of `NotLearner`.
-        if let MembershipChange::Promote { id } = change
-            && members.iter().any(|member| member.id == *id)
-        {
-            let (matched, last) = self.progress(*id);
-            rules::check_caught_up(matched, last)?;
-        }
-        rules::check(&members, change, is_removed, self.policy.learners_max)?;
-        let mut nodes: BTreeMap<MemberId, Peer> = membership
-            .nodes()
-            .map(|(id, node)| (*id, node.clone()))
-            .collect();
-        let mut voters: BTreeSet<MemberId> = membership.voter_ids().collect();
-        match change {
-            MembershipChange::Add {
-                id,
-                peer_urls,
-                role,
-            } => {
-                let node = Peer {
-                    name: String::new(),
-                    peer_urls: peer_urls.clone(),
-                    joining: *role == Role::Voter,
-                    lasting: *role == Role::Replica,
-                };
-                nodes.insert(*id, node);
-            }
-            MembershipChange::Remove { id } => {
-                nodes.remove(id);
-                voters.remove(id);
-            }
-            MembershipChange::Promote { id } => {
-                voters.insert(*id);
-            }
-            MembershipChange::MakeReplica { id } => {
-                let node = nodes.get(id).ok_or(MembershipRefusal::NotFound)?;
-                let replica = Peer {
-                    joining: false,
-                    lasting: true,
-                    ..node.clone()
-                };
-                match voters.remove(id) {
-                    false => return Ok(RaftChange::Node(*id, replica)),
-                    true if replica != *node => return Ok(RaftChange::Preparation(*id, replica)),
-                    true => {}
-                }
-            }
-            MembershipChange::Update { id, peer_urls } => {
-                let mut node = nodes.remove(id).ok_or(MembershipRefusal::NotFound)?;
-                node.peer_urls.clone_from(peer_urls);
-                return Ok(RaftChange::Node(*id, node));
-            }
-        }
-        // A cluster without voters could never do anything again, not even add a member.
-        if voters.is_empty() {
-            return Err(MembershipRefusal::NotEnoughStarted);
-        }
-        Membership::new(vec![voters], nodes)
-            .map(RaftChange::Membership)
-            .map_err(|_| MembershipRefusal::NotFound)
     }
 
     /// Returns two indices: the last entry that member `id` has on disk, as far as this leader knows, and the last

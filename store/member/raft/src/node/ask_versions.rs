@@ -21,7 +21,7 @@ impl Node {
         let own_id = self.member_id();
         let request = &peer::ProbeRequest {
             member: own_id.0,
-            announces_removal: false,
+            ..Default::default()
         };
         let responses = self
             .other_members()

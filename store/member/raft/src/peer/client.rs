@@ -24,6 +24,7 @@ use super::dial::{Target, dial};
 use super::frame::{
     ConnectionKind, MessageKind, PART_BYTES, REMOVAL_NOTICE, put_frame, read_frame, send,
 };
+use super::idle::Idle;
 use super::protocol::FEWER_MESSAGES;
 use super::{PeerError, SharedTraffic};
 use crate::process::removal::Removal;
@@ -56,8 +57,7 @@ struct Inner {
     link: Mutex<Option<Link>>,
     /// Locked while a connection is being opened. Only tasks of the consensus thread wait for it.
     dialling: Arc<AsyncMutex<()>>,
-    /// An append connection on which all appends were answered.
-    idle: Mutex<Option<Connection>>,
+    idle: Idle,
 }
 
 type Pending = Arc<Mutex<HashMap<u64, oneshot::Sender<Bytes>>>>;
@@ -92,7 +92,7 @@ impl PeerClient {
             runtime,
             link: Mutex::new(None),
             dialling: Arc::default(),
-            idle: Mutex::new(None),
+            idle: Idle::default(),
         }))
     }
 
@@ -104,13 +104,8 @@ impl PeerClient {
         &self.0.traffic
     }
 
-    /// Keeps an append connection for the next stream, which then needs no new one.
-    pub fn keep_idle(&self, connection: Connection) {
-        *self.0.idle.lock() = Some(connection);
-    }
-
-    pub fn take_idle(&self) -> Option<Connection> {
-        self.0.idle.lock().take()
+    pub fn idle(&self) -> &Idle {
+        &self.0.idle
     }
 
     /// The term of the last heartbeat that the member has accepted on the open connection, or 0. `None` if there is no such
@@ -123,7 +118,7 @@ impl PeerClient {
     pub async fn probe(&self) -> Result<peer::ProbeResponse, PeerError> {
         let request = peer::ProbeRequest {
             member: self.0.target.from.0,
-            announces_removal: false,
+            ..Default::default()
         };
         let sent_at = Instant::now();
         let response = self.call(MessageKind::Probe, &request, PROBE_TIMEOUT).await;
@@ -282,7 +277,7 @@ impl PeerClient {
             return Ok(Ok(link));
         }
         // Whatever has ended the control connection has probably broken this one too.
-        drop(self.take_idle());
+        self.0.idle.set(None);
         // The attempt goes on if the caller gives up, so that the next caller need not start over.
         let attempt = tokio::spawn(async move {
             let _dialling = dialling;

@@ -313,7 +313,7 @@ mod tests {
             1,
             &peer::ProbeRequest {
                 member: 9,
-                announces_removal: false,
+                ..Default::default()
             },
         );
         let mut cut = &out[..out.len() - 1];

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures::stream::BoxStream;
-use futures::{FutureExt, Stream, StreamExt, stream};
+use futures::{Stream, StreamExt, stream};
 use mainstay_proto::peer;
 use mainstay_threads::tick;
 use mainstay_transport::BoxedWriter;
@@ -127,33 +127,21 @@ where
     }
     // An append without entries needs none of the log.
     let needs_log_after = (!first.entries.is_empty()).then_some(first.prev_log_id);
-    let connection = match follower.client.take_idle().and_then(unless_closed) {
-        Some(connection) => connection,
-        None => connect(&follower, needs_log_after).await?,
-    };
+    let connection = connect(&follower, needs_log_after).await?;
     let input = stream::iter([first]).chain(input);
     Ok(stream_over(connection, follower, input))
 }
 
-/// The follower may have closed an idle connection, for example after it has refused an append with a commit notice behind it.
-/// A stream over that connection would fail, and openraft would pause before the next one.
-fn unless_closed(mut idle: Connection) -> Option<Connection> {
-    while idle.reader.fill_buf().now_or_never().is_some() {
-        let frame = read_frame(&mut idle.reader).now_or_never()?.ok()??;
-        if frame.kind != MessageKind::Probe {
-            return None;
-        }
-    }
-    Some(idle)
-}
-
-/// Tries to connect for [`REDIAL_TIME`], unless the log must remove the entries that the stream needs.
+/// Takes the idle connection. Without one, tries to connect for [`REDIAL_TIME`], unless the log must remove the entries that the stream needs.
 async fn connect(
     follower: &Follower,
     needs_log_after: Option<Option<LogId>>,
 ) -> RpcResult<Connection> {
     let deadline = Instant::now() + REDIAL_TIME;
     let redial = async {
+        if let Some(idle) = follower.client.idle().take().await {
+            return Ok(idle);
+        }
         loop {
             match dial(follower.client.target(), ConnectionKind::Append).await {
                 Err(_) if Instant::now() < deadline => sleep(REDIAL_PAUSE).await,
@@ -296,11 +284,11 @@ impl Responses {
             && self.sent.lock().is_empty()
         {
             let (reader, protocol) = (self.reader, self.protocol);
-            self.follower.client.keep_idle(Connection {
+            self.follower.client.idle().set(Some(Connection {
                 reader,
                 writer,
                 protocol,
-            });
+            }));
         }
     }
 

@@ -176,6 +176,7 @@ impl Network {
         kind: MessageKind,
         request: VoteRequest<TypeConfig>,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
+        self.client.idle().open(self.client.target());
         let message = peer::VoteRequest {
             vote: Some(codec::encode_vote(&request.vote)),
             last: request.last_log_id.as_ref().map(codec::encode_log_id),

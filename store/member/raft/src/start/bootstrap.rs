@@ -184,7 +184,7 @@ impl Bootstrap {
     async fn probe(&self, members: &[(MemberId, Peer)]) -> Vec<peer::ProbeResponse> {
         let request = peer::ProbeRequest {
             member: self.identity.member.0,
-            announces_removal: false,
+            ..Default::default()
         };
         let others = members.iter().filter(|(id, _)| *id != self.identity.member);
         let responses = join_all(others.map(|(id, node)| {

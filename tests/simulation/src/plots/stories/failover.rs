@@ -106,7 +106,7 @@ pub fn follower_cut_for_long(run: &mut Run) -> Result<()> {
     Ok(())
 }
 
-fn expect_put(run: &mut Run, host: usize, limit: Duration) -> Result<()> {
+pub fn expect_put(run: &mut Run, host: usize, limit: Duration) -> Result<()> {
     let began = now();
     let response = run.call(host, Request::put("failover", &format!("{began:?}")))?;
     // A call is noticed up to ten ticks late.

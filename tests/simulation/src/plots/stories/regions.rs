@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use futures::FutureExt;
 use mainstay_raft::SwitchError;
 
+use super::failover::expect_put;
 use super::{SECOND, expect_writes, lead};
 use crate::load::is_read;
 use crate::run::Run;
@@ -131,6 +132,27 @@ pub fn far_reads(run: &mut Run) -> Result<()> {
         longest.is_some_and(|it| it < limit),
         "a read took {longest:?}"
     );
+    Ok(())
+}
+
+/// A new leader needs one round trip to be confirmed, and one to commit. It needs none to connect.
+pub fn far_successors(run: &mut Run) -> Result<()> {
+    let limit = run.cluster.weather.round_trip(0, 1) * 5 / 2;
+    let ends: [fn(&mut Run, usize); 3] = [
+        |run, _| run.admin.resign(&run.cluster),
+        |run, old| run.admin.move_leader(&run.cluster, (old + 2) % HOME.len()),
+        |run, old| run.set_faults(vec![killed(old)]),
+    ];
+    for end_leader in ends {
+        run.wait(SECOND * 2)?;
+        let old = run.cluster.leader().context("no leader")?;
+        end_leader(run, old);
+        let successor = |run: &Run| run.cluster.leader().filter(|new| *new != old);
+        run.run_until(SECOND * 5, |run| successor(run).is_some())?;
+        let new = successor(run).context("no successor")?;
+        expect_put(run, new, limit)?;
+    }
+    run.set_faults(Vec::new());
     Ok(())
 }
 

@@ -163,7 +163,7 @@ fn a_member_tells_its_versions_and_does_not_store_a_newer_command() {
         let client = peers.client(node.member_id(), &own.unwrap());
         let probe = peer::ProbeRequest {
             member: LEARNER.0,
-            announces_removal: false,
+            ..Default::default()
         };
         let response: peer::ProbeResponse = client
             .call(MessageKind::Probe, &probe, LIMIT)

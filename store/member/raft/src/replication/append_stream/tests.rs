@@ -69,7 +69,7 @@ async fn each_timeout_doubles_the_next_one_up_to_a_limit() {
         let began = Instant::now();
         assert!(matches!(responses.next().await, Some(Err(_))));
         assert_eq!(began.elapsed().as_secs(), limit);
-        assert!(follower.client.take_idle().is_none());
+        assert!(follower.client.idle().take().await.is_none());
     }
 }
 
@@ -93,7 +93,7 @@ async fn a_stream_waits_as_long_as_signs_of_life_arrive_and_then_keeps_its_conne
     };
     let (responses, ()) = tokio::join!(responses.collect::<Vec<_>>(), respond);
     assert!(matches!(responses[..], [Ok(Ok(None))]), "{responses:?}");
-    assert!(follower.client.take_idle().is_some());
+    assert!(follower.client.idle().take().await.is_some());
 }
 
 /// The follower needs 1.5 s to respond. The second append is sent 6.5 s after the first response. So 8 s pass
@@ -209,19 +209,6 @@ async fn only_an_append_that_tells_the_leader_something_gets_a_response() {
                 .iter()
                 .all(|it| matches!(it, Ok(Ok(Some(id))) if *id == first))
         );
-        assert!(follower.client.take_idle().is_some());
+        assert!(follower.client.idle().take().await.is_some());
     }
-}
-
-#[tokio::test]
-async fn an_idle_connection_is_used_again_only_if_it_is_open() {
-    let (near, mut far) = duplex(1 << 16);
-    let (reader, writer) = split(near);
-    let mut sign = BytesMut::new();
-    put_sign_of_life(&mut sign);
-    send(&mut far, &sign).await.unwrap();
-    let open = unless_closed(Connection::new(Box::new(reader), Box::new(writer))).unwrap();
-    send(&mut far, &sign).await.unwrap();
-    drop(far);
-    assert!(unless_closed(open).is_none());
 }

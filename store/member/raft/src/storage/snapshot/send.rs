@@ -78,7 +78,7 @@ pub async fn send_snapshot(
     let (target, traffic) = (client.target(), client.traffic());
     let probe = peer::ProbeRequest {
         member: target.from.0,
-        announces_removal: false,
+        ..Default::default()
     };
     let receiver: peer::ProbeResponse = client
         .call(MessageKind::Probe, &probe, PROBE_TIMEOUT)
