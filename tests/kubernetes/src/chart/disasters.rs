@@ -1,11 +1,17 @@
 //! Restores, lost majorities and old volumes. The members must never start a cluster by themselves.
 
+use std::fs;
+use std::process::Command;
+
 use anyhow::{Context, Result, ensure};
+use mainstay_harness::command;
 use serde_json::Value;
+use xtask::paths;
 
 use super::terminal::{Terminal, section};
 
 const READ_ALL: &str = "etcdctl get '' --prefix --write-out json";
+const ZSTD_MAGIC: &[u8] = b"\x28\xb5\x2f\xfd";
 const UPGRADE: &str = "helm upgrade shop ./shop --reuse-values";
 
 /// All keys with their values and revisions.
@@ -37,7 +43,13 @@ pub fn restore(terminal: &Terminal) -> Result<()> {
     let [fetch] = section("chart.md", "List and fetch backups")?;
     terminal.run(&format!("{set_backup}{fetch}"))?;
     let name = log.lines().last().unwrap_or_default();
-    terminal.run(&format!("test $(head -c -32 {name} | sha256sum | cut -c-64) = $(tail -c 32 {name} | od -An -tx1 | tr -d ' \\n')"))?;
+    let fetched = terminal.folder.path().join(name);
+    ensure!(
+        fs::read(&fetched)?.starts_with(ZSTD_MAGIC),
+        "{name} is not compressed"
+    );
+    let mut status = Command::new(paths::debug_program("mainstay")?);
+    command::output(status.args(["snapshot", "status"]).arg(fetched))?;
     terminal.connected("etcdctl put after-the-backup lost")?;
 
     let onto_data = format!("{set_backup}{UPGRADE} --set etcd.restore.file=$BACKUP");
