@@ -20,7 +20,7 @@ pub struct Flags {
     /// Also run cases that take a minute or more
     #[arg(long)]
     pub long: bool,
-    /// Also fail if a login is slow while others guess passwords, or a switch pauses writes for long; needs an idle machine (auth, regions)
+    /// Also fail if a login is slow while others guess passwords, or a switch pauses writes for long or notices a lifted fence late; needs an idle machine (auth, regions, migrate)
     #[arg(long)]
     pub timed: bool,
     /// Number of seeds (mainstay-client, controllers, random, json, within-limits, memory-mix, old-data, stores)

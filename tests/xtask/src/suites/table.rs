@@ -106,7 +106,7 @@ pub const SUITES: &[Suite] = &[
         .with(&[Ip])
         .long_with(&[Micromamba]),
     suite(Full, "buckets", 15, 40, "mainstay-wire buckets").after("etcd s3 azurite"),
-    suite(Full, "migrate", 20, 70, "mainstay-wire migrate").long("mainstay-wire migrate --long").after("etcd api-server"),
+    demanding(Full, "migrate", 20, 70, "mainstay-wire migrate").long("mainstay-wire migrate --long --timed").after("etcd api-server"),
     // The first run also builds three older versions of etcd. In seed 85, each member has its own hash of a password.
     suite(Full, "old-data", 40, 60, "mainstay-wire old-data --seeds 6 && mainstay-wire old-data --seed 85")
         .long("mainstay-wire old-data --seeds 100").after("etcd").with(&[Micromamba]),

@@ -13,6 +13,7 @@ use crate::support::options::Options;
 
 /// The end of a stop command that only the switch can end.
 const HANG: &str = "exec sleep 600";
+const LIFTED: &str = "has lifted the fence";
 
 pub async fn auth_enable(options: &Options, etcd: &Path) -> Result<()> {
     const DISABLE: &str = "old --user root:secret auth disable";
@@ -69,7 +70,7 @@ pub async fn alarms(options: &Options, etcd: &Path) -> Result<()> {
         .start(&format!("move switch --stop-command '{HANG}'"), "step 4")
         .await?;
     scene.run("old alarm disarm; old put b 2").await?;
-    switch.wait_for("has lifted the fence").await?;
+    switch.wait_for(LIFTED).await?;
     scene.run("move cancel").await?;
 
     // A cancel ends all parts of the stop command, and leaves other alarms their effect.
@@ -118,7 +119,9 @@ pub async fn alarms(options: &Options, etcd: &Path) -> Result<()> {
     expect_content(&target, "a=1 b=2 c=3").await
 }
 
-/// Somebody lifts the fence and changes a lease, and etcd dies at once. No revision shows that.
+/// Somebody lifts the fence and changes a lease, and etcd dies. No revision shows that.
+///
+/// The switch needs one more response of etcd. On a busy machine it may not ask in time, so etcd dies at once only with `--timed`.
 pub async fn late_leases(options: &Options, etcd: &Path) -> Result<()> {
     const TTL: Duration = Duration::from_secs(600);
     const SWITCH: &str =
@@ -136,9 +139,12 @@ pub async fn late_leases(options: &Options, etcd: &Path) -> Result<()> {
             Some(lease) => source.revoke_lease(lease).await?,
             None => leases.push(source.grant_lease(TTL).await?),
         }
+        if !options.flags.timed {
+            switch.wait_for(LIFTED).await?;
+        }
         scene.source.kill_all()?;
         scene.run("touch go").await?;
-        switch.wait_for("has lifted the fence").await?;
+        switch.wait_for(LIFTED).await?;
         scene.source.start_all().await?;
         scene.run("rm -f go; move cancel").await?;
     }
