@@ -16,7 +16,7 @@ use mainstay_ids::MemberId;
 use mainstay_proto::peer;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{TransferLeaderRequest, VoteRequest};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::leadership::{Leadership, committed_index, successor};
 use crate::member_lists::Members;
@@ -235,14 +235,25 @@ impl LeadershipTransfer {
     }
 
     /// Like [`LeadershipTransfer::resign`], for a member that stops. If the transfer fails, there
-    /// is no leader until the others start an election.
+    /// is no leader until the others start an election. Returns when the successor can do without this member.
     pub async fn resign_before_stop(&self) {
         if let Some(target) = self.successor().await {
-            log_result(
-                self.transfer_to(self.leadership.term(), target, 0).await,
-                target,
-            );
+            let moved = self.transfer_to(self.leadership.term(), target, 0).await;
+            log_result(moved, target);
+            if moved.is_ok() {
+                sleep(self.time_to_reach_voters()).await;
+            }
         }
+    }
+
+    /// The successor sends a voter only one append until it has its response. Meanwhile, writes need this member for their quorum.
+    /// A round trip between two other members takes at most as long as the two from here.
+    fn time_to_reach_voters(&self) -> Duration {
+        let others = self.leadership.other_voters(&self.raft, None);
+        let distances = others
+            .iter()
+            .filter_map(|it| Some(it.contacts.probe?.distance));
+        (distances.max().unwrap_or_default() * 2).min(self.election_timeout / 2)
     }
 
     /// The best new leader that is willing, if this member leads. One that has caught up comes before one that has not.
