@@ -130,7 +130,9 @@ impl Cluster {
     /// The names and uids of the pods, sorted.
     pub fn pods(&self) -> Result<Vec<String>> {
         let path = "{range .items[*]}{.metadata.name} {.metadata.uid}{\"\\n\"}{end}";
-        let text = self.kubectl.field(&self.all("pods"), path)?;
+        // The pods of Jobs come and go.
+        let lasting = format!("{},!batch.kubernetes.io/job-name", self.all("pods"));
+        let text = self.kubectl.field(&lasting, path)?;
         let mut pods: Vec<String> = text.lines().map(str::to_owned).collect();
         pods.sort();
         Ok(pods)
