@@ -49,11 +49,11 @@ pub async fn copy(pair: &mut Pair, victims: &[Victim]) -> Result<Command> {
         pair.kill(Victim::TargetLeader, &mut run, FIRST_COPY)
             .await?;
     }
-    run.gate.release();
     if is_store {
         // The first standby of a cluster needs the formats of all members.
         pair.target.recover().await?;
     }
+    run.gate.release();
     run.wait_for(READY).await?;
     // After this, each member knows the store.
     pair.recover().await?;
