@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
-use rand::{Rng, RngCore, SeedableRng, rngs::StdRng};
+use rand::{Rng, RngExt, SeedableRng, rngs::StdRng};
 use tokio::task::JoinHandle;
 
 use crate::{connection::Connection, convert};

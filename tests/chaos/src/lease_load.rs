@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use mainstay_model::{Body, Outcome, Request};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::{sync::watch, time::Instant};
 
 use crate::{client::Client, load::SharedLeases};

@@ -9,7 +9,7 @@ use std::{
 use mainstay_model::{
     Body, Compare, KeyValue, Outcome, Put, Range, Relation, Request, Target, Txn,
 };
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use tokio::sync::watch;
 
 use crate::client::Client;

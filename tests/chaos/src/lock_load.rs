@@ -6,7 +6,7 @@ use std::{
 };
 
 use mainstay_model::{Body, Operation, Outcome, Request};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde::Serialize;
 use tokio::{sync::watch, time::sleep};
 

@@ -6,7 +6,7 @@ use std::{io, sync::OnceLock, time::Duration};
 
 use mainstay_harness::member::Member;
 use mainstay_network::relay::{Action, Flow, Link, Relay};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::{net::TcpStream, sync::Mutex, time::sleep};
 
 use crate::links::{Break, Links, State};

@@ -15,7 +15,7 @@ use std::{
 use anyhow::{Context, bail};
 use mainstay_harness::process::wait_async;
 use mainstay_model::{History, MemberLog, Outcome, Range, Request, Rule, Violation};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::{sync::watch, task::JoinHandle, time::sleep};
 
 use crate::{

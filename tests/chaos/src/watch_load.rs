@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use mainstay_model::{WatchReply, Watcher};
 use mainstay_proto::etcdserverpb as pb;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::{
     sync::watch,
     time::{Instant, MissedTickBehavior, interval, timeout_at},

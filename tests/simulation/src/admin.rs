@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use futures::FutureExt;
 use mainstay_ids::MemberId;
 use mainstay_raft::{Member, MembershipChange, Refusal, Role, SwitchError, WriteError};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;

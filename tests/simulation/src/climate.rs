@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mainstay_raft::LogCompactionLimits;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 /// The initial members, and spare machines for those that are added.

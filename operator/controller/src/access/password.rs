@@ -8,7 +8,7 @@ use kube::ResourceExt;
 use mainstay_operator_api::access::PasswordSpec;
 use mainstay_operator_api::secret::PasswordRef;
 use mainstay_operator_api::{MainstayCluster, MainstayUser};
-use rand::Rng;
+use rand::RngExt;
 use rand::distr::Alphanumeric;
 
 use super::error::Error;

@@ -27,8 +27,8 @@ use bytes::Bytes;
 use mainstay_admission::Owner;
 use mainstay_apply::{AppliedState, Tenant, describe::Text};
 use mainstay_auth::{Auth, Caller, Registry, TokenHash};
-use rand::TryRngCore;
-use rand::rngs::OsRng;
+use rand::TryRng;
+use rand::rngs::SysRng;
 use sha2::{Digest, Sha256};
 use tokio::time::{Instant, timeout_at};
 use zeroize::Zeroizing;
@@ -381,7 +381,7 @@ pub struct NewToken {
 impl NewToken {
     pub fn new() -> Result<NewToken, Error> {
         let mut bytes = Zeroizing::new([0_u8; SECRET_BYTES]);
-        OsRng.try_fill_bytes(bytes.as_mut()).map_err(|error| {
+        SysRng.try_fill_bytes(bytes.as_mut()).map_err(|error| {
             tracing::error!(%error, "cannot get random bytes from the system");
             Error::Internal
         })?;

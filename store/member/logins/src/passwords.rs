@@ -8,8 +8,8 @@ use argon2::{Algorithm, Argon2, Params, PasswordHasher, PasswordVerifier, Versio
 use bytes::Bytes;
 use mainstay_admission::{FairPool, Owner};
 use mainstay_threads::{Pool, cores, names};
-use rand::TryRngCore;
-use rand::rngs::OsRng;
+use rand::TryRng;
+use rand::rngs::SysRng;
 use zeroize::Zeroizing;
 
 use super::hashing_queues::{HashingQueue, HashingQueues};
@@ -91,7 +91,7 @@ impl Passwords {
         let algorithm = self.algorithm;
         check_length(algorithm, &password)?;
         let mut salt = [0; SALT_BYTES];
-        OsRng.try_fill_bytes(&mut salt).map_err(|error| {
+        SysRng.try_fill_bytes(&mut salt).map_err(|error| {
             tracing::error!(%error, "cannot get random bytes from the system");
             Error::Internal
         })?;

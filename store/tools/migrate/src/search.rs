@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 use mainstay_proto::admin::{StandbyState, standby_state::Phase};
 use mainstay_proto::phases::Step;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use self::Call::*;
 use crate::fence::Fence;

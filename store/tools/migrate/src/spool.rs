@@ -152,7 +152,7 @@ impl Spool {
 #[cfg(test)]
 mod tests {
     use mainstay_client::{Event, KeyValue};
-    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
 
     use super::*;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use mainstay_harness::process::POLL;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::time::{Instant, sleep};
 
 use super::side_by_side;

@@ -9,7 +9,7 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::{bail, ensure};
 use mainstay_harness::process::wait_async;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::time::sleep;
 
 use self::change::{check_unknown_ids, list, remove, wait_exit_code};

@@ -11,7 +11,7 @@ use std::{sync::Arc, time::Duration};
 use anyhow::bail;
 use mainstay_model::{Range, Request, Rule, Watcher};
 use mainstay_proto::etcdserverpb as pb;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::{task::JoinSet, time::sleep};
 
 use super::{Case, application, scenario, stores};

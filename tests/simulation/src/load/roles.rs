@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mainstay_model::{Body, Outcome, Request};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 use crate::call::{RANDOM_FILLING, ZERO_FILLING};

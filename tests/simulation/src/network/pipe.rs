@@ -6,7 +6,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use tokio::io::ReadBuf;
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::Result;
 use mainstay_model::Request;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::checks::progress::Majority;
 use crate::climate::{Climate, pick};

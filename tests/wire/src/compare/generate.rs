@@ -7,7 +7,7 @@ pub mod txn;
 pub mod watch;
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::compare::known_state::KnownState;
 use crate::compare::request::{Metadata, Op, Request};

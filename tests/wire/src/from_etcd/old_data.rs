@@ -9,7 +9,7 @@ mod ways;
 use anyhow::{Context, Result};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use self::etcd::{Etcd, VERSIONS};
 use self::steps::{STEPS, Step};

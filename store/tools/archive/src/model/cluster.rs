@@ -7,7 +7,7 @@ use bytes::Bytes;
 use mainstay_client::{Event, EventType, KeyValue};
 use mainstay_proto::admin::{StoreSettings, Users};
 use mainstay_proto::authpb::User;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use tokio::time::Instant;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use rand::Rng;
+use rand::RngExt;
 use tokio::task::LocalSet;
 use tokio::time::sleep;
 

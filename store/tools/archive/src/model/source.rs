@@ -11,7 +11,7 @@ use mainstay_proto::admin::{
 use mainstay_proto::etcdserverpb::ResponseHeader;
 use prost::Message;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, Store, World};
 use super::image;

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use mainstay_harness::command::{self, copy_directory};
 use mainstay_harness::member::Member;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use tokio::time::sleep;
 

@@ -8,7 +8,7 @@ mod stories;
 
 use anyhow::{Result, ensure};
 use mainstay_harness::member::Member;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use tokio::time::sleep;

@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use mainstay_harness::cluster::{self, initial_cluster};
 use mainstay_harness::command::{self, copy_directory};
 use mainstay_harness::member::Member;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use tokio::time::sleep;
 

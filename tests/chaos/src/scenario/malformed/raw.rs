@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rand::{Rng, RngCore, rngs::StdRng};
+use rand::{Rng, RngExt, rngs::StdRng};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,

@@ -5,7 +5,7 @@ use std::{fmt::Debug, time::Duration};
 use anyhow::{Context, bail};
 use mainstay_harness::process::wait_async;
 use mainstay_proto::etcdserverpb as pb;
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use mainstay_harness::process::wait_async;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::time::{Instant, sleep};
 
 use super::change::{self, list, remove, wait_exit_code};

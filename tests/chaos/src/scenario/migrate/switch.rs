@@ -1,7 +1,7 @@
 //! Kills in the five steps of `migrate switch`, and what a user does afterwards.
 
 use anyhow::{Result, ensure};
-use rand::Rng;
+use rand::RngExt;
 
 use super::{
     command::{Command, STOP_WAITS},

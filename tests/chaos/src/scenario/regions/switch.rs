@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, ops::Range, time::Duration};
 use anyhow::{Result, bail, ensure};
 use mainstay_harness::process::wait_async;
 use mainstay_proto::etcdserverpb::MemberListRequest;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::time::{error::Elapsed, sleep};
 
 use super::{load, unanswered};

@@ -4,7 +4,7 @@
 use std::{fs, path::Path, time::Duration};
 
 use anyhow::bail;
-use rand::Rng;
+use rand::RngExt;
 use tokio::time::{Instant, sleep};
 
 use super::{POLL, Run};

@@ -2,7 +2,7 @@ use anyhow::{Result, ensure};
 use mainstay_proto::authpb::permission::Type;
 use mainstay_proto::etcdserverpb as pb;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::fixture::{self, Fixture, compare_call, tokens};
 use super::rpc::{self, Call, CallResult};

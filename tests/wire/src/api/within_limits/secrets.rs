@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use mainstay_harness::{memory_limit::MemoryLimit, ports::free_port, process::wait_async};
 use mainstay_network::relay::{Action, Flow, Link, Relay};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::json;
 use tokio::{process::Command, time::sleep};
 

@@ -12,7 +12,7 @@ use mainstay_harness::background::Background;
 use mainstay_harness::process::{self, wait_async};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
 use xtask::server;

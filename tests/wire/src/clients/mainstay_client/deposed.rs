@@ -11,7 +11,7 @@ use mainstay_client::watch::{Watch, WatchUpdate};
 use mainstay_client::{Client, EventType};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::links::State;
 use super::outages::Number;

@@ -1,6 +1,6 @@
 use bytes::Bytes;
 use mainstay_proto::etcdserverpb as pb;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::{Generator, keys};

@@ -1,5 +1,5 @@
 use mainstay_proto::etcdserverpb as pb;
-use rand::Rng;
+use rand::RngExt;
 
 use super::Generator;
 use crate::compare::known_state::KnownState;

@@ -1,7 +1,7 @@
 use mainstay_proto::etcdserverpb::{
     self as pb, compare::TargetUnion, request_op::Request as OpRequest,
 };
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Generator, keys, kv, lease};
 use crate::compare::known_state::KnownState;

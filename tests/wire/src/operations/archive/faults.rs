@@ -12,7 +12,7 @@ use mainstay_harness::process::wait_async;
 use mainstay_model::{Body, KeyValue, Range, Request, State, Txn};
 use mainstay_proto::etcdserverpb::StatusRequest;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::time::sleep;
 
 use super::fixture::{Fixture, WAIT};

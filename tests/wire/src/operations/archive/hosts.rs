@@ -11,7 +11,7 @@ use mainstay_client::kv::{Compare, Op};
 use mainstay_client::{Client, Lease};
 use mainstay_harness::process::wait_async;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::time::{Instant, sleep};
 
 use super::faults::{begin_fault, end_fault};

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
 use mainstay_harness::process::wait_async;
-use rand::RngCore;
+use rand::Rng;
 use tokio::time::sleep;
 
 use super::fixture::{Fixture, WAIT};

@@ -8,7 +8,7 @@ use etcd_client::{AlarmAction, AlarmType, Client, DeleteOptions, GetOptions};
 use futures::future::try_join_all;
 use mainstay_harness::process::wait_async;
 use rand::rngs::StdRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use tokio::time::sleep;
 
 use crate::support::cluster::{Cluster, Plan};

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 use mainstay_bbolt::{Form, Input};
-use rand::RngCore;
+use rand::Rng;
 
 use super::contents::Contents;
 use super::refusals::expect_error;

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use mainstay_harness::member::Member;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::super::judge::{self, REHEARSAL_KEY, eventually};

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use mainstay_api::rights::{Method, RPCS, Rpc, RpcKind};
 use prost::Message;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
