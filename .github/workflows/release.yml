@@ -1,4 +1,4 @@
-# Publishes a release when a tag such as v0.4.0 is pushed: images for amd64 and arm64 (server, operator, and the server
+# Publishes a release when a tag such as v0.5.0 is pushed: images for amd64 and arm64 (server, operator, and the server
 # for kubeadm), the charts, archives of the programs, their software bills of materials (SBOMs), checksums, signatures
 # and provenance.
 #

@@ -2,7 +2,7 @@
 name: mainstay
 
 x-member: &member
-  image: mainstay:0.4.0
+  image: mainstay:0.5.0
   pull_policy: never
   restart: unless-stopped
   environment:

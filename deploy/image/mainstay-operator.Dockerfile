@@ -1,5 +1,5 @@
 # An image that contains only the operator. Run this in the root of the checkout:
-#   docker build --file deploy/image/mainstay-operator.Dockerfile --tag mainstay-operator:0.4.0 .
+#   docker build --file deploy/image/mainstay-operator.Dockerfile --tag mainstay-operator:0.5.0 .
 FROM docker.io/library/rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .

@@ -1,7 +1,7 @@
 # The standard image, which contains only the server. Run this in the root of the checkout:
-#   docker build --file deploy/image/mainstay.Dockerfile --tag mainstay:0.4.0 .
+#   docker build --file deploy/image/mainstay.Dockerfile --tag mainstay:0.5.0 .
 # The replacement for etcd's image (docs/etcd-image.md):
-#   docker build --file deploy/image/mainstay.Dockerfile --target kubeadm --tag localhost/mainstay/etcd:3.7.0-mainstay.0.4.0 .
+#   docker build --file deploy/image/mainstay.Dockerfile --target kubeadm --tag localhost/mainstay/etcd:3.7.0-mainstay.0.5.0 .
 FROM docker.io/library/rust:1.95-bookworm AS build
 # bindgen needs clang for the RocksDB bindings. The program that sends the load for profile-guided optimisation needs protoc.
 RUN apt-get update && apt-get install --yes --no-install-recommends clang libclang-dev protobuf-compiler libprotobuf-dev

@@ -17,7 +17,7 @@ metadata:
     team: orders
 spec:
   replicas: 5
-  version: 0.4.0
+  version: 0.5.0
   storage:
     size: 64Gi
     # storageClassName: fast-ssd

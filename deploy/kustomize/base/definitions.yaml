@@ -7,7 +7,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:
@@ -546,7 +546,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:
@@ -1143,7 +1143,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:
@@ -3365,7 +3365,7 @@ spec:
                 - message: tls.renewBeforeDays must be at most half of tls.certificateDays
                   rule: self.renewBeforeDays * 2 <= self.certificateDays
               version:
-                default: 0.4.0
+                default: 0.5.0
                 description: |-
                   Version of the server, which is the tag of its image. Default: the version of the operator. Only a hibernated cluster
                   can skip a minor version.
@@ -3650,7 +3650,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:
@@ -4084,7 +4084,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:
@@ -4281,7 +4281,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:
@@ -4559,7 +4559,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:

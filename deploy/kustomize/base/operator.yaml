@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 automountServiceAccountToken: false
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -22,7 +22,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 rules:
 - apiGroups:
   - mainstay.dev
@@ -297,7 +297,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 rules:
 - apiGroups:
   - ''
@@ -328,7 +328,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
 rules:
@@ -363,7 +363,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
     rbac.authorization.k8s.io/aggregate-to-view: 'true'
@@ -401,7 +401,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 rules:
 - apiGroups:
   - ''
@@ -420,7 +420,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -439,7 +439,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -458,7 +458,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -478,7 +478,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 rules:
 - apiGroups:
   - coordination.k8s.io
@@ -506,7 +506,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -526,7 +526,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   type: ClusterIP
   selector:
@@ -549,7 +549,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   replicas: 2
   strategy:
@@ -569,7 +569,7 @@ spec:
         app.kubernetes.io/instance: mainstay-operator
         app.kubernetes.io/component: operator
         app.kubernetes.io/part-of: mainstay
-        app.kubernetes.io/version: 0.4.0
+        app.kubernetes.io/version: 0.5.0
     spec:
       serviceAccountName: mainstay-operator
       automountServiceAccountToken: true
@@ -615,7 +615,7 @@ spec:
             weight: 100
       containers:
       - name: operator
-        image: registry.invalid/mainstay-operator:0.4.0
+        image: registry.invalid/mainstay-operator:0.5.0
         imagePullPolicy: IfNotPresent
         args:
         - --listen=[::]:8080
@@ -628,7 +628,7 @@ spec:
         - name: SERVER_REPOSITORY
           value: registry.invalid/mainstay
         - name: OPERATOR_IMAGE
-          value: registry.invalid/mainstay-operator:0.4.0
+          value: registry.invalid/mainstay-operator:0.5.0
         ports:
         - name: http
           containerPort: 8080
@@ -674,7 +674,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -719,7 +719,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -756,7 +756,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -789,7 +789,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -825,7 +825,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -852,7 +852,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   failurePolicy: Ignore
   paramKind:
@@ -882,7 +882,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -912,7 +912,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   failurePolicy: Ignore
   paramKind:
@@ -945,7 +945,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -986,7 +986,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   policyName: mainstay-operator-mainstayclusters
   validationActions:
@@ -1001,7 +1001,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   policyName: mainstay-operator-mainstaybackups
   validationActions:
@@ -1016,7 +1016,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   policyName: mainstay-operator-mainstayusers
   validationActions:
@@ -1031,7 +1031,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   policyName: mainstay-operator-mainstaykeysets
   validationActions:
@@ -1046,7 +1046,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   policyName: mainstay-operator-deletion
   validationActions:
@@ -1061,7 +1061,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   policyName: mainstay-operator-namespace-deletion
   paramRef:
@@ -1079,7 +1079,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   policyName: mainstay-operator-claim-deletion
   validationActions:
@@ -1094,7 +1094,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   policyName: mainstay-operator-member-claim-deletion
   paramRef:
@@ -1112,7 +1112,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
 spec:
   policyName: mainstay-operator-volumes
   validationActions:

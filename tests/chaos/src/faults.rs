@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mainstay_harness::member::Member;
 use rand::{
-    Rng,
+    RngExt,
     rngs::StdRng,
     seq::{IndexedRandom, SliceRandom},
 };

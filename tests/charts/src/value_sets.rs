@@ -12,7 +12,7 @@ use crate::{chart, manifest, values};
 /// objects must then contain.
 const ROWS: &str = r#"
 - values: [image.repository=example.com:5000/op]
-  text: example.com:5000/op:0.4.0
+  text: example.com:5000/op:0.5.0
 - values: [image.tag=next]
   text: mainstay-operator:next
 - values: [image.digest=sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef]

@@ -37,7 +37,7 @@ pub use scenarios::Platform;
 
 /// The version to which scenarios update the members. Only the number is new: the image of this version
 /// contains the current server program.
-const NEXT_VERSION: &str = "0.4.1";
+const NEXT_VERSION: &str = "0.5.1";
 
 /// Programs and files that the tests need in addition to a node.
 #[derive(Clone, Debug)]

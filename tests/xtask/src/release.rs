@@ -12,8 +12,8 @@ use mainstay_harness::suite::Case;
 use crate::{builds, paths, progress};
 
 /// The commits of all releases, the oldest first.
-pub const RELEASES: [&str; 6] = [
-    "1f09a4c6", "2bc161a1", "6f1d977b", "97f8afc5", "e7019a42", "4f24a158",
+pub const RELEASES: [&str; 7] = [
+    "1f09a4c6", "2bc161a1", "6f1d977b", "97f8afc5", "e7019a42", "4f24a158", "0adbb6ff",
 ];
 /// The oldest release.
 pub const FIRST: &str = RELEASES[0];

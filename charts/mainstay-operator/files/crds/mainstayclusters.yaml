@@ -2222,7 +2222,7 @@ spec:
                 - message: tls.renewBeforeDays must be at most half of tls.certificateDays
                   rule: self.renewBeforeDays * 2 <= self.certificateDays
               version:
-                default: 0.4.0
+                default: 0.5.0
                 description: |-
                   Version of the server, which is the tag of its image. Default: the version of the operator. Only a hibernated cluster
                   can skip a minor version.

@@ -3,7 +3,7 @@
 use std::{fmt, time::Duration};
 
 use rand::{
-    Rng,
+    RngExt,
     rngs::StdRng,
     seq::{IndexedRandom, SliceRandom},
 };

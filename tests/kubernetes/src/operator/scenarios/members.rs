@@ -183,14 +183,14 @@ fn retain_volumes_and_delete_stateful_set(cluster: &Cluster) -> Result<()> {
 /// The image of the new version does not exist. The rolling update stops at the first pod, and
 /// continues after the version is corrected.
 pub fn update_to_missing_image(cluster: &Cluster) -> Result<()> {
-    cluster.patch(&json!({"version": "0.4.99"}))?;
+    cluster.patch(&json!({"version": "0.5.99"}))?;
     cluster.wait_until("the status reports the missing image", |object| {
         let conditions = object["status"]["conditions"].to_string();
         condition(object, "Ready")["status"] == "False" && conditions.contains("image")
     })?;
     let path = "{.items[*].spec.containers[0].image}";
     let images = cluster.kubectl.field("pods", path)?;
-    let count = images.matches("0.4.99").count();
+    let count = images.matches("0.5.99").count();
     ensure!(
         count == 1,
         "expected exactly one pod with the missing image: {images}"
