@@ -46,7 +46,7 @@ pub fn parse(bytes: &[u8]) -> Result<Node, String> {
         // The flag decides whether `no` or `010` is a text, a boolean or a number.
         strict_booleans: true,
         leading_zero_numbers_as_strings: true,
-        underscored_numbers_as_strings: true,
+        allow_numeric_underscores: false,
         // Other lines of the file can contain passwords.
         with_snippet: false,
     };

@@ -132,12 +132,11 @@ async fn send_and_compare(
     let mut responses = Vec::new();
     let mut lease = 0;
     // Both servers get the same encoding.
-    let initial_rng = encoding_rng.clone();
+    let encoding_seed = encoding_rng.random();
     for side in &mut gateways.sides {
         let message = with_real_ids(&op.request, &side.ids).message();
         let message = message.context("a request of raw bytes cannot be encoded as JSON")?;
-        *encoding_rng = initial_rng.clone();
-        let body = encoding::write(encoding_rng, &message).to_string();
+        let body = encoding::write(&mut StdRng::seed_from_u64(encoding_seed), &message).to_string();
         let response = side.post_raw(path, &body).await?;
         if let Request::LeaseGrant(grant) = &op.request {
             let value: Value = serde_json::from_str(&response.body)?;

@@ -68,17 +68,16 @@ pub async fn run(options: &Options, seed: u64) -> Result<()> {
         connections: Vec::new(),
         data,
     };
-    let result = search
-        .run(&mut StdRng::seed_from_u64(seed), options.flags.long)
-        .await;
+    let result = search.run(seed, options.flags.long).await;
     with_exit_reports(result, std::slice::from_mut(&mut search.hosting.cluster))
 }
 
 impl Search {
-    async fn run(&mut self, random: &mut StdRng, is_long: bool) -> Result<()> {
+    async fn run(&mut self, seed: u64, is_long: bool) -> Result<()> {
         self.connect().await?;
         self.data.repair(&self.connections[0]).await?;
-        let (began, mut count, mut of_open_calls) = (Instant::now(), 0, random.clone());
+        let [mut random, mut of_open_calls] = [seed; 2].map(StdRng::seed_from_u64);
+        let (began, mut count) = (Instant::now(), 0);
         while if is_long {
             began.elapsed() < LONG_TIME
         } else {
@@ -86,7 +85,7 @@ impl Search {
         } {
             let case = match (count + 1) % OPEN_CALLS_INTERVAL {
                 0 => Case::draw_open_calls(&mut of_open_calls, self.data.revision),
-                _ => Case::draw(random, self.data.revision),
+                _ => Case::draw(&mut random, self.data.revision),
             };
             let tried = self.try_case(&case).await;
             count += usize::from(tried.with_context(|| format!("case {count}: {case}"))?);
