@@ -2,8 +2,8 @@ use anyhow::{Context, Result, ensure};
 use mainstay_proto::etcdserverpb::{
     self as pb, range_request::SortTarget, request_op::Request as OpRequest,
 };
-use rand::SeedableRng;
 use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
 use serde_json::Value;
 use tonic::Code;
 
