@@ -8,7 +8,7 @@
 //! [`Auth`] is the handle that `mainstay_apply` and the API share.
 //!
 //! This crate has no access to clear-text passwords and does not know gRPC. The permissions that
-//! each request needs are in `store/member/apply/src/authorize.rs`. Read `registry.rs` next, then
+//! each request needs are in `store/member/apply/src/command/authorize.rs`. Read `registry.rs` next, then
 //! `interval.rs`.
 
 mod auth;
