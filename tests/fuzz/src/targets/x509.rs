@@ -78,7 +78,8 @@ fn check_with_webpki(root: &Der, intermediates: &[Der], leaf: &Der) {
     if roots.add(root.clone()).is_err() {
         return;
     }
-    let webpki = WebPkiClientVerifier::builder(Arc::new(roots))
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let webpki = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
         .build()
         .unwrap();
     if let Err(rustls::Error::InvalidCertificate(

@@ -39,7 +39,10 @@ impl Cloud {
     pub async fn start_with_tls((certificate, key): (String, String)) -> Cloud {
         let chain = vec![CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap()];
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
-        let config = rustls::ServerConfig::builder().with_no_client_auth();
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let config = rustls::ServerConfig::builder_with_provider(provider);
+        let config = config.with_safe_default_protocol_versions().unwrap();
+        let config = config.with_no_client_auth();
         let config = config.with_single_cert(chain, key).unwrap();
         Cloud::serve([], Some(Arc::new(config).into())).await
     }
