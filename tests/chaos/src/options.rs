@@ -1,10 +1,6 @@
 //! The command line, and the programs that the scenarios run.
 
-use std::{
-    env, fs,
-    path::PathBuf,
-    time::{Duration, SystemTime},
-};
+use std::{env, fs, path::PathBuf, process, time::Duration};
 
 use anyhow::bail;
 use clap::Args;
@@ -24,9 +20,9 @@ use crate::{
 /// The flags of the command line, besides those of every Rust test. The names in parentheses are the suites that use a flag.
 #[derive(Args, Clone, Debug)]
 pub struct Flags {
-    /// Seed of all random choices; by default it comes from the clock
-    #[arg(long)]
-    pub seed: Option<u64>,
+    /// Seed of all random choices
+    #[arg(long, default_value_t = 1)]
+    pub seed: u64,
     /// How long faults are injected (run, application, stores, quorum, half, regions)
     #[arg(long, default_value_t = 60)]
     pub seconds: u64,
@@ -128,18 +124,16 @@ pub struct Options {
 }
 
 impl Options {
-    /// Chooses the seed and the directory, and builds the servers that `suites` need. A server is not built if
+    /// Chooses the directory, and builds the servers that `suites` need. A server is not built if
     /// its path is given in `MAINSTAY_BIN` or `MAINSTAY_PLANTED_BIN`.
     ///
     /// # Errors
     /// If a build fails, or the directory is not empty.
     pub fn prepare(flags: Flags, suites: &[&str]) -> anyhow::Result<Options> {
-        let clock = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
-        let random = u64::from(clock.subsec_nanos()) ^ clock.as_secs();
-        let seed = flags.seed.unwrap_or(random);
+        let seed = flags.seed;
         let directory = match &flags.dir {
             Some(directory) => directory.clone(),
-            None => env::temp_dir().join(format!("mainstay-chaos-{seed}")),
+            None => env::temp_dir().join(format!("mainstay-chaos-{}", process::id())),
         };
         // The directory must be empty, because every history must begin with an empty store. The suite `check`
         // is an exception: it starts no members, and the file that it reads may be in this directory.

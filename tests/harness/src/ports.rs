@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 
 /// The loopback ports that tests may use. The ports that the kernel chooses for outgoing connections are
 /// above this range.
-const PORTS: Range<u16> = 24_000..30_000;
-/// Number of ports for one run of a test program. [`PORTS`] has 48 such blocks, so 48 runs can use ports at the same time.
+const PORTS: Range<u16> = 23_000..32_000;
+/// Number of ports for one run of a test program. [`PORTS`] has 72 such blocks, so 72 runs can use ports at the same time.
 const BLOCK_SIZE: u16 = 125;
 
 /// The ports of one run. To reserve the block, the run keeps listening on the first port of the block. So other

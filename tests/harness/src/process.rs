@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use procfs::process::{Process, Status};
+use procfs::{CurrentSI, KernelStats};
 use rustix::process::{
     Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, waitid,
 };
@@ -30,6 +31,23 @@ pub fn final_cpu_time(child: &Child) -> Result<Option<Duration>> {
     let stat = process(child.id())?.stat()?;
     let of_children = u64::try_from(stat.cutime + stat.cstime)?;
     Ok(Some(ticks(stat.utime + stat.stime + of_children)))
+}
+
+/// How all cores of this machine have spent their time since its start.
+#[derive(Clone, Copy)]
+pub struct MachineTime {
+    pub busy: Duration,
+    /// Without the time in which a core has waited for a disk.
+    pub idle: Duration,
+}
+
+pub fn machine_time() -> Result<MachineTime> {
+    let total = KernelStats::current()?.total;
+    let interrupts = total.irq.unwrap_or(0) + total.softirq.unwrap_or(0);
+    Ok(MachineTime {
+        busy: ticks(total.user + total.nice + total.system + interrupts),
+        idle: ticks(total.idle),
+    })
 }
 
 fn process(pid: u32) -> Result<Process> {

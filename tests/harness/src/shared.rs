@@ -71,7 +71,9 @@ impl<P: 'static, S: Send + 'static> SharedCases<P, S> {
         }
         let shared = Arc::clone(&self.shared);
         let run = move |programs: &P| shared.lock().run(programs, first_step, last_step);
-        self.cases.push(Case::new(name, run));
+        let mut case = Case::new(name, run);
+        case.shares_state = last_step > 0;
+        self.cases.push(case);
     }
 
     pub fn into_cases(self) -> Vec<Case<P>> {

@@ -27,10 +27,9 @@ struct List {
     cases: RefCell<Vec<suite::Case<()>>>,
 }
 
-impl List {
-    fn selects(&self, name: &str) -> bool {
-        self.only.is_empty() || self.only.iter().any(|text| name.contains(text))
-    }
+/// Whether `only` selects the case with this name. With it, a program leaves out what only other cases need.
+pub fn selects(only: &[String], name: &str) -> bool {
+    only.is_empty() || only.iter().any(|text| name.contains(text))
 }
 
 type Derive<T> = Box<dyn FnOnce(&T) + Send>;
@@ -72,9 +71,10 @@ fn collect(only: &[String], add: impl FnOnce(&Stage<()>)) -> Vec<suite::Case<()>
     };
     add(&first);
     let cases = first.list.cases.take();
-    if !cases.iter().any(|case| first.list.selects(&case.name)) {
-        return vec![suite::Case::new("--only", |()| {
-            bail!("no test is selected")
+    let is_unused = |text: &&String| !cases.iter().any(|case| case.name.contains(*text));
+    if let Some(text) = only.iter().find(is_unused).cloned() {
+        return vec![suite::Case::new("--only", move |()| {
+            bail!("{text:?} selects no test")
         })];
     }
     first.slot.lock().fill(());
@@ -88,7 +88,7 @@ impl<T: Send + 'static> Stage<T> {
         name: &str,
         run: impl FnOnce(&mut T) -> Result<U> + Send + 'static,
     ) -> Stage<U> {
-        if self.list.selects(name) {
+        if selects(&self.list.only, name) {
             self.step(name, run)
         } else {
             self.next(false)
@@ -187,6 +187,9 @@ mod tests {
 
     #[test]
     fn a_text_that_selects_nothing_is_an_error() {
-        assert_eq!(outcomes(&["other".to_owned()]), ["no test is selected"]);
+        for only in [&["other"][..], &["one", "other"], &["other", "fails"]] {
+            let only = Vec::from_iter(only.iter().map(ToString::to_string));
+            assert_eq!(outcomes(&only), [r#""other" selects no test"#]);
+        }
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! All cases of a program would take hours, so it needs a filter. It fails if the command line selects no case.
 
+mod shard;
+
 use std::fmt;
 use std::io::Write;
 use std::process::ExitCode;
@@ -13,6 +15,7 @@ use clap::{Args, Parser};
 pub use libtest_mimic::Conclusion;
 use libtest_mimic::{Arguments, Completion, Trial};
 
+use self::shard::Shard;
 use crate::interrupt;
 
 /// The exit code if this machine can run none of the selected cases.
@@ -36,6 +39,8 @@ pub struct Case<P> {
     missing: Option<&'static str>,
     /// The case also runs after an interrupt.
     pub(crate) cleans_up: bool,
+    /// The case shares state with the case before it, so both run in one process.
+    pub(crate) shares_state: bool,
     pub(crate) run: Run<P>,
 }
 
@@ -60,6 +65,7 @@ impl<P> Case<P> {
             name: name.into(),
             missing: None,
             cleans_up: false,
+            shares_state: false,
             run: Box::new(run),
         }
     }
@@ -82,10 +88,14 @@ struct CommandLine<F: Args> {
     test: Arguments,
     #[command(flatten)]
     flags: F,
+    /// Run only this share of the cases
+    #[arg(long, hide = true)]
+    shard: Option<Shard>,
 }
 
-/// Runs the cases that the command line selects, one after another. The function `prepare` gets the names of
-/// the suites that contain these cases. It finds or builds the programs that the cases need.
+/// Runs the cases that the command line selects, one after another. With `--test-threads`, that many processes share
+/// the cases. The function `prepare` gets the names of the suites that contain these cases. It finds or builds the
+/// programs that the cases need.
 ///
 /// After an interrupt, no further case starts, but the program still drops what the cases share: processes,
 /// mounts and temporary folders.
@@ -104,27 +114,26 @@ fn run_selected<F: Args, P: Send + Sync + 'static>(
     suites: &[Suite<F, P>],
     prepare: impl FnOnce(F, &[&str]) -> Result<P>,
 ) -> Result<ExitCode> {
-    let CommandLine { mut test, flags } = line;
-    // Each case starts several servers, and some cases measure time.
-    test.test_threads = Some(1);
+    let CommandLine {
+        mut test,
+        flags,
+        shard,
+    } = line;
+    // The cases of a process share its ports and its output.
+    let processes = test.test_threads.replace(1).unwrap_or(1);
     if test.filter.is_none() && !test.list {
         print_suites(suites);
         return Ok(ExitCode::FAILURE);
     }
-    let mut selected = Vec::new();
-    let mut suite_names = Vec::new();
-    for suite in suites {
-        for mut case in (suite.cases)(&flags) {
-            case.name = format!("{}::{}", suite.name, case.name);
-            if is_selected(&test, suites, suite.name, &case.name) {
-                suite_names.push(suite.name);
-                selected.push(case);
-            }
-        }
-    }
-    suite_names.dedup();
+    let (groups, suite_names) = select(&test, suites, &flags);
     // Otherwise `cargo xtask test` would not notice that a suite was renamed.
-    ensure!(!selected.is_empty(), "no test is selected; see `--list`");
+    ensure!(!groups.is_empty(), "no test is selected; see `--list`");
+    let processes = processes.min(groups.len());
+    if shard.is_none() && processes > 1 && !test.list {
+        interrupt::listen()?;
+        return shard::run_side_by_side(processes);
+    }
+    let selected = shard.unwrap_or(Shard::WHOLE).of(groups);
     if test.list {
         let trial = |case: Case<P>| Trial::test(case.name, || Ok(()));
         return Ok(
@@ -140,6 +149,33 @@ fn run_selected<F: Args, P: Send + Sync + 'static>(
         return Ok(ExitCode::from(ALL_SKIPPED));
     }
     Ok(conclusion.exit_code())
+}
+
+/// The selected cases, in groups that share state, and the names of their suites.
+fn select<F, P>(
+    test: &Arguments,
+    suites: &[Suite<F, P>],
+    flags: &F,
+) -> (Vec<Vec<Case<P>>>, Vec<&'static str>) {
+    let mut groups = vec![Vec::new()];
+    let mut suite_names = Vec::new();
+    for suite in suites {
+        for mut case in (suite.cases)(flags) {
+            case.name = format!("{}::{}", suite.name, case.name);
+            if !case.shares_state {
+                groups.push(Vec::new());
+            }
+            if is_selected(test, suites, suite.name, &case.name)
+                && let Some(group) = groups.last_mut()
+            {
+                suite_names.push(suite.name);
+                group.push(case);
+            }
+        }
+    }
+    groups.retain(|group| !group.is_empty());
+    suite_names.dedup();
+    (groups, suite_names)
 }
 
 /// Runs these cases one after another, for a program that has its own command line.
@@ -166,6 +202,7 @@ fn trial<P: Send + Sync + 'static>(case: Case<P>, programs: Arc<P>) -> Trial {
         missing,
         cleans_up,
         run,
+        ..
     } = case;
     if let Some(need) = missing {
         println!("skipped, needs {need}: {name}");
@@ -204,6 +241,7 @@ fn print_suites<F, P>(suites: &[Suite<F, P>]) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shared::SharedCases;
 
     #[derive(Args)]
     struct NoFlags {}
@@ -226,6 +264,30 @@ mod tests {
             |_, _| Ok(()),
         );
         outcome.is_ok_and(|code| code == ExitCode::SUCCESS)
+    }
+
+    #[test]
+    fn the_shards_have_each_selected_case_once_and_keep_shared_state_together() {
+        let suites = [Suite::<NoFlags, ()> {
+            name: "one",
+            about: "",
+            cases: |_| {
+                let mut shared = SharedCases::new(|()| Ok(()));
+                for name in ["skipped", "b", "c"] {
+                    shared.add(name, |(), ()| Ok(()));
+                }
+                let [a, d, e] = ["a", "d", "e"].map(|name| Case::new(name, |()| Ok(())));
+                Vec::from_iter([a].into_iter().chain(shared.into_cases()).chain([d, e]))
+            },
+        }];
+        let test = Arguments::from_iter(["program", "one", "--skip", "skipped"]);
+        let names = |shard: &str| {
+            let (groups, _) = select(&test, &suites, &NoFlags {});
+            let cases = shard.parse::<Shard>().unwrap().of(groups);
+            Vec::from_iter(cases.into_iter().map(|case| case.name.replace("one::", ""))).concat()
+        };
+        assert_eq!(["0/3", "1/3", "2/3"].map(names), ["ae", "bc", "d"]);
+        assert_eq!(names("0/1"), "abcde");
     }
 
     #[test]
