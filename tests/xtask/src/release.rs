@@ -107,7 +107,7 @@ pub fn extract(commit: &str, paths: &[&str], source: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Builds in the workspace's target folder, which has the compiled dependencies. The crates get
+/// Builds with the release's own versions of dependencies, in the workspace's target folder. The crates get
 /// another version and the program another name, so that they replace none of the workspace's files.
 fn build(commit: &str, program: &str, source: &Path) -> Result<PathBuf> {
     eprintln!("building {program} {commit}; this is needed only once");
@@ -147,8 +147,8 @@ fn build(commit: &str, program: &str, source: &Path) -> Result<PathBuf> {
         false => format!("{manifest}\n[[bin]]\nname = \"{name}\"\npath = \"src/main.rs\"\n"),
     };
     fs::write(&path, renamed)?;
-    // With `--workspace`, the dependencies have the same features as in our own builds.
-    let arguments = format!("build --workspace --profile=test --bin {name}");
+    // With `--workspace`, the dependencies have the same features in all releases. The default feature is jemalloc.
+    let arguments = format!("build --workspace --profile=test --no-default-features --bin {name}");
     let mut cargo = match commit {
         FIRST => paths::cargo(&["build", "--bin", &name])?,
         _ => builds::with_shared_features(&arguments)?,

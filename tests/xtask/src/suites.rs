@@ -39,6 +39,31 @@ pub enum Resource {
     Go,
     /// The Kubernetes node.
     Node,
+    /// Most of the machine, in bursts that no measurement before the start can foresee.
+    Cores,
+}
+
+/// How a suite gets on with others. It decides which suites [wait](Kind::waits_for) for which.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// Builds or lints, and starts no member. The budget of a run leaves it out.
+    Build,
+    /// Compiles a program against the client library, and runs it.
+    Compiling,
+    /// Has a simulated clock, so a busy machine changes no result.
+    Simulated,
+    /// Runs members on the real clock, so it could miss a timeout beside a compiler.
+    Timed,
+}
+
+impl Kind {
+    pub fn waits_for(self, other: Kind) -> bool {
+        match self {
+            Kind::Build => false,
+            Kind::Compiling | Kind::Simulated => other == Kind::Build,
+            Kind::Timed => matches!(other, Kind::Build | Kind::Compiling),
+        }
+    }
 }
 
 /// What a suite needs of the machine or the checkout. Without it, the suite is skipped.
@@ -70,11 +95,8 @@ pub struct Suite {
     long_tools: &'static [Tool],
     /// The tier of the run. It decides on the form and on the build.
     run: Tier,
-    /// The CPU time that is reserved for it, in percent of one core. A suite that mostly waits has a small load.
-    pub load: u32,
+    pub kind: Kind,
     pub resource: Option<Resource>,
-    /// Runs at the lowest priority, so that it delays no server.
-    pub is_background: bool,
     /// Its long form measures time, or needs all cores.
     is_demanding: bool,
     requirement: Option<Requirement>,
@@ -131,7 +153,7 @@ impl Suite {
             Some(Resource::Cargo) => tools::SERVER,
             Some(Resource::Go) => &[Tool::Go],
             Some(Resource::Node) => tools::NODE,
-            None => &[],
+            Some(Resource::Cores) | None => &[],
         };
         [self.tools, of_long_form, of_resource].concat()
     }
@@ -197,8 +219,8 @@ impl Suite {
         self
     }
 
-    const fn background(mut self) -> Suite {
-        self.is_background = true;
+    const fn of_kind(mut self, kind: Kind) -> Suite {
+        self.kind = kind;
         self
     }
 
@@ -207,13 +229,7 @@ impl Suite {
     }
 }
 
-const fn suite(
-    tier: Tier,
-    name: &'static str,
-    minutes: u64,
-    load: u32,
-    steps: &'static str,
-) -> Suite {
+const fn suite(tier: Tier, name: &'static str, minutes: u64, steps: &'static str) -> Suite {
     Suite {
         name,
         time_limit: Duration::from_secs(60 * minutes),
@@ -224,9 +240,8 @@ const fn suite(
         tools: &[],
         long_tools: &[],
         run: Tier::Test,
-        load,
+        kind: Kind::Timed,
         resource: None,
-        is_background: false,
         is_demanding: false,
         requirement: None,
         root_part: None,
@@ -235,30 +250,24 @@ const fn suite(
 }
 
 /// A suite that runs alone in `cargo xtask test --all`.
-const fn demanding(
-    tier: Tier,
-    name: &'static str,
-    minutes: u64,
-    load: u32,
-    steps: &'static str,
-) -> Suite {
+const fn demanding(tier: Tier, name: &'static str, minutes: u64, steps: &'static str) -> Suite {
     Suite {
         is_demanding: true,
-        ..suite(tier, name, minutes, load, steps)
+        ..suite(tier, name, minutes, steps)
     }
 }
 
-/// A suite that compiles in the background. With an empty cache it waits long for CPU time.
-const fn compiler(tier: Tier, name: &'static str, load: u32, steps: &'static str) -> Suite {
-    suite(tier, name, 75, load, steps).background()
+/// A suite that builds or lints. With an empty cache it takes long.
+const fn compiler(tier: Tier, name: &'static str, steps: &'static str) -> Suite {
+    suite(tier, name, 75, steps).of_kind(Kind::Build)
 }
 
 /// A suite that installs or builds programs for other suites.
 const fn peers(name: &'static str, steps: &'static str) -> Suite {
-    compiler(Tier::ByName, name, 0, steps).uses(Resource::Go)
+    compiler(Tier::ByName, name, steps).uses(Resource::Go)
 }
 
 /// A suite that builds programs of the workspace for other suites.
 const fn programs(programs: Programs, steps: &'static str) -> Suite {
-    suite(Tier::ByName, programs.suite(), 75, 0, steps).uses(Resource::Cargo)
+    compiler(Tier::ByName, programs.suite(), steps).uses(Resource::Cargo)
 }

@@ -6,11 +6,12 @@ mod record;
 mod report;
 mod schedule;
 mod steps;
+mod usage;
 
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::channel;
-use std::time::Instant;
-use std::{fs, thread};
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::time::{Duration, Instant, SystemTime};
+use std::{fs, iter, thread};
 
 use anyhow::{Context, Result, bail, ensure};
 use mainstay_harness::interrupt;
@@ -21,10 +22,15 @@ use self::plan::Plan;
 use self::record::Record;
 use self::report::Row;
 use self::schedule::{Outcome, Schedule};
+use self::usage::{Meter, Usage};
 use crate::suites::{CHECK, Tier};
 
 /// More suites at once would run out of ports.
-const MOST_CORES: usize = 6;
+const MOST_CORES: usize = 4;
+/// How long the machine is watched before one more suite may start.
+const WATCH_TIME: Duration = Duration::from_secs(2);
+/// One more suite starts if the cores together were idle for this share of that time.
+const SPARE_CORES: f64 = 0.4;
 
 #[derive(clap::Args)]
 #[group(id = "tier", multiple = false)]
@@ -146,31 +152,56 @@ fn execute(plan: &Plan, no_skip: bool) -> Result<()> {
     record.write(&folder)?;
     interrupt::listen()?;
     let begin = Instant::now();
-    let rows = run_suites(plan, &mut record, &folder, no_skip)?;
-    report::print(plan, &rows, begin.elapsed(), no_skip)
+    let (rows, tests) = run_suites(plan, &mut record, &folder, no_skip)?;
+    report::print(plan, &rows, begin.elapsed(), tests, no_skip)
 }
 
-/// Returns a row for each suite that was started.
-fn run_suites(plan: &Plan, record: &mut Record, folder: &Path, no_skip: bool) -> Result<Vec<Row>> {
+/// Returns a row for each suite that was started, and the usage of the machine after the builds.
+fn run_suites(
+    plan: &Plan,
+    record: &mut Record,
+    folder: &Path,
+    no_skip: bool,
+) -> Result<(Vec<Row>, Usage)> {
     let cores = thread::available_parallelism()?.get().min(MOST_CORES);
-    let mut schedule = Schedule::new(&plan.suites, u32::try_from(cores)?);
+    let mut schedule = Schedule::new(&plan.suites, cores);
+    let new_seed = new_seed(plan.tier)?;
     let begin = Instant::now();
+    let (mut since_builds, mut watch) = (Meter::start()?, Meter::start()?);
     let mut rows = Vec::new();
     let (sender, ended) = channel();
     thread::scope(|scope| {
         loop {
-            while !interrupt::requested()
-                && let Some(suite) = schedule.start_next()
-            {
-                let sender = sender.clone();
-                let start = begin.elapsed();
+            let mut starting = Vec::new();
+            if !interrupt::requested() {
+                starting.extend(iter::from_fn(|| schedule.start_next()));
+                let usage = watch.read()?;
+                let is_watched = usage.elapsed >= WATCH_TIME;
+                if is_watched && usage.idle > usage.elapsed.mul_f64(SPARE_CORES) {
+                    starting.extend(schedule.start_extra());
+                }
+                if is_watched || !starting.is_empty() {
+                    watch = Meter::start()?;
+                }
+            }
+            for suite in starting {
+                let (sender, start) = (sender.clone(), begin.elapsed());
                 // The receiver outlives all threads, so sending cannot fail.
-                scope.spawn(move || sender.send(steps::run(suite, start, folder)).is_ok());
+                scope.spawn(move || {
+                    let row = steps::run(suite, new_seed, start, folder);
+                    sender.send(row).is_ok()
+                });
             }
             if !schedule.is_running() {
-                return Ok(rows);
+                return Ok((rows, since_builds.read()?));
             }
-            let row: Row = ended.recv()?;
+            let row: Row = match ended.recv_timeout(WATCH_TIME) {
+                Err(RecvTimeoutError::Timeout) => continue,
+                row => row?,
+            };
+            if schedule.is_building() {
+                since_builds = Meter::start()?;
+            }
             schedule.end(row.suite.name, row.outcome);
             if row.outcome == Outcome::Passed && (!no_skip || row.skipped.is_empty()) {
                 record.open.retain(|name| name != row.suite.name);
@@ -179,4 +210,14 @@ fn run_suites(plan: &Plan, record: &mut Record, folder: &Path, no_skip: bool) ->
             rows.push(row);
         }
     })
+}
+
+/// Only `--all` searches with a new seed. The other tiers are gates, and repeat their random choices.
+fn new_seed(tier: Tier) -> Result<Option<u64>> {
+    if tier != Tier::All {
+        return Ok(None);
+    }
+    let seed = SystemTime::UNIX_EPOCH.elapsed()?.as_secs();
+    println!("the seed of this run is {seed}");
+    Ok(Some(seed))
 }

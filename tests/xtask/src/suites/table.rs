@@ -1,10 +1,8 @@
-//! All suites. A suite starts when those that it needs have passed and its load fits; of several, the one that
-//! stands first. So the builds come first, and then the suites that take longest.
+//! All suites. Of those that can start, the one that stands first does. So the builds come first, then
+//! the chains of suites that share a resource, and then the suites that take longest.
 //!
-//! The first column is the tier: the first command that runs the suite.
-//! The two numbers are the time limit in minutes, and the load in percent of one core. To choose a load, divide
-//! the column `cpu` by the column `seconds` after `cargo xtask test --only NAME`. The pods of the node are not in that
-//! column. Loads that are too small slow the run down: idle members and nodes use CPU time for as long as they wait.
+//! The first column is the tier: the first command that runs the suite. The number is the time limit in minutes.
+//! A short form makes the same random choices in each run. With `--test-threads`, cases that mostly wait overlap.
 
 use xtask::tools::CLIENTS;
 use xtask::tools::Tool::{
@@ -12,35 +10,37 @@ use xtask::tools::Tool::{
     Strace,
 };
 
+use super::Kind::{Compiling, Simulated};
 use super::Programs::{Core, Optimised, Quick};
 use super::Requirement::{History, Root};
-use super::Resource::Cargo;
+use super::Resource::{Cargo, Cores};
 use super::Tier::{All, ByName, Ci, Full, Test};
 use super::{Suite, compiler, demanding, peers, programs, suite};
 use crate::installed;
 
 #[rustfmt::skip]
 pub const SUITES: &[Suite] = &[
-    suite(Ci, "fmt", 3, 0, "cargo fmt --all --check -- --color never"),
+    compiler(Ci, "fmt", "cargo fmt --all --check -- --color never"),
     // The first build also compiles RocksDB and all other dependencies.
     programs(Core, "xtask step programs core"),
     programs(Quick, "xtask step programs quick").with(&[Protoc]),
     programs(Optimised, "xtask step programs optimised").with(&[Protoc]),
-    compiler(ByName, "build", 100, "xtask step build-tests product").uses(Cargo),
-    compiler(ByName, "build-tools", 0, "xtask step build-tests workspace").uses(Cargo).with(&[Protoc]),
-    compiler(ByName, "old-servers", 0, "xtask step old-servers").uses(Cargo).with(&[Git]),
-    compiler(Ci, "clippy", 0, "xtask step clippy").uses(Cargo).with(&[Protoc]),
-    compiler(Ci, "doc", 0, "xtask step doc-tests").uses(Cargo).with(&[Protoc]),
+    compiler(ByName, "build", "xtask step build-tests product").uses(Cargo),
+    compiler(ByName, "build-tools", "xtask step build-tests workspace").uses(Cargo).with(&[Protoc]),
+    compiler(ByName, "old-servers", "xtask step old-servers").uses(Cargo).with(&[Git]),
+    compiler(ByName, "old-operator", "xtask step old-operator").uses(Cargo).with(&[Git]),
+    compiler(Ci, "clippy", "xtask step clippy").uses(Cargo).with(&[Protoc]),
+    compiler(Ci, "doc", "xtask step doc-tests").uses(Cargo).with(&[Protoc]),
     // Releases build each program alone, and users the client. Their dependencies then lack the features that only other crates enable.
-    compiler(Full, "alone", 0, "cargo check --locked --package mainstay-server && cargo check --locked --package mainstay-client && \
+    compiler(Full, "alone", "cargo check --locked --package mainstay-server && cargo check --locked --package mainstay-client && \
         cargo check --locked --package mainstay-operator && cargo check --locked --package kubectl-mainstay").uses(Cargo),
-    compiler(All, "packages", 100, "cargo package --allow-dirty --package mainstay-proto --package mainstay-transport --package mainstay-client").uses(Cargo),
-    compiler(Full, "site", 0, "xtask docs --build").uses(Cargo).with(&[Micromamba]),
-    compiler(Ci, "deny", 0, "xtask step deny licenses bans sources"),
+    compiler(All, "packages", "cargo package --allow-dirty --package mainstay-proto --package mainstay-transport --package mainstay-client").uses(Cargo),
+    compiler(Full, "site", "xtask docs --build").uses(Cargo).with(&[Micromamba]),
+    compiler(Ci, "deny", "xtask step deny licenses bans sources"),
     // Downloads a database with git, which not every machine can.
-    compiler(ByName, "advisories", 0, "xtask step deny advisories").with(&[Git]),
-
+    compiler(ByName, "advisories", "xtask step deny advisories").with(&[Git]),
     peers("etcd", "xtask peers etcd etcdctl etcdutl benchmark"),
+    peers("old-etcds", "xtask step old-etcds").with(&[Micromamba]),
     peers("api-server", "xtask peers kube-apiserver kubectl").with(&[Openssl]),
     peers("node-peers", "xtask peers kube-controller-manager kube-scheduler kubelet kube-proxy coredns csi-plugin helm"),
     peers("helm", "xtask peers helm"),
@@ -48,199 +48,202 @@ pub const SUITES: &[Suite] = &[
     peers("linters", "xtask peers promtool actionlint"),
     peers("azurite", "xtask clients azurite").with(&[Npm]),
     peers("other-clients", "xtask clients").with(CLIENTS),
-    compiler(Ci, "go-lint", 0, "xtask step go-lint").after("etcd"),
-    suite(Ci, "last-release", 60, 100, "xtask last-release").uses(Cargo).after("etcd").requires(History).with(&[Ip]),
+    compiler(Ci, "go-lint", "xtask step go-lint").after("etcd"),
 
-    demanding(Full, "operator", 45, 100, "xtask kube test operator --core --access")
+    demanding(Full, "operator", 45, "xtask kube test operator --core --access")
         .long("xtask kube test operator --long")
         .after("etcd api-server node-peers")
         .on_node(),
-    suite(Test, "unit", 25, 100, "xtask step run-tests unit").after("build"),
-    suite(Test, "tests", 25, 60, "xtask step run-tests integration").after("build"),
-    // These two use the cores while the tests of the crates wait.
-    suite(Test, "stories", 30, 40, "mainstay-simulation stories").after("build"),
-    suite(Test, "seeds", 15, 40, "mainstay-simulation search --seeds 3 --jobs 1").after("build"),
-    suite(Test, "leaders", 10, 80, "mainstay-chaos leaders"),
-    suite(Test, "disasters", 10, 40, "mainstay-chaos histories::search --seed 2 --seeds 3")
+    demanding(Full, "nodes", 30, "xtask kube test nodes")
+        .after("etcd api-server node-peers")
+        .on_node(),
+    demanding(Full, "gitops", 45, "xtask kube test gitops")
+        .after("etcd api-server node-peers old-servers old-operator")
+        .requires(History)
+        .with(&[Git, Micromamba])
+        .on_node(),
+    demanding(Full, "plain-chart", 20, "xtask kube test chart")
+        .long("xtask kube test chart --long")
+        .after("etcd api-server node-peers")
+        .on_node(),
+    demanding(Full, "etcd-image", 20, "xtask kube test etcd-image")
+        .after("etcd api-server node-peers")
+        .on_node(),
+
+    demanding(Full, "memory-mix", 20, "mainstay-wire memory-mix --seeds 1")
+        .long("mainstay-wire memory-mix --long --seeds 1")
+        .after("etcd")
+        .requires(Root)
+        .uses(Cores),
+    suite(Full, "kernel", 15, "mainstay-wire kernel").with(&[Busybox, Dpkg, QemuSystem]).uses(Cores),
+    // A store of 200 MB whose members need snapshots after 3,000 entries.
+    demanding(Full, "large", 15, "mainstay-bench large --alone --gigabytes 0.2 --seconds 5 --restore --soak-seconds 30 \
+        --soak-rate 200 --link-megabytes 10 --flag --snapshot-catchup-entries=3000 --flag --snapshot-count=100 \
+        --flag --memory-bytes=134217728 --flag --election-timeout=3000")
+        .long("mainstay-bench large --alone --gigabytes 0.2 --seconds 5 --restore --soak-seconds 30 \
+            --soak-rate 200 --link-megabytes 10 --flag --snapshot-catchup-entries=3000 --flag --snapshot-count=100 \
+            --flag --memory-bytes=134217728 --flag --election-timeout=3000 --timed")
+        .after("etcd")
+        .uses(Cores),
+    demanding(Full, "disks", 12, "mainstay-chaos disks --skip slow").long("mainstay-chaos disks --long --timed").requires(Root).uses(Cores),
+    demanding(Full, "half", 12, "mainstay-chaos half --seconds 20 --seed 1 --seeds 4 --jobs 4")
+        .long("mainstay-chaos half --seconds 20 --seeds 200 --jobs 4 --timed")
+        .root_part("faults of disks and name servers")
+        .with(&[Mkfs])
+        .uses(Cores),
+    demanding(Full, "quorum", 12, "mainstay-chaos quorum --seconds 10").long("mainstay-chaos quorum --timed").uses(Cores),
+    demanding(Full, "migration-faults", 15, "mainstay-chaos migrate").long("mainstay-chaos migrate --long").after("etcd").uses(Cores),
+
+    suite(Ci, "last-release", 60, "xtask last-release").uses(Cargo).after("etcd").requires(History).with(&[Ip]).of_kind(Compiling),
+    suite(Full, "guide", 30, "mainstay-wire guide").after("etcd").requires(History).with(&[Ip]).of_kind(Compiling),
+    suite(Full, "simulation", 20, "mainstay-simulation stories --long && mainstay-simulation search --seeds 25 --jobs 1")
+        .long("mainstay-simulation stories --long && mainstay-simulation search --new --seeds 5000 && mainstay-simulation-planted planted")
+        .of_kind(Simulated),
+    suite(Full, "node-search", 30, "xtask step node-search 0..1000").after("build").of_kind(Simulated),
+
+    suite(Test, "unit", 25, "xtask step run-tests unit").after("build"),
+    suite(Test, "tests", 25, "xtask step run-tests integration").after("build"),
+    suite(Test, "stories", 30, "mainstay-simulation stories").after("build").of_kind(Simulated),
+    suite(Test, "seeds", 15, "mainstay-simulation search --seeds 3 --jobs 1").after("build").of_kind(Simulated),
+    suite(Test, "leaders", 10, "mainstay-chaos leaders"),
+    suite(Test, "disasters", 10, "mainstay-chaos histories::search --seed 2 --seeds 3")
         .long("mainstay-chaos histories::search --seeds 200"),
-    suite(Test, "frozen", 10, 60, "mainstay-chaos upgrade::frozen"),
-    suite(Test, "readme", 5, 20, "xtask step readme"),
-    suite(Ci, "tools", 15, 100, "xtask step run-tests tools").after("build-tools").with(&[Git]),
-    suite(Full, "charts", 25, 90, "mainstay-charts lint && mainstay-charts api-server")
+    suite(Test, "frozen", 10, "mainstay-chaos upgrade::frozen"),
+    suite(Test, "readme", 5, "xtask step readme"),
+    suite(Ci, "tools", 15, "xtask step run-tests tools").after("build-tools").with(&[Git]),
+    suite(Full, "charts", 25, "mainstay-charts lint && mainstay-charts api-server")
         .long("mainstay-charts lint && mainstay-charts api-server && mainstay-charts platforms")
         .after("etcd api-server helm linters")
         .with(&[Micromamba]),
-    suite(Ci, "script", 15, 35, "mainstay-wire script")
+    suite(Ci, "script", 15, "mainstay-wire script")
         .long("mainstay-wire script --long && mainstay-wire script::cluster --tls")
         .after("etcd"),
-    demanding(Ci, "planted", 25, 100, "mainstay-chaos planted").after("etcd").root_part("power cuts").with(&[Mkfs]),
-    suite(Full, "simulation", 20, 100, "mainstay-simulation stories --long && mainstay-simulation search --seeds 25 --jobs 1")
-        .long("mainstay-simulation stories --long && mainstay-simulation search --new --seeds 5000 && mainstay-simulation-planted planted"),
-    suite(Full, "node-search", 30, 100, "xtask step node-search 0..1000").after("build"),
-    suite(Full, "mainstay-client", 15, 45, "mainstay-wire mainstay-client --seeds 1 --skip etcd --skip reflector")
+    demanding(Ci, "planted", 25, "mainstay-chaos planted").after("etcd").root_part("power cuts").with(&[Mkfs]),
+    suite(Full, "mainstay-client", 15, "mainstay-wire mainstay-client --seeds 1 --skip etcd --skip reflector")
         .long("mainstay-wire mainstay-client --long --seeds 3")
         .after("etcd")
         .long_after("api-server")
         .root_part("disconnected members")
         .with(&[Ip]),
-    suite(Full, "drop-in", 20, 60, "mainstay-wire drop-in::etcd")
+    suite(Full, "drop-in", 20, "mainstay-wire drop-in::etcd")
         .long("mainstay-wire drop-in --long")
         .after("etcd")
         .long_after("other-clients")
         .root_part("volumes of other owners, full disks, containers")
         .with(&[Ip, Openssl, Qemu])
         .long_with(&[Micromamba, Strace]),
-    suite(Full, "backup-resources", 20, 50, "mainstay-charts backups").after("etcd api-server helm"),
-    suite(Full, "resources", 25, 100, "mainstay-charts mistakes && mainstay-charts releases").after("etcd api-server helm"),
-    suite(Full, "upgrade", 20, 100, "mainstay-chaos upgrade --skip frozen").after("old-servers"),
-    suite(Full, "manual", 15, 40, "mainstay-wire manual").after("etcd old-servers").with(&[Ip, Jq]),
-    suite(Full, "guide", 30, 100, "mainstay-wire guide").after("etcd").requires(History).with(&[Ip]),
-    suite(Ci, "backup", 20, 80, "mainstay-wire snapshot")
+    suite(Full, "backup-resources", 20, "mainstay-charts backups").after("etcd api-server helm"),
+    suite(Full, "resources", 25, "mainstay-charts mistakes && mainstay-charts releases").after("etcd api-server helm"),
+    suite(Full, "upgrade", 20, "mainstay-chaos upgrade --skip frozen").after("old-servers"),
+    suite(Full, "manual", 15, "mainstay-wire manual").after("etcd old-servers").with(&[Ip, Jq]),
+    suite(Ci, "backup", 20, "mainstay-wire snapshot")
         .long("mainstay-wire snapshot --long")
         .after("etcd")
         .root_part("a volume that grows"),
-    suite(Full, "archive", 20, 50, "mainstay-wire archive")
+    suite(Full, "archive", 20, "mainstay-wire archive")
         .long("mainstay-wire archive --long")
         .after("etcd api-server s3 old-servers")
         .root_part("a slow link")
         .with(&[Ip])
         .long_with(&[Micromamba]),
-    suite(Full, "buckets", 15, 40, "mainstay-wire buckets").after("etcd s3 azurite"),
-    demanding(Full, "migrate", 20, 70, "mainstay-wire migrate").long("mainstay-wire migrate --long --timed").after("etcd api-server"),
-    // The first run also builds three older versions of etcd. In seed 85, each member has its own hash of a password.
-    suite(Full, "old-data", 40, 60, "mainstay-wire old-data --seeds 6 && mainstay-wire old-data --seed 85")
-        .long("mainstay-wire old-data --seeds 100").after("etcd").with(&[Micromamba]),
-    demanding(Full, "diagnostics", 30, 100, "mainstay-wire diagnostics").long("mainstay-wire diagnostics --long")
+    suite(Full, "buckets", 15, "mainstay-wire buckets").after("etcd s3 azurite"),
+    demanding(Full, "migrate", 20, "mainstay-wire migrate").long("mainstay-wire migrate --long --timed").after("etcd api-server"),
+    // In seed 85, each member has its own hash of a password.
+    suite(Full, "old-data", 40, "mainstay-wire old-data --seeds 6 && mainstay-wire old-data --seed 85")
+        .long("mainstay-wire old-data --seeds 100").after("etcd old-etcds"),
+    demanding(Full, "diagnostics", 30, "mainstay-wire diagnostics").long("mainstay-wire diagnostics --long")
         .after("etcd api-server").root_part("the doctor").with(&[Ip, Strace]),
-    suite(Ci, "controllers", 15, 80, "mainstay-wire controllers --seeds 1").long("mainstay-wire controllers --long --seeds 3").after("etcd"),
-    suite(Ci, "commands", 15, 50, "mainstay-wire commands").after("etcd").root_part("the default endpoint"),
-    // The first run also builds the servers of two earlier releases.
-    suite(Ci, "histories", 40, 50, "mainstay-chaos histories --skip search --skip far && mainstay-wire histories")
-        .after("etcd api-server").root_part("a full volume"),
-    suite(Full, "admin-mistakes", 10, 40, "mainstay-wire admin-mistakes").after("etcd old-servers"),
-    suite(Ci, "replicas", 7, 40, "mainstay-wire replicas").after("etcd"),
-    demanding(Full, "regions-apiserver", 10, 100, "mainstay-wire regions").long("mainstay-wire regions --timed").after("etcd api-server"),
-    suite(Ci, "member", 15, 50, "mainstay-wire member").long("mainstay-wire member --long").after("etcd")
+    suite(Ci, "controllers", 15, "mainstay-wire controllers --seeds 1").long("mainstay-wire controllers --long --seeds 3").after("etcd"),
+    suite(Ci, "commands", 15, "mainstay-wire commands").after("etcd").root_part("the default endpoint"),
+    suite(Ci, "histories", 40, "mainstay-chaos histories --skip search --skip far && mainstay-wire histories")
+        .after("etcd api-server old-servers").root_part("a full volume"),
+    suite(Full, "admin-mistakes", 10, "mainstay-wire admin-mistakes").after("etcd old-servers"),
+    suite(Ci, "replicas", 7, "mainstay-wire replicas").after("etcd"),
+    demanding(Full, "regions-apiserver", 10, "mainstay-wire regions").long("mainstay-wire regions --timed").after("etcd api-server"),
+    suite(Ci, "member", 15, "mainstay-wire member").long("mainstay-wire member --long").after("etcd")
         .root_part("SRV records, cut links").with(&[Ip]),
-    demanding(Ci, "auth", 15, 50, "mainstay-wire auth")
+    demanding(Ci, "auth", 15, "mainstay-wire auth")
         .long("mainstay-wire auth --long --timed && mainstay-wire auth --tls --timed")
         .after("etcd"),
-    suite(Ci, "json", 7, 40, "mainstay-wire json && mainstay-wire json --tls").after("etcd"),
-    suite(All, "languages", 5, 60, "mainstay-wire languages --plain && mainstay-wire languages").after("etcd other-clients"),
-    suite(Ci, "apiserver", 10, 80, "mainstay-wire apiserver --tls --objects 1000")
+    suite(Ci, "json", 7, "mainstay-wire json && mainstay-wire json --tls").after("etcd"),
+    suite(Ci, "apiserver", 10, "mainstay-wire apiserver --tls --objects 1000")
         .long("mainstay-wire apiserver && mainstay-wire apiserver --tls")
         .after("etcd api-server"),
-    suite(Full, "stores", 15, 80, "mainstay-wire stores --seeds 2").long("mainstay-wire stores --seeds 30").after("etcd api-server"),
-    suite(Full, "within-limits", 15, 80, "mainstay-wire within-limits --seeds 2").long("mainstay-wire within-limits --long").after("etcd api-server"),
-    suite(Full, "kernel", 15, 150, "mainstay-wire kernel").with(&[Busybox, Dpkg, QemuSystem]),
-    demanding(Full, "memory-mix", 20, 200, "mainstay-wire memory-mix --seeds 1")
-        .long("mainstay-wire memory-mix --long --seeds 1")
-        .after("etcd")
-        .requires(Root),
-    suite(Ci, "random", 15, 50, "mainstay-wire random --seeds 8")
+    suite(Full, "stores", 15, "mainstay-wire stores --seeds 2").long("mainstay-wire stores --seeds 30").after("etcd api-server"),
+    suite(Full, "within-limits", 15, "mainstay-wire within-limits --seeds 2").long("mainstay-wire within-limits --long").after("etcd api-server"),
+    suite(Ci, "random", 15, "mainstay-wire random --seeds 8")
         .long("mainstay-wire random --seeds 100 && mainstay-wire random --tls --seeds 20 --start-seed 101")
         .after("etcd"),
-    suite(Ci, "etcdctl", 5, 40, "mainstay-wire etcdctl").long("mainstay-wire etcdctl --long").after("etcd"),
-    suite(Ci, "failed-calls", 7, 25, "mainstay-wire failed-calls").after("etcd"),
-    suite(Ci, "client-expectations", 5, 40, "mainstay-wire client-expectations").after("etcd"),
-    suite(Ci, "http", 5, 30, "mainstay-wire http").after("etcd"),
-    demanding(Ci, "bootstrap", 5, 30, "mainstay-chaos bootstrap").long("mainstay-chaos bootstrap --timed"),
-    suite(Ci, "disk-full", 8, 100, "mainstay-chaos disk-full").requires(Root).with(&[Mkfs]),
-    suite(All, "etcd-benchmark", 4, 100, "mainstay-wire etcd-benchmark").after("etcd"),
-    suite(Full, "installed", 30, 60, "xtask installed").long("xtask installed --from-git").with(installed::TOOLS),
-    suite(Ci, "tls", 5, 40, "mainstay-wire tls").after("etcd"),
-    suite(Ci, "malformed", 5, 40, "mainstay-chaos malformed"),
-    suite(Ci, "lock", 7, 40, "mainstay-wire lock").long("mainstay-wire lock && mainstay-wire lock --tls").after("etcd"),
-    suite(All, "telemetry", 4, 20, "mainstay-wire telemetry").after("etcd"),
-    suite(All, "etcd-client-crate", 3, 20, "mainstay-wire etcd-client-crate").after("etcd"),
-
-    demanding(Ci, "chaos", 10, 90, "mainstay-chaos run --seconds 45")
+    suite(Ci, "etcdctl", 5, "mainstay-wire etcdctl").long("mainstay-wire etcdctl --long").after("etcd"),
+    suite(Ci, "failed-calls", 7, "mainstay-wire failed-calls").after("etcd"),
+    suite(Ci, "client-expectations", 5, "mainstay-wire client-expectations").after("etcd"),
+    suite(Ci, "http", 5, "mainstay-wire http").after("etcd"),
+    demanding(Ci, "bootstrap", 5, "mainstay-chaos bootstrap").long("mainstay-chaos bootstrap --timed"),
+    suite(Ci, "disk-full", 8, "mainstay-chaos disk-full").requires(Root).with(&[Mkfs]),
+    suite(Full, "installed", 30, "xtask installed").long("xtask installed --from-git").with(installed::TOOLS),
+    suite(Ci, "tls", 5, "mainstay-wire tls").after("etcd"),
+    suite(Ci, "malformed", 5, "mainstay-chaos malformed"),
+    suite(Ci, "lock", 7, "mainstay-wire lock").long("mainstay-wire lock && mainstay-wire lock --tls").after("etcd"),
+    demanding(Ci, "chaos", 10, "mainstay-chaos run --seconds 45")
         .long("mainstay-chaos run --seconds 300 --timed && mainstay-chaos run --seconds 120 --members 5 --timed")
         .root_part("power cuts")
         .with(&[Mkfs]),
-    demanding(Ci, "application", 10, 70, "mainstay-chaos application --seconds 40")
+    demanding(Ci, "application", 10, "mainstay-chaos application --seconds 40")
         .long("mainstay-chaos application --seconds 300")
         .after("etcd")
         .root_part("hung disks"),
-    demanding(Full, "store-faults", 12, 90, "mainstay-chaos stores --seconds 20")
+    demanding(Full, "store-faults", 12, "mainstay-chaos stores --seconds 20")
         .long("mainstay-chaos stores --seconds 300 --timed")
         .with(&[Mkfs]),
-    demanding(Full, "migration-faults", 15, 150, "mainstay-chaos migrate").long("mainstay-chaos migrate --long").after("etcd"),
-    demanding(Full, "patterns", 12, 100, "mainstay-chaos patterns --break cut --jobs 3")
+    demanding(Full, "patterns", 12, "mainstay-chaos patterns --break cut --jobs 3")
         .long("mainstay-chaos patterns --pattern all --break cut --jobs 3 --timed && \
             mainstay-chaos patterns --break black-hole --break slow --break lossy --jobs 3 --timed"),
-    demanding(Full, "disks", 12, 170, "mainstay-chaos disks --skip slow").long("mainstay-chaos disks --long --timed").requires(Root),
-    demanding(Full, "half", 12, 170, "mainstay-chaos half --seconds 20 --seed 1 --seeds 4 --jobs 4")
-        .long("mainstay-chaos half --seconds 20 --seeds 200 --jobs 4 --timed")
-        .root_part("faults of disks and name servers")
-        .with(&[Mkfs]),
-    demanding(Ci, "files", 12, 100, "mainstay-chaos files --jobs 3"),
-    demanding(Full, "names", 6, 60, "mainstay-chaos names").long("mainstay-chaos names --timed").requires(Root),
-    demanding(Full, "members", 12, 100, "mainstay-chaos members --skip without").long("mainstay-chaos members --timed"),
-    demanding(Full, "regions", 15, 100, "mainstay-chaos regions --seconds 20").long("mainstay-chaos regions --seconds 300 --timed"),
-    suite(Full, "failovers", 15, 50, "mainstay-chaos histories::far"),
-    demanding(Full, "replace", 10, 80, "mainstay-chaos replace --rounds 6").long("mainstay-chaos replace --rounds 6 --timed"),
-    demanding(Full, "quorum", 12, 170, "mainstay-chaos quorum --seconds 10").long("mainstay-chaos quorum --timed"),
-    demanding(All, "unauthenticated", 6, 200, "mainstay-chaos unauthenticated"),
-    demanding(All, "abuse", 10, 200, "mainstay-chaos abuse"),
-    demanding(Full, "snapshot", 12, 120, "mainstay-chaos snapshot --megabytes 32").long("mainstay-chaos snapshot"),
-    // A store of 200 MB whose members need snapshots after 3,000 entries.
-    demanding(Full, "large", 15, 170, "mainstay-bench large --alone --gigabytes 0.2 --seconds 5 --restore --soak-seconds 30 \
-        --soak-rate 200 --link-megabytes 10 --flag --snapshot-catchup-entries=3000 --flag --snapshot-count=100 \
-        --flag --memory-bytes=134217728 --flag --election-timeout=3000")
-        .long("mainstay-bench large --alone --gigabytes 0.2 --seconds 5 --restore --soak-seconds 30 \
-            --soak-rate 200 --link-megabytes 10 --flag --snapshot-catchup-entries=3000 --flag --snapshot-count=100 \
-            --flag --memory-bytes=134217728 --flag --election-timeout=3000 --timed")
-        .after("etcd"),
-    demanding(All, "kubernetes-load", 20, 200, "mainstay-bench kubernetes --alone --rounds 1 --scale 0.05 && \
+    demanding(Ci, "files", 12, "mainstay-chaos files --jobs 3"),
+    demanding(Full, "names", 6, "mainstay-chaos names").long("mainstay-chaos names --timed").requires(Root),
+    demanding(Full, "members", 12, "mainstay-chaos members --skip without").long("mainstay-chaos members --timed"),
+    demanding(Full, "regions", 15, "mainstay-chaos regions --seconds 20").long("mainstay-chaos regions --seconds 300 --timed"),
+    suite(Full, "failovers", 15, "mainstay-chaos histories::far"),
+    demanding(Full, "replace", 10, "mainstay-chaos replace --rounds 6").long("mainstay-chaos replace --rounds 6 --timed"),
+    demanding(Full, "snapshot", 12, "mainstay-chaos snapshot --megabytes 32").long("mainstay-chaos snapshot"),
+
+    suite(All, "languages", 5, "mainstay-wire languages --plain && mainstay-wire languages").after("etcd other-clients"),
+    suite(All, "etcd-benchmark", 4, "mainstay-wire etcd-benchmark").after("etcd"),
+    suite(All, "telemetry", 4, "mainstay-wire telemetry").after("etcd"),
+    suite(All, "etcd-client-crate", 3, "mainstay-wire etcd-client-crate").after("etcd"),
+    demanding(All, "unauthenticated", 6, "mainstay-chaos unauthenticated"),
+    demanding(All, "abuse", 10, "mainstay-chaos abuse"),
+    demanding(All, "kubernetes-load", 20, "mainstay-bench kubernetes --alone --rounds 1 --scale 0.05 && \
         mainstay-bench kubernetes --memory-mib 256")
         .after("etcd api-server")
         .requires(Root)
         .with(&[Perf]),
-    // The first run also builds the old operator.
-    demanding(All, "operator-upgrade", 45, 100, "xtask kube test operator --upgrade")
-        .after("etcd api-server node-peers old-servers")
+    demanding(All, "operator-upgrade", 45, "xtask kube test operator --upgrade")
+        .after("etcd api-server node-peers old-servers old-operator")
         .requires(History)
         .on_node(),
-    demanding(All, "node", 10, 100, "xtask kube test && xtask kube test --datastore mainstay")
+    demanding(All, "node", 10, "xtask kube test && xtask kube test --datastore mainstay")
         .after("etcd api-server node-peers")
         .on_node(),
-    demanding(All, "cached-dns", 30, 100, "xtask kube test chart --cached-dns --long --only rollouts && \
+    demanding(All, "cached-dns", 30, "xtask kube test chart --cached-dns --long --only rollouts && \
         xtask kube test operator --cached-dns --only rolling")
         .after("etcd api-server node-peers")
         .on_node(),
-    demanding(Full, "plain-chart", 20, 100, "xtask kube test chart")
-        .long("xtask kube test chart --long")
-        .after("etcd api-server node-peers")
-        .on_node(),
-    demanding(Full, "nodes", 30, 100, "xtask kube test nodes")
-        .after("etcd api-server node-peers")
-        .on_node(),
-    demanding(Full, "etcd-image", 20, 100, "xtask kube test etcd-image")
-        .after("etcd api-server node-peers")
-        .on_node(),
-    // The first run also builds the previous operator.
-    demanding(Full, "gitops", 45, 100, "xtask kube test gitops")
-        .after("etcd api-server node-peers old-servers")
-        .requires(History)
-        .with(&[Git, Micromamba])
-        .on_node(),
-    demanding(All, "kubernetes-pages", 20, 100, "xtask kube test kubeadm && xtask kube test quick-start")
+    demanding(All, "kubernetes-pages", 20, "xtask kube test kubeadm && xtask kube test quick-start")
         .after("etcd api-server node-peers")
         .on_node(),
     // The first run of the next two also builds their version of Kubernetes.
-    demanding(All, "oldest-kubernetes", 40, 100, "mainstay-charts api-server --kubernetes 1.31 && \
+    demanding(All, "oldest-kubernetes", 40, "mainstay-charts api-server --kubernetes 1.31 && \
         mainstay-charts mistakes --kubernetes 1.31")
         .after("etcd api-server helm linters"),
-    demanding(All, "newest-kubernetes", 60, 100, "xtask kube test --kubernetes 1.37 --datastore mainstay && \
+    demanding(All, "newest-kubernetes", 60, "xtask kube test --kubernetes 1.37 --datastore mainstay && \
         xtask kube test --kubernetes 1.37 operator --core --datastore mainstay")
         .after("etcd api-server node-peers")
         .on_node(),
     // `--platform arm64` is left out, because it needs a second build of RocksDB and the server.
-    demanding(All, "platforms", 10, 100, "xtask kube test operator --platform ipv6 && \
+    demanding(All, "platforms", 10, "xtask kube test operator --platform ipv6 && \
         xtask kube test operator --platform dual-stack && \
         xtask kube test operator --platform openshift")
         .after("etcd api-server node-peers")
         .on_node(),
-    demanding(All, "fuzz", 30, 200, "xtask fuzz --seconds 60").uses(Cargo),
+    demanding(All, "fuzz", 30, "xtask fuzz --seconds 60").uses(Cargo),
 ];

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::suites::Suite;
+use crate::suites::{Kind, Suite};
 
-/// The time limit of a compiler is mostly for its wait for CPU time. It counts with this time instead.
+/// The time limit of a compiler is for an empty cache on a slow machine. It counts with this time instead.
 const COMPILER_TIME: Duration = Duration::from_secs(20 * 60);
 
 /// Such as `2/6`. The first part has the number 1.
@@ -51,7 +51,7 @@ impl Part {
 }
 
 fn weight(suite: &Suite) -> Duration {
-    if suite.is_background {
+    if suite.kind == Kind::Build {
         COMPILER_TIME
     } else {
         suite.time_limit

@@ -7,7 +7,13 @@ use xtask::{release, setup};
 
 use super::plan::Plan;
 use super::schedule::Outcome;
-use crate::suites::{Requirement, Suite};
+use super::usage::Usage;
+use crate::suites::{Requirement, Suite, Tier};
+
+/// What a whole run of `--full` may take on two cores, without its builds. A run only prints this budget, because a
+/// slow machine is no fault of a change.
+const FULL_MINUTES: u64 = 60;
+const FULL_CPU_SECONDS: u64 = 6000;
 
 /// The result of a suite that was started.
 pub struct Row {
@@ -29,7 +35,13 @@ pub fn describe(requirement: Requirement) -> String {
 }
 
 /// Prints all results, and what was skipped. Returns an error unless all suites passed.
-pub fn print(plan: &Plan, rows: &[Row], total: Duration, no_skip: bool) -> Result<()> {
+pub fn print(
+    plan: &Plan,
+    rows: &[Row],
+    total: Duration,
+    tests: Usage,
+    no_skip: bool,
+) -> Result<()> {
     println!(
         "\n{:<18} {:<8} {:>6} {:>8} {:>6} {:>6}",
         "suite", "outcome", "start", "seconds", "cpu", "limit"
@@ -60,6 +72,7 @@ pub fn print(plan: &Plan, rows: &[Row], total: Duration, no_skip: bool) -> Resul
     }
     let cpu: Duration = rows.iter().map(|row| row.cpu).sum();
     println!("{:<34} {:>8} {:>6}", "all", total.as_secs(), cpu.as_secs());
+    println!("{}", cost(tests, plan.is_whole && plan.tier == Tier::Full));
     let skipped = skipped_parts(plan, rows);
     for line in &skipped {
         println!("{line}");
@@ -80,6 +93,20 @@ pub fn print(plan: &Plan, rows: &[Row], total: Duration, no_skip: bool) -> Resul
     Ok(())
 }
 
+fn cost(tests: Usage, has_budget: bool) -> String {
+    let (minutes, cpu) = (tests.elapsed.as_secs().div_ceil(60), tests.busy.as_secs());
+    if !has_budget {
+        return format!("after the builds: {minutes} min, {cpu} CPU seconds");
+    }
+    let verdict = match minutes <= FULL_MINUTES && cpu <= FULL_CPU_SECONDS {
+        true => "within the budget",
+        false => "OVER THE BUDGET",
+    };
+    format!(
+        "after the builds: {minutes} of {FULL_MINUTES} min, {cpu} of {FULL_CPU_SECONDS} CPU seconds: {verdict}"
+    )
+}
+
 /// One line for each suite, part or case that could not run here.
 fn skipped_parts(plan: &Plan, rows: &[Row]) -> Vec<String> {
     let mut lines = Vec::new();
@@ -97,4 +124,22 @@ fn skipped_parts(plan: &Plan, rows: &[Row]) -> Vec<String> {
         }
     }
     lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn either_time_can_exceed_the_budget() {
+        for (seconds, cpu, is_over) in [(3600, 6000, false), (3601, 10, true), (10, 6001, true)] {
+            let tests = Usage {
+                elapsed: Duration::from_secs(seconds),
+                busy: Duration::from_secs(cpu),
+                idle: Duration::ZERO,
+            };
+            assert_eq!(cost(tests, true).contains("OVER"), is_over);
+            assert!(!cost(tests, false).contains("budget"));
+        }
+    }
 }

@@ -1,9 +1,9 @@
 //! Decides which suite starts next. It does no I/O.
 
-use crate::suites::Suite;
+use crate::suites::{Kind, Suite};
 
-/// The load that one core takes, in percent.
-const LOAD_PER_CORE: u32 = 100;
+/// Suites that wait can all wake at once, so their number has a limit even on an idle machine.
+const MOST_SUITES_PER_CORE: usize = 3;
 
 /// How a suite ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,29 +13,38 @@ pub enum Outcome {
 }
 
 pub struct Schedule {
-    /// The highest sum of the loads of the running suites.
-    capacity: u32,
+    cores: usize,
     waiting: Vec<Suite>,
     running: Vec<Suite>,
     passed: Vec<&'static str>,
 }
 
 impl Schedule {
-    pub fn new(suites: &[Suite], cores: u32) -> Schedule {
+    pub fn new(suites: &[Suite], cores: usize) -> Schedule {
         Schedule {
-            capacity: cores * LOAD_PER_CORE,
+            cores,
             waiting: suites.to_vec(),
             running: Vec::new(),
             passed: Vec::new(),
         }
     }
 
-    /// Returns the first suite that can start now, and counts it as running.
+    /// Returns the first suite that can start while a core has none, and counts it as running.
     pub fn start_next(&mut self) -> Option<Suite> {
-        let index = self
-            .waiting
-            .iter()
-            .position(|suite| self.can_start(suite))?;
+        self.start_below(self.cores)
+    }
+
+    /// The same for one more suite, because the running ones have left CPU time unused.
+    pub fn start_extra(&mut self) -> Option<Suite> {
+        self.start_below(self.cores * MOST_SUITES_PER_CORE)
+    }
+
+    fn start_below(&mut self, limit: usize) -> Option<Suite> {
+        let fits = self.running.len() < limit;
+        let mut waiting = self.waiting.iter();
+        // A chain never waits for room, because its length bounds the run.
+        let index = waiting
+            .position(|suite| (fits || suite.resource.is_some()) && self.can_start(suite))?;
         let suite = self.waiting.remove(index);
         self.running.push(suite);
         Some(suite)
@@ -52,16 +61,26 @@ impl Schedule {
         !self.running.is_empty()
     }
 
+    /// Whether a build runs.
+    pub fn is_building(&self) -> bool {
+        self.running.iter().any(|suite| suite.kind == Kind::Build)
+    }
+
     fn can_start(&self, suite: &Suite) -> bool {
-        let is_ready = suite.needs().all(|name| self.passed.contains(&name));
         let excludes = |other: &Suite| {
             let shares = suite.resource.is_some() && suite.resource == other.resource;
             shares || suite.runs_alone() || other.runs_alone()
         };
-        let load: u32 = self.running.iter().map(|other| other.load).sum();
-        // A suite that is too large for this machine runs when no other has a load.
-        let fits = load == 0 || suite.load == 0 || load + suite.load <= self.capacity;
-        is_ready && fits && !self.running.iter().any(excludes)
+        // A suite whose build has failed never gets ready, and must hold up no other.
+        let ready = self.waiting.iter().filter(|other| self.is_ready(other));
+        let mut unfinished = self.running.iter().chain(ready);
+        self.is_ready(suite)
+            && !self.running.iter().any(excludes)
+            && !unfinished.any(|other| suite.kind.waits_for(other.kind))
+    }
+
+    fn is_ready(&self, suite: &Suite) -> bool {
+        suite.needs().all(|name| self.passed.contains(&name))
     }
 }
 
@@ -70,10 +89,10 @@ mod tests {
     use std::iter;
 
     use super::*;
-    use crate::suites::Tier;
+    use crate::suites::{Resource, Tier};
     use crate::test::plan::Plan;
 
-    fn schedule(tier: Tier, only: &[&str], cores: u32) -> Schedule {
+    fn schedule(tier: Tier, only: &[&str], cores: usize) -> Schedule {
         let only = Vec::from_iter(only.iter().map(|name| (*name).to_owned()));
         Schedule::new(&Plan::new(tier, &only, |_| true).unwrap().suites, cores)
     }
@@ -82,28 +101,62 @@ mod tests {
         iter::from_fn(|| Some(schedule.start_next()?.name)).collect()
     }
 
+    /// Lets the compilers pass, and returns the suites that run then.
+    fn after_compilers(schedule: &mut Schedule) -> Vec<Suite> {
+        start_all(schedule);
+        let compiles = |suite: &&Suite| Kind::Timed.waits_for(suite.kind);
+        while let Some(compiler) = schedule.running.iter().find(compiles) {
+            schedule.end(compiler.name, Outcome::Passed);
+            start_all(schedule);
+        }
+        schedule.running.clone()
+    }
+
     #[test]
-    fn a_suite_starts_when_its_own_peers_are_ready() {
-        let mut schedule = schedule(Tier::Test, &["bootstrap", "http", "apiserver"], 2);
+    fn a_timed_suite_waits_for_all_builds_also_for_those_of_other_suites() {
+        let mut schedule = schedule(Tier::Test, &["bootstrap", "apiserver"], 2);
         assert_eq!(start_all(&mut schedule), ["quick-programs", "etcd"]);
         schedule.end("quick-programs", Outcome::Passed);
-        assert_eq!(start_all(&mut schedule), ["bootstrap"]);
+        assert!(schedule.start_extra().is_none());
         schedule.end("etcd", Outcome::Passed);
-        assert_eq!(start_all(&mut schedule), ["api-server", "http"]);
+        assert_eq!(start_all(&mut schedule), ["api-server"]);
+        schedule.end("api-server", Outcome::Passed);
+        assert_eq!(start_all(&mut schedule).len(), 2);
     }
 
     #[test]
     fn a_failed_build_stops_only_the_suites_that_need_it() {
-        let mut schedule = schedule(Tier::Test, &["bootstrap", "clippy"], 2);
-        assert_eq!(start_all(&mut schedule), ["quick-programs"]);
+        let mut schedule = schedule(Tier::Test, &["last-release", "unit"], 2);
+        assert_eq!(start_all(&mut schedule), ["quick-programs", "etcd"]);
         schedule.end("quick-programs", Outcome::Failed);
-        assert_eq!(start_all(&mut schedule), ["clippy"]);
-        schedule.end("clippy", Outcome::Passed);
+        schedule.end("etcd", Outcome::Passed);
+        assert_eq!(start_all(&mut schedule), ["build"]);
+        schedule.end("build", Outcome::Passed);
+        assert_eq!(start_all(&mut schedule), ["unit"]);
+        schedule.end("unit", Outcome::Passed);
         assert!(start_all(&mut schedule).is_empty() && !schedule.is_running());
     }
 
     #[test]
-    fn every_suite_runs_and_none_overloads_the_machine_or_shares_a_resource() {
+    fn the_chain_on_the_node_starts_first_and_never_waits_for_room() {
+        let mut schedule = schedule(Tier::Full, &[], 2);
+        let on_node = |suite: &&Suite| suite.resource == Some(Resource::Node);
+        let first = *after_compilers(&mut schedule).iter().find(on_node).unwrap();
+        while schedule.start_extra().is_some() {}
+        schedule.end(first.name, Outcome::Passed);
+        assert!(schedule.start_next().as_ref().filter(on_node).is_some());
+    }
+
+    #[test]
+    fn more_suites_than_cores_start_only_with_unused_cpu_time() {
+        let mut schedule = schedule(Tier::Test, &[], 2);
+        assert_eq!(after_compilers(&mut schedule).len(), 2);
+        while schedule.start_extra().is_some() {}
+        assert_eq!(schedule.running.len(), 2 * MOST_SUITES_PER_CORE);
+    }
+
+    #[test]
+    fn every_suite_runs_and_none_meets_a_compiler_or_shares_a_resource() {
         for (tier, cores) in [
             (Tier::Test, 1),
             (Tier::Ci, 2),
@@ -113,22 +166,17 @@ mod tests {
             (Tier::All, 6),
         ] {
             let mut schedule = schedule(tier, &[], cores);
-            start_all(&mut schedule);
+            while schedule.start_extra().is_some() {}
             while let Some(oldest) = schedule.running.first().copied() {
                 let running = &schedule.running;
-                let loads = Vec::from_iter(
-                    running
-                        .iter()
-                        .map(|suite| suite.load)
-                        .filter(|load| *load > 0),
-                );
-                assert!(loads.len() == 1 || loads.iter().sum::<u32>() <= schedule.capacity);
                 assert!(running.len() == 1 || !running.iter().any(Suite::runs_alone));
-                let shares =
-                    |other: &Suite| other.resource.is_some() && other.resource == oldest.resource;
-                assert!(!running[1..].iter().any(shares));
+                for other in &running[1..] {
+                    assert!(other.resource.is_none() || other.resource != oldest.resource);
+                    assert!(!other.kind.waits_for(oldest.kind), "{}", other.name);
+                    assert!(!oldest.kind.waits_for(other.kind), "{}", other.name);
+                }
                 schedule.end(oldest.name, Outcome::Passed);
-                start_all(&mut schedule);
+                while schedule.start_extra().is_some() {}
             }
             assert!(schedule.waiting.is_empty());
         }

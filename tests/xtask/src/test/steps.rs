@@ -29,7 +29,7 @@ const FAILURE_LINES: usize = 120;
 /// Runs the steps of a suite, writes their output to a log file in `folder`, and prints the last lines of the log.
 ///
 /// Each `println!` prints a complete block, because other suites run at the same time.
-pub fn run(suite: Suite, start: Duration, folder: &Path) -> Row {
+pub fn run(suite: Suite, new_seed: Option<u64>, start: Duration, folder: &Path) -> Row {
     let name = suite.name;
     println!("{name} starts at {} s", start.as_secs());
     let log = folder.join(format!("{name}.log"));
@@ -42,7 +42,7 @@ pub fn run(suite: Suite, start: Duration, folder: &Path) -> Row {
         cpu: Duration::ZERO,
         skipped: Vec::new(),
     };
-    match run_steps(&suite, &log, &mut row.cpu) {
+    match run_steps(&suite, new_seed, &log, &mut row.cpu) {
         Ok(output) => {
             let skipped = output
                 .lines()
@@ -67,11 +67,20 @@ pub fn run(suite: Suite, start: Duration, folder: &Path) -> Row {
 }
 
 /// Returns the output of the steps, and adds their CPU time to `cpu`.
-fn run_steps(suite: &Suite, log: &Path, cpu: &mut Duration) -> Result<String> {
+fn run_steps(
+    suite: &Suite,
+    new_seed: Option<u64>,
+    log: &Path,
+    cpu: &mut Duration,
+) -> Result<String> {
     File::create(log).with_context(|| format!("cannot write {}", log.display()))?;
     let deadline = Instant::now() + suite.time_limit;
     for step in suite.steps() {
-        run_step(&mut command_of(suite, step)?, log, deadline, cpu).context(step)?;
+        let mut command = command_of(suite, step)?;
+        if let Some(seed) = new_seed {
+            use_seed(&mut command, step, seed);
+        }
+        run_step(&mut command, log, deadline, cpu).context(step)?;
     }
     let output = fs::read(log).context("cannot read the log of the suite")?;
     Ok(String::from_utf8_lossy(&output).into_owned())
@@ -141,9 +150,8 @@ fn command_of(suite: &Suite, step: &str) -> Result<Command> {
             .context("an unknown program")?
             .join(program),
     };
-    let mut command = Command::new("nice");
-    command.arg(if suite.is_background { "-n19" } else { "-n0" });
-    command.arg(program).args(words);
+    let mut command = Command::new(program);
+    command.args(words);
     paths::prepare_for_cargo(&mut command)?;
     if let Some(programs) = programs {
         command
@@ -158,6 +166,16 @@ fn command_of(suite: &Suite, step: &str) -> Result<Command> {
             .env("MAINSTAY_PROGRAMS", programs);
     }
     Ok(command)
+}
+
+/// Replaces the fixed seeds of the fault tests, and those of `.cargo/config.toml`.
+fn use_seed(command: &mut Command, step: &str, seed: u64) {
+    for variable in ["PROPTEST_RNG_SEED", "SHUTTLE_RANDOM_SEED"] {
+        command.env(variable, seed.to_string());
+    }
+    if step.starts_with("mainstay-chaos ") && !step.contains(" --seed ") {
+        command.arg(format!("--seed={seed}"));
+    }
 }
 
 /// The first panics with their messages. A suite goes on after a failed program, so the end of its log may not have them.
