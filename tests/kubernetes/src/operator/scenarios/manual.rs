@@ -52,7 +52,7 @@ pub fn connect_application(kubectl: &Kubectl) -> Result<()> {
     };
     let folder = tempfile::tempdir()?;
     fs::write(folder.path().join("db.yaml"), cluster)?;
-    let job = job.replace("REGISTRY/etcd:v3.7.1", "docker.io/library/etcdctl:1");
+    let job = job.replace("REGISTRY/etcd:v3.7.5", "docker.io/library/etcdctl:1");
     fs::write(folder.path().join("shop.yaml"), job)?;
     kubectl.apply(&[restricted_namespace(NAMESPACE)])?;
 
