@@ -1,5 +1,11 @@
 //! Applies committed entries: one commit, then notifications.
 
+pub(crate) mod long_delete;
+mod raise;
+mod refill;
+mod standby;
+mod store_change;
+
 use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
@@ -9,15 +15,13 @@ use mainstay_proto::entry::command::Body;
 use mainstay_threads::{assert_not_consensus_thread, wake_first, wake_together};
 
 use crate::{
-    AppliedPosition, AppliedState, CommittedEntry, Error, LogPosition, Reply, StoreRefusal,
+    AppliedPosition, AppliedState, CommittedEntry, Error, LogPosition, Quota, Reply, StoreRefusal,
     TenantOptions, Tenants, Waiters,
-    command::BatchContext,
+    command::{BatchContext, publish::Members, space::Space},
     entry::{DecodedCommand, DecodedEntries, DecodedEntry, Payload},
     error::SplitRefusal,
-    publish::Members,
-    quota::{Quota, Space},
-    request_counts::RequestCounts,
-    writers::Writers,
+    reply::request_counts::RequestCounts,
+    state::writers::Writers,
 };
 
 /// The applier checks only one in this many keys to find out whether the old values of a batch are in

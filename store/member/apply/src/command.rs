@@ -1,5 +1,20 @@
 //! Applies one command to the batch of its store.
 
+mod auth;
+pub(crate) mod authorize;
+mod compact;
+pub(crate) mod compare;
+pub(crate) mod context;
+mod delete;
+pub(crate) mod lease;
+pub(crate) mod publish;
+mod put;
+pub(crate) mod read;
+mod replay;
+pub(crate) mod response_reads;
+pub(crate) mod space;
+mod txn;
+
 use mainstay_auth::{AuthUpdate, Caller};
 use mainstay_ids::StoreId;
 use mainstay_lease::LeaseUpdate;
@@ -8,24 +23,13 @@ use mainstay_proto::admin::Stamp;
 use mainstay_proto::entry::command::Body;
 use prost::Message as _;
 
+use self::authorize::{LeaseKeys, PermissionCheck};
+use self::{context::Context, publish::Members, response_reads::ResponseReads, space::Space};
+use crate::error::{Failure, SplitRefusal};
+use crate::state::alarm::{self, Alarms};
 use crate::{
-    Error, LogPosition, Outcome, Reply, StoreRefusal, Tenant, Tenants,
-    alarm::{self, Alarms},
-    auth,
-    authorize::{LeaseKeys, PermissionCheck},
-    changes, compact,
-    context::Context,
-    delete,
-    entry::DecodedCommand,
-    error::{Failure, SplitRefusal},
-    lease,
-    publish::{self, Members},
-    put,
-    quota::{Quota, Space},
-    replay,
-    request_counts::RequestCounts,
-    response_reads::ResponseReads,
-    rows, txn,
+    Error, LogPosition, Outcome, Quota, Reply, RequestCounts, StoreRefusal, Tenant, Tenants,
+    entry::DecodedCommand, rows, state::changes,
 };
 
 /// State that all commands of a batch share, in addition to leases and users.
@@ -177,7 +181,7 @@ fn dispatch(
         Body::Compact(request) => compact::apply(context, request),
         Body::LeaseGrant(request) => lease::grant(context, request),
         Body::LeaseRevoke(request) => lease::revoke(context, tenant, caller, request),
-        Body::Alarm(request) => alarm::apply(context, request),
+        Body::Alarm(request) => alarm::apply(context.alarms, context.batch, request),
         Body::Replay(request) => replay::apply(context, tenant, fits, request),
         Body::Stamp(stamp) => {
             let (key, value) = rows::stamp(stamp);

@@ -1,5 +1,7 @@
 //! Encoding and decoding of log entries.
 
+mod value_reads;
+
 use bytes::Bytes;
 use mainstay_auth::Caller;
 use mainstay_ids::{MemberId, StoreId};
@@ -14,8 +16,8 @@ use mainstay_proto::{
 };
 use prost::Message;
 
+use self::value_reads::ValueReads;
 use crate::quota::{self, Quota};
-use crate::value_reads::ValueReads;
 use crate::{ApplyError, Error};
 
 /// The newest format of a [`Command`]. Each command has the oldest one that is enough for it.

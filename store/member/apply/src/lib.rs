@@ -9,77 +9,48 @@
 //! All code here must be deterministic, so that every member gets the same result: it uses no
 //! clock, random number, environment or file. `store/member/api` validates requests before they are
 //! proposed, but an invalid entry must still not cause a panic. An entry that cannot be decoded is
-//! never skipped: it stops the member. Read `applier.rs` next, then `tenant.rs` and `txn.rs`.
+//! never skipped: it stops the member. Read `applier.rs` next, then `state/tenant.rs` and `command/txn.rs`.
 
-mod alarm;
-mod applied_state;
 mod applier;
-mod auth;
-mod authorize;
-mod changes;
+mod attributes;
 mod command;
-mod compact;
-mod compare;
-mod context;
-mod delete;
 pub mod describe;
 mod entry;
 mod error;
-mod estimate;
-mod former;
 mod founding;
 #[cfg(test)]
 mod interleavings;
-mod lease;
-mod long_delete;
-mod outcome;
 mod position;
-mod publish;
-mod put;
+mod proposal;
 mod quota;
-mod raise;
-mod read;
-mod recovery;
-mod refill;
-mod rehearsal;
-mod replay;
-mod request_counts;
-mod response_reads;
+mod reply;
 pub mod rows;
 mod settings;
-mod standby;
-mod store_change;
+mod state;
 mod sync;
-mod tenant;
-mod tenants;
-mod txn;
-mod value_reads;
-mod waiters;
-mod writers;
 
-pub use applied_state::{AppliedState, Attributes};
+pub use applier::long_delete::LONG_DELETE_KEYS;
 pub use applier::{Applier, ApplyOptions};
-pub use authorize::{LeaseKeys, PermissionCheck};
+pub use attributes::Attributes;
+pub use command::authorize::{LeaseKeys, PermissionCheck};
+pub use command::lease::EndedLease;
+pub use command::read::{is_read_only, read_txn};
 pub use entry::{
     CommittedEntry, DecodedEntries, EntryPayload, FORMAT, TXN_DEPTH_MAX, can_decode, encode,
     encode_for,
 };
 pub use error::{ApplyError, Error};
-pub use estimate::{Shape, may_write_much};
-pub use former::FormerStore;
 pub use founding::founding_mark;
-pub use lease::EndedLease;
-pub use long_delete::LONG_DELETE_KEYS;
-pub use outcome::{Outcome, Reply};
 pub use position::{AppliedPosition, LogPosition};
-pub use publish::RemovedBy;
+pub use proposal::estimate::{Shape, may_write_much};
+pub use proposal::rehearsal::rehearse;
 pub use quota::{Quota, cost};
-pub use read::{is_read_only, read_txn};
-pub use recovery::Recovery;
-pub use rehearsal::rehearse;
-pub use request_counts::{Operation, RequestCount, RequestCounts};
-pub use response_reads::Incomplete;
+pub use reply::outcome::{Incomplete, Outcome, Reply};
+pub use reply::request_counts::{Operation, RequestCount, RequestCounts};
+pub use reply::waiters::Waiters;
 pub use settings::{DEFAULT_STORE_NAME, STORES_MAX, StoreRefusal, check_settings};
-pub use tenant::{Tenant, TenantOptions};
-pub use tenants::Tenants;
-pub use waiters::Waiters;
+pub use state::applied_state::{AppliedState, RemovedBy};
+pub use state::former::FormerStore;
+pub use state::recovery::Recovery;
+pub use state::tenant::{Tenant, TenantOptions};
+pub use state::tenants::Tenants;

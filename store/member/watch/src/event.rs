@@ -12,7 +12,7 @@ use prost::{
     encoding::{encode_varint, encoded_len_varint},
 };
 
-use crate::group::Scopes;
+use crate::matcher::Scopes;
 
 /// Estimated memory of an event in addition to its encoded bytes. It counts towards the size limit of the hub's
 /// ring of encoded events.

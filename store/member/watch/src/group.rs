@@ -7,8 +7,9 @@ use std::{
 
 use crate::{
     event::{Prev, Revision},
-    matcher::{Matcher, Scope},
-    response::{Outgoing, WatchEvents},
+    matcher::{Scope, Scopes},
+    outgoing::Outgoing,
+    response::WatchEvents,
     unread::UnreadEvents,
     watched::Watched,
     watcher::{LIVE, Watcher},
@@ -27,9 +28,6 @@ const CROWD_WATCHES_MIN: usize = 64;
 
 /// If the live watches of such keys would need more responses at once, their stream does not keep up.
 const CROWD_RESPONSES_MAX: usize = 1024;
-
-/// The ids of the watches of a group, by key or range. A read of the history has a clone while it runs.
-pub(crate) type Scopes = Arc<Matcher<Vec<i64>>>;
 
 /// Watches that get their events together, from one walk over the revisions.
 #[derive(Debug, Default)]

@@ -7,11 +7,7 @@ use std::time::Instant;
 use mainstay_mvcc::{KeptRecords, Store};
 use parking_lot::Mutex;
 
-use crate::{
-    history::Error,
-    large_revision::{Outline, Wanted},
-    unread::UnreadEvents,
-};
+use crate::{error::Error, large_revision::Outline, unread::UnreadEvents, wanted::Wanted};
 
 pub(crate) struct Held {
     pub main: i64,

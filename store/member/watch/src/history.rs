@@ -24,6 +24,7 @@ pub(crate) use self::window::{
 };
 use crate::{
     Options,
+    error::Error,
     options::Shared,
     positions::Positions,
     sync::{parking_lot::Mutex, run_in_own_task, spawn_blocking},
@@ -41,29 +42,6 @@ pub(crate) struct WindowRequest {
     pub few: Option<Arc<ChangeList>>,
     pub bytes_max: usize,
     pub cache_bytes_max: usize,
-}
-
-/// Why a window could not be read.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Error {
-    #[error("history is compacted")]
-    Compacted,
-    #[error("history cannot be read: {0}")]
-    Store(mainstay_mvcc::Error),
-    #[error("the client has stopped reading")]
-    Stalled,
-    /// The runtime is shutting down, or the read panicked.
-    #[error("history was not read: {0}")]
-    Aborted(#[from] tokio::task::JoinError),
-}
-
-impl From<mainstay_mvcc::Error> for Error {
-    fn from(error: mainstay_mvcc::Error) -> Error {
-        match error {
-            mainstay_mvcc::Error::Compacted => Error::Compacted,
-            error => Error::Store(error),
-        }
-    }
 }
 
 /// The result of [`History::in_turn`].

@@ -14,7 +14,7 @@ use mainstay_admission::{
 use mainstay_mvcc::{Change, DEFAULT_STORE, KeyFilter, Store};
 
 use crate::{
-    HeaderIds, Options, Stats, Stream, StreamControl, event,
+    HeaderIds, Options, Stats, event,
     held::Held,
     history::{History, SHARED_REVISION_BYTES_MAX, WINDOW_BYTES_MAX},
     mailbox::{Mailbox, Matches, wake_all},
@@ -26,6 +26,7 @@ use crate::{
         atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
         parking_lot::{Mutex, RwLock},
     },
+    watcher::WATCH_BYTES,
 };
 
 /// A stream collects at most this part of the spare memory.
@@ -47,7 +48,7 @@ const VISITS_PER_ITEM_MAX: usize = 4;
 
 /// Receives committed changes from the applier and informs the streams. Cheap to clone.
 #[derive(Clone)]
-pub struct Hub(Arc<Inner>);
+pub struct Hub(pub(crate) Arc<Inner>);
 
 pub(crate) struct Inner {
     pub options: Options,
@@ -160,12 +161,7 @@ impl Hub {
 
     /// Whether a new watch would be refused.
     pub fn has_most_watchers(&self) -> bool {
-        self.0.has_most_watchers()
-            || !self
-                .0
-                .watches
-                .grant()
-                .try_keep(2 * crate::stream::WATCH_BYTES)
+        self.0.has_most_watchers() || !self.0.watches.grant().try_keep(2 * WATCH_BYTES)
     }
 
     /// Publishes the changes of a commit, in order, with the new revision of the store. Call it
@@ -279,8 +275,8 @@ impl Hub {
         }
     }
 
-    /// Opens a stream, and returns it with the handle that sends requests to it.
-    pub fn open_stream(&self) -> (StreamControl, Stream) {
+    /// Registers a stream. Its mailbox gets matches for all revisions after the returned one.
+    pub(crate) fn add_stream(&self) -> (Arc<Mailbox>, i64) {
         let number = self.0.next_stream.fetch_add(1, Ordering::Relaxed);
         let mailbox = Arc::new(Mailbox::new(number));
         let mut registry = self.0.registry.lock();
@@ -290,11 +286,7 @@ impl Hub {
         if self.0.closed.load(Ordering::Acquire) {
             mailbox.close();
         }
-        let (control, requests) = StreamControl::new();
-        (
-            control,
-            Stream::new(self.0.clone(), mailbox, requests, published),
-        )
+        (mailbox, published)
     }
 
     pub fn stats(&self) -> Stats {

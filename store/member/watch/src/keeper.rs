@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use mainstay_mvcc::KeptRecords;
 use tokio::{sync::watch, time::timeout};
 
-use crate::{event::Collected, history::Error, options::STALL_TIME};
+use crate::{error::Error, event::Collected, options::STALL_TIME};
 
 /// A task owns the records, because nothing runs a stream whose client has stopped.
 #[derive(Debug, Clone)]

@@ -5,64 +5,12 @@ use std::{collections::BTreeMap, ops::RangeInclusive, sync::Arc};
 use mainstay_mvcc::{Change, KeptRecords};
 
 use crate::{
-    event::{Collected, Event},
-    history::Error,
+    error::Error,
     keeper::Keeper,
-    matcher::{Matcher, Scope},
+    matcher::Matcher,
     unread::{Source, UnreadEvents},
-    watcher::Watcher,
+    wanted::Wanted,
 };
-
-/// What one watch wants of the revision.
-#[derive(Debug, Clone)]
-pub(crate) struct Wanted {
-    watch_id: i64,
-    main: i64,
-    scope: Scope,
-    puts: bool,
-    deletes: bool,
-    prev_kv: bool,
-    fragment: bool,
-}
-
-impl Wanted {
-    pub(crate) fn new(watch_id: i64, watcher: &Watcher, main: i64) -> Wanted {
-        Wanted {
-            watch_id,
-            main,
-            scope: watcher.scope.clone(),
-            puts: watcher.wants(main, false),
-            deletes: watcher.wants(main, true),
-            prev_kv: watcher.prev_kv,
-            fragment: watcher.fragment,
-        }
-    }
-
-    fn has_kind(&self, change: &Change) -> bool {
-        if change.delete {
-            self.deletes
-        } else {
-            self.puts
-        }
-    }
-
-    /// The events from this sub revision on, each with its sub revision.
-    pub(crate) fn events(
-        &self,
-        kept: &KeptRecords,
-        sub: usize,
-    ) -> Result<impl Iterator<Item = Result<(usize, Collected), Error>>, Error> {
-        let changes = kept.changes(self.main, sub as u32)?;
-        Ok(changes.filter_map(|change| match change {
-            Ok(change) if !self.has_kind(&change) || !self.scope.contains(&change.kv.key) => None,
-            Ok(change) => Some(Ok((
-                change.sub as usize,
-                Event::encode(&change).collect(self.main, self.prev_kv),
-            ))),
-            Err(error) => Some(Err(error.into())),
-        }))
-    }
-}
 
 /// The number of changes in each section but the last.
 const SECTION_CHANGES: usize = 512;

@@ -10,6 +10,7 @@
 //! and must not block the caller of [`Hub::publish`]. Read `hub.rs` next, then `stream.rs`.
 
 mod control;
+mod error;
 mod event;
 mod group;
 mod held;
@@ -23,6 +24,7 @@ mod large_revision;
 mod mailbox;
 mod matcher;
 mod options;
+mod outgoing;
 mod pending_revisions;
 mod positions;
 mod prev_keys;
@@ -32,6 +34,7 @@ mod stats;
 mod stream;
 mod sync;
 mod unread;
+mod wanted;
 mod watched;
 mod watcher;
 

@@ -1,10 +1,13 @@
 //! Finds the watched keys and ranges that contain a key.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, sync::Arc};
 
 use bytes::Bytes;
 
 use crate::interval_tree::{End, Intervals};
+
+/// The ids of the watches of a group, by key or range. A read of the history has a clone while it runs.
+pub(crate) type Scopes = Arc<Matcher<Vec<i64>>>;
 
 /// The key or range of a watch.
 #[derive(Debug, Clone, PartialEq, Eq)]

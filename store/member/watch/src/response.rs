@@ -8,7 +8,7 @@ use mainstay_proto::etcdserverpb::{ResponseHeader, WatchResponse};
 use prost::Message;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use crate::{HeaderIds, Options, event::Collected, keeper::Keeper, unread::UnreadEvents};
+use crate::{HeaderIds, Options, event::Collected, keeper::Keeper};
 
 /// An encoded `WatchResponse`, or a part of a long one.
 #[derive(Debug)]
@@ -33,41 +33,6 @@ const HEAD_BYTES_MAX: usize = 64;
 
 /// The watch id for "no watch", as in etcd.
 pub(crate) const NO_WATCH: i64 = -1;
-
-/// A response that waits to be sent.
-#[derive(Debug)]
-pub(crate) enum Outgoing {
-    Response(WatchResponse),
-    Events(WatchEvents),
-    Unread(UnreadEvents),
-}
-
-impl Outgoing {
-    /// Whether this needs a [`Cover`].
-    pub(crate) fn is_long(&self) -> bool {
-        let Outgoing::Events(batch) = self else {
-            return false;
-        };
-        let mut sizes = batch
-            .events
-            .iter()
-            .skip(batch.sent)
-            .map(Collected::unsent_bytes);
-        sizes.try_fold(SHORT_BYTES, usize::checked_sub).is_none()
-    }
-
-    /// Whether the next bytes are in memory.
-    pub(crate) fn is_ready(&self) -> bool {
-        match self {
-            Outgoing::Response(_) => true,
-            Outgoing::Events(batch) => {
-                let next = batch.events.get(batch.sent);
-                next.is_none_or(|event| !event.encoded.is_empty())
-            }
-            Outgoing::Unread(_) => false,
-        }
-    }
-}
 
 /// Events of one watch. Their bytes are shared with other watches; the response is built when it is
 /// sent.

@@ -1,12 +1,11 @@
 //! One watch stream. The client's connection pulls responses from the stream.
 
+mod grants;
 mod live;
 mod memory;
 mod reading;
 mod requests;
 mod slow;
-
-pub(crate) use requests::WATCH_BYTES;
 
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
@@ -20,16 +19,17 @@ use tokio::{sync::mpsc, time::Instant};
 use tracing::error;
 
 use crate::{
-    Frame,
+    Frame, Hub, StreamControl,
     control::{PauseCondition, Request},
+    error::Error,
     group::Group,
     held::Held,
-    history::Error,
     hub::Inner,
     mailbox::Mailbox,
+    outgoing::Outgoing,
     pending_revisions::PendingRevisions,
     positions::Position,
-    response::{Cover, Encoder, NO_WATCH, Outgoing, empty_response},
+    response::{Cover, Encoder, NO_WATCH, empty_response},
     stats::add,
     watcher::{LIVE, Watcher},
 };
@@ -71,12 +71,12 @@ pub struct Stream {
     position: Option<Position>,
     /// Collected responses, in the order in which they must be sent.
     out: VecDeque<Outgoing>,
-    grants: memory::Grants,
+    grants: grants::Grants,
     /// What `out` needs of `grants.lists`.
     list_bytes: usize,
     unsent_events: i64,
     /// Has `out` and `grants` while the stream does not run.
-    loan: Option<Loan<memory::Parked>>,
+    loan: Option<Loan<grants::Parked>>,
     /// The memory that was not free for the next revision, and for the next read of `out`.
     needs_to_collect: Option<usize>,
     needs_to_read: usize,
@@ -91,17 +91,22 @@ pub struct Stream {
     failed: bool,
 }
 
+impl Hub {
+    /// Opens a stream, and returns it with the handle that sends requests to it.
+    pub fn open_stream(&self) -> (StreamControl, Stream) {
+        let (control, requests) = StreamControl::new();
+        (control, Stream::new(self, requests))
+    }
+}
+
 impl Stream {
-    pub(crate) fn new(
-        hub: Arc<Inner>,
-        mailbox: Arc<Mailbox>,
-        requests: mpsc::Receiver<Request>,
-        published_revision: i64,
-    ) -> Stream {
+    fn new(hub: &Hub, requests: mpsc::Receiver<Request>) -> Stream {
+        let (mailbox, published_revision) = hub.add_stream();
+        let hub = hub.0.clone();
         let next_tick = Instant::now() + hub.options.interval(mailbox.stream);
         Stream {
             watch_grant: hub.watches.grant(),
-            grants: memory::Grants::new(&hub.history.events),
+            grants: grants::Grants::new(&hub.history.events),
             encoder: Encoder::new(&hub.options),
             hub,
             mailbox,

@@ -10,11 +10,11 @@ use mainstay_mvcc::{KeptRecords, PrevReader};
 use prost::Message;
 
 use crate::{
+    error::Error,
     event::{Collected, Event, Prev, append_with_prev},
-    history::Error,
     keeper::Keeper,
-    large_revision::Wanted,
     response::{Sequel, WatchEvents},
+    wanted::Wanted,
 };
 
 /// A nested message makes its parent at most this much longer than itself.

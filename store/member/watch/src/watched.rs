@@ -7,7 +7,7 @@ use std::{
 
 use mainstay_mvcc::KeySet;
 
-use crate::{group::Scopes, watcher::Watcher};
+use crate::{matcher::Scopes, watcher::Watcher};
 
 /// Its key is secret, so no client can choose keys with the fingerprint of other keys.
 static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);

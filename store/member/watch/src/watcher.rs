@@ -7,6 +7,9 @@ use crate::{control::DropGuard, event::Collected, matcher::Scope};
 /// The id of the group of live watches, which get each event as soon as it is published.
 pub(crate) const LIVE: u64 = 0;
 
+/// The memory of a watch without its keys, as measured.
+pub(crate) const WATCH_BYTES: usize = 1200;
+
 /// A watch: its key or range, its options and its position. It has no queue of its own; `events` is
 /// only used while a batch is collected.
 #[derive(Debug)]

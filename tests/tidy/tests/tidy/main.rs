@@ -1,6 +1,7 @@
 //! The rules of this repository.
 
 mod addresses;
+mod circles;
 mod dependencies;
 mod layers;
 mod links;

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use mainstay_mvcc::{ChangeList, Store};
 
-use super::WINDOW_REVISIONS;
+use super::window::WINDOW_REVISIONS;
 use crate::watched::{Fingerprint, Watched};
 
 /// All lists have at most this part of the cache, and one list about a third of that.

@@ -8,8 +8,8 @@ use std::{ops::ControlFlow, sync::Arc};
 
 use mainstay_mvcc::{Change, ChangeList, Store};
 
-use super::Error;
 use crate::{
+    error::Error,
     event::{self, Event, Revision},
     large_revision::Outline,
     watched::{Fingerprint, Watched},

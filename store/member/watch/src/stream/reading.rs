@@ -6,10 +6,12 @@ use mainstay_admission::memory::{Grant, SHORT_BYTES};
 
 use super::Stream;
 use crate::{
+    error::Error,
     event::Collected,
-    history::{Error, Read},
+    history::Read,
     keeper::Keeper,
-    response::{Outgoing, WatchEvents},
+    outgoing::Outgoing,
+    response::WatchEvents,
     unread::{UnreadEvents, read_again},
 };
 

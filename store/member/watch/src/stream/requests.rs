@@ -6,16 +6,14 @@ use super::{Stream, WATCHES_MAX};
 use crate::{
     control::{DropGuard, PermissionRecheck, REQUESTS_MAX, Request},
     matcher::Scope,
-    response::{NO_WATCH, Outgoing, empty_response},
+    outgoing::Outgoing,
+    response::{NO_WATCH, empty_response},
     stats::add,
-    watcher::{LIVE, Watcher},
+    watcher::{LIVE, WATCH_BYTES, Watcher},
 };
 
 /// The watch id with which a client lets the server choose one.
 const PICK_ID: i64 = 0;
-
-/// The memory of a watch without its keys, as measured.
-pub(crate) const WATCH_BYTES: usize = 1200;
 
 fn watch_bytes(scope: &Scope) -> usize {
     let (key, range_end) = scope.range();

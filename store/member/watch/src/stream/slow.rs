@@ -9,16 +9,18 @@ use tracing::error;
 
 use super::{Stream, memory};
 use crate::{
+    error::Error,
     event::{EVENT_OVERHEAD, Revision},
     group::Group,
-    history::{Error, Read, WINDOW_REVISIONS, Window, WindowRequest, window_end},
+    history::{Read, WINDOW_REVISIONS, Window, WindowRequest, window_end},
     hub::Cache,
-    large_revision::Wanted,
+    outgoing::Outgoing,
     positions::Position,
-    response::{Outgoing, empty_response},
+    response::empty_response,
     ring::Ring,
     stats::add,
     unread::UnreadEvents,
+    wanted::Wanted,
     watcher::LIVE,
 };
 

@@ -4,7 +4,8 @@ use mainstay_auth::{AuthUpdate, Error};
 use mainstay_mvcc::Batch;
 use mainstay_proto::entry::Authenticate;
 
-use crate::{Outcome, context::Context, error::Failure};
+use super::context::Context;
+use crate::{Outcome, error::Failure};
 
 pub(crate) fn authenticate(
     context: &mut Context<'_, '_, '_>,

@@ -10,12 +10,8 @@ use mainstay_proto::{
     etcdserverpb::{LeaseGrantRequest, LeaseGrantResponse},
 };
 
-use crate::{
-    Outcome, Tenant,
-    context::{Context, header},
-    describe::Text,
-    error::Failure,
-};
+use super::context::{Context, header};
+use crate::{Outcome, Tenant, describe::Text, error::Failure};
 
 type Listener = Box<dyn Fn(&EndedLease<'_>) + Send + Sync>;
 

@@ -6,10 +6,8 @@ use mainstay_proto::etcdserverpb::{
     request_op::Request, response_op::Response,
 };
 
-use crate::{ApplyError, context::header, error::Failure, txn::Branch};
-
-/// The ranges of a txn may always have this size together.
-pub(crate) const RANGES_BYTES_MIN: usize = 64 << 20;
+use super::{compare::Branch, context::header};
+use crate::{ApplyError, error::Failure, reply::outcome::check_size};
 
 /// Whether both branches contain only ranges. A nested txn counts as a write, as in etcd.
 pub fn is_read_only(txn: &TxnRequest) -> bool {
@@ -38,14 +36,6 @@ pub fn read_txn(
             }
             result => return result.map_err(Failure::of_read),
         }
-    }
-}
-
-/// Refuses a further range of a txn whose response already has twice the size of the store.
-pub(crate) fn check_size(store: &Store, memory: &dyn ReadMemory) -> Result<(), ApplyError> {
-    match memory.taken() > RANGES_BYTES_MIN && memory.taken() > 2 * store.list_bytes() {
-        true => Err(ApplyError::ResponseTooLarge),
-        false => Ok(()),
     }
 }
 

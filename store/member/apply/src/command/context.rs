@@ -6,7 +6,8 @@ use mainstay_lease::LeaseUpdate;
 use mainstay_mvcc::Batch;
 use mainstay_proto::etcdserverpb::ResponseHeader;
 
-use crate::{alarm::Alarms, response_reads::ResponseReads};
+use super::response_reads::ResponseReads;
+use crate::state::alarm::Alarms;
 
 /// Everything that a command needs while it is applied.
 pub(crate) struct Context<'c, 'w, 'l> {

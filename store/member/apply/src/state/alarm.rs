@@ -9,7 +9,8 @@ use mainstay_proto::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmType, alarm_request::AlarmAction,
 };
 
-use crate::{ApplyError, Error, Outcome, changes, context::Context, error::Failure, rows};
+use super::changes;
+use crate::{ApplyError, Error, Outcome, error::Failure, rows};
 
 /// Maximum number of active alarms. Two per member would be enough, but clients can send any member
 /// id.
@@ -23,26 +24,27 @@ pub(crate) struct Alarms {
 }
 
 pub(crate) fn apply(
-    context: &mut Context<'_, '_, '_>,
+    active: &mut Alarms,
+    batch: &mut Batch<'_>,
     request: &AlarmRequest,
 ) -> Result<Outcome, Failure> {
     let (kind, member) = (request.alarm, MemberId(request.member_id));
     let alarms = match AlarmAction::try_from(request.action) {
-        Ok(AlarmAction::Get) => context.alarms.of_type(kind),
+        Ok(AlarmAction::Get) => active.of_type(kind),
         Ok(AlarmAction::Activate) if kind == AlarmType::None as i32 => Vec::new(),
         Ok(AlarmAction::Activate) => {
-            context.alarms.raise(context.batch, kind, member)?;
+            active.raise(batch, kind, member)?;
             vec![AlarmMember {
                 member_id: member.0,
                 alarm: kind,
             }]
         }
-        Ok(AlarmAction::Deactivate) => context.alarms.clear(context.batch, kind, member),
+        Ok(AlarmAction::Deactivate) => active.clear(batch, kind, member),
         Err(_) => return Err(ApplyError::UnknownAlarmAction.into()),
     };
     Ok(Outcome::Alarm {
         alarms,
-        revision: context.batch.revision(),
+        revision: batch.revision(),
     })
 }
 

@@ -8,8 +8,9 @@ use mainstay_mvcc::{
 use mainstay_proto::entry::command::Body;
 use mainstay_proto::etcdserverpb::{RangeRequest, TxnRequest, request_op::Request};
 
-use crate::read::{RANGES_BYTES_MIN, check_size};
-use crate::{ApplyError, Tenant, error::Failure, response_reads::range_of, txn::Branch};
+use crate::command::{compare::Branch, response_reads::range_of};
+use crate::reply::outcome::{RANGES_BYTES_MIN, check_size};
+use crate::{ApplyError, Tenant, error::Failure};
 
 impl Tenant {
     /// Whether the response could exceed `bytes_max` or the bound for its ranges, if no record has more than `record_bytes`.

@@ -1,17 +1,68 @@
-//! The compares of a txn.
+//! The compares of a txn, and the branch that they choose.
 
 use std::cmp::Ordering;
 
 use mainstay_mvcc::{Batch, PinnedRead};
 use mainstay_proto::{
     etcdserverpb::{
-        Compare,
+        Compare, RequestOp, TxnRequest,
         compare::{CompareResult, CompareTarget, TargetUnion},
+        request_op::Request,
     },
     mvccpb::KeyValue,
 };
 
 use crate::error::Failure;
+
+/// The branch that a txn takes, and the branches that its nested txns take, in order. As in etcd,
+/// all compares are evaluated on the state before the txn, so a nested compare does not see earlier
+/// writes of the txn.
+pub(crate) struct Branch {
+    pub succeeded: bool,
+    pub nested: Vec<Branch>,
+}
+
+impl Branch {
+    pub(crate) fn choose(reader: &impl Reader, request: &TxnRequest) -> Result<Branch, Failure> {
+        let mut succeeded = true;
+        for compare in &request.compare {
+            succeeded = succeeded && is_true(reader, compare)?;
+        }
+        let mut branch = Branch {
+            succeeded,
+            nested: Vec::new(),
+        };
+        for op in branch.ops(request) {
+            if let Some(Request::RequestTxn(inner)) = &op.request {
+                branch.nested.push(Branch::choose(reader, inner)?);
+            }
+        }
+        Ok(branch)
+    }
+
+    /// The ranges, puts and deletes that run, in their order.
+    pub(crate) fn requests<'a>(&self, txn: &'a TxnRequest) -> Vec<&'a Request> {
+        let mut nested = self.nested.iter();
+        let mut all = Vec::new();
+        for request in self.ops(txn).iter().flat_map(|op| &op.request) {
+            match request {
+                Request::RequestTxn(inner) => {
+                    all.extend(nested.next().into_iter().flat_map(|it| it.requests(inner)))
+                }
+                request => all.push(request),
+            }
+        }
+        all
+    }
+
+    pub(crate) fn ops<'a>(&self, request: &'a TxnRequest) -> &'a [RequestOp] {
+        if self.succeeded {
+            &request.success
+        } else {
+            &request.failure
+        }
+    }
+}
 
 /// The source of records for compares: the batch during apply, otherwise the store at one revision.
 pub(crate) trait Reader {
@@ -53,7 +104,7 @@ impl Reader for PinnedRead {
 /// Whether the compare is true for its key, or for every key of its range. A range without keys is
 /// treated as one missing key. A compare of the value is never true for a missing key; the other
 /// targets of a missing key count as zero (etcd's rules).
-pub(crate) fn is_true(reader: &impl Reader, compare: &Compare) -> Result<bool, Failure> {
+fn is_true(reader: &impl Reader, compare: &Compare) -> Result<bool, Failure> {
     Ok(reader
         .all_match(compare)?
         .unwrap_or_else(|| matches_record(compare, None)))

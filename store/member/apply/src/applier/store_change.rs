@@ -8,9 +8,13 @@ use mainstay_proto::{
     etcdserverpb::AlarmType,
 };
 
+use super::refill::REFILL_IDS;
 use crate::{
     AppliedPosition, Applier, ApplyError, DEFAULT_STORE_NAME, Outcome, StoreRefusal, Tenant,
-    entry::DecodedCommand, error::Failure, former, refill::REFILL_IDS, rows, tenant::TenantWriter,
+    entry::DecodedCommand,
+    error::Failure,
+    rows,
+    state::{former, tenant::TenantWriter},
 };
 
 impl From<StoreRefusal> for Failure {

@@ -25,7 +25,8 @@ use parking_lot::RwLock;
 use tokio::sync::watch;
 use tracing::Span;
 
-use crate::{Error, alarm::Alarms};
+use super::alarm::Alarms;
+use crate::Error;
 
 /// The hub of each store but the default store keeps this much of the recent events, and of the history.
 const RING_BYTES: usize = 512 << 10;

@@ -8,12 +8,11 @@ use mainstay_proto::{
     mvccpb::KeyValue,
 };
 
-use crate::{
-    ApplyError, Outcome,
+use super::{
     context::{Attachment, Context, attach_all, header},
-    error::Failure,
     response_reads::ResponseReads,
 };
+use crate::{ApplyError, Outcome, error::Failure};
 
 pub(crate) fn apply(
     context: &mut Context<'_, '_, '_>,

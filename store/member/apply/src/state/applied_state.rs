@@ -8,14 +8,14 @@ use mainstay_proto::{etcdserverpb::AlarmMember, peer::Membership};
 
 use tokio::sync::watch;
 
-use crate::publish::RemovedBy;
-use crate::{LogPosition, Recovery, Tenant, Tenants, sync::RwLock};
+use crate::{Attributes, LogPosition, Recovery, Tenant, Tenants, sync::RwLock};
 
-/// What a member publishes about itself after it started.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Attributes {
-    pub name: String,
-    pub client_urls: Vec<String>,
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RemovedBy {
+    /// The cluster has every write that the member has acknowledged.
+    Quorum,
+    /// One entry has removed a majority of the voters, as only a forced start does. They may have served on without the cluster.
+    Force,
 }
 
 /// A handle for reading the state that the applied entries have produced. Cheap to clone. The state

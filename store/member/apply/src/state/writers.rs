@@ -6,7 +6,8 @@ use mainstay_ids::StoreId;
 use mainstay_mvcc::{DEFAULT_STORE, Format, Store, Writer};
 use mainstay_proto::entry::StoreRow;
 
-use crate::{Error, Tenant, TenantOptions, Tenants, rows, tenant::TenantWriter};
+use super::tenant::TenantWriter;
+use crate::{Error, Tenant, TenantOptions, Tenants, rows};
 
 pub(crate) struct Writers {
     pub default: TenantWriter,

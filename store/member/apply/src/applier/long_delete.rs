@@ -11,12 +11,10 @@ use mainstay_threads::wake_together;
 
 use crate::{
     Applier, EndedLease, Error, Outcome,
-    authorize::PermissionCheck,
-    context::header,
+    command::{authorize::PermissionCheck, context::header, response_reads::ResponseReads},
     entry::{DecodedCommand, DecodedEntry, Payload},
-    request_counts::RequestCounts,
-    response_reads::ResponseReads,
-    tenant::TenantWriter,
+    reply::request_counts::RequestCounts,
+    state::tenant::TenantWriter,
 };
 
 /// A delete of at least this many keys gets its own commit. The events of a smaller delete fit into

@@ -6,10 +6,10 @@ use mainstay_proto::admin::{StandbyState, StoreSettings, standby_state::Phase};
 use mainstay_proto::entry::StoreRow;
 
 use crate::error::Failure;
-use crate::writers::Writers;
+use crate::state::writers::Writers;
 use crate::{
-    AppliedPosition, Applier, DEFAULT_STORE_NAME, Outcome, StoreRefusal, Tenant, Tenants, former,
-    rows,
+    AppliedPosition, Applier, DEFAULT_STORE_NAME, Outcome, StoreRefusal, Tenant, Tenants, rows,
+    state::former,
 };
 
 /// The ids from here on do not count for [`rows::LAST_STORE`]: the backups of a cluster that has had a store differ.

@@ -3,7 +3,8 @@
 
 use mainstay_proto::etcdserverpb::CompactionRequest;
 
-use crate::{Outcome, context::Context, error::Failure};
+use super::context::Context;
+use crate::{Outcome, error::Failure};
 
 pub(crate) fn apply(
     context: &mut Context<'_, '_, '_>,

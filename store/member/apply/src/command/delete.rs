@@ -4,12 +4,11 @@
 use mainstay_mvcc::Mutation;
 use mainstay_proto::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse};
 
-use crate::{
-    Outcome,
+use super::{
     context::{Attachment, Context, attach_all, header},
-    error::Failure,
     response_reads::ResponseReads,
 };
+use crate::{Outcome, error::Failure};
 
 pub(crate) fn apply(
     context: &mut Context<'_, '_, '_>,

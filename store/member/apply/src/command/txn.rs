@@ -7,15 +7,14 @@ use mainstay_proto::etcdserverpb::{
     TxnResponse, request_op::Request, response_op::Response,
 };
 
-use crate::{
-    ApplyError, Outcome,
-    compare::{self, Reader},
+use super::{
+    compare::Branch,
     context::{Attachment, Context, attach_all, header},
-    error::Failure,
     put::{self, check_lease},
     read::{check_revision, range_response},
     response_reads::ResponseReads,
 };
+use crate::{ApplyError, Outcome, error::Failure};
 
 pub(crate) fn apply(
     context: &mut Context<'_, '_, '_>,
@@ -41,56 +40,6 @@ pub(crate) fn apply(
         succeeded,
         responses,
     }))
-}
-
-/// The branch that a txn takes, and the branches that its nested txns take, in order. As in etcd,
-/// all compares are evaluated on the state before the txn, so a nested compare does not see earlier
-/// writes of the txn.
-pub(crate) struct Branch {
-    pub succeeded: bool,
-    nested: Vec<Branch>,
-}
-
-impl Branch {
-    pub(crate) fn choose(reader: &impl Reader, request: &TxnRequest) -> Result<Branch, Failure> {
-        let mut succeeded = true;
-        for compare in &request.compare {
-            succeeded = succeeded && compare::is_true(reader, compare)?;
-        }
-        let mut branch = Branch {
-            succeeded,
-            nested: Vec::new(),
-        };
-        for op in branch.ops(request) {
-            if let Some(Request::RequestTxn(inner)) = &op.request {
-                branch.nested.push(Branch::choose(reader, inner)?);
-            }
-        }
-        Ok(branch)
-    }
-
-    /// The ranges, puts and deletes that run, in their order.
-    pub(crate) fn requests<'a>(&self, txn: &'a TxnRequest) -> Vec<&'a Request> {
-        let mut nested = self.nested.iter();
-        let mut all = Vec::new();
-        for request in self.ops(txn).iter().flat_map(|op| &op.request) {
-            match request {
-                Request::RequestTxn(inner) => {
-                    all.extend(nested.next().into_iter().flat_map(|it| it.requests(inner)))
-                }
-                request => all.push(request),
-            }
-        }
-        all
-    }
-
-    pub(crate) fn ops<'a>(&self, request: &'a TxnRequest) -> &'a [RequestOp] {
-        if self.succeeded {
-            &request.success
-        } else {
-            &request.failure
-        }
-    }
 }
 
 /// Checks all operations before anything is written. So the checks see only the state before the
@@ -155,7 +104,7 @@ fn execute(
                 Response::ResponsePut(put::execute(mutation, attachments, request, reads)?)
             }
             Request::RequestDeleteRange(request) => {
-                let response = crate::delete::execute(mutation, attachments, request, reads)?;
+                let response = super::delete::execute(mutation, attachments, request, reads)?;
                 Response::ResponseDeleteRange(response)
             }
             Request::RequestTxn(inner) => {

@@ -10,7 +10,7 @@ use mainstay_proto::entry::Replay;
 use mainstay_proto::etcdserverpb::AlarmType;
 use mainstay_proto::mvccpb::{Event, KeyValue, event::EventType};
 
-use crate::context::{Attachment, Context, attach_all};
+use super::context::{Attachment, Context, attach_all};
 use crate::{ApplyError, Outcome, StoreRefusal, Tenant, error::Failure};
 
 /// For a lease that ended before its TTL was read. A later revision deletes its keys.

@@ -11,18 +11,11 @@ use mainstay_proto::entry::{ClusterVersion, Downgrade, Publish};
 use mainstay_proto::peer::Membership;
 use prost::Message;
 
+use super::context::Context;
 use crate::{
-    AppliedPosition, AppliedState, Attributes, Error, Outcome, changes, context::Context,
-    error::Failure, rows,
+    AppliedPosition, AppliedState, Attributes, Error, Outcome, RemovedBy, error::Failure, rows,
+    state::changes,
 };
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RemovedBy {
-    /// The cluster has every write that the member has acknowledged.
-    Quorum,
-    /// One entry has removed a majority of the voters, as only a forced start does. They may have served on without the cluster.
-    Force,
-}
 
 /// The replicated state about members and versions.
 #[derive(Debug, Default)]
