@@ -30,8 +30,8 @@ use crate::process::observer::Observer;
 use crate::process::random;
 use crate::process::removal::Removal;
 use crate::process::tasks::Tasks;
-use crate::storage::log_compaction;
 use crate::storage::snapshot::receive::Receiver;
+use crate::storage::{log, log_compaction};
 
 pub struct Settings {
     pub identity: Identity,
@@ -130,6 +130,10 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
         first_data.inherit();
     } else if !is_just_restored {
         first_data.take_part().map_err(StartError::FirstData)?;
+    }
+    if let Some(applied) = applied.log {
+        let dropped = log::drop_stale_entries(&parts.wal, applied).await;
+        dropped.map_err(StartError::Log)?;
     }
     let raise_index = match settings.force {
         Some(force) if has_data => force_new::continue_alone(force, &settings, &parts).await?,

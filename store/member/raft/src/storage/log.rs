@@ -6,6 +6,7 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
+use mainstay_apply::LogPosition;
 use mainstay_proto::peer;
 use mainstay_threads::{Pool, names};
 use mainstay_wal::{Entry as WalEntry, EntryId, Wal};
@@ -215,12 +216,40 @@ impl RaftLogStorage<TypeConfig> for Log {
     }
 
     /// Does not wait for the disk, because raft's task would be blocked. A power cut may undo the purge.
-    /// That is harmless: the entries are already applied, and the next start or purge removes them again.
+    /// That is harmless: the store covers these positions, and the next start or purge removes the entries again.
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
         self.wal
             .purge(entry_id(&upto), Box::new(|_| {}))
             .map_err(io::Error::other)
     }
+}
+
+/// Empties a log that contradicts the last applied entry. A crash after the installation of a snapshot can leave entries of a
+/// deposed leader. openraft keeps them if their term is above the snapshot's, and then votes and appends by them
+/// (<https://github.com/databendlabs/openraft/commit/da57e448e>, <https://github.com/databendlabs/openraft/commit/6185951eb>).
+pub async fn drop_stale_entries(wal: &Wal, applied: LogPosition) -> io::Result<()> {
+    let state = wal.state();
+    let index = state.last.map_or(0, |last| last.index).min(applied.index);
+    let contradicts = |own: &EntryId| {
+        own.term > applied.term || (index == applied.index && own.term != applied.term)
+    };
+    let own = wal.id_of(index).map_err(io::Error::other)?;
+    let Some(own) = own.filter(contradicts) else {
+        return Ok(());
+    };
+    let committed = state.committed.map(peer::LogId::decode).transpose();
+    let committed = committed.map_err(io::Error::other)?.map(|id| id.index);
+    if committed.max(state.purged.map(|id| id.index)) >= Some(index) {
+        return Err(io::Error::other(format!(
+            "the committed entry {index} of term {} contradicts the store, which ends with entry {} of term {}. \
+             They do not belong together: restore a backup, or replace this member",
+            own.term, applied.index, applied.term
+        )));
+    }
+    let (done, durable) = oneshot::channel();
+    wal.truncate_after(None, Box::new(|result| drop(done.send(result))))
+        .map_err(io::Error::other)?;
+    wait_for_disk(durable).await
 }
 
 async fn wait_for_disk(

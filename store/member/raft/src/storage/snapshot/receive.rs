@@ -22,7 +22,7 @@ use crate::peer::connection::Watched;
 use crate::peer::frame::MessageKind;
 use crate::process::observer::Observer;
 use crate::storage::state_machine::Raft;
-use crate::types::{SnapshotMeta, Vote, term_of};
+use crate::types::{AppendRequest, SnapshotMeta, Vote, term_of};
 
 /// Receives the snapshots of one member.
 pub struct Receiver {
@@ -258,6 +258,19 @@ fn decode(begin: peer::SnapshotBegin) -> Result<(Vote, SnapshotMeta), DecodeErro
 /// Installs a snapshot. Returns this member's vote once the snapshot's store has replaced the
 /// current one.
 pub async fn install(raft: &Raft, vote: Vote, snapshot: Snapshot) -> Result<Vote, ReceiveError> {
+    // If the log has another entry at the snapshot's position, openraft first removes all entries that it does not know to be
+    // committed. After a crash the member would then lack entries and memberships that it has acknowledged
+    // (<https://github.com/databendlabs/openraft/commit/184a90254>). An empty append removes only the entries from that position on.
+    let probe = AppendRequest {
+        vote,
+        prev_log_id: snapshot.meta.last_log_id,
+        entries: Vec::new(),
+        leader_commit: None,
+    };
+    // A refusal is expected. If the vote is the reason, raft refuses the snapshot too.
+    if let Err(stopped) = raft.append_entries(probe).await {
+        return Err(ReceiveError::Raft(stopped.to_string()));
+    }
     let response = raft
         .install_full_snapshot(vote, snapshot)
         .await

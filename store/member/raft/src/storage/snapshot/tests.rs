@@ -1,6 +1,7 @@
 //! Damaged and incomplete snapshots: the receiver reports an error, keeps its store, and accepts
 //! the next valid one.
 
+mod crashes;
 mod install_order;
 mod resume;
 

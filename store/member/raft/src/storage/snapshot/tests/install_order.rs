@@ -9,7 +9,6 @@ use mainstay_mvcc::{Options, Store, Writer};
 use openraft::async_runtime::WatchReceiver;
 use prost::Message;
 
-use super::super::receive::install;
 use super::{TERM, fill, link, receive, sent_bytes};
 use crate::codec;
 use crate::members::{cluster, store_options};
@@ -22,7 +21,7 @@ use crate::types::{AppendRequest, LogId, Membership, Vote};
 const FIRST_TERM: u64 = TERM - 1;
 
 /// Stores an applied position and the members.
-fn commit(writer: &mut Writer, term: u64, index: u64, members: &Membership) {
+pub fn commit(writer: &mut Writer, term: u64, index: u64, members: &Membership) {
     let bytes = codec::encode_membership(members).encode_to_vec().into();
     let applied = AppliedPosition {
         log: Some(LogPosition { term, index }),
@@ -65,7 +64,7 @@ fn a_snapshot_waits_until_the_previous_one_is_installed() {
 
         // An installation reads all leases, so it does not finish while this lock is held.
         let lease_lock = follower.leases.begin_update();
-        let mut first = Box::pin(install(raft, vote, first));
+        let mut first = Box::pin(raft.install_full_snapshot(vote, first));
         assert!(poll!(&mut first).is_pending());
         // The first leader sends two entries. The second leader sends them again, one at a time. The
         // follower already has them, but raft still handles each append: it records that the new leader
@@ -84,7 +83,7 @@ fn a_snapshot_waits_until_the_previous_one_is_installed() {
             raft.with_raft_state(|_| ()).await.unwrap();
             appends.push(response);
         }
-        let mut second = Box::pin(install(raft, next_vote, second));
+        let mut second = Box::pin(raft.install_full_snapshot(next_vote, second));
         assert!(poll!(&mut second).is_pending());
         raft.with_raft_state(|_| ()).await.unwrap();
         drop(lease_lock);
@@ -98,7 +97,7 @@ fn a_snapshot_waits_until_the_previous_one_is_installed() {
     assert_eq!(follower.node.status().applied_index, 700);
 }
 
-fn append(vote: Vote, previous: LogId, entries: &[LogId]) -> AppendRequest {
+pub fn append(vote: Vote, previous: LogId, entries: &[LogId]) -> AppendRequest {
     let entry = |id: &LogId| codec::decode_entry(*id, 0, Bytes::new()).unwrap();
     AppendRequest {
         vote,
