@@ -504,7 +504,7 @@ spec:
                     nullable: true
                     type: string
                   version:
-                    description: Version that the members ran, or `spec.version` if that was older.
+                    description: Version that the members ran.
                     nullable: true
                     type: string
                 type: object

@@ -5,7 +5,6 @@
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
@@ -18,15 +17,12 @@ use mainstay_operator_member::{Address, Credentials, Member};
 use mainstay_transport::Resolver;
 use serde::{Deserialize, Serialize};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::{Instant, sleep};
 
 use super::destination::Destination;
 use super::{Outcome, SnapshotLocation, encryption, find, read, unless_stopped, write_outcome};
 
-/// The snapshot fails if the member neither sends data nor answers for this time.
+/// The snapshot fails if the member sends no message for this time. It sends empty ones while it prepares the data.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
-/// While no data arrives, the agent asks the member for its status this often.
-const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 pub struct Arguments {
@@ -84,7 +80,7 @@ async fn back_up(arguments: &Arguments) -> Result<Outcome> {
         .await
         .ok()
         .map(|status| format!("{:x}", status.cluster_id));
-    let receiving = receive(&member, &arguments.file, Form::of_name(name));
+    let receiving = receive(member, &arguments.file);
     let received = unless_stopped(sigterm.recv(), receiving).await?;
     let stored = store(
         &destination,
@@ -148,47 +144,18 @@ async fn connect(arguments: &Arguments) -> Result<Member> {
 }
 
 /// Writes the snapshot stream into the file, and verifies its checksum.
-async fn receive(member: &Member, path: &Path, form: Form) -> Result<StoredSnapshot> {
-    let has_sent = AtomicBool::new(false);
-    let answers = async || has_sent.swap(false, Relaxed) || member.status().await.is_ok();
-    let source = mainstay_connect::backup::source(&member.patient_client(), form);
-    let snapshot = while_member_answers(source.snapshot(), answers).await??;
+async fn receive(member: Member, path: &Path) -> Result<StoredSnapshot> {
+    let source = mainstay_connect::backup::source(&member.into_client(), Form::Compressed);
+    let snapshot = source.within(SILENCE_MAX).snapshot().await?;
     let file = (File::options()
         .read(true)
         .write(true)
         .create(true)
         .truncate(true))
     .open(path)?;
-    let mut show = progress::download();
-    let saved = mainstay_connect::backup::save(snapshot, &file, form, |received, expected| {
-        has_sent.store(true, Relaxed);
-        show(received, expected);
-    });
-    while_member_answers(saved, answers).await??;
+    mainstay_connect::backup::save(snapshot, &file, Form::Compressed, progress::download()).await?;
     let file = File::open(path)?;
     tokio::task::spawn_blocking(move || describe(&file)).await?
-}
-
-/// Waits for `work` as long as the member answers. A member reads its whole store before it sends the first
-/// piece, so no fixed time limit fits all sizes.
-async fn while_member_answers<T>(
-    work: impl Future<Output = T>,
-    answers: impl AsyncFn() -> bool,
-) -> Result<T> {
-    let silence = async {
-        let mut heard_at = Instant::now();
-        while heard_at.elapsed() < SILENCE_MAX {
-            sleep(PROBE_INTERVAL).await;
-            if answers().await {
-                heard_at = Instant::now();
-            }
-        }
-    };
-    tokio::select! {
-        biased;
-        result = work => Ok(result),
-        () = silence => bail!("the member has stopped answering while it sent the snapshot"),
-    }
 }
 
 /// Computes the size and the checksum of a snapshot file. Returns an error if the file is damaged.
@@ -229,17 +196,6 @@ mod tests {
     use sha2::{Digest, Sha256};
 
     use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_slow_snapshot_is_awaited_only_while_the_member_answers() {
-        let export = || sleep(Duration::from_secs(3600));
-        while_member_answers(export(), async || true).await.unwrap();
-        let started = Instant::now();
-        while_member_answers(export(), async || false)
-            .await
-            .unwrap_err();
-        assert_eq!(started.elapsed(), SILENCE_MAX);
-    }
 
     #[tokio::test]
     async fn a_wrong_checksum_is_refused() {

@@ -189,7 +189,7 @@ pub struct BackupSource {
     /// ID of the cluster, hexadecimal. A cluster that is created again, or restored, has another ID.
     #[serde(default, rename = "clusterID", skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
-    /// Version that the members ran, or `spec.version` if that was older.
+    /// Version that the members ran.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
     /// `replicas` of the cluster.

@@ -194,7 +194,7 @@ reasons! {
     BackupsUnreadable,
     /// The backup could not be fetched or restored.
     RestoreFailed,
-    /// The operator does not carry out the request in the annotation `mainstay.dev/replace-data`.
+    /// The operator does not carry out a restore, such as the request in the annotation `mainstay.dev/replace-data`.
     RestoreRefused,
     /// An object could not be written.
     ApplyFailed,

@@ -20,8 +20,6 @@ const LOCAL_TIMEOUT: Duration = Duration::from_secs(3);
 const RAFT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of a compaction. The member responds only when it has removed the old revisions.
 const LONG_TIMEOUT: Duration = Duration::from_secs(120);
-/// Timeout of each piece of a snapshot. A member of the first releases writes the whole file before it sends the first piece.
-const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 
 const ROOT: &str = "root";
 
@@ -115,11 +113,6 @@ impl Member {
         let maintenance = self.client.maintenance().within(LONG_TIMEOUT);
         let compacted = self.with_host(maintenance.compact(revision).await);
         was_already_done(compacted, |error| error.is(EtcdError::Compacted)).map(drop)
-    }
-
-    /// For a snapshot, which can take long.
-    pub fn patient_client(&self) -> Client {
-        self.client.clone().with_deadline(SNAPSHOT_TIMEOUT)
     }
 
     /// Which prefixes fill the store, and which get its writes.

@@ -27,7 +27,6 @@ pub(crate) async fn read(client: &Client, cluster: &MainstayCluster) -> RestoreV
 /// A backup, and what its resource says about it.
 struct Found {
     snapshot: SnapshotRef,
-    revision: Option<i64>,
     size: Option<BackupSize>,
 }
 
@@ -36,12 +35,10 @@ async fn find(client: &Client, namespace: &str, source: &RestoreSource) -> Resul
     let found = match (&source.from, &source.archive) {
         (from, Some(target)) => Found {
             snapshot: archive::find(client, namespace, from.as_ref(), target).await?,
-            revision: None,
             size: None,
         },
         (Some(from), None) => Found {
             snapshot: from.clone(),
-            revision: None,
             size: None,
         },
         (None, None) => {
@@ -57,7 +54,6 @@ async fn find(client: &Client, namespace: &str, source: &RestoreSource) -> Resul
     let is_whole = snapshot.archive.as_ref().is_none_or(is_newest_state);
     Ok(Backup {
         location: serde_json::to_string(&snapshot).map_err(|error| error.to_string())?,
-        revision: found.revision,
         address: is_whole.then(|| snapshot.at.address(&snapshot.path)),
         bytes: (found.size).map(|size| size.file.saturating_add(size.restored)),
         on_volume: claim.is_some(),
@@ -86,7 +82,6 @@ async fn snapshot_of_backup(client: &Client, namespace: &str, name: &str) -> Res
                 archive: None,
                 for_one_node: false,
             },
-            revision: status.revision,
             size,
         }),
         (Some(BackupPhase::Failed), _) => Err(format!(

@@ -120,8 +120,7 @@ pub(crate) fn rebuild(view: &ClusterView<'_>) -> Option<Decision> {
     }
     let status = view.observed.status.as_ref()?;
     let members = members_without_record(view)?;
-    // An intent with a wrong incarnation would stop a running member. Older servers do not report their incarnation. So do not
-    // write the record while a member answers but its incarnation is not known.
+    // An intent with a wrong incarnation would stop a running member. So wait if a member answers but its probe has failed.
     let has_unknown_incarnation = |ordinal: u32| {
         let listed = view
             .member_at(ordinal)

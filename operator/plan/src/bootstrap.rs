@@ -113,7 +113,8 @@ pub(crate) fn create_record(view: &ClusterView<'_>) -> Option<Decision> {
                 .wait();
         }
     };
-    if let Some(refusal) = own_backups::guard_first_data(view) {
+    let refusal = restore.and_then(|_| restore::refuse_old_release(view));
+    if let Some(refusal) = refusal.or_else(|| own_backups::guard_first_data(view)) {
         return Some(refusal);
     }
     let record = first_record(view, restore);
@@ -176,6 +177,12 @@ pub(crate) fn confirm_formed(view: &ClusterView<'_>) -> Option<Decision> {
     let record = view.record()?;
     if record.cluster_id.is_some() {
         return None;
+    }
+    if let Some(refusal) = record
+        .restoring()
+        .and_then(|_| restore::refuse_old_release(view))
+    {
+        return Some(refusal);
     }
     let all_members = view.confirmed_members().filter(|members| {
         let ordinals = record.members.keys();

@@ -85,3 +85,4 @@ pub use restore::needs_backup;
 pub use rollout::pod_to_replace_after;
 pub use step::{Plan, Step};
 pub use step_results::StepResults;
+pub use version::is_unsupported;

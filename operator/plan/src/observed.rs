@@ -347,8 +347,6 @@ pub enum RestoreView {
 pub struct Backup {
     /// The planner does not read it, but copies it into the record for `operator/act`.
     pub location: String,
-    /// The newest revision in the backup, if it is known.
-    pub revision: Option<i64>,
     /// How a search for backups would name it. `None` for an earlier state of an archive.
     pub address: Option<String>,
     /// The size of its file and of its restored data together, if that is known.

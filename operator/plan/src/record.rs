@@ -17,7 +17,6 @@ use serde::{Deserialize, Serialize};
 pub use self::catch_up::{CatchUp, Position};
 use crate::fault::{Fault, planted};
 use crate::observed::{Cluster, Plane};
-use crate::version;
 
 /// Path of the backup file that the first member restores. It is on the volume of that member.
 pub const SNAPSHOT_PATH: &str = "/var/lib/mainstay/restore.db";
@@ -25,8 +24,6 @@ pub const SNAPSHOT_PATH: &str = "/var/lib/mainstay/restore.db";
 pub const RESTORE_CONTAINER: &str = "restore";
 /// The path in the intent while the old data must stay. No such file exists, so the member cannot form a cluster.
 const NO_SNAPSHOT_PATH: &str = "/var/lib/mainstay/old-data-is-kept";
-/// How much a restore raises the revision if an older operator has begun it.
-pub const BUMP_REVISION: u64 = 1_000_000_000;
 /// The incarnation of the first members of a cluster.
 pub const FIRST_INCARNATION: u64 = 1;
 
@@ -131,9 +128,6 @@ pub struct Bootstrap {
     /// The backup that the first member restores.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<String>,
-    /// For members of 0.3, which do not raise the revision by themselves: the restore raises it by this number.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub bump_revision: Option<u64>,
     /// The restore makes a standby, and does not raise the revision. Only the members know whether it has opened since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub standby: bool,
@@ -159,10 +153,9 @@ pub struct OldData {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum OldDataPhase {
-    /// Ends when no pod exists.
+    /// Ends when no pod exists and the backup is verified.
+    #[serde(alias = "Checking")]
     Stopping,
-    /// Ends when the backup is verified. It is already, unless an older operator has stopped the members.
-    Checking,
     /// Ends when the first pod and its volume are gone.
     Clearing,
     /// Ends when the first member has restored the backup, and the other volumes are deleted.
@@ -388,8 +381,6 @@ impl Record {
             true => NO_SNAPSHOT_PATH,
             false => SNAPSHOT_PATH,
         };
-        let release = self.accepted_release.as_ref();
-        let needs_bump = !self.bootstrap.standby && !release.is_some_and(version::raises_revision);
         Intent {
             mode,
             cluster_id: parse_id(self.cluster_id.as_deref().filter(|_| gets_id)).map(ClusterId),
@@ -397,8 +388,7 @@ impl Record {
             initial_cluster: (mode != Mode::Hold).then(|| initial_cluster.to_owned()),
             snapshot: restores.then(|| snapshot.into()),
             standby: restores && self.bootstrap.standby,
-            bump_revision: (restores && needs_bump)
-                .then_some(self.bootstrap.bump_revision.unwrap_or(BUMP_REVISION)),
+            bump_revision: None,
         }
     }
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mainstay_intent::revision_after_restore;
 use mainstay_operator_api::annotation::REPLACE_DATA;
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::status::Phase;
@@ -14,7 +13,7 @@ use crate::observed::{Backup, Probe, RestoreView};
 use crate::record::{Bootstrap, Record};
 use crate::step::Step;
 use crate::view::{ClusterView, STALL_TIMEOUT};
-use crate::{own_backups, standby, volume_copies};
+use crate::{own_backups, standby, version, volume_copies};
 
 /// How long the scheduler may look for a node that has both the first member's volume and the backup.
 const PLACEMENT_TIME: Duration = Duration::from_secs(60);
@@ -46,22 +45,20 @@ fn source(view: &ClusterView<'_>) -> Option<Value> {
 
 /// How a cluster is formed from this backup.
 pub(crate) fn bootstrap(view: &ClusterView<'_>, backup: &Backup) -> Bootstrap {
-    let revision = backup.revision.unwrap_or(0).max(0);
-    let first = match source(view).is_some_and(|source| source.get("archive").is_some()) {
-        // A backup that is made from an archive has a raised revision already.
-        true => revision + 1,
-        false => revision_after_restore(revision, view.now().into()),
-    };
-    let standby = standby::is_requested(view);
     Bootstrap {
         replicas: 1,
         at: view.now(),
         restore: Some(backup.location.clone()),
-        bump_revision: (!standby).then_some(first.abs_diff(revision)),
-        standby,
+        standby: standby::is_requested(view),
         empty: false,
         source: source(view),
     }
+}
+
+/// Keeps a new cluster from forming if its members are too old to restore a backup.
+pub(crate) fn refuse_old_release(view: &ClusterView<'_>) -> Option<Decision> {
+    let refusal = restoring(version::why_no_restore(view)?);
+    refusal.stalled(Reason::RestoreRefused).wait()
 }
 
 /// Whether the first member cannot reach, fetch or restore its backup. Then it has no data.

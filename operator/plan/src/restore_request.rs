@@ -56,6 +56,9 @@ fn check<'a>(view: &ClusterView<'a>, request: &str) -> Result<&'a Backup, (Reaso
     if let Some(why) = standby::why_data_must_stay(view) {
         return refused(why);
     }
+    if let Some(why) = version::why_no_restore(view) {
+        return refused(&why);
+    }
     let has_foreign_record = observed.record.is_some() && view.record().is_none();
     let has_foreign_objects = observed
         .workload
@@ -105,7 +108,7 @@ pub(crate) fn check_of_backup(view: &ClusterView<'_>) -> Option<BackupCheck> {
     let requested = request(view).and_then(|text| requested_record(view, text));
     let record = requested.as_ref().or(view.record())?;
     let old = record.old_data.as_ref()?;
-    let keeps_data = old.phase <= OldDataPhase::Checking && !old.volumes.is_empty();
+    let keeps_data = old.phase == OldDataPhase::Stopping && !old.volumes.is_empty();
     let id = record.handled.get(REPLACE_DATA)?;
     let release = record.accepted_release.as_ref();
     (requested.is_some() || keeps_data).then(|| BackupCheck {
@@ -267,14 +270,11 @@ pub(crate) fn resume(view: &ClusterView<'_>) -> Option<Decision> {
         .volume(0)
         .filter(|volume| old.volumes.get(&0) == Some(&volume.uid));
     match old.phase {
-        OldDataPhase::Stopping => stop_pods(view).or_else(|| match old.volumes.is_empty() {
-            true => enter(view, OldDataPhase::Restoring),
-            false => enter(view, OldDataPhase::Checking),
-        }),
-        OldDataPhase::Checking => match wait_for_check(view) {
+        OldDataPhase::Stopping => stop_pods(view).or_else(|| match wait_for_check(view) {
+            _ if old.volumes.is_empty() => enter(view, OldDataPhase::Restoring),
             Some(waiting) => waiting.wait(),
             None => enter(view, OldDataPhase::Clearing),
-        },
+        }),
         OldDataPhase::Clearing => stop_pods(view).or_else(|| match first_volume {
             None => enter(view, OldDataPhase::Restoring),
             Some(volume) if volume.deleting => {
@@ -290,7 +290,7 @@ fn enter(view: &ClusterView<'_>, phase: OldDataPhase) -> Option<Decision> {
     restoring("replacing the data by the backup").with(view.update_record(|record| {
         if let Some(old) = &mut record.old_data {
             old.phase = phase;
-            old.record.take_if(|_| phase > OldDataPhase::Checking);
+            old.record = None;
         }
     }))
 }

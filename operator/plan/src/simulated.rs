@@ -28,3 +28,19 @@ mod scenarios;
 mod servers;
 mod status_properties;
 mod world;
+
+/// The version of a new cluster, a later patch version of it, and the two releases before it.
+const THIS: &str = env!("CARGO_PKG_VERSION");
+const PATCHED: &str = concat!(
+    env!("CARGO_PKG_VERSION_MAJOR"),
+    ".",
+    env!("CARGO_PKG_VERSION_MINOR"),
+    ".99"
+);
+const PREVIOUS: &str = "0.4.0";
+const BEFORE_PREVIOUS: &str = "0.3.0";
+
+/// This release with another patch number.
+fn patch_version(patch: u8) -> String {
+    PATCHED.replace(".99", &format!(".{patch}"))
+}

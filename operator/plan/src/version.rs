@@ -1,4 +1,4 @@
-//! The rules for a new version. A running cluster changes by one minor version at a time, and a cluster that is fully stopped
+//! The rules for a new version. A running cluster changes by one release at a time, and a cluster that is fully stopped
 //! may move to any later version. A cluster goes back only while it uses no format that the earlier version lacks; see
 //! `formats.rs`.
 //!
@@ -6,21 +6,17 @@
 //! the record.
 
 mod formats;
+mod releases;
 
 use mainstay_operator_api::MainstayClusterSpec;
 use mainstay_operator_api::annotation::GO_BACK;
 
+pub use self::releases::is_unsupported;
+use self::releases::{RELEASES, Series, parse};
 use crate::hibernation;
 use crate::record::{Record, Release};
 use crate::step::Step;
 use crate::view::ClusterView;
-
-/// A version without its patch number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Series {
-    major: u64,
-    minor: u64,
-}
 
 /// How the version in the spec relates to the versions that members may run.
 enum Change {
@@ -29,7 +25,7 @@ enum Change {
     Refused(String),
     /// A later version that is refused until all members have stopped.
     NeedsStop(String),
-    /// Back by one minor version. The planner has not accepted this yet.
+    /// Back by one release. The planner has not accepted this yet.
     Back(Series),
     AcceptedBack,
 }
@@ -76,10 +72,18 @@ pub(crate) fn release_in_effect(spec: &MainstayClusterSpec, record: &Record) -> 
     }
 }
 
-/// Whether the server raises the revision in a restore by itself. False if the version does not tell.
-pub(crate) fn raises_revision(release: &Release) -> bool {
-    const SINCE: Series = Series { major: 0, minor: 4 };
-    parse(&release.version) >= Some(SINCE)
+/// Why no backup is restored. A tag or a digest can hide the release, so the reports of the members count too.
+pub(crate) fn why_no_restore(view: &ClusterView<'_>) -> Option<String> {
+    let spec = crate::effective_spec(&view.observed.spec, view.record());
+    let statuses = view.members().into_iter().flat_map(|it| it.status.values());
+    let mut versions = statuses
+        .filter_map(|it| it.release.as_ref())
+        .chain([&spec.version]);
+    let old = versions.find(|version| is_unsupported(version))?;
+    Some(format!(
+        "members of {old} would not raise the revision in a restore. Set a later spec.version, and restore again; see \
+         docs/kubernetes/clusters.md#update-with-a-full-stop"
+    ))
 }
 
 /// Records of older operators do not contain the accepted release.
@@ -224,44 +228,10 @@ pub(crate) fn why_refused(view: &ClusterView<'_>) -> Option<String> {
 }
 
 fn refusal(running: &str, requested: &str) -> Option<String> {
-    let (from, to) = (parse(running)?, parse(requested)?);
-    if to.major == from.major && to.minor.abs_diff(from.minor) <= 1 {
-        return None;
-    }
-    let reason = match to < from {
-        true => "a cluster goes back by at most one minor version",
-        false => {
-            "a running cluster is upgraded by one minor version at a time. To skip versions, set spec.hibernated to true, \
-             wait for the phase Hibernated, and set it to false"
-        }
-    };
+    let reason = releases::why_apart(RELEASES, parse(running)?, parse(requested)?)?;
     Some(cannot_follow(running, requested, reason))
 }
 
 fn cannot_follow(running: &str, requested: &str, reason: &str) -> String {
     format!("version {requested} cannot follow {running}: {reason}")
-}
-
-fn parse(text: &str) -> Option<Series> {
-    let text = text.strip_prefix('v').unwrap_or(text);
-    let mut parts = text.splitn(3, '.');
-    let major = parts.next()?.parse().ok()?;
-    let minor = parts.next()?.parse().ok()?;
-    parts.next()?;
-    Some(Series { major, minor })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn versions_are_parsed_or_ignored() {
-        let series = |major, minor| Some(Series { major, minor });
-        assert_eq!(parse("1.2.3"), series(1, 2));
-        assert_eq!(parse("v0.10.0-rc.1"), series(0, 10));
-        for invalid in ["dev", "1.2", "1.x.3", ""] {
-            assert_eq!(parse(invalid), None, "{invalid}");
-        }
-    }
 }

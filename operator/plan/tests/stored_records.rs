@@ -40,3 +40,12 @@ fn an_enlargement_with_its_start_time_keeps_its_size() {
     let record: Record = serde_json::from_value(stored).unwrap();
     assert_eq!(record.growth.unwrap().bytes, 1024);
 }
+
+#[test]
+fn a_restore_that_waits_for_its_check_keeps_the_old_data() {
+    let mut stored = first_release();
+    stored["bootstrap"]["bumpRevision"] = json!(77);
+    stored["oldData"] = json!({"phase": "Checking", "volumes": {"0": "v"}});
+    let record: Record = serde_json::from_value(stored).unwrap();
+    assert_eq!(json!(record)["oldData"]["phase"], "Stopping");
+}

@@ -158,11 +158,17 @@ pub fn apply_from_git(server: &Kubernetes) -> Result<()> {
 pub fn follow_cluster_settings(server: &Kubernetes) -> Result<()> {
     let world = World::start(server, "settings")?;
     world.change_cluster(&json!({"version": "9.9.9"}))?;
+    world.set_cluster_status(&json!({"version": "0.3.0"}))?;
     world.apply(&backup("one", "files"))?;
+    world.wait("mbk/one", |backup| {
+        message(backup).contains("0.3.0 are too old")
+    })?;
+    ensure!(world.get("job/one-take").is_err(), "the backup has begun");
+    world.set_cluster_status(&json!({"version": "0.4.0"}))?;
     let job = world.wait("job/one-take", |_| true)?;
     let image = job["spec"]["template"]["spec"]["containers"][0]["image"].to_string();
     ensure!(
-        image.ends_with(":0.1.0\""),
+        image.ends_with(":0.4.0\""),
         "a refused version has reached the job: {image}"
     );
     world.refuse_pods(&job, "a policy demands the label team")?;

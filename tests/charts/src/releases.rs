@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
-use xtask::release::{self, PREVIOUS, RELEASES};
+use xtask::release::{self, RELEASES};
 
 use crate::helm::{NAMESPACE, RELEASE};
 use crate::install::create_restricted_namespace;
@@ -44,6 +44,9 @@ MainstayKeySet/resting:
   - {keys: null}
 ";
 
+/// An index into [`RELEASES`].
+const LAST_OF_0_3: usize = 5;
+
 type Resources = BTreeMap<String, [Value; 3]>;
 
 /// `release` is an index into [`RELEASES`].
@@ -65,7 +68,7 @@ pub fn check(server: &Kubernetes, release: usize) -> Result<()> {
     if release == 0 {
         store_what_is_refused_now(server)?;
     }
-    if RELEASES[release] == PREVIOUS {
+    if release == LAST_OF_0_3 {
         store_removed_status(server)?;
     }
     helm("upgrade", &server.helm.chart)?;
@@ -77,6 +80,9 @@ pub fn check(server: &Kubernetes, release: usize) -> Result<()> {
         operator.wait("the API server uses the new CRDs", || {
             server.validate(SAMPLES, &probe).is_ok()
         })?;
+        if release <= LAST_OF_0_3 {
+            update_for_restore(server, operator)?;
+        }
         check_meaning(operator, &version)?;
         if release >= 2 {
             check_store(server)?;
@@ -84,6 +90,13 @@ pub fn check(server: &Kubernetes, release: usize) -> Result<()> {
         // The old manifests are accepted for existing resources and for new ones.
         server.apply(SAMPLES, &manifests)?;
         server.validate("default", &manifests)?;
+        if release == LAST_OF_0_3 {
+            let recovery = &server.get(SAMPLES, "msc/classed")?["spec"]["recovery"];
+            ensure!(
+                recovery["noSpace"] == "Automatic",
+                "a stored default is lost: {recovery}"
+            );
+        }
         server.patch_status(SAMPLES, "msc/classed", &json!({"clusterID": "1"}))?;
         check_forbidden_changes(server, &resources)?;
         server.apply(SAMPLES, &spelled(&resources, 1))?;
@@ -135,7 +148,7 @@ fn store_what_is_refused_now(server: &Kubernetes) -> Result<()> {
     server.apply(SAMPLES, &resources)
 }
 
-/// Writes a condition and a field that this operator does not know, as the operator of the previous release does.
+/// Writes a condition and a field that this operator does not know, as the operator of [`LAST_OF_0_3`] does.
 fn store_removed_status(server: &Kubernetes) -> Result<()> {
     let condition = json!({
         "type": "Progressing", "status": "False", "reason": "AsAsked", "message": "", "lastTransitionTime": "2026-01-02T03:04:05Z",
@@ -159,6 +172,16 @@ fn store_removed_status(server: &Kubernetes) -> Result<()> {
         server.kubectl_with(&arguments, &object.to_string())?;
     }
     Ok(())
+}
+
+/// Members of the stored version would not raise the revision.
+fn update_for_restore(server: &Kubernetes, operator: &mut Operator<'_>) -> Result<()> {
+    let is_refused = |object: &Value| condition(object, "Stalled")["reason"] == "RestoreRefused";
+    operator.wait_object((SAMPLES, "msc/restored"), "is refused", is_refused)?;
+    let members = server.get(SAMPLES, "statefulset/restored");
+    ensure!(members.is_err(), "the restore has begun");
+    let update = json!({"spec": {"version": env!("CARGO_PKG_VERSION")}});
+    server.patch(SAMPLES, "msc/restored", &update, &[])
 }
 
 fn check_meaning(operator: &mut Operator<'_>, version: &str) -> Result<()> {

@@ -108,9 +108,7 @@ impl AuthResource for MainstayStore {
             return Ok(());
         }
         let tenant = tenant(reconciler).await?;
-        let Some(mut listing) = Listing::open(session).await? else {
-            return Ok(());
-        };
+        let mut listing = Listing::open(session).await?;
         let claimant = claimant(reconciler, session, tenant.as_ref());
         match claimant.claim(listing.all(), Timestamp::now()) {
             Ok(_) => listing.delete(&reconciler.object.store_name()).await,
@@ -193,10 +191,7 @@ async fn apply(
     status: &mut MainstayStoreStatus,
 ) -> Result<Result<Store, ReadyState>, Error> {
     let tenant = tenant(reconciler).await?;
-    let Some(mut listing) = Listing::open(session).await? else {
-        let message = "this version of the cluster has no stores: upgrade it";
-        return Ok(Err(ReadyState::new(reason::REFUSED, message)));
-    };
+    let mut listing = Listing::open(session).await?;
     let claimant = claimant(reconciler, session, tenant.as_ref());
     let claim = match claimant.claim(listing.all(), Timestamp::now()) {
         Ok(claim) => claim,
@@ -283,9 +278,7 @@ fn claimant<'a>(
 pub async fn revoke(session: &Session, deleted: &BTreeSet<String>) -> Result<Vec<String>, Error> {
     // The list may be from before a restore.
     session.stores.lock().await.read_at = None;
-    let Some(mut listing) = Listing::open(session).await? else {
-        return Ok(Vec::new());
-    };
+    let mut listing = Listing::open(session).await?;
     let stores = Vec::from_iter(deleted.iter().filter_map(|name| listing.get(name)).cloned());
     let mut revoked = Vec::new();
     for store in stores {

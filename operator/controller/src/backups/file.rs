@@ -2,14 +2,11 @@
 
 use kube::ResourceExt;
 use mainstay_bbolt::Form;
-use mainstay_bbolt::version::{Series, series};
 use mainstay_operator_agent::FileName;
 use mainstay_operator_api::MainstayBackup;
+use mainstay_operator_plan::is_unsupported;
 
 use super::labels::SCHEDULE_GENERATION;
-
-/// Earlier servers cannot read a compressed backup.
-const FIRST_WITH_COMPRESSION: Series = (0, 4);
 
 /// The file into which this resource stores a new snapshot.
 pub fn own(backup: &MainstayBackup) -> FileName {
@@ -20,30 +17,16 @@ pub fn own(backup: &MainstayBackup) -> FileName {
     FileName::new(&namespace, &backup.spec.cluster, &backup.name_any(), &uid)
 }
 
-/// Like [`own`], for members of this version. Their image verifies the file.
-pub fn for_version(backup: &MainstayBackup, version: Option<&str>) -> FileName {
-    let form = match version.and_then(series) {
-        Some(series) if series < FIRST_WITH_COMPRESSION => Form::Plain,
-        _ => Form::Compressed,
-    };
-    FileName {
-        form,
-        ..own(backup)
-    }
-}
-
 /// The file that the backup has, or that its job may have written.
 pub fn stored(backup: &MainstayBackup) -> String {
     let status = backup.status.clone().unwrap_or_default();
-    let name = match status.source {
-        Some(source) => for_version(backup, source.version.as_deref()),
+    let mut name = own(backup);
+    match status.source.map(|source| source.version) {
         // Older operators record no source, and their names have no scope.
-        None => FileName {
-            scope: None,
-            form: Form::Plain,
-            ..own(backup)
-        },
-    };
+        None => (name.scope, name.form) = (None, Form::Plain),
+        Some(Some(version)) if is_unsupported(&version) => name.form = Form::Plain,
+        Some(_) => {}
+    }
     status.path.unwrap_or_else(|| name.to_string())
 }
 

@@ -58,8 +58,6 @@ pub struct Source<'a> {
     pub credentials: &'a str,
     /// Host of the client Service.
     pub host: &'a str,
-    /// The version that all members run.
-    pub version: Option<&'a str>,
 }
 
 /// How a job restores a snapshot to verify it.
@@ -90,7 +88,7 @@ pub fn take(
     verifier: Verifier,
 ) -> Rendered {
     let mut args = vec![
-        format!("--name={}", file::for_version(backup, from.version)),
+        format!("--name={}", file::own(backup)),
         format!("--host={}", from.host),
     ];
     args.extend(file::may_exist(backup).then(|| "--reuse".to_owned()));

@@ -21,8 +21,8 @@ pub struct RestoreResult {
     pub revision: i64,
     /// Besides the default store, which the numbers above describe.
     pub stores: i64,
-    /// Of the data directory. 0.3 does not report it.
-    pub bytes: Option<i64>,
+    /// Of the data directory.
+    pub bytes: i64,
 }
 
 /// The containers that the operator has put into the pod. Others were injected, and may never end.
@@ -143,7 +143,7 @@ fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
     lists.flatten().flatten()
 }
 
-/// Parses the output of `mainstay snapshot restore`. The job runs the cluster's image, which may be of any release.
+/// Parses the output of `mainstay snapshot restore`.
 pub fn restore_result(log: &str) -> Option<RestoreResult> {
     let line = log.lines().find(|line| line.starts_with("restored "))?;
     let words: Vec<&str> = line.split_whitespace().collect();
@@ -157,7 +157,7 @@ pub fn restore_result(log: &str) -> Option<RestoreResult> {
     };
     Some(RestoreResult {
         stores: number_between("restored ", " other stores").unwrap_or(0),
-        bytes: number_between("the data directory has ", " bytes"),
+        bytes: number_between("the data directory has ", " bytes")?,
         keys: number_after("restored")?,
         revision: number_after("revision")?,
     })
@@ -201,7 +201,7 @@ mod tests {
             keys: 12,
             revision: 34,
             stores: 5,
-            bytes: Some(678),
+            bytes: 678,
         };
         assert_eq!(restore_result(log), Some(expected));
         assert_eq!(restore_result("error: x"), None);

@@ -84,7 +84,7 @@ fn only_the_first_member_restores_the_backup_and_only_once() {
     assert_eq!(record.restoring(), Some("nightly"));
     let one_member = "db-0=https://db-0.db-peer.ns.svc:2380";
     let restore_intent = format!(
-        r#"{{"mode":"restore","incarnation":2,"initialCluster":"{one_member}","snapshot":"/var/lib/mainstay/restore.db","bumpRevision":1000000000}}"#
+        r#"{{"mode":"restore","incarnation":2,"initialCluster":"{one_member}","snapshot":"/var/lib/mainstay/restore.db"}}"#
     );
     assert_eq!(intent_json(&record, 0), restore_intent);
     // The member has the data now. If its directory is empty later, the data is lost and not restored again.
@@ -93,13 +93,6 @@ fn only_the_first_member_restores_the_backup_and_only_once() {
     let join_intent =
         format!(r#"{{"mode":"join","incarnation":2,"initialCluster":"{one_member}"}}"#);
     assert_eq!(intent_json(&record, 0), join_intent);
-}
-
-#[test]
-fn the_intent_has_the_revision_of_the_record() {
-    let mut record = record(&[(Origin::Restore, MemberPhase::Bootstrapping)]);
-    record.bootstrap.bump_revision = Some(77);
-    assert_eq!(record.intents(&cluster())[&0].bump_revision, Some(77));
 }
 
 #[test]

@@ -7,6 +7,7 @@ use mainstay_operator_api::recovery::Repair;
 use mainstay_operator_api::tls::TlsSource;
 use proptest::prelude::*;
 
+use super::patch_version;
 use crate::observed::{AlarmKind, Plane};
 use crate::simulated::random_events::SimEvent;
 use crate::simulated::world::{SimPod, World};
@@ -111,13 +112,13 @@ impl History {
             }
             SimEvent::Blind(blind) => world.reachable = !blind,
             SimEvent::Silence(ordinal) => _ = world.silent_members.insert(ordinal),
-            SimEvent::Version(patch) => world.spec.version = format!("0.4.{patch}"),
+            SimEvent::Version(patch) => world.spec.version = patch_version(patch),
             SimEvent::BreakVersion(patch, crashes) => {
                 let versions = match crashes {
                     true => &mut world.crashing_versions,
                     false => &mut world.missing_images,
                 };
-                versions.insert(format!("0.4.{patch}"));
+                versions.insert(patch_version(patch));
             }
             SimEvent::Size(size) => {
                 let size = u64::from(size).max(world.spec.storage.bytes() >> 30);

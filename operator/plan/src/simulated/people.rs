@@ -3,6 +3,7 @@
 use mainstay_operator_api::{MainstayClusterSpec, annotation};
 use proptest::prelude::*;
 
+use super::patch_version;
 use crate::simulated::world::World;
 use crate::step::Part;
 
@@ -106,7 +107,7 @@ impl Change {
     pub fn edit(self, spec: &mut MainstayClusterSpec) {
         match self {
             Change::Replicas(replicas) => spec.replicas = replicas,
-            Change::Version(patch) => spec.version = format!("0.4.{patch}"),
+            Change::Version(patch) => spec.version = patch_version(patch),
             Change::Grow => spec.storage.size = format!("{}Gi", (spec.storage.bytes() >> 30) + 1),
             Change::Restart(_) | Change::ReplaceMember(_) | Change::RotateCa(_) => {}
         }
@@ -138,9 +139,9 @@ impl Typo {
             Typo::SizeAndQuota => {
                 (spec.storage.size, spec.quota) = ("4Ti".to_owned(), Some("1Ti".to_owned()))
             }
-            Typo::MissingImage => spec.version = "0.4.77".to_owned(),
+            Typo::MissingImage => spec.version = patch_version(77),
             Typo::RefusedVersion => spec.version = "9.1.0".to_owned(),
-            Typo::Crash => spec.version = "0.4.88".to_owned(),
+            Typo::Crash => spec.version = patch_version(88),
         }
     }
 }
@@ -156,8 +157,8 @@ impl World {
         world.largest_volume = 1 << 40;
         world
             .missing_images
-            .extend(["0.4.77", "9.1.0"].map(str::to_owned));
-        world.crashing_versions.insert("0.4.88".to_owned());
+            .extend([patch_version(77), "9.1.0".to_owned()]);
+        world.crashing_versions.insert(patch_version(88));
         world.missing_backups.insert(MISSING_BACKUP.to_owned());
         world
     }

@@ -6,6 +6,7 @@ use mainstay_operator_api::secret::PasswordRef;
 use mainstay_operator_api::{MainstayCluster, MainstayClusterSpec, annotation};
 use proptest::prelude::*;
 
+use super::patch_version;
 use crate::observed::AuthView;
 use crate::simulated::argocd;
 use crate::simulated::driver::running_cluster;
@@ -94,7 +95,7 @@ fn commit(world: &mut World, change: &Change) {
     let (number, spec) = (world.next_number(), &mut world.spec);
     match *change {
         Change::Replicas(replicas) => spec.replicas = replicas,
-        Change::Version(patch) => spec.version = format!("0.4.{patch}"),
+        Change::Version(patch) => spec.version = patch_version(patch),
         Change::LargerVolumes => spec.storage.size = (spec.storage.bytes() + (1 << 30)).to_string(),
         Change::Hibernated(hibernated) => spec.hibernated = hibernated,
         Change::Window(has_window) => spec.maintenance_window = has_window.then(|| window(LATER)),
@@ -170,8 +171,8 @@ fn a_window_that_never_opens_is_reported_and_a_valid_one_is_not() {
 fn a_rollout_whose_pod_cannot_run_is_degraded_within_a_minute() {
     let causes: [fn(&mut World); 3] = [
         |world| world.unschedulable.extend(0..3),
-        |world| _ = world.missing_images.insert("0.4.1".to_owned()),
-        |world| _ = world.crashing_versions.insert("0.4.1".to_owned()),
+        |world| _ = world.missing_images.insert(patch_version(1)),
+        |world| _ = world.crashing_versions.insert(patch_version(1)),
     ];
     for (replicas, cause) in [1, 3]
         .into_iter()
@@ -189,7 +190,7 @@ fn a_rollout_whose_pod_cannot_run_is_degraded_within_a_minute() {
 fn a_requested_hibernation_does_not_keep_a_correction_from_the_pods() {
     for replicas in [1, 2] {
         let mut world = running_cluster(replicas);
-        world.crashing_versions.insert("0.4.1".to_owned());
+        world.crashing_versions.insert(patch_version(1));
         commit(&mut world, &Change::Version(1));
         world.run_for(60);
         commit(&mut world, &Change::Hibernated(true));

@@ -25,8 +25,6 @@ use crate::step::Part;
 pub const TICK: i64 = 2;
 /// The suffix of a template revision whose pods restore a snapshot.
 pub const RESTORES: &str = "restores";
-/// The newest revision in each backup.
-pub const BACKUP_REVISION: i64 = 500;
 
 #[derive(Clone, Debug, Default)]
 pub struct SimPod {
@@ -346,7 +344,6 @@ impl World {
             serde_json::from_value(source).unwrap();
         self.restore = RestoreView::Ready(Backup {
             location: location.to_owned(),
-            revision: Some(BACKUP_REVISION),
             address: Some(location.to_owned()),
             bytes: None,
             on_volume: self.site.backups.is_some(),

@@ -1,10 +1,10 @@
 //! Whether an earlier version can read the data of a cluster. See `docs/internals/formats.md#format-versions`.
 
-use super::{Series, parse};
+use super::releases::{OLDEST_SUPPORTED, Series, parse};
 use crate::view::ClusterView;
 
 /// Formats, each with the first series that knows it. No cluster goes back to a series before the first row.
-const FORMATS: [(u32, Series); 1] = [(4, Series { major: 0, minor: 3 })];
+const FORMATS: [(u32, Series); 1] = [(4, OLDEST_SUPPORTED)];
 
 /// The newest format that a member reports.
 pub(super) fn in_use(view: &ClusterView<'_>) -> Option<u32> {

@@ -87,7 +87,7 @@ impl<'a> World<'a> {
             "lastTransitionTime": "2026-01-01T00:00:00Z",
         });
         world.set_cluster_status(
-            &json!({"clusterID": "a", "version": "0.1.0", "conditions": [available]}),
+            &json!({"clusterID": "a", "version": "0.4.0", "conditions": [available]}),
         )?;
         Ok(world)
     }

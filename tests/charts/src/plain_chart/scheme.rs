@@ -4,7 +4,8 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
-use xtask::release::{self, PREVIOUS};
+use tempfile::TempDir;
+use xtask::release::{self, PREVIOUS, RELEASES};
 
 use super::changes::claim;
 use super::user::User;
@@ -12,6 +13,8 @@ use super::{WITH_TLS, chart};
 use crate::kubernetes::Kubernetes;
 use crate::programs::expect_error;
 
+/// The last release whose chart has no TLS for clients by default.
+const LAST_WITHOUT_TLS: &str = RELEASES[5];
 const WITHOUT_TLS: &str = "tls.client.enabled=false";
 const BOTH_VALUES: &[&str] = &[WITH_TLS, WITHOUT_TLS];
 
@@ -28,9 +31,12 @@ fn check(user: &User<'_>) -> Result<()> {
     check_life(user, "new", &chart()?, &[], "https")?;
     check_life(user, "plain", &chart()?, &[WITHOUT_TLS], "http")?;
     if release::is_available(PREVIOUS) {
-        let folder = tempfile::tempdir()?;
-        release::extract(PREVIOUS, &["charts/mainstay"], folder.path())?;
-        let old = folder.path().join("charts/mainstay").display().to_string();
+        let (_folder, previous) = extract_chart(PREVIOUS)?;
+        check_life(user, "previous", &previous, &[], "https")?;
+        check_life(user, "previous-plain", &previous, &[WITHOUT_TLS], "http")?;
+    }
+    if release::is_available(LAST_WITHOUT_TLS) {
+        let (_folder, old) = extract_chart(LAST_WITHOUT_TLS)?;
         check_life(user, "old", &old, &[], "http")?;
         check_life(user, "old-tls", &old, &[WITH_TLS], "https")?;
         for (name, command) in [
@@ -47,6 +53,13 @@ fn check(user: &User<'_>) -> Result<()> {
     check_changes(user)?;
     check_unknown(user)?;
     check_subcharts(user)
+}
+
+fn extract_chart(commit: &str) -> Result<(TempDir, String)> {
+    let folder = tempfile::tempdir()?;
+    release::extract(commit, &["charts/mainstay"], folder.path())?;
+    let chart = folder.path().join("charts/mainstay").display().to_string();
+    Ok((folder, chart))
 }
 
 /// Runs Helm with the present chart. The members, the Jobs and the notes must all have this scheme.

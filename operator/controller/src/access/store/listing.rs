@@ -94,15 +94,11 @@ pub fn is_allowed(cluster: &MainstayCluster, namespace: &str) -> bool {
 }
 
 impl<'a> Listing<'a> {
-    /// Also makes the pending deletions, and ends the access of namespaces that are not allowed. `None` if the members are
-    /// too old for stores.
-    pub async fn open(session: &'a Session) -> Result<Option<Listing<'a>>, Error> {
+    /// Also makes the pending deletions, and ends the access of namespaces that are not allowed.
+    pub async fn open(session: &'a Session) -> Result<Listing<'a>, Error> {
         let mut list = session.stores.lock().await;
         if list.read_at.is_none_or(|at| at.elapsed() > AGE_MAX) {
-            list.stores = match session.client.stores().list().await {
-                Err(error) if error.is_unimplemented() => return Ok(None),
-                other => other?,
-            };
+            list.stores = session.client.stores().list().await?;
             list.read_at = Some(Instant::now());
         }
         let mut listing = Listing { session, list };
@@ -116,7 +112,7 @@ impl<'a> Listing<'a> {
                 listing.delete(&pending.store).await?;
             }
         }
-        Ok(Some(listing))
+        Ok(listing)
     }
 
     async fn revoke(&mut self) -> Result<(), Error> {

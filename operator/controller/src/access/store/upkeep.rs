@@ -77,9 +77,7 @@ async fn keep_up(
         Err(error) if error.reason != HIBERNATED => return Ok(RETRY_INTERVAL),
         Ok(_) | Err(_) => return Ok(CHECK_INTERVAL),
     };
-    let Some(mut listing) = Listing::open(&session).await? else {
-        return Ok(CHECK_INTERVAL);
-    };
+    let mut listing = Listing::open(&session).await?;
     record_owners(context, &mut listing, &session.cluster).await?;
     let mut done = PendingDeletion::all(&session.cluster);
     done.retain(|pending| !pending.must_wait(&listing));

@@ -4,10 +4,10 @@ use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
-use mainstay_bbolt::version::series;
 use mainstay_operator_act::render::SecretNames;
 use mainstay_operator_api::MainstayCluster;
 use mainstay_operator_api::backup::{BackupPhase, BackupSource, MainstayBackupStatus};
+use mainstay_operator_plan::is_unsupported;
 
 use super::recall::Search;
 use super::{BackupReconciler, RETRY_INTERVAL, Requeue};
@@ -40,6 +40,14 @@ impl BackupReconciler<'_> {
     }
 
     async fn begin(&self, cluster: &MainstayCluster) -> Requeue {
+        if let Some(old) = source(cluster).version.filter(|it| is_unsupported(it)) {
+            let advice = "Update the cluster. Until then, use etcdctl snapshot save";
+            return self
+                .report(format!(
+                    "members of {old} are too old for this backup. {advice}"
+                ))
+                .await;
+        }
         let job = self.render(cluster).await?;
         // The new job searches too.
         if let Some(search) = self.own_job(job::FIND).await? {
@@ -60,11 +68,9 @@ impl BackupReconciler<'_> {
     async fn render(&self, cluster: &MainstayCluster) -> Result<Job, Error> {
         let name = cluster.name_any();
         let pod = self.pod(Some(cluster), Access::Store).await?;
-        let version = source(cluster).version;
         let source = Source {
             credentials: &SecretNames::of(&name).operator,
             host: &format!("{name}-client.{}.svc", self.namespace),
-            version: version.as_deref(),
         };
         let verifier = verifier::choose(self.context, self.backup, Some(cluster)).await;
         Ok(job::take(&pod, self.backup, &source, verifier)?)
@@ -112,7 +118,7 @@ impl BackupReconciler<'_> {
         status.phase = Some(BackupPhase::Complete);
         status.path = Some(outcome.path);
         status.bytes = Some(outcome.stored.bytes);
-        status.restored_bytes = found.restored.and_then(|restored| restored.bytes);
+        status.restored_bytes = found.restored.map(|restored| restored.bytes);
         status.sha256 = Some(outcome.stored.sha256);
         status.revision = found.restored.map(|restored| restored.revision);
         status.keys = found.restored.map(|restored| restored.keys);
@@ -153,35 +159,11 @@ fn is_available(cluster: &MainstayCluster) -> bool {
 
 fn source(cluster: &MainstayCluster) -> BackupSource {
     let (spec, status) = (&cluster.spec, cluster.status.clone().unwrap_or_default());
-    // On the way back, the status keeps the later version until the last member has changed.
-    let goes_back = |running: &String| {
-        series(&spec.version).is_some_and(|wanted| Some(wanted) < series(running))
-    };
-    let version = match status.version {
-        Some(running) if goes_back(&running) => Some(spec.version.clone()),
-        running => running,
-    };
     BackupSource {
         cluster_id: status.cluster_id,
-        version,
+        version: status.version,
         replicas: Some(spec.replicas),
         quota_bytes: i64::try_from(spec.quota_bytes()).ok(),
         storage_size: Some(spec.storage.size.clone()),
-    }
-}
-
-#[test]
-fn a_backup_is_for_the_oldest_version_that_a_member_may_run() {
-    for (running, wanted, expected) in [
-        ("0.4.0", "0.4.1", "0.4.0"),
-        ("0.3.0", "0.4.0", "0.3.0"),
-        ("0.4.0", "0.3.0", "0.3.0"),
-        ("0.4.0", "nightly", "0.4.0"),
-    ] {
-        let cluster = serde_json::json!({
-            "metadata": {}, "spec": {"version": wanted}, "status": {"version": running},
-        });
-        let found = source(&serde_json::from_value(cluster).unwrap()).version;
-        assert_eq!(found.as_deref(), Some(expected));
     }
 }

@@ -81,7 +81,6 @@ fn templates(backup: &MainstayBackup) -> [PodTemplateSpec; 3] {
     let (cluster, settings) = (cluster.unwrap(), Settings::default());
     let pod = agent_pod(backup, Some(&cluster), &settings);
     let source = Source {
-        version: None,
         credentials: "db-operator-tls",
         host: "db-client.ns.svc",
     };

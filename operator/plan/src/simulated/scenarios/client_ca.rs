@@ -5,6 +5,7 @@ use mainstay_operator_api::annotation;
 
 use super::assert_ready;
 use crate::observed::{Certificate, Leaf, Plane};
+use crate::simulated::PATCHED;
 use crate::simulated::driver::running_cluster;
 use crate::simulated::world::World;
 
@@ -52,7 +53,7 @@ fn other_work_does_not_wait_for_clients() {
     let old_peer_ca = world.tls.cas[&Plane::Peer].signing.fingerprint.clone();
     world.expire_ca(Plane::Peer);
     world.spec.replicas = 4;
-    world.spec.version = "0.4.9".to_owned();
+    world.spec.version = PATCHED.to_owned();
     world.settle();
     assert_ready(&world);
     assert_eq!(world.pods.len(), 4);
@@ -60,7 +61,7 @@ fn other_work_does_not_wait_for_clients() {
         world
             .pods
             .values()
-            .all(|pod| pod.revision.starts_with("0.4.9"))
+            .all(|pod| pod.revision.starts_with(PATCHED))
     );
     assert_ne!(world.tls.cas[&Plane::Peer].signing.fingerprint, old_peer_ca);
     assert_eq!(server_certificate(&world).issuer, old_ca);

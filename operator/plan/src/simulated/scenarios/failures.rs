@@ -2,6 +2,7 @@
 
 use crate::Step;
 use crate::observed::{Alarm, AlarmKind, Member};
+use crate::simulated::PATCHED;
 use mainstay_ids::MemberId;
 use mainstay_operator_api::annotation;
 use mainstay_operator_api::recovery::Repair;
@@ -148,7 +149,7 @@ fn a_member_that_still_serves_is_replaced_after_those_that_do_not() {
 fn the_only_member_is_not_stopped_after_its_claim_was_deleted() {
     let mut world = running_cluster(1);
     world.volumes.get_mut(&0).unwrap().deleting = true;
-    world.spec.version = "0.4.9".to_owned();
+    world.spec.version = PATCHED.to_owned();
     assert_steps(&mut world, &["record 0", "apply the StatefulSet"]);
     assert_eq!(world.condition("Degraded"), "True VolumeLost");
     world.spec.hibernated = true;

@@ -4,13 +4,12 @@ use mainstay_intent::reason::OLDER_MEMBER;
 use mainstay_operator_api::annotation;
 use mainstay_operator_api::recovery::Repair;
 
-use super::assert_steps;
-use super::way_back::{assert_refused, assert_runs, cluster_of, pods_of};
+use super::way_back::{assert_runs, assert_stays, cluster_of, pods_of};
 use crate::simulated::world::World;
+use crate::simulated::{BEFORE_PREVIOUS, PREVIOUS, THIS};
 
-const NEW: &str = "0.4.0";
-/// Its number does not show that it is too old.
-const TOO_OLD: &str = "0.3.0";
+/// The tag of an image that does not show that its server is too old.
+const TOO_OLD: &str = PREVIOUS;
 
 fn old_cluster(version: &str, replicas: u32) -> World {
     let mut world = cluster_of(version, replicas);
@@ -20,9 +19,9 @@ fn old_cluster(version: &str, replicas: u32) -> World {
 
 fn stuck_rollout(replicas: u32) -> World {
     let mut world = old_cluster(TOO_OLD, replicas);
-    world.spec.version = NEW.to_owned();
+    world.spec.version = THIS.to_owned();
     world.settle();
-    assert_eq!(pods_of(&world, NEW), 1);
+    assert_eq!(pods_of(&world, THIS), 1);
     assert_eq!(world.condition("Stalled"), "True OlderMember");
     world
 }
@@ -68,7 +67,7 @@ fn a_hibernated_cluster_moves_to_any_later_version() {
             world.spec.version = version.to_owned();
         },
     ];
-    for (old, new) in [("0.1.0", NEW), ("0.2.0", "1.2.0"), (TOO_OLD, NEW)] {
+    for (old, new) in [("0.1.0", THIS), ("0.2.0", "1.2.0"), (TOO_OLD, THIS)] {
         for order in orders {
             let mut world = old_cluster(old, 3);
             order(&mut world, new);
@@ -79,15 +78,13 @@ fn a_hibernated_cluster_moves_to_any_later_version() {
 }
 
 #[test]
-fn a_running_cluster_skips_no_minor_version() {
-    for old in ["0.1.0", "0.2.0"] {
+fn a_running_cluster_skips_no_release() {
+    for old in ["0.1.0", "0.2.0", BEFORE_PREVIOUS] {
         let mut world = old_cluster(old, 3);
-        world.spec.version = NEW.to_owned();
-        assert_steps(&mut world, &[]);
-        assert_refused(&world, "spec.hibernated");
+        assert_stays(&mut world, THIS, "spec.hibernated");
         hibernate(&mut world);
         wake(&mut world);
-        assert_same_cluster_runs(&world, NEW);
+        assert_same_cluster_runs(&world, THIS);
     }
 }
 
@@ -95,18 +92,18 @@ fn a_running_cluster_skips_no_minor_version() {
 fn a_version_is_not_skipped_while_a_pod_may_still_run() {
     let mut world = old_cluster("0.1.0", 3);
     world.pods.get_mut(&2).unwrap().silent = true;
-    (world.spec.hibernated, world.spec.version) = (true, NEW.to_owned());
+    (world.spec.hibernated, world.spec.version) = (true, THIS.to_owned());
     world.settle();
     assert_eq!(world.pods.len(), 1);
     assert!(world.template.starts_with("0.1.0/"));
     world.pods.get_mut(&2).unwrap().silent = false;
     hibernate(&mut world);
-    assert!(world.template.starts_with(NEW));
+    assert!(world.template.starts_with(THIS));
 }
 
 #[test]
 fn a_mistyped_version_can_be_corrected() {
-    for (wakes, corrected) in [(false, NEW), (false, "0.1.0"), (true, "0.1.0")] {
+    for (wakes, corrected) in [(false, THIS), (false, "0.1.0"), (true, "0.1.0")] {
         let mut world = old_cluster("0.1.0", 3);
         world.missing_images.insert("0.40.0".to_owned());
         world.spec.version = "0.40.0".to_owned();
@@ -124,13 +121,11 @@ fn a_mistyped_version_can_be_corrected() {
 fn a_cluster_does_not_go_back_after_a_full_stop() {
     for absent in [None, Some(2)] {
         let mut world = old_cluster("0.1.0", 3);
-        world.spec.version = NEW.to_owned();
+        world.spec.version = THIS.to_owned();
         hibernate(&mut world);
         world.unschedulable.extend(absent);
         wake(&mut world);
-        world.spec.version = "0.1.0".to_owned();
-        assert_steps(&mut world, &[]);
-        assert_refused(&world, "cannot follow 0.4.0");
+        assert_stays(&mut world, "0.1.0", &format!("cannot follow {THIS}"));
     }
 }
 
@@ -160,7 +155,7 @@ fn a_stuck_rollout_is_finished_by_a_hibernation_or_cancelled() {
         let mut cancelled = finished.clone();
         hibernate(&mut finished);
         wake(&mut finished);
-        assert_same_cluster_runs(&finished, NEW);
+        assert_same_cluster_runs(&finished, THIS);
         cancelled.spec.version = TOO_OLD.to_owned();
         cancelled.settle();
         assert_same_cluster_runs(&cancelled, TOO_OLD);
@@ -176,8 +171,8 @@ fn a_learner_that_meets_an_older_member_does_not_prevent_the_hibernation() {
         world.reconcile();
         world.tick();
     }
-    world.spec.version = NEW.to_owned();
-    while !world.template.starts_with(NEW) {
+    world.spec.version = THIS.to_owned();
+    while !world.template.starts_with(THIS) {
         world.reconcile();
     }
     world.pods.remove(&3);
@@ -185,13 +180,13 @@ fn a_learner_that_meets_an_older_member_does_not_prevent_the_hibernation() {
     assert_eq!(world.condition("Stalled"), "True OlderMember");
     hibernate(&mut world);
     wake(&mut world);
-    assert_same_cluster_runs(&world, NEW);
+    assert_same_cluster_runs(&world, THIS);
 }
 
 #[test]
 fn the_only_member_needs_no_hibernation_for_the_next_version() {
     let mut world = old_cluster(TOO_OLD, 1);
-    world.spec.version = NEW.to_owned();
+    world.spec.version = THIS.to_owned();
     world.settle();
-    assert_same_cluster_runs(&world, NEW);
+    assert_same_cluster_runs(&world, THIS);
 }

@@ -4,6 +4,7 @@ use mainstay_operator_api::status::Phase;
 use mainstay_operator_api::{MainstayCluster, MainstayClusterSpec, annotation};
 
 use super::assert_ready;
+use crate::simulated::PATCHED;
 use crate::simulated::argocd;
 use crate::simulated::driver::running_cluster;
 use crate::simulated::world::World;
@@ -82,7 +83,7 @@ fn a_change_is_in_progress_until_the_cluster_matches_its_spec() {
         |spec| spec.hibernated = true,
         |spec| spec.hibernated = false,
         |spec| spec.storage.size = "16Gi".to_owned(),
-        |spec| spec.version = "0.5.0".to_owned(),
+        |spec| spec.version = PATCHED.to_owned(),
         |spec| spec.replicas = 3,
     ];
     let mut world = running_cluster(3);

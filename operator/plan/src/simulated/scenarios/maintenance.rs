@@ -4,6 +4,7 @@ use mainstay_operator_api::maintenance::MaintenanceWindow;
 
 use super::{assert_ready, assert_steps};
 use crate::observed::Plane;
+use crate::simulated::PATCHED;
 use crate::simulated::driver::{fill_store, running_cluster};
 use crate::simulated::world::World;
 
@@ -24,7 +25,7 @@ fn open_window(world: &mut World) {
 #[test]
 fn pods_are_replaced_when_the_window_opens() {
     let mut world = with_window();
-    world.spec.version = "0.5.0".to_owned();
+    world.spec.version = PATCHED.to_owned();
     // The template is written immediately, so that a pod that restarts for another reason gets the new version.
     assert_steps(&mut world, &["record 0 1 2", "apply the StatefulSet"]);
     assert_eq!(world.condition("Reconciling"), "False WindowClosed");
@@ -45,7 +46,7 @@ fn pods_are_replaced_when_the_window_opens() {
 fn a_member_that_does_not_answer_in_time_is_not_restarted_outside_of_the_window() {
     let mut world = with_window();
     world.silent_members.insert(0);
-    world.spec.version = "0.5.0".to_owned();
+    world.spec.version = PATCHED.to_owned();
     assert_steps(&mut world, &["record 0 1 2", "apply the StatefulSet"]);
 }
 
@@ -67,7 +68,7 @@ fn pods_are_replaced_immediately_after_the_store_was_full() {
     fill_store(&mut world, 1);
     // Real members restart to get a larger quota. Simulated members have no quota, so this test uses a new version
     // as the reason for the restart.
-    world.spec.version = "0.5.0".to_owned();
+    world.spec.version = PATCHED.to_owned();
     let steps = world.settle();
     let replaced = steps.iter().filter(|step| step.starts_with("delete pod"));
     assert_eq!(replaced.count(), 3, "{steps:#?}");
@@ -116,7 +117,7 @@ fn replacing_a_ca_waits_for_the_window_unless_the_ca_is_about_to_expire() {
 fn an_invalid_window_is_reported() {
     let mut world = with_window();
     world.spec.maintenance_window.as_mut().unwrap().schedule = "0 99 * * *".to_owned();
-    world.spec.version = "0.5.0".to_owned();
+    world.spec.version = PATCHED.to_owned();
     world.settle();
     let message = world.message("Reconciling");
     assert!(message.contains("cannot be read"), "{message}");

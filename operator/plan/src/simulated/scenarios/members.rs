@@ -4,6 +4,7 @@ use mainstay_operator_api::annotation;
 use mainstay_operator_api::storage::Retention;
 
 use super::{assert_becomes_ready, assert_ready, assert_steps};
+use crate::simulated::PATCHED;
 use crate::simulated::driver::running_cluster;
 use crate::simulated::world::World;
 
@@ -151,11 +152,11 @@ fn an_unschedulable_learner_does_not_delay_a_ca_rotation_or_spec_changes() {
     world.run_for(700);
     world.annotate(annotation::ROTATE_CA, "now");
     world.spec.storage.size = "16Gi".to_owned();
-    world.spec.version = "0.4.9".to_owned();
+    world.spec.version = PATCHED.to_owned();
     world.run_for(1200);
     assert_eq!(world.condition("Reconciling"), "False MemberStalled");
     let record = world.stored_record.clone().unwrap().record;
-    assert_eq!(record.version.as_deref(), Some("0.4.9"));
+    assert_eq!(record.version.as_deref(), Some(PATCHED));
     assert!(record.rotation.is_empty() && record.handled.contains_key(annotation::ROTATE_CA));
     assert!((0..3).all(|ordinal| world.volumes[&ordinal].request == 16 << 30));
     world.unschedulable.clear();

@@ -1,6 +1,7 @@
 //! Objects that prevent the creation of a cluster, and changes that others make to a running cluster.
 
 use crate::observed::{Member, Workload};
+use crate::simulated::PATCHED;
 use mainstay_ids::MemberId;
 use mainstay_operator_api::MainstayClusterSpec;
 use mainstay_operator_api::storage::Retention;
@@ -132,7 +133,7 @@ fn an_unknown_member_stops_all_changes_to_members() {
         ..Member::default()
     });
     world.spec.replicas = 5;
-    world.spec.version = "0.4.9".to_owned();
+    world.spec.version = PATCHED.to_owned();
     assert_steps(&mut world, &["record 0 1 2", "apply the StatefulSet"]);
     assert_eq!(world.condition("Degraded"), "True UnknownMember");
     assert!(world.message("Degraded").contains("https://elsewhere:2380"));

@@ -7,7 +7,7 @@ use mainstay_operator_api::recovery::Repair;
 
 use super::assert_becomes_ready;
 use crate::simulated::people::{MISSING_BACKUP, Object};
-use crate::simulated::world::{BACKUP_REVISION, World};
+use crate::simulated::world::World;
 
 const YEAR: i64 = 365 * 24 * 3600;
 const HOURLY: &str = "hourly-1.db";
@@ -125,11 +125,7 @@ fn backups_do_not_stop_a_cluster_that_has_data_or_lasting_consent() {
 #[test]
 fn a_refused_cluster_restores_the_backup_that_a_person_names() {
     let mut world = new_cluster();
-    world.own_backups = Ok(backup(
-        BackupSource::Cluster(ClusterId(1)),
-        BACKUP_REVISION + 9,
-        9,
-    ));
+    world.own_backups = Ok(backup(BackupSource::Cluster(ClusterId(1)), 509, 9));
     world.settle();
     assert_eq!(world.condition("Stalled"), "True BackupsFound");
     let mut with_plugin = world.clone();

@@ -2,15 +2,17 @@
 
 use mainstay_operator_api::{MainstayClusterSpec, annotation};
 
+use super::way_back::cluster_of;
 use super::{assert_becomes_ready, assert_ready, assert_steps};
 use crate::simulated::driver::running_cluster;
 use crate::simulated::world::World;
+use crate::simulated::{PATCHED, PREVIOUS, THIS};
 use crate::{Step, is_operator_upgrade, plan, pod_to_replace_after};
 
 #[test]
 fn pods_are_replaced_from_the_last_follower_to_the_leader() {
     let mut world = running_cluster(3);
-    world.spec.version = "0.4.9".to_owned();
+    world.spec.version = PATCHED.to_owned();
     assert_steps(
         &mut world,
         &[
@@ -26,7 +28,7 @@ fn pods_are_replaced_from_the_last_follower_to_the_leader() {
     assert_ready(&world);
     assert_eq!(
         world.status.clone().unwrap().version.as_deref(),
-        Some("0.4.9")
+        Some(PATCHED)
     );
 }
 
@@ -47,7 +49,7 @@ fn after_the_leadership_has_moved_the_pod_is_replaced_only_if_its_template_is_ol
 #[test]
 fn the_observed_generation_does_not_change_before_the_status_shows_a_step() {
     let mut world = running_cluster(3);
-    world.spec.version = "0.4.9".to_owned();
+    world.spec.version = PATCHED.to_owned();
     world.cluster.generation = 2;
     let first = world.reconcile();
     assert!(matches!(first.step, Some(Step::WriteRecord(_))));
@@ -94,29 +96,29 @@ fn the_cluster_is_not_ready_between_two_steps_of_one_change() {
 fn pods_of_small_clusters_are_replaced_too() {
     for replicas in [1, 2] {
         let mut world = running_cluster(replicas);
-        world.spec.version = "0.4.9".to_owned();
+        world.spec.version = PATCHED.to_owned();
         assert_becomes_ready(&mut world);
         assert!(
             world
                 .pods
                 .values()
-                .all(|pod| pod.revision.starts_with("0.4.9"))
+                .all(|pod| pod.revision.starts_with(PATCHED))
         );
     }
 }
 
 #[test]
 fn a_broken_version_affects_one_pod_and_can_be_reverted() {
-    let mut world = running_cluster(3);
-    world.missing_images.insert("0.5.0".to_owned());
-    world.spec.version = "0.5.0".to_owned();
+    let mut world = cluster_of(PREVIOUS, 3);
+    world.missing_images.insert(THIS.to_owned());
+    world.spec.version = THIS.to_owned();
     let steps = ["record 0 1 2", "apply the StatefulSet", "delete pod db-2"];
     assert_steps(&mut world, &steps);
     assert_eq!(world.condition("Available"), "True QuorumServes");
     assert_eq!(world.condition("Degraded"), "True ImageUnavailable");
     assert_eq!(world.run_for(700), Vec::<String>::new());
     assert_eq!(world.condition("Reconciling"), "False RolloutStalled");
-    world.spec.version = env!("CARGO_PKG_VERSION").to_owned();
+    world.spec.version = PREVIOUS.to_owned();
     // The last step records that no pod has the broken version any more.
     assert_steps(&mut world, &[&steps[..], &["record 0 1 2"]].concat());
     assert_ready(&world);
@@ -125,14 +127,14 @@ fn a_broken_version_affects_one_pod_and_can_be_reverted() {
 /// The volume of the member has an intact copy of the data, and a new volume would not help.
 #[test]
 fn a_member_that_crashes_with_a_new_version_keeps_its_volume() {
-    let mut world = running_cluster(3);
-    world.crashing_versions.insert("0.5.0".to_owned());
-    world.spec.version = "0.5.0".to_owned();
+    let mut world = cluster_of(PREVIOUS, 3);
+    world.crashing_versions.insert(THIS.to_owned());
+    world.spec.version = THIS.to_owned();
     let steps = world.run_for(1500);
     let expected = ["record 0 1 2", "apply the StatefulSet", "delete pod db-2"];
     assert_eq!(steps, expected);
     assert_eq!(world.condition("Reconciling"), "False RolloutStalled");
-    world.spec.version = env!("CARGO_PKG_VERSION").to_owned();
+    world.spec.version = PREVIOUS.to_owned();
     assert_becomes_ready(&mut world);
     let record = world.stored_record.clone().unwrap().record;
     assert_eq!(record.members[&2].incarnation, 1);
@@ -148,7 +150,7 @@ fn a_cluster_is_formed_after_its_image_was_corrected() {
     world.missing_images.insert("none".to_owned());
     world.settle();
     assert_eq!(world.condition("Degraded"), "True ImageUnavailable");
-    world.spec.version = "0.4.0".to_owned();
+    world.spec.version = THIS.to_owned();
     assert_becomes_ready(&mut world);
     assert_eq!(world.clusters_formed, 1);
 }
@@ -157,7 +159,7 @@ fn a_cluster_is_formed_after_its_image_was_corrected() {
 #[test]
 fn a_refused_version_is_not_rolled_out_by_other_changes() {
     let mut world = running_cluster(3);
-    world.spec.version = "0.5.0".to_owned();
+    world.spec.version = PATCHED.to_owned();
     world.settle();
     world.spec.version = "0.10.0".to_owned();
     let changes: [fn(&mut MainstayClusterSpec); 4] = [
@@ -173,11 +175,11 @@ fn a_refused_version_is_not_rolled_out_by_other_changes() {
         change(&mut world.spec);
         world.settle();
         let mut pods = world.pods.values();
-        assert!(pods.all(|pod| pod.revision.starts_with("0.5.0/")));
+        assert!(pods.all(|pod| pod.revision.starts_with(PATCHED)));
         assert_eq!(world.condition("Degraded"), "True VersionRefused");
     }
     // An allowed version is rolled out.
-    world.spec.version = "0.6.0".to_owned();
+    world.spec.version = THIS.to_owned();
     assert_becomes_ready(&mut world);
 }
 
@@ -203,7 +205,7 @@ fn after_an_upgrade_of_the_operator_one_cluster_after_another_replaces_its_pods(
     );
     // A change by the user does not wait for the other cluster. The operator applies its new template with this change.
     let mut changed = world.clone();
-    changed.spec.version = "0.4.9".to_owned();
+    changed.spec.version = PATCHED.to_owned();
     changed.cluster.generation += 1;
     assert_eq!(changed.settle()[1], "apply the StatefulSet");
     assert_ready(&changed);
@@ -243,7 +245,7 @@ fn a_stale_cache_does_not_make_the_operator_stop_a_running_pod() {
     world.unschedulable.insert(0);
     world.pods.remove(&0);
     world.tick();
-    world.spec.version = "0.4.9".to_owned();
+    world.spec.version = PATCHED.to_owned();
     world.reconcile();
     world.reconcile();
     let mut cache = world.clone();
@@ -268,7 +270,7 @@ fn a_member_that_does_not_answer_in_time_keeps_running() {
     (pod.silent, pod.running, pod.ready) = (true, false, false);
     world.elect();
     world.silent_members.insert(0);
-    world.spec.version = "0.5.0".to_owned();
+    world.spec.version = PATCHED.to_owned();
     assert_steps(&mut world, &["record 0 1 2", "apply the StatefulSet"]);
     assert!(world.has_quorum());
     world.pods.get_mut(&2).unwrap().silent = false;

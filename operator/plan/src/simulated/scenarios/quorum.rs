@@ -5,6 +5,7 @@ use mainstay_operator_api::recovery::Repair;
 
 use super::{assert_becomes_ready, assert_ready, assert_steps};
 use crate::record::RecoveryPhase;
+use crate::simulated::PATCHED;
 use crate::simulated::driver::running_cluster;
 use crate::simulated::world::World;
 
@@ -216,7 +217,7 @@ fn a_corrected_spec_reaches_the_pods_during_a_recovery() {
     let mut world = recovering_cluster(world);
     world.settle();
     assert_eq!(world.condition("Degraded"), "True ImageUnavailable");
-    world.spec.version = "0.4.9".to_owned();
+    world.spec.version = PATCHED.to_owned();
     assert_becomes_ready(&mut world);
 }
 

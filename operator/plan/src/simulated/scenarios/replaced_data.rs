@@ -1,13 +1,12 @@
 //! Restores under the name of a cluster that has data, and what `restoreFrom` means in a manifest that is applied again.
 
-use mainstay_ids::MemberId;
 use mainstay_operator_api::annotation::{BACKUP_CHECK, REPLACE_DATA};
 
 use super::{assert_becomes_ready, assert_ready, assert_steps};
 use crate::observed::RestoreView;
-use crate::record::OldDataPhase;
 use crate::simulated::people::{MISSING_BACKUP, Object};
-use crate::simulated::world::{BACKUP_REVISION, World};
+use crate::simulated::world::World;
+use crate::simulated::{BEFORE_PREVIOUS, PREVIOUS};
 
 fn running(replicas: u32) -> World {
     let mut world = World::for_people(replicas);
@@ -22,12 +21,6 @@ fn volumes(world: &World) -> Vec<String> {
         .values()
         .map(|volume| volume.uid.clone())
         .collect()
-}
-
-/// The revision at which the restored cluster has started.
-fn first_revision(world: &World) -> i64 {
-    let bump = world.record().unwrap().bootstrap.bump_revision.unwrap();
-    BACKUP_REVISION + i64::try_from(bump).unwrap()
 }
 
 #[test]
@@ -126,25 +119,17 @@ fn a_backup_that_has_failed_is_tried_again_only_on_request() {
 }
 
 #[test]
-fn a_restore_that_an_older_operator_has_begun_verifies_its_backup_too() {
-    for phase in [OldDataPhase::Stopping, OldDataPhase::Checking] {
-        let mut world = running(3);
-        let old = volumes(&world);
-        world.replace_data("nightly");
-        world.begin_replacement();
-        let record = &mut world.stored_record.as_mut().unwrap().record;
-        record.old_data.as_mut().unwrap().phase = phase;
-        world.cluster.annotations.remove(BACKUP_CHECK);
-        let mut intact = world.clone();
-        assert_becomes_ready(&mut intact);
-        world.missing_backups.insert("nightly".to_owned());
-        world.pods.clear();
-        world.raft.as_mut().unwrap().leader = MemberId::NONE;
-        world.workload.as_mut().unwrap().replicas = 0;
-        world.settle();
-        assert_eq!(world.condition("Stalled"), "True RestoreFailed");
-        assert_eq!(volumes(&world), old);
-    }
+fn no_volume_is_deleted_for_a_backup_that_is_not_verified() {
+    let mut world = running(3);
+    let old = volumes(&world);
+    world.replace_data("nightly");
+    world.begin_replacement();
+    world.cluster.annotations.remove(BACKUP_CHECK);
+    assert_becomes_ready(&mut world.clone());
+    world.missing_backups.insert("nightly".to_owned());
+    world.settle();
+    assert_eq!(world.condition("Stalled"), "True RestoreFailed");
+    assert_eq!(volumes(&world), old);
 }
 
 #[test]
@@ -215,14 +200,38 @@ fn a_wrong_source_of_a_new_cluster_can_be_corrected() {
 }
 
 #[test]
-fn a_backup_that_is_restored_twice_issues_no_revision_twice() {
-    let mut world = running(1);
-    world.replace_data("nightly");
-    let began = world.now;
+fn members_that_would_not_raise_the_revision_restore_nothing() {
+    for (version, restores) in [(BEFORE_PREVIOUS, 0), (PREVIOUS, 1), ("nightly", 1)] {
+        let mut new = World::for_people(1);
+        new.spec.version = version.to_owned();
+        let mut replaced = new.clone();
+        replaced.settle();
+        replaced.replace_data("nightly");
+        new.restore_from("nightly");
+        for (mut world, formed) in [(new, restores), (replaced, 1 + restores)] {
+            world.settle();
+            assert_eq!(world.clusters_formed, formed, "{version}");
+            let is_refused = world.condition("Ready") == "False RestoreRefused";
+            assert_eq!(is_refused, restores == 0, "{}", world.message("Ready"));
+        }
+    }
+}
+
+#[test]
+fn a_restored_cluster_stays_closed_if_its_first_member_reports_an_old_release() {
+    let mut world = World::for_people(1);
+    world.restore_from("nightly");
+    while world.pods.is_empty() {
+        world.reconcile();
+        world.tick();
+    }
+    world
+        .pods
+        .get_mut(&0)
+        .unwrap()
+        .revision
+        .insert_str(0, "0.3.0/");
     world.settle();
-    // More writes than any cluster can make.
-    let issued = first_revision(&world) + 500_000 * world.now.duration_since(began).as_secs();
-    world.replace_data("nightly");
-    world.settle();
-    assert!(first_revision(&world) > issued);
+    assert_eq!(world.condition("Stalled"), "True RestoreRefused");
+    assert!(world.record().unwrap().closed);
 }

@@ -1,6 +1,7 @@
 //! Volumes that grow, because the spec says so or because they are nearly full.
 
 use super::{assert_becomes_ready, assert_ready, assert_steps};
+use crate::simulated::PATCHED;
 use crate::simulated::driver::running_cluster;
 use crate::simulated::world::World;
 
@@ -196,12 +197,12 @@ fn a_storage_class_without_expansion_does_not_delay_an_upgrade_or_a_new_member()
     let mut world = running_cluster(3);
     world.no_expansion = true;
     world.spec.storage.size = "16Gi".to_owned();
-    world.spec.version = "0.4.9".to_owned();
+    world.spec.version = PATCHED.to_owned();
     world.spec.replicas = 4;
     world.run_for(1200);
     assert_eq!(world.condition("Degraded"), "True GrowthRefused");
     let status = world.status.clone().unwrap();
-    assert_eq!(status.version.as_deref(), Some("0.4.9"));
+    assert_eq!(status.version.as_deref(), Some(PATCHED));
     assert_eq!(status.ready.as_deref(), Some("4/4"));
     world.no_expansion = false;
     assert_becomes_ready(&mut world);

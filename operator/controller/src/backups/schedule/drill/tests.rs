@@ -95,7 +95,7 @@ fn a_difference_from_the_backup_is_a_failed_drill() {
             },
         ),
         restored: Some(RestoreResult {
-            bytes: None,
+            bytes: 200,
             stores: 0,
             keys: 3,
             revision: 7,
