@@ -16,11 +16,17 @@ use crate::node::{Node, Options};
 use crate::operator::load::Load;
 use crate::operator::{s3, times};
 
+const BUCKET: &str = "a bucket survives drills and brings the data back";
+
 /// Runs the tests on a new node and stops the node afterwards. Returns true if all cases passed. `only` is for [`stage::run`].
 pub fn run(options: &Options, is_long: bool, only: &[String]) -> Result<bool> {
-    let s3_server = s3::write_archive(&options.peers.join("versitygw"))?;
+    let s3_server = stage::selects(only, BUCKET)
+        .then(|| s3::write_archive(&options.peers.join("versitygw")))
+        .transpose()?;
     let mut options = options.clone();
-    options.images.push(s3_server.to_path_buf());
+    options
+        .images
+        .extend(s3_server.iter().map(|it| it.to_path_buf()));
     let peers = options.peers.clone();
     let conclusion = stage::run(only, |first| {
         let node = first.step("start the node", move |()| Node::up(&options));
@@ -32,6 +38,7 @@ pub fn run(options: &Options, is_long: bool, only: &[String]) -> Result<bool> {
         });
         let loaded = shop.step("start the clients", |terminal| {
             let load = Load::start_at(&terminal.cluster, terminal.cluster.name)?;
+            load.wait_write()?;
             Ok((terminal.clone(), load))
         });
         for (name, scenario) in under_load::SCENARIOS {
@@ -51,10 +58,7 @@ pub fn run(options: &Options, is_long: bool, only: &[String]) -> Result<bool> {
             load.finish().map(drop)
         });
         shop.case("a backup is restored", |it| disasters::restore(it));
-        terminal.case(
-            "a bucket survives drills and brings the data back",
-            move |it| bucket::run(it, is_long),
-        );
+        terminal.case(BUCKET, move |it| bucket::run(it, is_long));
         if is_long {
             terminal.cases(gitops::CASES);
             shop.case("a rollback", |it| disasters::roll_back(it));

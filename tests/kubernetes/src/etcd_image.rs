@@ -22,8 +22,8 @@ fn our_image() -> String {
     images::local_name(images::KUBEADM, VERSION)
 }
 
-/// Runs the cases on a new node. `server` is the program for our image. Returns true if all passed.
-pub fn run(options: &Options, server: &Path) -> Result<bool> {
+/// Runs the cases on a new node. `server` is the program for our image. Returns true if all passed. `only` is for [`stage::run`].
+pub fn run(options: &Options, server: &Path, only: &[String]) -> Result<bool> {
     let archives = [
         image::program(images::KUBEADM, VERSION, server)?.write_temporary()?,
         image::etcd(ETCD_IMAGE, &options.peers)?.write_temporary()?,
@@ -33,7 +33,7 @@ pub fn run(options: &Options, server: &Path) -> Result<bool> {
         .images
         .extend(archives.iter().map(|path| path.to_path_buf()));
     let (products, etcdctl) = (Definition::of_products()?, options.peers.join("etcdctl"));
-    let conclusion = stage::run(&[], |first| {
+    let conclusion = stage::run(only, |first| {
         let node = first.step("start the node", move |()| Node::up(&options));
         node.case(
             "each program works as the command and as the first argument",

@@ -166,6 +166,29 @@ impl Kubectl {
         Ok(())
     }
 
+    /// Deletes running pods of a StatefulSet, and lets it replace none of them before all have stopped. Otherwise the first
+    /// new member could find a quorum among those that are still stopping.
+    pub fn delete_pods_together(&self, names: &[String]) -> Result<()> {
+        let set_finalizers = |finalizers: Value| {
+            let change = json!({"metadata": {"finalizers": finalizers}});
+            let mut names = names.iter();
+            names.try_for_each(|name| self.patch(&format!("pod {name}"), &change))
+        };
+        set_finalizers(json!(["mainstay.dev/test"]))?;
+        let pods = format!("pod {}", names.join(" "));
+        let uid = |name| self.field(&format!("pod {name}"), "{.metadata.uid}");
+        let old_uids = names.iter().map(uid).collect::<Result<Vec<_>>>()?;
+        self.run(&format!("delete {pods} --wait=false"))?;
+        let has_stopped = |phase: &str| phase == "Succeeded" || phase == "Failed";
+        for name in names {
+            self.wait_field(&format!("pod {name}"), "{.status.phase}", has_stopped)?;
+        }
+        set_finalizers(Value::Null)?;
+        let are_gone = |now: &str| old_uids.iter().all(|uid| !now.contains(uid));
+        self.wait_field("pods", "{.items[*].metadata.uid}", are_gone)
+            .map(drop)
+    }
+
     /// Waits until none of the objects exists.
     pub fn wait_deleted(&self, objects: &str) -> Result<()> {
         let command = format!("get {objects} --ignore-not-found -o=name");

@@ -102,7 +102,11 @@ enum Command {
         node: NodeArguments,
     },
     /// Test the replacement for etcd's image in the definitions of other products
-    EtcdImage,
+    EtcdImage {
+        /// Only the tests whose name contains one of these texts
+        #[arg(long, value_delimiter = ',')]
+        only: Vec<String>,
+    },
     /// Test docs/kubeadm.md on a node whose datastore is the static pod of kubeadm
     Kubeadm,
     /// Test docs/kubernetes/quick-start.md with an archive of the images of the server and the operator
@@ -278,9 +282,9 @@ fn run(command: Command) -> Result<bool> {
             let options = node.options()?;
             return nodes::run(&options, &programs(&options)?, &only);
         }
-        Command::EtcdImage => {
+        Command::EtcdImage { only } => {
             interrupt::listen()?;
-            return etcd_image::run(&Options::of_cache()?, &server()?);
+            return etcd_image::run(&Options::of_cache()?, &server()?, &only);
         }
         Command::Kubeadm => {
             interrupt::listen()?;

@@ -60,8 +60,7 @@ pub enum TestScope {
     Platform(Platform),
     /// `Core` and `Access`, on one node.
     CoreAndAccess,
-    /// The basic operations of clusters: create, scale, replace a failed leader, update, recover, restore, delete. Every change of
-    /// the project must pass these tests, and `cargo xtask test --full` runs them.
+    /// The basic operations of clusters: create, scale, replace a failed leader, update, recover, restore, delete.
     Core,
     /// The sample for cert-manager, with the controllers of cert-manager.
     CertManager,

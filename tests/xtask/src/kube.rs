@@ -2,6 +2,7 @@
 //!
 //! `tests/kubernetes` starts the node; this module builds and installs the programs it needs.
 
+use std::ffi::OsStr;
 use std::path::Path;
 use std::process::Command;
 
@@ -41,7 +42,7 @@ pub enum Task {
     Load { image: String },
     /// Test the node; `test operator`, `test chart` and `test gitops` test these on the node; `test nodes` lets nodes and zones fail; `test etcd-image`, `test kubeadm` and `test quick-start` follow these pages of the manual
     Test {
-        /// Another version of Kubernetes in `tests/peers`, such as 1.37; must come before the other arguments
+        /// Another version of Kubernetes in `tests/peers`, such as 1.38; must come before the other arguments
         #[arg(long)]
         kubernetes: Option<String>,
         /// The flags of `mainstay-kubernetes node`; or the word `operator` and the flags of `mainstay-kubernetes operator`
@@ -93,15 +94,17 @@ fn test(kubernetes: Option<&str>, flags: &[String]) -> Result<()> {
             setup::install_missing(&[Tool::Git, Tool::Micromamba])?;
             start_node("gitops", kubernetes, flags, &[])
         }
-        [first] if first == "kubeadm" => {
+        [first, flags @ ..] if first == "kubeadm" => {
             let names = [peers::NODE, peers::KUBEADM].concat();
-            test_page("kubeadm", kubernetes, &names, None)
+            test_page("kubeadm", kubernetes, &names, flags)
         }
-        [first] if first == "etcd-image" => test_page("etcd-image", kubernetes, peers::NODE, None),
+        [first, flags @ ..] if first == "etcd-image" => {
+            test_page("etcd-image", kubernetes, peers::NODE, flags)
+        }
         [first] if first == "quick-start" => {
             server::test_program("kubectl-mainstay")?;
             let archive = image::write(&image::path_in_cache("quick-start")?, &[])?;
-            test_page("quick-start", kubernetes, peers::NODE, Some(&archive))
+            test_page("quick-start", kubernetes, peers::NODE, &[archive])
         }
         flags => start_node("node", kubernetes, flags, &["mainstay"]),
     }
@@ -112,7 +115,7 @@ fn test_page(
     page: &str,
     kubernetes: Option<&str>,
     peer_names: &[&str],
-    archive: Option<&Path>,
+    arguments: &[impl AsRef<OsStr>],
 ) -> Result<()> {
     if kubernetes.is_some() {
         bail!("the test {page} runs only with the usual version of Kubernetes");
@@ -120,7 +123,7 @@ fn test_page(
     install_tools()?;
     let mut program = program(page)?;
     program
-        .args(archive)
+        .args(arguments)
         .env("MAINSTAY_PEERS", peers::ensure(peer_names)?);
     tasks::run_command(program.env("MAINSTAY_BIN", server::dev_build()?))
 }

@@ -48,10 +48,10 @@ pub fn run(terminal: &Terminal, is_long: bool) -> Result<()> {
     terminal.expect_refusal(&continue_alone, "is newer than store-mainstay-2")?;
 
     let members = format!("{OWN},app.kubernetes.io/component=member");
-    terminal.run(&format!(
-        "kubectl delete pvc {members} --wait=false; kubectl delete pod {members}
-        {UPGRADE} --set init.again=true"
-    ))?;
+    let pods = kubectl.field(&format!("pods {members}"), "{.items[*].metadata.name}")?;
+    kubectl.run(&format!("delete pvc {members} --wait=false"))?;
+    kubectl.delete_pods_together(&Vec::from_iter(pods.split(' ').map(str::to_owned)))?;
+    terminal.run(&format!("{UPGRADE} --set init.again=true"))?;
     let log = format!("logs {OWN},app.kubernetes.io/component=init");
     kubectl.wait_until("the Job refuses", &log, |log| {
         log.contains("there are backups")

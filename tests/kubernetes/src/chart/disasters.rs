@@ -85,7 +85,7 @@ fn lose(terminal: &Terminal, ordinals: &[u32]) -> Result<()> {
     let (kubectl, list) = (&terminal.cluster.kubectl, pods.join(" "));
     let claims = list.replace("shop-", "member-shop-");
     kubectl.run(&format!("delete pvc {claims} --wait=false"))?;
-    kubectl.run(&format!("delete pod {list}"))?;
+    kubectl.delete_pods_together(&pods)?;
     for pod in &pods {
         let log = format!("logs {pod} --container prepare");
         kubectl.wait_until("the member waits", &log, |log| log.contains("cannot join"))?;

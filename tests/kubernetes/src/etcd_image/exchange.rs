@@ -14,9 +14,12 @@ use super::definition::{Definition, Installation};
 use super::{ETCD_IMAGE, our_image};
 use crate::kubectl::Kubectl;
 use crate::objects::core_object;
+use crate::operator::cluster::LIMIT;
 
 pub fn run(kubectl: &Kubectl, etcdctl: &Path) -> Result<()> {
-    let cluster = install(kubectl)?;
+    let mut kubectl = kubectl.clone();
+    kubectl.limit = LIMIT;
+    let cluster = install(&kubectl)?;
     let address = cluster
         .kubectl
         .field("service clients", "{.spec.clusterIP}")?;

@@ -8,7 +8,7 @@ use mainstay_harness::manual;
 use mainstay_harness::stage::Case;
 use serde_json::{Value, json};
 use xtask::paths;
-use xtask::release::{self, BEFORE_PREVIOUS, PREVIOUS};
+use xtask::release::{self, BEFORE_PREVIOUS, PREVIOUS, RELEASES};
 
 use super::application::Application;
 use super::argo_cd::ArgoCd;
@@ -17,15 +17,22 @@ use super::{with_both, with_both_applies};
 use crate::expect::expect_error;
 use crate::operator::cluster::merge;
 
+pub const UPGRADE: &str = "chart: an upgrade in place";
+/// The last chart whose Secrets Helm generates under Argo CD.
+const WITHOUT_HOOK: &str = RELEASES[4];
+
 pub const CASES: &[(&str, Case<ArgoCd>)] = &[
     ("chart: a life of commits", |argo| {
         with_both_applies(|options| life(argo, options))
     }),
-    ("chart: an upgrade in place", |argo| {
+    (UPGRADE, |argo| {
         let server_side = &["ServerSideApply=true"][..];
         with_both(
-            [(BEFORE_PREVIOUS, &[][..]), (PREVIOUS, server_side)],
-            |(chart, options)| upgrade(argo, chart, options),
+            [
+                (WITHOUT_HOOK, BEFORE_PREVIOUS, &[][..]),
+                (PREVIOUS, PREVIOUS, server_side),
+            ],
+            |(chart, image, options)| upgrade(argo, chart, image, options),
         )
     }),
     ("chart: lost volumes, and no Role", |argo| {
@@ -96,9 +103,9 @@ fn life(argo: &ArgoCd, options: &[&str]) -> Result<()> {
 }
 
 /// First the chart of the commit `chart` is upgraded, and then the image. Then the client's CA must sign a certificate, also
-/// if Helm has generated it, as it does in the chart of [`BEFORE_PREVIOUS`].
-fn upgrade(argo: &ArgoCd, chart: &str, options: &[&str]) -> Result<()> {
-    let values = json!({"replicaCount": 1, "image": {"tag": PREVIOUS}});
+/// if Helm has generated it, as it does in the chart of [`WITHOUT_HOOK`]. The only member meets no other release.
+fn upgrade(argo: &ArgoCd, chart: &str, image: &str, options: &[&str]) -> Result<()> {
+    let values = json!({"replicaCount": 1, "image": {"tag": image}});
     let app = prepare(argo, &format!("older-{}", options.len()), &values)?;
     let older = tempfile::tempdir()?;
     release::extract(chart, &["charts/mainstay"], older.path())?;
@@ -144,7 +151,7 @@ fn lose_volumes(argo: &ArgoCd) -> Result<()> {
             kubectl.run(&format!("delete pvc member-{name} --wait=false"))?;
         }
         let pods = Vec::from_iter(ordinals.iter().map(|it| format!("db-mainstay-{it}")));
-        kubectl.run(&format!("delete pod {}", pods.join(" ")))
+        kubectl.delete_pods_together(&pods)
     };
     lose(&[0, 1])?;
     app.edit(VALUES, &json!({"replicaCount": 1}))?;

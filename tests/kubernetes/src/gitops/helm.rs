@@ -9,7 +9,8 @@ use super::argo_cd::install;
 use super::with_both;
 use crate::chart::terminal::Terminal;
 
-/// Installs the chart and the image of `commit` with each Helm. Then `case` gets the name of the release and the path of Helm.
+/// Installs the chart and the image of `commit` with each Helm, without TLS for clients.
+/// Then `case` gets the name of the release and the path of Helm.
 fn with_both_helms(
     terminal: &Terminal,
     (commit, members): (&str, u32),
@@ -25,6 +26,7 @@ fn with_both_helms(
         let (name, helm) = (format!("{name}-{commit}"), helm.display().to_string());
         terminal.run(&format!(
             "{helm} install {name} {commit}/charts/mainstay --wait --timeout 3m --set replicaCount={members} \
+                --set tls.client.enabled=false \
                 --set-string image.repository=mainstay,image.tag={commit}"
         ))?;
         terminal.connected_without_tls(&name, "etcdctl put key value")?;

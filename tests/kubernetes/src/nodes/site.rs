@@ -69,9 +69,17 @@ impl Site {
     /// Switches these workers on, and lets them take the pods of this story.
     pub fn add_workers(&self, names: &[WorkerName]) -> Result<()> {
         self.workers.switch_on(names)?;
-        let label = |name| format!("label node {name} --overwrite {}=", self.name);
-        let mut names = names.iter();
-        names.try_for_each(|name| self.kubectl.run(&label(name)))
+        for name in names {
+            // These taints go some seconds after the node is ready. Meanwhile the scheduler would put two members on another node.
+            let takes_pods =
+                |taints: &str| !taints.contains("not-ready") && !taints.contains("unreachable");
+            let node = format!("node {name}");
+            self.kubectl
+                .wait_field(&node, "{.spec.taints[*].key}", takes_pods)?;
+            self.kubectl
+                .run(&format!("label {node} --overwrite {}=", self.name))?;
+        }
+        Ok(())
     }
 
     /// The worker takes no new pod of this story. Unlike a cordon, this does not affect other stories.

@@ -92,6 +92,14 @@ impl Release {
         })
     }
 
+    /// Runs an upgrade or a rollback, and waits until no former pod of the operator is left that could write a status.
+    pub fn replace_pods(&self, change: impl FnOnce(&Self) -> Result<()>) -> Result<()> {
+        let kubectl = self.kubectl.in_namespace(NAMESPACE);
+        let former = kubectl.output("get pods -o=name")?;
+        change(self)?;
+        kubectl.wait_deleted(&former)
+    }
+
     /// Returns to the revision before the last upgrade.
     pub fn roll_back(&self) -> Result<()> {
         let rollback = format!("rollback mainstay-operator --namespace={NAMESPACE} --wait");

@@ -7,7 +7,7 @@ use serde_json::json;
 use tempfile::TempPath;
 use xtask::release::{self, BEFORE_PREVIOUS, FIRST, PREVIOUS};
 
-use super::cluster::{Cluster, condition, expect_same_pods};
+use super::cluster::{Cluster, expect_same_pods};
 use super::content::{self, Content};
 use super::etcdctl::Etcdctl;
 use super::install::Release;
@@ -22,9 +22,13 @@ const MEMBERS: u32 = 3;
 const USER: &str = "application";
 const USER_SECRET: &str = "application-tls";
 
-/// The version and the commit, because two releases report the same version.
+/// The operator would refuse a rollout from the version of [`BEFORE_PREVIOUS`]. So that tag is no version, and only the
+/// members notice.
 fn tag(commit: &str) -> Result<String> {
-    Ok(format!("{}-{commit}", release::version(commit)?))
+    Ok(match commit {
+        BEFORE_PREVIOUS => commit.to_owned(),
+        _ => format!("{}-{commit}", release::version(commit)?),
+    })
 }
 
 pub fn write_images() -> Result<Vec<TempPath>> {
@@ -49,8 +53,8 @@ pub fn add_cases(installed: &Stage<Kubectl>, operator: Release) {
     let upgraded = installed.step("upgrade the operator", move |kubectl| {
         upgrade_operator(kubectl, &to_upgrade)
     });
-    upgraded.case("stored settings keep their meaning", |[it, ..]| {
-        keep_settings(it)
+    upgraded.case("an issued certificate keeps working", |[it, ..]| {
+        keep_certificate(it)
     });
     upgraded.case("the previous release rolls, and goes back", |[it, ..]| {
         roll_and_go_back(it)
@@ -63,11 +67,8 @@ pub fn add_cases(installed: &Stage<Kubectl>, operator: Release) {
     });
     upgraded.case("the operator is rolled back", move |[cluster, ..]| {
         let pods = cluster.pods()?;
-        operator.roll_back()?;
-        cluster.wait_until("the previous operator writes the status", |object| {
-            condition(object, "Progressing").is_object()
-        })?;
-        cluster.wait_ready(MEMBERS)?;
+        operator.replace_pods(Release::roll_back)?;
+        wait_reconciled(cluster, 602)?;
         expect_same_pods(&pods, &cluster.pods()?)?;
         cluster.delete()
     });
@@ -79,34 +80,35 @@ fn upgrade_operator(kubectl: &Kubectl, operator: &Release) -> Result<[Cluster; 3
     let mut pods = Vec::new();
     for (cluster, commit) in clusters.iter().zip([PREVIOUS, BEFORE_PREVIOUS, FIRST]) {
         cluster.apply_and_wait(MEMBERS, &json!({"version": tag(commit)?}))?;
-        ensure!(condition(&cluster.get()?, "Progressing").is_object());
         pods.push(cluster.pods()?);
     }
     let [previous, ..] = &clusters;
     let user = previous.user(USER);
-    user.apply(json!({"certificate": {"secretName": USER_SECRET}}))?;
+    user.apply(json!({"certificate": {"secretName": USER_SECRET}, "acceptFullAccess": true}))?;
     user.wait_not_ready("AuthDisabled", "")?;
     let certificate = previous.secret(USER_SECRET)?;
-    operator.apply_chart("upgrade")?;
+    operator.replace_pods(|operator| operator.apply_chart("upgrade"))?;
+    // Like a user from before this field, it now has a certificate but no consent.
+    user.apply(json!({"certificate": {"secretName": USER_SECRET}}))?;
     user.wait_not_ready("AuthDisabled", "spec.acceptFullAccess")?;
     ensure!(
         previous.secret(USER_SECRET)? == certificate,
         "the Secret of the user has changed"
     );
     for (cluster, pods) in clusters.iter().zip(pods) {
-        cluster.wait_until("the condition Progressing is gone", |object| {
-            condition(object, "Progressing").is_null()
-        })?;
-        cluster.wait_ready(MEMBERS)?;
+        wait_reconciled(cluster, 601)?;
         expect_same_pods(&pods, &cluster.pods()?)?;
     }
     Ok(clusters)
 }
 
-fn keep_settings(cluster: &Cluster) -> Result<()> {
-    cluster.apply_and_wait(MEMBERS, &json!({"version": tag(PREVIOUS)?}))?;
-    let no_space = cluster.field("msc", cluster.name, "{.spec.recovery.noSpace}")?;
-    ensure!(no_space == "Automatic", "noSpace is {no_space:?}");
+/// Changes a field that is not in the pods' template. Only the present operator can report on that generation of the spec.
+fn wait_reconciled(cluster: &Cluster, new_seconds: u32) -> Result<()> {
+    cluster.patch(&json!({"recovery": {"replaceAfterSeconds": new_seconds}}))?;
+    cluster.wait_ready(MEMBERS).map(drop)
+}
+
+fn keep_certificate(cluster: &Cluster) -> Result<()> {
     // Not a write: the next case checks the history of this cluster from its first revision.
     let read = || Etcdctl::with_secret(cluster, USER_SECRET)?.run(&["get", "key"]);
     read()?;

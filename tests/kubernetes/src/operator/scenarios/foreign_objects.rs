@@ -94,8 +94,8 @@ pub fn reject_version(kubectl: &Kubectl) -> Result<()> {
     let kubectl = &cluster.kubectl;
     let image = "{.spec.template.spec.containers[0].image}";
     let before = kubectl.field("statefulset taken", image)?;
-    cluster.patch(&json!({"version": "0.99.0"}))?;
-    let expected = ["one minor version at a time"];
+    cluster.patch(&json!({"version": "0.1.0"}))?;
+    let expected = ["goes back by at most one release"];
     cluster.wait_condition("Degraded", "VersionRefused", &expected)?;
     for (change, expected) in [
         (json!({"replicas": 2}), "2 2"),
