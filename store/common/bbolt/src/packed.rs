@@ -23,7 +23,7 @@ pub fn finish<W: Write>(writer: Writer<Output<W>>) -> Result<W, Error> {
     Ok(out)
 }
 
-/// Whether a stream that begins with these bytes is packed. etcd and older members send the plain file instead.
+/// Whether a stream that begins with these bytes is packed. etcd sends the plain file instead.
 pub fn is_start(bytes: &[u8]) -> bool {
     bytes.starts_with(&FRAME_MAGIC)
 }

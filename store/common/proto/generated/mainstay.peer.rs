@@ -28,7 +28,7 @@ pub struct Node {
     /// log. The flag is ignored once the member counts in the quorum.
     #[prost(bool, tag = "4")]
     pub joining: bool,
-    /// The member is a replica: a learner that stays one, and serves clients. 0.3 takes it for an ordinary learner.
+    /// The member is a replica: a learner that stays one, and serves clients.
     #[prost(bool, tag = "5")]
     pub lasting: bool,
 }
@@ -280,7 +280,7 @@ pub struct HashRequest {
     pub compact_revision: ::core::option::Option<i64>,
     #[prost(uint64, tag = "4")]
     pub store: u64,
-    /// Asks only for some keys. `compact_revision` is then one that no store has, so that 0.3 refuses instead of hashing all keys.
+    /// Asks only for some keys. The response then only repeats `compact_revision`.
     #[prost(message, optional, tag = "5")]
     pub part: ::core::option::Option<HashedPart>,
 }
@@ -367,9 +367,6 @@ pub struct ProbeResponse {
     pub health: ::core::option::Option<Health>,
     #[prost(message, optional, tag = "5")]
     pub versions: ::core::option::Option<Versions>,
-    /// Always true. Without it, a leader of 0.3 sends snapshots in a form that this release does not read.
-    #[prost(bool, tag = "21")]
-    pub resumes_snapshots: bool,
     /// Whether this member has a spare connection that the sender has opened. Unset if it wants none.
     #[prost(bool, optional, tag = "22")]
     pub has_spare: ::core::option::Option<bool>,

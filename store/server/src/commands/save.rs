@@ -102,7 +102,7 @@ async fn start(arguments: &Arguments, form: Form) -> Result<Snapshot> {
         return Ok(maintenance.snapshot_without_quorum().await?);
     }
     let snapshot = maintenance.snapshot().await?;
-    // etcd and 0.3 send a backup without asking a quorum.
+    // etcd sends a backup without asking a quorum.
     ensure!(
         maintenance.status().await?.leader != 0,
         "the member has no leader, so its data may be old; ask another member, or accept older data with --without-quorum"

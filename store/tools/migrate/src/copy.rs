@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
-use mainstay_bbolt::{Db, Form, schema};
+use mainstay_bbolt::{Db, Form, Input, schema};
 use mainstay_cli::progress::summary;
 use mainstay_client::stores::{RestoreOptions, StoreSettings};
+use mainstay_connect::backup;
 use mainstay_proto::admin::{CheckRequest, LargestKey, Users};
 use mainstay_proto::authpb::{Role, User};
 use mainstay_proto::mvccpb::KeyValue;
@@ -49,15 +50,12 @@ impl Backup {
         // This finds a member that answers, and brings it up to date.
         source.revision().await?;
         let show = progress("saving a backup of the source");
-        let snapshot = source
-            .client()
-            .maintenance()
+        let snapshot = backup::source(source.client(), Form::Compressed)
             .within(BACKUP_SILENCE)
             .snapshot()
             .await
             .map_err(explain)?;
-        // Members of the last release cannot restore a compressed file.
-        let saved = mainstay_connect::backup::save(snapshot, &file, Form::Plain, show).await;
+        let saved = backup::save(snapshot, &file, Form::Compressed, show).await;
         saved.map_err(|error| match error.downcast() {
             Ok(of_source) => explain(of_source),
             Err(error) => error.context("cannot save the backup in --scratch-dir"),
@@ -141,7 +139,7 @@ impl Backup {
     ) -> Result<()> {
         let mut file = self.0.try_clone()?;
         file.rewind()?;
-        let total = file.metadata()?.len();
+        let total = Input::open(&file)?.bytes();
         // After an error of this file, the member finds that the checksum is missing.
         let parts = std::iter::from_fn(move || {
             let mut part = Vec::new();

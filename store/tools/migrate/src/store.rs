@@ -66,17 +66,8 @@ impl Target {
             Err(CallError { error, .. }) if error.is_unimplemented() => bail!(
                 "the target is etcd, or a release of Mainstay that is too old; check --endpoints"
             ),
-            // A target that is too old gives no code for a missing store.
-            Err(error) if error.failure == Failure::Other && self.is_too_old().await => {
-                bail!(OLD_TARGET)
-            }
             found => found.context(TARGET),
         }
-    }
-
-    async fn is_too_old(&self) -> bool {
-        let offer = calls::check(&self.client, &Default::default()).await;
-        offer.is_ok_and(|offer| offer.compacts.is_none())
     }
 
     pub(crate) async fn get(&self) -> Result<Store> {

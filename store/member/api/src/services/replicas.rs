@@ -21,7 +21,6 @@ pub async fn add(
     metadata: RequestMetadata,
     request: AddReplicaRequest,
 ) -> Result<ReplicasResponse, Status> {
-    require_replicas(&context.node).await?;
     cluster::add(&context, &metadata, &request.peer_urls, Role::Replica).await?;
     Ok(respond(&context.node))
 }
@@ -31,7 +30,6 @@ pub async fn declare(
     metadata: RequestMetadata,
     request: DeclareReplicaRequest,
 ) -> Result<ReplicasResponse, Status> {
-    require_replicas(&context.node).await?;
     context.barrier_before_write().await?;
     let (id, members) = (MemberId(request.id), context.node.members());
     if members.iter().any(|it| it.id == id && !it.learner) {
@@ -53,7 +51,6 @@ pub async fn switch(
     request: SwitchVotersRequest,
 ) -> Result<ReplicasResponse, Status> {
     let node = &context.node;
-    require_replicas(node).await?;
     let targets = request.voters.into_iter().map(MemberId).collect();
     let switched = node
         .switch_voters(targets, request.accept_fewer_voters)
@@ -76,16 +73,6 @@ pub async fn forget(
     let forgotten = context.node.forget_former_members(context.deadline());
     forgotten.await.map_err(Error::from)?;
     Ok(respond(&context.node))
-}
-
-async fn require_replicas(node: &Node) -> Result<(), Status> {
-    match node.ask_versions().await.without_replicas() {
-        None => Ok(()),
-        Some(id) => {
-            let text = format!("mainstay: replicas need a newer release on member {id}");
-            Err(Error::MemberTooOld.with_text(text))
-        }
-    }
 }
 
 fn respond(node: &Node) -> ReplicasResponse {

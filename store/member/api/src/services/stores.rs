@@ -156,23 +156,17 @@ pub fn check_format(
     versions: &ClusterVersions,
     format: Format,
 ) -> Result<(), Status> {
-    // `migrate run` of the last release waits for a member if the text contains "standbys need a".
-    let feature = match format {
-        Format::First | Format::Stores => "stores",
-        Format::Standbys => "standbys",
-        Format::Refills => "refills and raised revisions",
-    };
     versions.require_format(format as u32).map_err(|error| {
         let name = context
             .applied_state
             .attributes(error.member())
             .unwrap_or_default()
             .name;
-        let (refusal, need) = match error {
-            FormatError::TooOld { .. } => (Error::MemberTooOld, "a newer release on"),
-            FormatError::Unknown { .. } => (Error::MemberSilent, "an answer from"),
+        let refusal = match error {
+            FormatError::TooOld { .. } => Error::MemberTooOld,
+            FormatError::Unknown { .. } => Error::MemberSilent,
         };
-        refusal.with_text(format!("mainstay: {feature} need {need} {name:?}: {error}"))
+        refusal.with_text(format!("{refusal} ({name:?}: {error})"))
     })
 }
 

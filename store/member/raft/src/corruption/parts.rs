@@ -10,8 +10,6 @@ use mainstay_proto::peer::{HashRequest, HashedPart};
 use super::counts::CheckKind;
 use super::{CorruptionChecker, HashComparison, HashError, MemberHash};
 
-/// See `HashRequest.part`.
-const NO_COMPACT_REVISION: i64 = -2;
 /// See `HashedPart`.
 pub(super) const LATEST: i64 = 0;
 
@@ -73,7 +71,6 @@ impl CorruptionChecker {
                 Subject::Keys => latest.revision,
                 Subject::LatestRevision(_) => LATEST,
             },
-            compact_revision: Some(NO_COMPACT_REVISION),
             part: Some(HashedPart {
                 from: position.from.clone(),
                 majority_hash: None,

@@ -35,9 +35,7 @@ type SharedAppends = Arc<AsyncMutex<BoxStream<'static, AppendRequest>>>;
 
 pub async fn serve_appends(handler: &Arc<Handler>, connection: Connection) {
     let mut signs = Signs::new(connection.activity());
-    let Connection {
-        reader, mut writer, ..
-    } = connection;
+    let Connection { reader, mut writer } = connection;
     let pending = PendingAppends::default();
     let appends = Appends::read(reader, handler.clone(), pending.clone());
     let start_stream = || {

@@ -28,7 +28,6 @@ pub async fn serve_requests(handler: &Arc<Handler>, from: MemberId, connection: 
     let Connection {
         mut reader,
         mut writer,
-        ..
     } = connection;
     let channel = Arc::new(Channel {
         closed: CancellationToken::new(),

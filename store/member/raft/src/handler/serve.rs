@@ -29,7 +29,7 @@ use crate::peer::frame::{
     ConnectionKind, MessageKind, Preamble, put_frame, read_frame, read_preamble, send,
     write_preamble,
 };
-use crate::peer::protocol::closest_protocol;
+use crate::peer::protocol::PROTOCOL;
 use crate::peer::spare::Offer;
 use crate::storage::snapshot::receive;
 
@@ -97,7 +97,7 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
         slot,
         is_verified,
     } = origin;
-    let Connection { reader, writer, .. } = &mut connection;
+    let Connection { reader, writer } = &mut connection;
     let preamble = match timeout(PREAMBLE_TIMEOUT, read_preamble(reader)).await {
         Ok(Ok(preamble)) => preamble,
         Ok(Err(error)) => {
@@ -127,7 +127,7 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
         .removed_by(preamble.from)
         .filter(|_| preamble.cluster == server.cluster);
     let response = Preamble {
-        version: closest_protocol(preamble.version),
+        version: PROTOCOL,
         kind: match removed_by {
             Some(RemovedBy::Force) => ConnectionKind::SplitOff,
             Some(_) => ConnectionKind::Removed,
@@ -207,7 +207,7 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
             serve_appends(handler, connection).await
         }
         ConnectionKind::Snapshot if handler.is_raft_enabled() => {
-            let Connection { reader, writer, .. } = &mut connection;
+            let Connection { reader, writer } = &mut connection;
             let install = |vote, snapshot| receive::install(&handler.raft, vote, snapshot);
             if let Err(error) = server.snapshots.serve(reader, writer, install).await {
                 tracing::warn!(from, %error, "cannot use a received snapshot");

@@ -20,7 +20,7 @@ use crate::types::Peer;
 const IDENTITY_FILE: &str = "identity";
 const FORMAT: &str = "mainstay-identity ";
 const VERSION: u32 = 1;
-/// The version of a restored member until its cluster has raised the revision. 0.3 would serve without that, so it must refuse.
+/// The version of a restored member until its cluster has raised the revision. A program that cannot raise it must refuse.
 const RAISING_VERSION: u32 = 2;
 const RAISE_LABEL: &str = "raise-to ";
 /// If this file exists, the member was removed and its data is no longer used.

@@ -13,7 +13,7 @@ use mainstay_proto::peer;
 use prost::encoding::decode_varint;
 
 use crate::codec::{KIND_COMMAND, KIND_MEMBERSHIP};
-use crate::peer::protocol::{PROTOCOL, REPLICAS};
+use crate::peer::protocol::PROTOCOL;
 use crate::types::AppendRequest;
 
 /// The first byte of a command: the key of its field `format`.
@@ -96,13 +96,6 @@ impl ClusterVersions {
             }
         }
         Ok(())
-    }
-
-    /// A member that has said that it does not know replicas. One that is silent does no harm: it takes them for learners.
-    pub fn without_replicas(&self) -> Option<MemberId> {
-        let is_old = |versions: &Versions| versions.protocol < u32::from(REPLICAS);
-        let mut members = self.0.iter();
-        members.find_map(|(id, versions)| versions.filter(is_old).map(|_| *id))
     }
 
     /// The newest version of the API that all members know; `None` if a member did not respond.

@@ -20,7 +20,7 @@ use crate::membership::own_urls::ANSWER_TIMEOUT;
 use crate::peer::connection::Connection;
 use crate::peer::frame::{self, ConnectionKind, Preamble};
 use crate::peer::handshake::{Dialler, negotiate, request_members, runs_etcd};
-use crate::peer::protocol::{PROTOCOL, closest_protocol};
+use crate::peer::protocol::PROTOCOL;
 
 const ROUND_PAUSE: Duration = Duration::from_millis(250);
 
@@ -125,7 +125,7 @@ async fn answer(
         return Ok(());
     }
     let preamble = Preamble {
-        version: closest_protocol(offer.version),
+        version: PROTOCOL,
         from: own.member,
         to: offer.from,
         ..offer

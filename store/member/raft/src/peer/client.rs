@@ -25,7 +25,6 @@ use super::frame::{
     ConnectionKind, MessageKind, PART_BYTES, REMOVAL_NOTICE, put_frame, read_frame, send,
 };
 use super::idle::Idle;
-use super::protocol::FEWER_MESSAGES;
 use super::{PeerError, SharedTraffic};
 use crate::process::removal::Removal;
 
@@ -69,7 +68,6 @@ struct Link {
     next_id: Arc<AtomicU64>,
     activity: Activity,
     close: CancellationToken,
-    protocol: u8,
     heartbeat_term: Arc<AtomicU64>,
 }
 
@@ -109,9 +107,9 @@ impl PeerClient {
     }
 
     /// The term of the last heartbeat that the member has accepted on the open connection, or 0. `None` if there is no such
-    /// connection, or if the member needs every heartbeat.
+    /// connection.
     pub fn heartbeat_term(&self) -> Option<Arc<AtomicU64>> {
-        Some(self.link_with(FEWER_MESSAGES)?.heartbeat_term)
+        Some(self.current_link()?.heartbeat_term)
     }
 
     /// Asks how the member is, and records the result.
@@ -211,7 +209,7 @@ impl PeerClient {
         &self,
         make_request: &mut dyn FnMut() -> Option<peer::ForwardRequest>,
     ) -> Option<impl Future<Output = Result<peer::ForwardResponse, PeerError>> + use<>> {
-        let link = self.link_with(FEWER_MESSAGES)?;
+        let link = self.current_link()?;
         let permit = link.frames.try_reserve().ok()?;
         let (message, mut frame) = (make_request()?, BytesMut::new());
         let (request, response) = link.expect_response();
@@ -250,11 +248,6 @@ impl PeerClient {
     fn current_link(&self) -> Option<Link> {
         let link = self.0.link.lock().clone();
         link.filter(|link| !link.frames.is_closed())
-    }
-
-    /// The open connection, if it has at least this version of the protocol.
-    fn link_with(&self, protocol: u8) -> Option<Link> {
-        self.current_link().filter(|link| link.protocol >= protocol)
     }
 
     async fn link(&self) -> Result<Link, PeerError> {
@@ -315,10 +308,9 @@ fn open(connection: Connection, traffic: SharedTraffic, removal: Removal) -> Lin
         next_id: Arc::default(),
         activity: connection.activity(),
         close: CancellationToken::new(),
-        protocol: connection.protocol,
         heartbeat_term: Arc::default(),
     };
-    let Connection { reader, writer, .. } = connection;
+    let Connection { reader, writer } = connection;
     let read = read_responses(reader, pending.clone(), traffic.clone(), removal);
     let write = write_requests(writer, queue, traffic);
     // One task owns both halves, so if either fails, the connection closes and all waiting requests

@@ -15,8 +15,6 @@ use tokio::io::{AsyncRead, BufReader, ReadBuf};
 use tokio::time::{Instant, Interval};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
-use super::protocol::OLDEST_PROTOCOL;
-
 /// Frames are copied out of this buffer.
 const READ_BUFFER_BYTES: usize = 64 << 10;
 const SIGN_OF_LIFE_INTERVAL: Duration = Duration::from_millis(250);
@@ -26,8 +24,6 @@ pub type Reader = BufReader<Watched<BoxedReader>>;
 pub struct Connection {
     pub reader: Reader,
     pub writer: BoxedWriter,
-    /// The version in the response to this member's preamble. It is the oldest one until such a response has arrived.
-    pub protocol: u8,
 }
 
 impl Connection {
@@ -35,7 +31,6 @@ impl Connection {
         Connection {
             reader: BufReader::with_capacity(READ_BUFFER_BYTES, Watched::new(reader)),
             writer,
-            protocol: OLDEST_PROTOCOL,
         }
     }
 

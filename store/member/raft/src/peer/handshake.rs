@@ -91,7 +91,6 @@ pub(super) async fn exchange_preambles(
         );
         return Err(io::Error::new(io::ErrorKind::Unsupported, reason));
     }
-    connection.protocol = response.version;
     Ok((connection, response))
 }
 
@@ -146,7 +145,6 @@ pub(crate) async fn request_members(connection: Connection) -> io::Result<peer::
     let Connection {
         mut reader,
         mut writer,
-        ..
     } = connection;
     let mut request = BytesMut::new();
     frame::put_frame(
@@ -254,7 +252,6 @@ fn parse_url(url: &str) -> io::Result<PeerAddress> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peer::protocol::OLDEST_PROTOCOL;
 
     #[tokio::test]
     async fn a_connection_is_used_only_if_the_response_has_a_known_version() {
@@ -268,9 +265,8 @@ mod tests {
             to: MemberId(3),
         };
         for (version, expected) in [
-            (PROTOCOL, "connected with 6"),
-            (OLDEST_PROTOCOL, "connected with 5"),
-            (OLDEST_PROTOCOL - 1, "a release that is too old"),
+            (PROTOCOL, "connected"),
+            (PROTOCOL - 1, "a release that is too old"),
             (PROTOCOL + 1, "upgrade this member"),
         ] {
             let respond = async {
@@ -281,14 +277,11 @@ mod tests {
             };
             let dialler = Dialler::new(Resolver::system().unwrap(), None, Duration::from_secs(1));
             let (result, ()) = tokio::join!(negotiate(&dialler, &url, offer), respond);
-            let found = result.map_or_else(
-                |error| error.to_string(),
-                |(connection, _)| format!("connected with {}", connection.protocol),
-            );
+            let found = result.map_or_else(|error| error.to_string(), |_| "connected".to_owned());
             assert!(found.contains(expected), "{found}");
             assert_eq!(
                 dialler.older_members.running().is_some(),
-                version < OLDEST_PROTOCOL
+                version < PROTOCOL
             );
         }
     }

@@ -1,7 +1,7 @@
 //! The version of the peer protocol, and the members that are too old for it.
 //!
-//! The member that connects offers its newest version in its preamble. The other member responds with the closest version that
-//! it knows, and closes the connection if the offer is older than that.
+//! The member that connects offers its version in its preamble. The other member responds with its own version, and closes
+//! the connection if the offer is older than that.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,28 +15,17 @@ use tokio::time::Instant;
 
 use super::frame::Preamble;
 
-/// The newest version.
+/// The last release has this version too. A release that raises it must still know this one, for rolling upgrades.
 pub const PROTOCOL: u8 = 6;
-/// The version of the previous release. Without it, a rolling upgrade is not possible.
-pub const OLDEST_PROTOCOL: u8 = 5;
-/// From this version on, a member knows `MessageKind::LoneForward`, and a leader omits heartbeats beside appends.
-pub const FEWER_MESSAGES: u8 = 6;
-/// From this version on, a member knows replicas.
-pub const REPLICAS: u8 = 6;
 
 /// An older member counts as stopped if it was not met for this long. Running members connect more often.
 const MEMORY: Duration = Duration::from_secs(5);
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The version with which this member responds to an offer.
-pub fn closest_protocol(offer: u8) -> u8 {
-    offer.clamp(OLDEST_PROTOCOL, PROTOCOL)
-}
-
-/// A member of this cluster that does not know [`OLDEST_PROTOCOL`].
+/// A member of this cluster that does not know [`PROTOCOL`].
 #[derive(Clone, Debug, thiserror::Error)]
 #[error(
-    "{OLDER_MEMBER}: member {member} at {address} uses peer protocol {version}, and this member needs {OLDEST_PROTOCOL}. Stop \
+    "{OLDER_MEMBER}: member {member} at {address} uses peer protocol {version}, and this member needs {PROTOCOL}. Stop \
      all members, upgrade them, and start them again. Or start this member with its previous release. \
      See docs/upgrade.md#upgrade-with-a-full-stop"
 )]
@@ -86,7 +75,7 @@ impl OlderMembers {
         cluster: ClusterId,
         address: &str,
     ) -> io::Result<()> {
-        if other.version >= OLDEST_PROTOCOL {
+        if other.version >= PROTOCOL {
             return Ok(());
         }
         let member = OlderMember {
@@ -129,15 +118,10 @@ mod tests {
         }
     }
 
-    #[test]
-    fn the_response_has_the_closest_known_version() {
-        assert_eq!([4, 5, 6, 7].map(closest_protocol), [5, 5, 6, 6]);
-    }
-
     #[tokio::test(start_paused = true)]
     async fn an_older_member_of_the_same_cluster_is_remembered_while_it_runs() {
         let older = OlderMembers::default();
-        for version in OLDEST_PROTOCOL..=PROTOCOL + 1 {
+        for version in [PROTOCOL, PROTOCOL + 1] {
             older
                 .check(&preamble(version, ClusterId(1)), ClusterId(1), "there")
                 .unwrap();
@@ -149,7 +133,7 @@ mod tests {
         );
         assert!(older.running().is_none());
 
-        for version in 1..OLDEST_PROTOCOL {
+        for version in 1..PROTOCOL {
             let error = older
                 .check(&preamble(version, ClusterId(1)), ClusterId(1), "there")
                 .unwrap_err();

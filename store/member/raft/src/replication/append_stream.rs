@@ -177,7 +177,6 @@ where
     let writing = write(connection.writer, input, sent.clone(), follower.clone());
     let responses = Responses {
         reader: connection.reader,
-        protocol: connection.protocol,
         writing: AbortOnDropHandle::new(tokio::spawn(writing)),
         writer: None,
         sent,
@@ -232,7 +231,6 @@ where
 
 struct Responses {
     reader: Reader,
-    protocol: u8,
     writing: AbortOnDropHandle<Option<BoxedWriter>>,
     /// Set once openraft has ended the stream and all appends were sent.
     writer: Option<BoxedWriter>,
@@ -283,12 +281,11 @@ impl Responses {
         if let Some(writer) = self.writer
             && self.sent.lock().is_empty()
         {
-            let (reader, protocol) = (self.reader, self.protocol);
-            self.follower.client.idle().set(Some(Connection {
-                reader,
-                writer,
-                protocol,
-            }));
+            let reader = self.reader;
+            self.follower
+                .client
+                .idle()
+                .set(Some(Connection { reader, writer }));
         }
     }
 

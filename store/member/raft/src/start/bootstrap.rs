@@ -98,7 +98,6 @@ impl ProbeResponder for BootstrapState {
             bootstrapped: self.applied_state.attributes(from).is_some(),
             versions: Some(Versions::OWN.encode()),
             health: None,
-            resumes_snapshots: true,
             has_spare: None,
             durable_index: None,
             leads: false,

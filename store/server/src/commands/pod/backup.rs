@@ -1,4 +1,4 @@
-//! `mainstay pod backup`: saves `TIME-CLUSTER.db`, compressed, and deletes old backups.
+//! `mainstay pod backup`: saves `TIME-CLUSTER.db.zst`, and deletes old backups.
 //!
 //! It deletes only backups whose writes the cluster still has, and never the newest one that is whole. So those of a lost
 //! cluster stay, and those with writes that `continue-alone` or older copies of the volumes have lost.
@@ -47,8 +47,8 @@ pub async fn run(config: &Config, Arguments { dir, keep }: &Arguments) -> Result
     let shelf = Shelf::open(dir)?;
     let (client, list) = connect(config).await?;
     let cluster = format!("{:x}", list.cluster_id);
-    // 0.3 lists only `*.db`. After a rollback it must fail at this file, and not restore an older one or start empty.
-    let name = format!("{}-{cluster}.db", Timestamp::now().strftime(TIME_FORMAT));
+    let time = Timestamp::now().strftime(TIME_FORMAT);
+    let name = format!("{time}-{cluster}{}", Form::Compressed.extension());
     let mut earlier = shelf.list().await?;
     earlier.retain(|saved| saved.name != name);
     let (mut continued, others) = split_continued(earlier, &shelf, &client, &list).await;

@@ -208,6 +208,7 @@ mod tests {
     #[test]
     fn a_file_that_a_person_has_named_belongs_to_no_cluster() {
         assert_eq!(cluster_of("20260101T000000Z-b2.db"), Some("b2"));
+        assert_eq!(cluster_of("20260101T000000Z-b2.db.zst"), Some("b2"));
         assert_eq!(cluster_of("before-b2.db"), None);
     }
 

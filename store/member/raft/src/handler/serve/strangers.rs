@@ -31,8 +31,7 @@ impl PeerServer {
         let is_misdirected = caller.to != self.own_id;
         if caller.cluster == self.cluster && (is_misdirected || (is_stranger && has_recovered)) {
             let standing = self.meet(member, connection).await.map(|it| it.standing);
-            // A caller of 0.3 hangs up on another member than it has called.
-            if standing.map_or(!is_misdirected, |it| it != Standing::Equal) {
+            if standing != Some(Standing::Equal) {
                 return true;
             }
         }

@@ -13,7 +13,7 @@ use crate::handler::listen::PeerListener;
 use crate::offline::callers::{answer_callers, send_members};
 use crate::peer::connection::Connection;
 use crate::peer::frame::{self, ConnectionKind, Preamble};
-use crate::peer::protocol::{OlderMembers, closest_protocol};
+use crate::peer::protocol::{OlderMembers, PROTOCOL};
 
 pub async fn announce(
     listeners: &[PeerListener],
@@ -40,7 +40,7 @@ async fn answer(
         return Ok(());
     }
     let own = Preamble {
-        version: closest_protocol(offer.version),
+        version: PROTOCOL,
         cluster: ClusterId(response.cluster),
         ..offer
     };

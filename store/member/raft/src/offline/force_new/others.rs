@@ -1,8 +1,6 @@
 //! Asks the other members before a forced start removes them.
 
 use std::cmp::Reverse;
-use std::io;
-use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -21,8 +19,6 @@ use crate::process::random;
 use crate::start::{Parts, Settings};
 
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
-/// A running member connects to the other members at least once in this time.
-const CALL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Whether the other members reach this process at the member's URLs.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -177,16 +173,7 @@ async fn ask(dialler: &Dialler, own_id: MemberId, node: &Node) -> Vec<MembersRes
         )
     }))
     .await;
-    let answers = Vec::from_iter(answers.into_iter().flatten());
-    // Members of 0.1 close the connection without a response. They are recognised as older members when they call this one.
-    let is_closed = |error: &io::Error| matches!(error.kind(), UnexpectedEof | ConnectionReset);
-    if answers
-        .iter()
-        .any(|answer| answer.as_ref().is_err_and(is_closed))
-    {
-        sleep(dialler.pace.stretch(CALL_INTERVAL)).await;
-    }
-    Vec::from_iter(answers.into_iter().flatten())
+    Vec::from_iter(answers.into_iter().flatten().flatten())
 }
 
 #[cfg(test)]
