@@ -26,12 +26,11 @@ const SAMPLE_ENDPOINTS: &str = r#"["10.0.0.1:2379", "10.0.0.2:2379"]"#;
 const OWN_ENDPOINTS: &str = r#"["127.0.0.1:2379"]"#;
 
 /// The crates that the programs may use.
-const DEPENDENCIES: [&str; 9] = [
+const DEPENDENCIES: [&str; 8] = [
     "mainstay_client",
     "anyhow",
     "clap",
     "futures",
-    "jiff",
     "serde",
     "serde_json",
     "tokio",

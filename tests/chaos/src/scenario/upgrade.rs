@@ -6,6 +6,7 @@ mod backup;
 mod content;
 mod frozen;
 mod full_stop;
+mod replicas;
 mod standbys;
 mod stores;
 

@@ -1,7 +1,7 @@
 //! Tests the controller library as a service uses it. Each story gets a member from the library's own test kit.
 
 mod caches;
-mod demo;
+pub mod demo;
 mod failures;
 mod leaders;
 mod managers;

@@ -1,8 +1,6 @@
 //! Runs the programs of the last release that `cargo xtask last-release` has compiled against today's client library. They must
 //! pass the checks of today's programs.
 
-mod fleet;
-
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
@@ -11,11 +9,13 @@ use anyhow::Result;
 use super::computer::{self, Computer};
 use super::controller;
 use super::examples::{README_PROGRAMS, STORE, follow_texts, readme};
+use crate::clients::controllers::demo;
 use crate::clients::mainstay_client::{Fixture, examples};
 use crate::support::case::{Case, case};
 use crate::support::cluster::{Cluster, Plan};
 use crate::support::options::{Flags, Options};
 
+const DEMO_SEED: u64 = 1;
 const CLIENT_PAGE: &str = "docs/use/client.md";
 /// That page does not show the output of its program.
 const CLIENT_STEPS: &str = r#"
@@ -49,7 +49,10 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
     pages
         .into_iter()
         .map(|page| page.needs("network namespaces", can_follow))
-        .chain([case("the examples and the demo", examples_and_demo)])
+        .chain([
+            case("the examples", run_examples),
+            case("the demo", run_demo),
+        ])
         .map(|case| case.needs("`cargo xtask last-release`", folder().is_ok()))
         .collect()
 }
@@ -63,13 +66,15 @@ fn client_page(options: &Options) -> Result<()> {
     )
 }
 
-async fn examples_and_demo(options: &Options) -> Result<()> {
+async fn run_examples(options: &Options) -> Result<()> {
     let options = &Options {
         examples: folder()?.join("examples"),
         ..options.clone()
     };
     let cluster = Cluster::start(&Plan::new(options.subject(), "subject", 3)).await?;
-    let mut fixture = Fixture { options, cluster };
-    examples::all_of(&fixture, &folder()?).await?;
-    fleet::recovers(&mut fixture).await
+    examples::all_of(&Fixture { options, cluster }, &folder()?).await
+}
+
+async fn run_demo(options: &Options) -> Result<()> {
+    demo::run_program(options, folder()?.join("mainstay-fleet"), DEMO_SEED).await
 }

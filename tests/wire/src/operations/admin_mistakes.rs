@@ -14,6 +14,7 @@ use tokio::time::sleep;
 use xtask::release;
 
 use self::restores::Beginning;
+use super::histories::{revisions, starts};
 use crate::support::case::{Case, case};
 use crate::support::cluster::{Cluster, Plan};
 use crate::support::command::{self, ETCDCTL_TIMEOUTS};
@@ -92,6 +93,20 @@ pub fn cases(_: &Flags) -> Vec<Case> {
             case(
                 "a replica is added during an upgrade",
                 super::replicas::consents::beside_last_release,
+            ),
+        ),
+        release::with_server(
+            release::PREVIOUS,
+            case(
+                "one release restores, and the other raises the revision",
+                revisions::last_release,
+            ),
+        ),
+        release::with_server(
+            release::FIRST,
+            case(
+                "a cluster that was founded without a mark gets one",
+                starts::upgraded,
             ),
         ),
         case(

@@ -3,8 +3,8 @@
 pub mod calls;
 mod imports;
 mod kubernetes;
-mod revisions;
-mod starts;
+pub mod revisions;
+pub mod starts;
 
 use std::time::Duration;
 

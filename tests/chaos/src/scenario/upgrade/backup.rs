@@ -2,6 +2,7 @@
 
 use std::{fs, path::Path, process::Command};
 
+use anyhow::ensure;
 use mainstay_harness::command;
 
 use super::{
@@ -11,20 +12,27 @@ use super::{
 };
 use crate::{cluster::Cluster, options::Options, stores::ROOT, tally::Tally};
 
-const CLUSTER_FILE: &str = "cluster.db";
+pub const CLUSTER_FILE: &str = "cluster.db";
+pub const COMPRESSED_FILE: &str = "cluster.db.zst";
+/// The first bytes of a Zstandard frame.
+const COMPRESSED_START: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 /// The backup of the store [`WITH_USERS`].
 const STORE_FILE: &str = "store.db";
 const KEEP_REVISION: &str = "--keep-revision";
 
-/// Restores the only member of `cluster` from `file`, and starts it.
+/// Restores the only member of `cluster` from `file`, with the revision of the file, and starts it.
 pub async fn restore(cluster: &mut Cluster, file: &Path) -> anyhow::Result<()> {
+    restore_with(cluster, file, &[KEEP_REVISION]).await
+}
+
+pub async fn restore_with(
+    cluster: &mut Cluster,
+    file: &Path,
+    flags: &[&str],
+) -> anyhow::Result<()> {
     let member = &mut cluster.members[0];
     let mut restore = Command::new(&member.program);
-    restore.args(["snapshot", "restore"]).arg(file);
-    // The releases that freeze their data keep the revision unasked, and lack the flag.
-    let help =
-        command::output(Command::new(&member.program).args(["snapshot", "restore", "--help"]))?;
-    restore.args(help.contains(KEEP_REVISION).then_some(KEEP_REVISION));
+    restore.args(["snapshot", "restore"]).arg(file).args(flags);
     restore.args(["--name", &member.name]);
     restore.arg("--data-dir").arg(member.data());
     restore.args(["--initial-advertise-peer-urls", &member.peer_url()]);
@@ -47,10 +55,21 @@ async fn describe_stores(cluster: &mut Cluster) -> anyhow::Result<String> {
     Ok(lines.filter(|line| !line.starts_with("phase ")).collect())
 }
 
-pub async fn open(name: &str, options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
+pub async fn open(
+    name: &str,
+    file: &str,
+    options: &Options,
+    tally: &mut Tally,
+) -> anyhow::Result<()> {
     let folder = options.directory.join("backups");
     let expected = frozen::unpack(name, &folder)?;
-    restore_and_compare(&folder.join(CLUSTER_FILE), &expected, options, tally).await
+    let path = folder.join(file);
+    let is_compressed = fs::read(&path)?.starts_with(&COMPRESSED_START);
+    ensure!(
+        is_compressed == (file == COMPRESSED_FILE),
+        "{file} has the other form"
+    );
+    restore_and_compare(&path, &expected, options, tally).await
 }
 
 async fn restore_and_compare(
@@ -105,12 +124,17 @@ pub async fn open_stores(name: &str, options: &Options, tally: &mut Tally) -> an
     Ok(())
 }
 
-pub async fn freeze(name: &str, options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
+pub async fn freeze(
+    name: &str,
+    file: &str,
+    options: &Options,
+    tally: &mut Tally,
+) -> anyhow::Result<()> {
     let mut cluster = frozen::prepare(options)?;
     frozen::start_member(&mut cluster.members[0]).await?;
     content::write_first_part(cluster.probe(0)).await?;
     content::write_second_part(cluster.probe(0)).await?;
-    let packed = save(name, options, &cluster, &[]);
+    let packed = save(name, file, options, &cluster, &[]);
     tally.outcome("the backup is packed", packed);
     frozen::save_description(name, &describe(&cluster).await?)
 }
@@ -122,16 +146,22 @@ pub async fn freeze_stores(name: &str, options: &Options, tally: &mut Tally) -> 
     standbys::write(&mut cluster, "early").await?;
     stores::write_second_part(&mut cluster).await?;
     let line = format!("store backup {WITH_USERS} {STORE_FILE}");
-    let packed = save(name, options, &cluster, &[&line]);
+    let packed = save(name, CLUSTER_FILE, options, &cluster, &[&line]);
     tally.outcome("the backups are packed", packed);
     frozen::save_description(name, &describe_stores(&mut cluster).await?)
 }
 
 /// Saves the cluster, runs the commands in `more`, and packs all their files.
-fn save(name: &str, options: &Options, cluster: &Cluster, more: &[&str]) -> anyhow::Result<()> {
+fn save(
+    name: &str,
+    file: &str,
+    options: &Options,
+    cluster: &Cluster,
+    more: &[&str],
+) -> anyhow::Result<()> {
     let folder = options.directory.join("backups");
     fs::create_dir_all(&folder)?;
-    for line in [&[&*format!("snapshot save {CLUSTER_FILE}")], more].concat() {
+    for line in [&[&*format!("snapshot save {file}")], more].concat() {
         command::output(frozen::client(cluster, line).current_dir(&folder))?;
     }
     frozen::pack(name, &folder, ".")

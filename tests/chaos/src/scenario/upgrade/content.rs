@@ -133,7 +133,7 @@ pub async fn add_user(member: &Connection, name: &str) -> anyhow::Result<()> {
 }
 
 /// The learner never starts. Nothing can listen on port 0.
-async fn add_learner(member: &Connection, url: &str) -> anyhow::Result<u64> {
+pub async fn add_learner(member: &Connection, url: &str) -> anyhow::Result<u64> {
     let request = pb::MemberAddRequest {
         peer_ur_ls: vec![url.to_owned()],
         is_learner: true,
@@ -160,7 +160,7 @@ impl Login {
         Ok(Login(Some(response.into_inner().token.parse()?)))
     }
 
-    fn ask<T>(&self, message: T) -> Request<T> {
+    pub fn ask<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         if let Some(token) = &self.0 {
             request.metadata_mut().insert("token", token.clone());
@@ -170,7 +170,7 @@ impl Login {
 }
 
 /// Everything that a client can read, one fact in each line.
-pub async fn describe(member: &Connection) -> anyhow::Result<String> {
+pub async fn describe(member: &Connection, history: History) -> anyhow::Result<String> {
     let (root, mut out) = (Login::new(member, "root").await?, String::new());
     let status = member
         .maintenance()
@@ -182,7 +182,7 @@ pub async fn describe(member: &Connection) -> anyhow::Result<String> {
         "member {:x} of cluster {:x}",
         header.member_id, header.cluster_id
     )?;
-    describe_store(member, &root, History::With, &mut out).await?;
+    describe_store(member, &root, history, &mut out).await?;
     let alarms = member
         .maintenance()
         .alarm(root.ask(pb::AlarmRequest::default()))
@@ -206,6 +206,8 @@ pub async fn describe(member: &Connection) -> anyhow::Result<String> {
 #[derive(Clone, Copy)]
 pub enum History {
     With,
+    /// Begins with the last compacted revision, because a raised revision has too many before it.
+    SinceCompaction,
     Without,
 }
 
@@ -252,15 +254,16 @@ async fn describe_keys(
         .await?
         .into_inner();
     let header = hash.header.context("no header")?;
+    if !matches!(history, History::Without) {
+        writeln!(
+            out,
+            "revision {}, compacted {}, hash {}",
+            header.revision, hash.compact_revision, hash.hash
+        )?;
+    }
     let first = match history {
-        History::With => {
-            writeln!(
-                out,
-                "revision {}, compacted {}, hash {}",
-                header.revision, hash.compact_revision, hash.hash
-            )?;
-            1
-        }
+        History::With => 1,
+        History::SinceCompaction => hash.compact_revision - 1,
         History::Without => header.revision,
     };
     let mut before: Vec<KeyValue> = Vec::new();

@@ -16,9 +16,9 @@ use xtask::{paths, release::RELEASES};
 use super::{
     LIMIT,
     archive::Archive,
-    backup,
+    backup::{self, CLUSTER_FILE, COMPRESSED_FILE},
     content::{self, History, PASSWORD},
-    standbys, stores,
+    replicas, standbys, stores,
 };
 use crate::{
     cluster::{Cluster, Setup},
@@ -30,6 +30,8 @@ use crate::{
 
 /// The index of the first release that has stores and archives.
 const FIRST_WITH_STORES: usize = 2;
+/// The index of the first release that has replicas and compressed backups, and raises the revision in a restore.
+const FIRST_WITH_REPLICAS: usize = 6;
 /// In place of a release, for a format that is frozen before its first release.
 const ARCHIVE_FORMAT_3: &str = "format3";
 pub const KEY: &str = "the key of all frozen archives, which is no secret";
@@ -41,7 +43,9 @@ const FREEZE: &str = "MAINSTAY_FREEZE";
 #[derive(Clone, Copy)]
 enum Kind {
     Data,
-    Backup,
+    Replicas,
+    /// With the name of its file.
+    Backup(&'static str),
     Stores,
     StoreBackups,
     /// With its key.
@@ -49,9 +53,15 @@ enum Kind {
 }
 
 /// Each kind with the end of its file names, and the index of the first release that can write it.
-const KINDS: [(Kind, &str, usize); 6] = [
+const KINDS: [(Kind, &str, usize); 8] = [
     (Kind::Data, "", 0),
-    (Kind::Backup, "-backup", 0),
+    (Kind::Replicas, "-replicas", FIRST_WITH_REPLICAS),
+    (Kind::Backup(CLUSTER_FILE), "-backup", 0),
+    (
+        Kind::Backup(COMPRESSED_FILE),
+        "-compressed-backup",
+        FIRST_WITH_REPLICAS,
+    ),
     (Kind::Stores, "-stores", FIRST_WITH_STORES),
     (Kind::StoreBackups, "-store-backups", FIRST_WITH_STORES),
     (Kind::Archive(None), "-archive", FIRST_WITH_STORES),
@@ -68,7 +78,8 @@ impl Kind {
         let title = format!("frozen {name}");
         let steps = async move |options: &Options, tally: &mut Tally| match self {
             Kind::Data => open(&name, prepare(options)?, describe, tally).await,
-            Kind::Backup => backup::open(&name, options, tally).await,
+            Kind::Replicas => open(&name, prepare(options)?, replicas::describe, tally).await,
+            Kind::Backup(file) => backup::open(&name, file, options, tally).await,
             Kind::Stores => {
                 let cluster = prepare_with_stores(options, &options.directory)?;
                 open(&name, cluster, describe_stores, tally).await
@@ -83,7 +94,8 @@ impl Kind {
         let title = format!("freeze {name}");
         let steps = async move |options: &Options, tally: &mut Tally| match self {
             Kind::Data => freeze(&name, options, tally).await,
-            Kind::Backup => backup::freeze(&name, options, tally).await,
+            Kind::Replicas => replicas::freeze(&name, options, tally).await,
+            Kind::Backup(file) => backup::freeze(&name, file, options, tally).await,
             Kind::Stores => freeze_stores(&name, options, tally).await,
             Kind::StoreBackups => backup::freeze_stores(&name, options, tally).await,
             Kind::Archive(key) => Archive::new(options, key)?.freeze(&name, tally).await,
@@ -156,7 +168,7 @@ pub fn prepare_with_stores(options: &Options, directory: &Path) -> anyhow::Resul
 }
 
 async fn describe(cluster: &mut Cluster) -> anyhow::Result<String> {
-    content::describe(cluster.probe(0)).await
+    content::describe(cluster.probe(0), History::With).await
 }
 
 async fn describe_stores(cluster: &mut Cluster) -> anyhow::Result<String> {
@@ -257,13 +269,13 @@ async fn freeze_stores(name: &str, options: &Options, tally: &mut Tally) -> anyh
 }
 
 /// A member flushes its store when it stops.
-async fn flush(member: &mut Member) -> anyhow::Result<()> {
+pub async fn flush(member: &mut Member) -> anyhow::Result<()> {
     member.stop()?;
     start_member(member).await
 }
 
 /// Kills the member, so that the writes since the last flush are only in the log.
-fn pack_member(name: &str, member: &mut Member) -> anyhow::Result<()> {
+pub fn pack_member(name: &str, member: &mut Member) -> anyhow::Result<()> {
     member.kill()?;
     for segment in fs::read_dir(member.data().join("member/wal"))? {
         make_sparse(&segment?.path())?;

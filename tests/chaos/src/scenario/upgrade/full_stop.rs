@@ -43,10 +43,13 @@ pub async fn run(commit: &str, options: &Options, tally: &mut Tally) -> anyhow::
     let content = inspect(member)?;
     let refused = meet_older_members(member).await;
     tally.outcome("one upgraded member names the older ones", refused);
-    member.set_flags([FORCE.to_owned()]);
-    let refused = meet_older_members(member).await;
-    tally.outcome("it cannot be forced beside them", refused);
-    member.drop_flag(FORCE);
+    // The first release does not answer the question of a forced start.
+    if commit != release::FIRST {
+        member.set_flags([FORCE.to_owned()]);
+        let refused = meet_older_members(member).await;
+        tally.outcome("it cannot be forced beside them", refused);
+        member.drop_flag(FORCE);
+    }
     let unchanged = super::frozen::differences(&inspect(member)?, &content);
     tally.check("its log and its store are unchanged", &unchanged);
 

@@ -99,6 +99,10 @@ struct Run<'o> {
 }
 
 pub async fn run(options: &Options, seed: u64) -> Result<()> {
+    run_program(options, server::quick_program("mainstay-fleet")?, seed).await
+}
+
+pub async fn run_program(options: &Options, program: PathBuf, seed: u64) -> Result<()> {
     use Fault::*;
     let mut random = StdRng::seed_from_u64(seed);
     let (jobs, rounds) = if options.flags.long {
@@ -106,7 +110,7 @@ pub async fn run(options: &Options, seed: u64) -> Result<()> {
     } else {
         (JOBS_SHORT, 1)
     };
-    let mut run = Run::start(options, jobs).await?;
+    let mut run = Run::start(options, program, jobs).await?;
     let mut faults = [
         KillMember,
         FreezeMember,
@@ -134,11 +138,11 @@ pub async fn run(options: &Options, seed: u64) -> Result<()> {
 }
 
 impl<'o> Run<'o> {
-    async fn start(options: &'o Options, jobs: usize) -> Result<Run<'o>> {
+    async fn start(options: &'o Options, program: PathBuf, jobs: usize) -> Result<Run<'o>> {
         let cluster = Cluster::start(&Plan::new(options.subject(), "subject", 3)).await?;
         let mut run = Run {
             options,
-            program: server::quick_program("mainstay-fleet")?,
+            program,
             client: Client::builder()
                 .endpoints(cluster.endpoints().split(','))
                 .build()?,

@@ -408,7 +408,7 @@ pub async fn mixed_tools(options: &Options) -> Result<()> {
         .into_iter()
         .enumerate()
     {
-        let flags = if at == 0 { &KEEP[..] } else { &[] };
+        let flags = if tool == etcdutl { &[] } else { &KEEP[..] };
         scene.restore(at, tool, &files[at], flags).await?;
     }
     scene.cluster.start_all().await?;
@@ -419,7 +419,8 @@ pub async fn mixed_tools(options: &Options) -> Result<()> {
         .into_iter()
         .enumerate()
     {
-        scene.restore(at, tool, &files[at], &[]).await?;
+        let flags = if tool == earlier { &KEEP[..] } else { &[] };
+        scene.restore(at, tool, &files[at], flags).await?;
         scene.cluster.members[at].start()?;
     }
     scene.expect_refusal(2).await

@@ -44,7 +44,7 @@ async fn back_up(s3: &S3) -> Result<Vec<String>> {
     wait_async("the next second", WAIT, sleep, has_passed).await?;
     let output = run_job(s3).await?;
     ensure!(output.success(), "the Job failed: {output:?}");
-    s3.names("jobs", ".db")
+    s3.names("jobs", ".db.zst")
 }
 
 pub async fn encryption(options: &Options) -> Result<()> {

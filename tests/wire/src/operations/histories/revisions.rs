@@ -10,7 +10,6 @@ use xtask::release;
 
 use super::FORCE;
 use super::calls::{self, call, eventually};
-use super::starts::refused;
 use crate::support::case::{Case, case};
 use crate::support::cluster::{Cluster, Plan};
 use crate::support::command;
@@ -25,13 +24,6 @@ pub fn cases() -> Vec<Case> {
         case(
             "a restored member that starts late raises nothing",
             late_member,
-        ),
-        release::with_server(
-            release::PREVIOUS,
-            case(
-                "the last release starts a restored member only after the raise",
-                last_release,
-            ),
         ),
         case(
             "etcdutl uses no revision again with the printed number",
@@ -175,24 +167,18 @@ async fn late_member(options: &Options) -> Result<()> {
     Ok(())
 }
 
-async fn last_release(options: &Options) -> Result<()> {
-    let (mut lost, previous) = (
-        Lost::new(options).await?,
-        release::server(release::PREVIOUS)?,
-    );
-    lost.restore(options.subject(), 0, &[]).await?;
-    let member = &mut lost.cluster.members[0];
-    member.program.clone_from(&previous);
-    let log = refused(member).await?;
-    ensure!(log.contains("a newer release wrote"), "{log}");
-    member.program.clone_from(&options.subject);
-    lost.restore_all(options.subject(), &[]).await?;
-    lost.cluster.kill_all()?;
-    for member in &mut lost.cluster.members {
-        member.program.clone_from(&previous);
+/// The last release raises the revision of directories that this build has restored, and the other way round.
+pub async fn last_release(options: &Options) -> Result<()> {
+    let mut lost = Lost::new(options).await?;
+    let previous = release::server(release::PREVIOUS)?;
+    for (tool, server) in [(&options.subject, &previous), (&previous, &options.subject)] {
+        for member in &mut lost.cluster.members {
+            member.program.clone_from(server);
+        }
+        lost.restore_all(tool, &[]).await?;
+        lost.expect_raised().await?;
     }
-    lost.cluster.start_all().await?;
-    lost.expect_raised().await
+    Ok(())
 }
 
 async fn with_etcdutl(options: &Options) -> Result<()> {

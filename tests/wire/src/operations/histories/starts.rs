@@ -18,13 +18,6 @@ use crate::support::options::Options;
 
 pub fn cases() -> Vec<Case> {
     vec![
-        release::with_server(
-            release::BEFORE_PREVIOUS,
-            case(
-                "a cluster that was founded without a mark gets one",
-                upgraded,
-            ),
-        ),
         case(
             "a member that was restored alone needs the flags of one member",
             restored_alone,
@@ -257,8 +250,8 @@ async fn forced_once(options: &Options) -> Result<()> {
     Ok(())
 }
 
-async fn upgraded(options: &Options) -> Result<()> {
-    let without_marks = release::server(release::BEFORE_PREVIOUS)?;
+pub async fn upgraded(options: &Options) -> Result<()> {
+    let without_marks = release::server(release::FIRST)?;
     let mut cluster = Cluster::start(&Plan::new(&without_marks, "old", 3)).await?;
     cluster.kill_all()?;
     for member in &mut cluster.members {

@@ -1,7 +1,5 @@
 //! What the commands for replicas and a forced start refuse, each beside the command that works.
 
-use std::path::PathBuf;
-
 use anyhow::{Context, Result, ensure};
 use mainstay_harness::ports::free_port;
 use tokio::time::sleep;
@@ -36,27 +34,16 @@ pub async fn add(options: &Options) -> Result<()> {
     scene.add_replica().await.map(drop)
 }
 
-/// The last release would treat a replica as an ordinary learner.
+/// The last release runs one of three voters.
 pub async fn beside_last_release(options: &Options) -> Result<()> {
     let mut scene = Scene::start(options, &Plan::new(options.subject(), "subject", 4), 3).await?;
-    let run_with = async |scene: &mut Scene, program: PathBuf| {
-        cluster::stop(&mut scene.cluster.members[2]).await?;
-        scene.cluster.members[2].program = program;
-        scene.cluster.start_all().await
-    };
-    run_with(&mut scene, release::server(release::PREVIOUS)?).await?;
-    let add = format!(
-        "mainstay replica add far --peer-urls=http://127.0.0.1:{}",
-        free_port()?
-    );
-    for line in [
-        &add,
-        "mainstay replica switch --to m0 --accept-fewer-voters",
-    ] {
-        scene.expect_refusal(0, line, "newer release").await?;
-    }
-    run_with(&mut scene, options.subject().to_owned()).await?;
-    scene.add_replica().await.map(drop)
+    cluster::stop(&mut scene.cluster.members[2]).await?;
+    scene.cluster.members[2].program = release::server(release::PREVIOUS)?;
+    scene.cluster.start_all().await?;
+    scene.add_replica().await?;
+    let switch = "mainstay replica switch --to m2,m3 --accept-fewer-voters";
+    scene.output(0, switch).await?;
+    scene.expect_voters(2, &["m2", "m3"]).await
 }
 
 pub async fn switch(options: &Options) -> Result<()> {
