@@ -6,7 +6,7 @@
 
 mod checks;
 mod collect;
-mod expiry;
+pub(crate) mod expiry;
 mod exports;
 mod place;
 mod progress;

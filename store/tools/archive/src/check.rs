@@ -11,6 +11,7 @@ use anyhow::{Result, bail, ensure};
 use jiff::SignedDuration;
 
 use self::report::{Condition, Files, Origin, Range, Report, TimelineReport};
+use self::times::Expired;
 use crate::locate::Located;
 use crate::reader::Reader;
 use crate::restore::lack;
@@ -52,7 +53,15 @@ impl Check<'_> {
                 first.timeline, second.timeline
             ));
         }
-        for timeline in &timelines {
+        // The last one first, because its archivers have let the files of the earlier ones expire.
+        let begin = cutoff.unwrap_or_default();
+        let (mut expired, mut checked) = (Expired::new(&timelines, begin), Vec::new());
+        for timeline in timelines.iter().rev() {
+            let mut own = Vec::new();
+            let found = self.check_timeline(timeline, begin, &mut expired, &mut own);
+            checked.push((timeline, found.await?, own));
+        }
+        for (timeline, (mut described, time), mut own) in checked.into_iter().rev() {
             let is_newest = newest.is_some_and(|newest| newest.number == timeline.number);
             if let (true, Err(error)) = (
                 is_newest && (archive.key.is_some() || self.scratch.is_some()),
@@ -60,10 +69,6 @@ impl Check<'_> {
             ) {
                 problems.push(error.to_string());
             }
-            let mut own = Vec::new();
-            let (mut described, time) = self
-                .check_timeline(timeline, cutoff.unwrap_or_default(), &mut own)
-                .await?;
             // Nothing can repair it any more, and it must not hide new damage.
             if !is_newest
                 && timeline
@@ -127,6 +132,7 @@ impl Check<'_> {
         &self,
         timeline: &Timeline,
         cutoff: Millis,
+        expired: &mut Expired,
         problems: &mut Vec<String>,
     ) -> Result<(Option<TimelineReport>, Option<Millis>)> {
         let (number, has_key) = (timeline.number, timeline.check_key().is_ok());
@@ -181,7 +187,7 @@ impl Check<'_> {
         files::check_names(timeline, problems);
         if let Some(scratch) = self.scratch {
             let bases = files::whole_bases(timeline, only, &read, scratch, problems).await?;
-            let mut times = times::Times::new(timeline, bases, only, cutoff);
+            let mut times = times::Times::new(timeline, bases, only, cutoff, expired);
             files::read_segments(timeline, &mut times, problems).await?;
             times.report(&mut report);
         }

@@ -6,6 +6,7 @@
 mod bucket;
 mod checks;
 mod cluster;
+mod expiry;
 mod image;
 mod neighbours;
 mod source;
@@ -150,15 +151,14 @@ impl Run {
         Ok(())
     }
 
-    /// Without the cluster, nothing can repair a deletion that has trusted a new base.
+    /// While each upload is spoiled, nothing can repair a deletion that has trusted a new base.
     async fn spoil_new_bases(&mut self) -> Result<()> {
         self.world.borrow_mut().change(&mut self.random);
         sleep(Duration::from_secs(15)).await;
-        self.world.borrow_mut().health = Health::Down;
         let target = checks::newest_of(&self.archivers[0].progress.borrow().timeline);
         let before = checks::restore(&self.bucket.copy(&self.key), &target, false).await;
         self.bucket.spoil_uploads();
-        sleep(RETENTION * 3).await;
+        sleep(RETENTION * 5).await;
         let after = checks::restore(&self.bucket.copy(&self.key), &target, false).await;
         before.map_or(Ok(()), |_| after.map(drop))
     }

@@ -20,8 +20,7 @@ pub const FORMAT: u32 = 3;
 /// It has only the format, so that other releases refuse the archive.
 pub const DESCRIPTION: &str = "timeline.json";
 pub const DESCRIPTION_TEXT: &str = "{\"format\": 3}\n";
-/// The number of no timeline. Its folder has only a description. Readers of format 2 look at a description only if they find no
-/// segment beside it. Without this one, they would overlook the compressed bases, and restore from older ones.
+/// The number of no timeline. Archivers of 0.4 have left a folder of this name, with only a description.
 const MARK: u32 = u32::MAX;
 pub const CUTS: &str = "cuts";
 pub const BASES: &str = "base";
@@ -41,7 +40,6 @@ pub fn number(folder: &str) -> Option<u64> {
     ((1..MARK).contains(&number) && number.to_string() == folder).then_some(number.into())
 }
 
-/// The file that makes readers of format 2 refuse the archive.
 pub fn mark_name() -> String {
     format!("{MARK}/{DESCRIPTION}")
 }

@@ -111,7 +111,6 @@ impl<S: Source> Archiver<'_, S> {
 
     pub(super) async fn upload(&self, name: &str, file: File) -> Result<()> {
         ensure!(self.is_in_place().await?, Obstacle::PlaceChanged);
-        self.archive.describe(&timeline::mark_name()).await?;
         self.archive
             .upload(name, file, &self.settings.scratch_dir)
             .await

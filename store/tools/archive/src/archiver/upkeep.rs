@@ -96,9 +96,9 @@ impl<S: Source> Archiver<'_, S> {
         let mut retry_pause = RETRY_MIN;
         let mut new_bytes_max = NEW_BYTES_MIN;
         loop {
-            let mut own = self.stored_header().await;
-            own.uptime = self.uptime();
-            own.retention = millis(self.settings.retention);
+            let own = self.for_expiry(self.stored_header().await);
+            // An idle cluster causes too few segments for a short retention.
+            self.shared.lock().wants_state |= self.uptime() - own.uptime > millis(self.period());
             let is_large = std::mem::take(&mut self.shared.lock().new_bytes) > new_bytes_max;
             let outcome = self.tidy(&own, is_large).await;
             self.report(
@@ -127,17 +127,36 @@ impl<S: Source> Archiver<'_, S> {
         }
     }
 
+    /// The header by which files expire. Its retention begins no later than that of the stored one, because `verify` would take
+    /// a base that expires earlier for lost. Only an archive that stays full must get room before it can store a later header.
+    fn for_expiry(&self, stored: Header) -> Header {
+        let live = Header {
+            uptime: self.uptime(),
+            retention: millis(self.settings.retention),
+            ..stored.clone()
+        };
+        let lead = live.cutoff().saturating_sub(stored.cutoff());
+        match self.is_failing(Task::StoreSegment) && lead >= millis(RETRY_MAX) {
+            true => live,
+            false => Header {
+                retention: stored.retention.max(live.retention),
+                ..stored
+            },
+        }
+    }
+
     /// Waits for a reason to run the upkeep early.
     async fn wait_for_cause(&self, own: &Header, new_bytes_max: u64) {
         let began = Instant::now();
         let is_due = || {
+            let stored = self.stored.borrow().as_ref().map(|tip| tip.header.clone());
             // A full disk may have room after the next expiry.
             (self.is_failing(Task::StoreSegment) && began.elapsed() >= RETRY_MAX)
-                || self
-                    .stored
-                    .borrow()
-                    .as_ref()
-                    .is_some_and(|tip| tip.header.outlived != own.outlived)
+                || stored
+                    .map(|stored| self.for_expiry(stored))
+                    .is_some_and(|now| {
+                        now.outlived != own.outlived || now.retention < own.retention
+                    })
                 || self.shared.lock().new_bytes > new_bytes_max
         };
         while !is_due()
@@ -148,9 +167,9 @@ impl<S: Source> Archiver<'_, S> {
         sleep(CHECK_INTERVAL).await;
     }
 
-    /// `own` has today's uptime and retention. `is_large` makes all bases due.
+    /// `own` is from [`Self::for_expiry`]. `is_large` makes all bases due.
     async fn tidy(&self, own: &Header, is_large: bool) -> Result<Findings> {
-        let began = Instant::now();
+        let (began, uptime) = (Instant::now(), self.uptime());
         let mut timelines = self.archive.timelines().await?;
         let is_own = |timeline: &Timeline| {
             timeline
@@ -176,9 +195,9 @@ impl<S: Source> Archiver<'_, S> {
         }
         let current = &timelines[current];
         let due = if is_large {
-            own.uptime
+            uptime
         } else {
-            own.uptime - millis(self.period()) / 2
+            uptime - millis(self.period()) / 2
         };
         let renewed = self.renew(current, Some(due), &mut findings).await;
         {

@@ -6,10 +6,11 @@ use std::ops::RangeInclusive;
 use mainstay_proto::admin::StoreCursor;
 
 use super::report::{Gap, Range, TimelineReport};
+use crate::archiver::expiry;
 use crate::locate::CUT_AGE_MAX;
 use crate::segment::{Body, Entry, Header, Position, Step, position};
 use crate::state::{DEFAULT_STORE, State, StoreState, UNKNOWN_USERS};
-use crate::timeline::{Base, Timeline};
+use crate::timeline::{Base, Timeline, headers};
 use crate::{Millis, timestamp};
 
 type Span = RangeInclusive<Millis>;
@@ -35,8 +36,28 @@ pub struct Times<'a> {
     lacking_at: BTreeMap<u64, (Millis, Vec<Store>)>,
     /// The stores that have lost a base, with the last uptime at which it was needed.
     without_base: BTreeMap<Store, Millis>,
-    /// An archiver with a shorter retention may have let files expire up to this uptime.
-    highest_cutoff: Millis,
+    expired: &'a mut Expired,
+}
+
+/// The last header of each timeline, and the uptime up to which archivers may have let its files expire.
+pub struct Expired(Vec<(Header, Millis)>);
+
+impl Expired {
+    pub fn new(timelines: &[Timeline], cutoff: Millis) -> Expired {
+        let ends = headers(timelines).into_iter();
+        Expired(ends.map(|end| (end.clone(), cutoff)).collect())
+    }
+
+    fn add(&mut self, header: &Header) {
+        for (end, up_to) in &mut self.0 {
+            *up_to = expiry::cutoff(header, end).map_or(*up_to, |cutoff| cutoff.max(*up_to));
+        }
+    }
+
+    fn contains(&self, timeline: u64, uptime: Millis) -> bool {
+        let mut ends = self.0.iter();
+        ends.any(|(end, up_to)| end.origin.timeline == timeline && uptime <= *up_to)
+    }
 }
 
 struct Stretch {
@@ -69,6 +90,7 @@ impl<'a> Times<'a> {
         whole_bases: BTreeSet<Base>,
         only: Option<u64>,
         cutoff: Millis,
+        expired: &'a mut Expired,
     ) -> Times<'a> {
         Times {
             timeline,
@@ -83,12 +105,12 @@ impl<'a> Times<'a> {
             gaps: Vec::new(),
             lacking_at: BTreeMap::new(),
             without_base: BTreeMap::new(),
-            highest_cutoff: cutoff,
+            expired,
         }
     }
 
     pub fn add_header(&mut self, header: &Header) {
-        self.highest_cutoff = self.highest_cutoff.max(header.cutoff());
+        self.expired.add(header);
         if let Some((uptime, names)) = header
             .had_bases_at
             .and_then(|at| self.lacking_at.remove(&at))
@@ -159,7 +181,7 @@ impl<'a> Times<'a> {
         let lost = self
             .without_base
             .iter()
-            .filter(|(_, uptime)| **uptime > self.highest_cutoff);
+            .filter(|(_, uptime)| !self.expired.contains(self.timeline.number, **uptime));
         lost.map(|(store, _)| store.clone())
     }
 

@@ -121,10 +121,8 @@ impl Run {
         self.expect_health().await?;
         let mut files = self.bucket.files();
         files.retain(|name, _| seconds > 0 && name.starts_with("1/"));
-        let mut of_stranger = volume.files();
-        of_stranger.remove(&crate::timeline::mark_name());
         ensure!(
-            files == of_stranger,
+            files == volume.files(),
             "the other archive now has {:?}",
             files.keys()
         );
