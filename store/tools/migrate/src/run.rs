@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use mainstay_cli::Output;
+use mainstay_client::{Code, Error};
 use mainstay_proto::admin::standby_state::Phase;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
@@ -179,7 +180,16 @@ async fn create(
         .persist(async |findings| findings.of_backup(&backup, &settings).await)
         .await?;
     findings.report()?;
-    retry(|| backup.restore(target, &settings)).await
+    let restore = || retry(|| backup.restore(target, &settings));
+    match restore().await {
+        // A member may have gone silent during the upload. Only the check of a new attempt tells that from a lasting refusal.
+        Err(error)
+            if error.downcast_ref().and_then(Error::code) == Some(Code::FailedPrecondition) =>
+        {
+            restore().await
+        }
+        outcome => outcome,
+    }
 }
 
 async fn has_opened(standby: &Store) -> Result<bool> {

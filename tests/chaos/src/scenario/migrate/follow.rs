@@ -13,6 +13,7 @@ use super::{
 const KEEPING: &str = "keeping the revisions of the source";
 const SAVING: &str = "saving a backup of the source";
 const RESTORING: &str = "restoring the backup as a standby";
+const WAITING: &str = "waiting for the target";
 const READY: &str = "ready for `migrate switch`";
 const FIRST_COPY: &str = "first copy";
 
@@ -28,6 +29,17 @@ pub async fn copy(pair: &mut Pair, victims: &[Victim]) -> Result<Command> {
     if victims.contains(&Victim::Command) {
         let mut run = start_held(pair, late).await?;
         pair.kill(Victim::Command, &mut run, FIRST_COPY).await?;
+    }
+    if is_store && victims.contains(&Victim::TargetLeader) {
+        // The target refuses the upload of its first standby while a member is silent.
+        let mut run = start_held(pair, late).await?;
+        pair.kill(Victim::TargetLeader, &mut run, FIRST_COPY)
+            .await?;
+        pair.target.leader().await?;
+        run.gate.release();
+        run.wait_for(WAITING).await?;
+        pair.kill(Victim::Command, &mut run, FIRST_COPY).await?;
+        pair.target.recover().await?;
     }
     let mut run = start_held(pair, early).await?;
     let backup = pair.session.directory.join("backup.db");
