@@ -61,6 +61,10 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
                 sources::upgrade,
             ),
         ),
+        release::with_server(
+            release::PREVIOUS,
+            case("the previous release takes over", sources::downgrade),
+        ),
         case(
             "a tenant at its limits, and a new key",
             tenants::limits_and_keys,

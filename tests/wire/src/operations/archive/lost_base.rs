@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
 use mainstay_harness::process::wait_async;
+use prost::Message;
 use rand::Rng;
 use tokio::time::sleep;
 
@@ -31,6 +32,26 @@ fn bases_of_last_store(fixture: &Fixture) -> Result<Vec<PathBuf>> {
     Ok(bases.into_iter().map(|(_, path)| path).collect())
 }
 
+/// A part of the header of a segment.
+#[derive(Message)]
+struct Header {
+    #[prost(uint64, tag = "2")]
+    number: u64,
+    #[prost(uint64, optional, tag = "16")]
+    had_bases_at: Option<u64>,
+}
+
+fn last_header(fixture: &Fixture) -> Result<Header> {
+    let mut segments = Vec::new();
+    for entry in fs::read_dir(fixture.path("1/cuts"))? {
+        segments.push(entry?.path());
+    }
+    segments.retain(|path| path.extension().is_some_and(|ending| ending == "seg"));
+    let file = fs::read(segments.iter().max().context("no segment")?)?;
+    let header = file.strip_prefix(b"MSTYSEG\x02").context("no header")?;
+    Ok(Header::decode_length_delimited(header)?)
+}
+
 /// The store `late` begins with the data of a backup, so the segments cannot replace its first base.
 pub async fn run(options: &Options) -> Result<()> {
     let mut fixture = Fixture::host(options, &hosting::plan(options, 1), &["a"]).await?;
@@ -51,6 +72,13 @@ pub async fn run(options: &Options) -> Result<()> {
     fixture.wait_output(&get, "first").await?;
     let first = bases_of_last_store(&fixture)?.pop().context("no base")?;
     let time = format!("--time={}", Timestamp::now());
+    // `verify` knows of a base from a later segment, which says that this state of the store had one.
+    let with_base = last_header(&fixture)?.number;
+    wait_async("the base is recorded", WAIT, sleep, async || {
+        neighbour.put("k", "first").await?;
+        Ok(last_header(&fixture)?.had_bases_at >= Some(with_base))
+    })
+    .await?;
     tenant.put("k", "second").await?;
     fixture.wait_output(&get, "second").await?;
 

@@ -174,7 +174,7 @@ pub async fn oldest_etcd(options: &Options) -> Result<()> {
     expect_content(&restored, "k=first").await
 }
 
-/// Members first, then the archiver. Each phase can be restored afterwards.
+/// Members first, then the archiver, which later goes back. Each phase can be restored afterwards.
 pub async fn upgrade(options: &Options) -> Result<()> {
     let old = release::server(release::PREVIOUS)?;
     let plan = Plan {
@@ -182,25 +182,31 @@ pub async fn upgrade(options: &Options) -> Result<()> {
         ..hosting::plan(options, 1)
     };
     let mut fixture = Fixture::host(options, &plan, &["a"]).await?;
-    let mut run = Command::new(&old);
-    run.arg("archive");
+    let old_archive = || {
+        let mut command = Command::new(&old);
+        command.arg("archive");
+        command
+    };
     let (mut archiver, tenant, mut times) = (
-        fixture.archiver_of(run).await?,
+        fixture.archiver_of(old_archive()).await?,
         fixture.tenant("a")?,
         Vec::new(),
     );
-    for phase in ["old", "new members", "new"] {
+    for phase in ["old", "new members", "new", "back"] {
         if phase == "new members" {
             fixture.cluster.kill_all()?;
             fixture.cluster.members[0].program = options.subject().to_owned();
             fixture.cluster.start_all().await?;
-        } else if phase == "new" {
+        } else if phase != "old" {
             process::terminate(archiver.child.id());
             wait_async("the archiver ends", WAIT, sleep, async || {
                 Ok(archiver.check_running().is_err())
             })
             .await?;
-            archiver = fixture.archiver().await?;
+            archiver = match phase {
+                "new" => fixture.archiver().await?,
+                _ => fixture.archiver_of(old_archive()).await?,
+            };
         }
         tenant.put("k", phase).await?;
         let has_time = async || {
@@ -220,24 +226,34 @@ pub async fn upgrade(options: &Options) -> Result<()> {
         restored.client("a")?.delete("t").await?;
         expect_content(&restored.client("a")?, &format!("k={phase}")).await?;
     }
-    let mut old_status = Command::new(old);
-    old_status.args(["archive", "status", "--dir"]);
-    old_status.arg(fixture.path(""));
-    command::output(&mut old_status).await?;
+    let dir = format!("--dir={}", fixture.path("").display());
+    command::output(old_archive().args(["verify", &dir])).await?;
+    ensure!(!fixture.path("2").exists(), "the timeline has ended");
+    Ok(())
+}
 
-    // The first compressed base stands beside a plain one of the other store.
-    for entry in fs::read_dir(fixture.path("1/base"))? {
-        let entry = entry?;
-        if entry.file_name().to_string_lossy().starts_with("0-") {
-            fs::remove_file(entry.path())?;
-        }
-    }
+/// The previous release reads and continues an archive that only this build has written.
+pub async fn downgrade(options: &Options) -> Result<()> {
+    let old = release::server(release::PREVIOUS)?;
+    let mut fixture = Fixture::host(options, &hosting::plan(options, 1), &["a"]).await?;
+    let tenant = fixture.tenant("a")?;
+    tenant.put("before", "new").await?;
+    let archiver = fixture.archiver().await?;
     fixture
-        .wait_output(&["status", "-o", "json"], "\"format\": 3")
+        .wait_output(&["get", "before", "--store=a"], "new")
         .await?;
-    let refusal = command::run(&mut old_status, "", command::LIMIT).await?;
-    ensure!(refusal.stderr.contains("has format 3"), "{refusal:?}");
+    drop(archiver);
+    let dir = format!("--dir={}", fixture.path("").display());
+    command::output(Command::new(&old).args(["archive", "verify", &dir])).await?;
+
+    let mut run = Command::new(old);
+    run.arg("archive");
+    let _archiver = fixture.archiver_of(run).await?;
+    tenant.put("after", "old").await?;
+    fixture
+        .wait_output(&["get", "after", "--store=a"], "old")
+        .await?;
     ensure!(!fixture.path("2").exists(), "the timeline has ended");
     let mut newest = fixture.restore_host(&[]).await?;
-    expect_content(&newest.client("a")?, "k=new t=").await
+    expect_content(&newest.client("a")?, "after=old before=new").await
 }

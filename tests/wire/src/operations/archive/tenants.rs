@@ -175,6 +175,14 @@ pub async fn after_format_1(options: &Options) -> Result<()> {
         Ok(fixture.path("stores/late/moved/timeline.json").exists())
     })
     .await?;
+    // Like a reader that may see only the folder of its store.
+    let alone = fixture.cluster.dir().join("alone");
+    let mut copy = Command::new("cp");
+    command::output(copy.arg("-r").arg(fixture.path("stores/late")).arg(&alone)).await?;
+    let mut get = fixture.command()?;
+    get.args(["get", "late", "--dir"]).arg(alone);
+    let stale = command::run(&mut get, "", command::LIMIT).await?;
+    ensure!(stale.stderr.contains("give the whole archive"), "{stale:?}");
     fixture
         .wait_output(&["verify"], "store late: until")
         .await?;

@@ -1,5 +1,6 @@
 //! The ways out of a damaged log and of a full volume.
 
+use std::path::Path;
 use std::time::Duration;
 use std::{fs, io};
 
@@ -106,15 +107,35 @@ pub async fn forced_after_loss(options: &Options) -> Result<()> {
     Ok(())
 }
 
+fn bytes_in(dir: &Path) -> Result<u64> {
+    let mut bytes = 0;
+    for file in dir.read_dir()? {
+        match file?.metadata() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            found => bytes += found?.len(),
+        }
+    }
+    Ok(bytes)
+}
+
 /// Only a fifth of the data is deleted.
 pub async fn full_volume(options: &Options) -> Result<()> {
+    const LARGE_SEGMENT_BYTES: u64 = 64 << 20;
+    /// From here on, the member saves space.
+    const SCARCE_FROM_PUT: usize = 40;
     let mut cluster = Cluster::new(&Plan::new(options.subject(), "subject", 1))?;
     let disk = Disk::mount(&cluster.dir().join("volume"), 250 << 20)?;
     cluster.members[0].set_data(&disk.path().join("data"));
     let mut client = restart(&mut cluster).await?;
     let mut value = vec![0; 500_000];
     StdRng::seed_from_u64(1).fill_bytes(&mut value);
+    let log = cluster.members[0].data().join("member/wal");
     for number in 0.. {
+        // The member shrinks its log in the background, and refuses a writer that outruns this.
+        if number >= SCARCE_FROM_PUT {
+            let has_shrunk = async || Ok(bytes_in(&log)? < LARGE_SEGMENT_BYTES);
+            wait_async("the log shrinks", WAIT, sleep, has_shrunk).await?;
+        }
         if let Err(error) = client
             .put(format!("{}/{number}", number % 5), &*value, None)
             .await
