@@ -1,4 +1,4 @@
-//! Checks the Go clients of the benchmarks, the fault tests, Kubernetes and lawful work with `gofmt` and `go vet`.
+//! Checks the Go clients of the tests and benchmarks, and the adapter of the outside tests, with `gofmt` and `go vet`.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,10 +7,11 @@ use anyhow::{Result, ensure};
 use mainstay_harness::command;
 use xtask::{go, paths, peers, tasks};
 
-const FOLDERS: [&str; 5] = [
+const FOLDERS: [&str; 6] = [
     "bench/go",
     "chaos/go",
     "kubernetes/go",
+    "peers/outside/apiserver/server/embed",
     "wire/memory_mix",
     "wire/within_limits",
 ];
