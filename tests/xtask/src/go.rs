@@ -2,7 +2,7 @@
 //! because each toolchain is also a module.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
@@ -10,11 +10,13 @@ use mainstay_harness::command;
 use serde_json::Value;
 
 use crate::tools::Tool;
-use crate::{cache, paths, setup};
+use crate::{cache, paths, peers, setup};
 
 /// Since this version, Go downloads a newer toolchain by itself if a module requires it.
 const OLDEST_GO: (u32, u32) = (1, 21);
 const TOOLCHAIN: &str = "go1.26.8";
+/// For the modules that [`TOOLCHAIN`] cannot build. Only `cargo xtask test --all` has such modules.
+const NEWER_TOOLCHAIN: &str = "go1.27.3";
 
 pub fn command() -> Result<Command> {
     setup::install_missing(&[Tool::Go])?;
@@ -25,6 +27,24 @@ pub fn command() -> Result<Command> {
     let mut go = Command::new(root.join("bin/go"));
     go.env("GOROOT", root);
     Ok(go)
+}
+
+/// Like [`command`], in the folder of a module, and with a toolchain that is new enough for this module.
+pub fn command_in(module: &Path) -> Result<Command> {
+    let path = module.join("go.mod");
+    let pins =
+        fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    let mut go = command()?;
+    go.current_dir(module);
+    if needs_newer_toolchain(&pins) {
+        go.env("GOTOOLCHAIN", NEWER_TOOLCHAIN);
+    }
+    Ok(go)
+}
+
+fn needs_newer_toolchain(pins: &str) -> bool {
+    let required = pins.lines().find_map(|line| line.strip_prefix("go "));
+    required.is_some_and(|required| series(required) > series(TOOLCHAIN.trim_start_matches("go")))
 }
 
 /// Lets a script find the Go of [`command`].
@@ -43,8 +63,8 @@ pub fn definitions(module: &str) -> Result<PathBuf> {
 
 /// The same for a module of the newest supported Kubernetes.
 pub fn of_newest_kubernetes(module: &str) -> Result<PathBuf> {
-    let pins = paths::checkout()?.join("tests/peers/kubernetes-1.37");
-    download(command()?.current_dir(pins), module)
+    let pins = format!("tests/peers/kubernetes-{}", peers::NEWEST_KUBERNETES);
+    download(&mut command_in(&paths::checkout()?.join(pins))?, module)
 }
 
 fn download(go: &mut Command, module: &str) -> Result<PathBuf> {
@@ -96,10 +116,15 @@ fn is_new_enough(version: &str) -> bool {
     let Some(numbers) = version.trim().strip_prefix("go") else {
         return true;
     };
-    let mut numbers = numbers
+    series(numbers) >= OLDEST_GO
+}
+
+/// The first two numbers of a version such as `1.26.8`.
+fn series(version: &str) -> (u32, u32) {
+    let mut numbers = version
         .split('.')
         .map(|number| number.parse::<u32>().unwrap_or(0));
-    (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) >= OLDEST_GO
+    (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0))
 }
 
 #[cfg(test)]
@@ -111,5 +136,14 @@ mod tests {
         assert!(!is_new_enough("go1.19.8\n"));
         assert!(is_new_enough("go1.21.0"));
         assert!(is_new_enough("devel +abc"));
+    }
+
+    #[test]
+    fn only_the_newest_kubernetes_needs_the_newer_toolchain() {
+        let needs = |module: &str| {
+            needs_newer_toolchain(&paths::read(&format!("tests/peers/{module}/go.mod")).unwrap())
+        };
+        assert!(needs(&format!("kubernetes-{}", peers::NEWEST_KUBERNETES)));
+        assert!(!needs("kubernetes") && !needs("etcd") && !needs("prometheus"));
     }
 }

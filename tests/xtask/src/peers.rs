@@ -15,6 +15,8 @@ use crate::{conda, go, paths, tasks};
 /// The usual Kubernetes. The modules `kubernetes-<version>` pin the oldest and the newest supported version.
 const KUBERNETES: &str = "kubernetes";
 
+pub const NEWEST_KUBERNETES: &str = "1.38";
+
 /// Programs that have little to do in the tests. They are built without optimisation, which is faster.
 const UNOPTIMISED: &[&str] = &["promtool", "coredns", "versitygw", "helm", "actionlint"];
 
@@ -184,7 +186,7 @@ pub fn ensure(names: &[&str]) -> Result<PathBuf> {
     Ok(folder)
 }
 
-/// Like [`ensure`], with the programs of another version of Kubernetes, such as `1.37`. `current` keeps the usual version.
+/// Like [`ensure`], with the programs of another version of Kubernetes, such as `1.38`. `current` keeps the usual version.
 pub fn ensure_with_kubernetes(version: &str, names: &[&str]) -> Result<PathBuf> {
     let is_replaced = |name: &&str| package_of(KUBERNETES, name).is_some();
     let (replaced, others): (Vec<&str>, Vec<&str>) = names.iter().copied().partition(is_replaced);
@@ -279,7 +281,7 @@ fn build(name: &str, package: &str, module: &Path, folder: &Path) -> Result<()> 
     let partial_path = folder.join(format!("{name}.partial-{}", std::process::id()));
     fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
     eprintln!("peers: building {name}");
-    let mut command = go::command()?;
+    let mut command = go::command_in(module)?;
     command
         .args([
             "build",
@@ -295,7 +297,6 @@ fn build(name: &str, package: &str, module: &Path, folder: &Path) -> Result<()> 
         .args(["-tags", "remove_all_sd", "-o"])
         .arg(&partial_path)
         .arg(package)
-        .current_dir(module)
         // The official releases are static and built without cgo too.
         .env("CGO_ENABLED", "0");
     tasks::run_build(name, &mut command, &folder.join(format!("{name}.log")))?;

@@ -93,6 +93,8 @@ async fn check_lists(_: &Options, fixture: &mut Fixture) -> Result<()> {
                             group=\"\",resource=\"configmaps\",success=\"true\"}";
     const FROM_STORE: &str =
         "etcd_requests_total{group=\"\",operation=\"list\",resource=\"configmaps\"}";
+    const STREAMED: &str =
+        "etcd_requests_total{group=\"\",operation=\"listStream\",resource=\"configmaps\"}";
     let plane = &fixture.plane;
     // The first list creates the cache of this resource.
     plane.get("/api/v1/namespaces/default/configmaps").await?;
@@ -102,7 +104,8 @@ async fn check_lists(_: &Options, fixture: &mut Fixture) -> Result<()> {
     }
     let after = plane.metrics().await?;
     let increase = |name: &str| after.get(name).unwrap_or(&0) - before.get(name).unwrap_or(&0);
-    let [cached, fallback, from_store] = [CACHED, FALLBACK, FROM_STORE].map(increase);
+    let [cached, fallback] = [CACHED, FALLBACK].map(increase);
+    let from_store = increase(FROM_STORE) + increase(STREAMED);
     ensure!(
         cached >= LISTS && fallback == 0 && from_store == 0,
         "of {LISTS} lists: {cached} from the cache, {fallback} fell back, {from_store} from the store"

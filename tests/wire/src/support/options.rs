@@ -53,6 +53,9 @@ pub struct Flags {
     /// Number of ConfigMaps to create (apiserver)
     #[arg(long, default_value_t = 5000)]
     pub objects: usize,
+    /// Use the API server of another version of Kubernetes in `tests/peers`, such as 1.38 (apiserver, diagnostics)
+    #[arg(long, value_name = "VERSION")]
+    pub kubernetes: Option<String>,
 }
 
 impl Flags {
@@ -82,6 +85,8 @@ pub struct Options {
     pub subject: PathBuf,
     /// Folder with the reference programs: etcd, etcdctl and the Kubernetes binaries.
     pub peers: PathBuf,
+    /// The API server that `--kubernetes` selects.
+    pub api_server: Option<PathBuf>,
     /// Folder with the programs of `tests/wire/clients`.
     pub clients: PathBuf,
     /// Folder with the built examples of `store/client`. In the suite `last-release`, the program of that
@@ -135,7 +140,9 @@ impl Options {
             true => peers.join("etcd"),
             false => server::dev_build()?,
         };
+        let version = flags.kubernetes.as_deref();
         let options = Options {
+            api_server: version.map(peers::ensure_api_server).transpose()?,
             flags,
             subject,
             peers,

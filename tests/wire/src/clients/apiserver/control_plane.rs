@@ -48,7 +48,10 @@ impl ControlPlane {
         let dir = tempfile::Builder::new()
             .prefix("mainstay-apiserver-")
             .tempdir()?;
-        let program = options.program("kube-apiserver")?;
+        let program = match &options.api_server {
+            Some(program) => program.clone(),
+            None => options.program("kube-apiserver")?,
+        };
         let address = Ipv4Addr::LOCALHOST.into();
         let server = ApiServer::start(&program, dir.path(), address, datastore)?;
         let (kubectl, port) = (options.program("kubectl")?, free_port()?);
