@@ -1,9 +1,11 @@
 //! Decodes what a Kubernetes API server stores: protobuf for its own kinds, and JSON or CBOR for the others.
 
+mod compression;
 mod definition;
 pub(crate) mod manifest;
 mod protobuf;
 mod schema;
+pub(crate) mod secret;
 
 use std::collections::BTreeSet;
 
@@ -16,8 +18,6 @@ pub(crate) const ENCRYPTED: &[u8] = b"k8s:enc:";
 const CBOR: &[u8] = b"\xd9\xd9\xf7";
 const BYTES_MAX: usize = 16 << 20;
 const LEVELS_MAX: usize = 100;
-/// kubectl and other tools keep a copy of the whole Secret in an annotation.
-const SECRET_PARTS: [&str; 3] = ["/data", "/stringData", "/metadata/annotations"];
 
 #[derive(Debug, Default)]
 pub struct Object {
@@ -28,10 +28,22 @@ pub struct Object {
 
 /// `None` if the value is no object of Kubernetes.
 pub fn decode(value: &[u8]) -> Option<Object> {
-    let unreadable = |problem: String| Object {
+    if !value.starts_with(compression::PREFIX) {
+        return decode_plain(value);
+    }
+    let object = compression::unpack(value)
+        .and_then(|plain| decode_plain(&plain).context("it contains no object"));
+    Some(object.unwrap_or_else(|error| unreadable(format!("it cannot be decompressed: {error}"))))
+}
+
+fn unreadable(problem: String) -> Object {
+    Object {
         json: Map::new().into(),
         problems: [problem].into(),
-    };
+    }
+}
+
+fn decode_plain(value: &[u8]) -> Option<Object> {
     let mut object = if value.starts_with(ENCRYPTED) {
         unreadable("the API server has encrypted it".to_owned())
     } else if value.len() > BYTES_MAX
@@ -132,42 +144,10 @@ impl Object {
         format!("{}/{}", self.text("/apiVersion"), self.text("/kind"))
     }
 
-    pub(crate) fn is_secret(&self) -> bool {
-        self.text("/kind") == "Secret"
-    }
-
     /// The API server does not store it.
     pub(crate) fn set_version(&mut self, revision: i64) {
         if let Some(metadata) = fields_at(&mut self.json, "/metadata") {
             metadata.insert("resourceVersion".to_owned(), revision.to_string().into());
-        }
-    }
-
-    /// Hides the values in two versions of a Secret. A field that has changed gets two different texts.
-    pub(crate) fn hide_secrets_but_not_changes(old: &mut Object, new: &mut Object) {
-        let (plain_old, plain_new) = (old.json.clone(), new.json.clone());
-        for (object, text) in [(old, "(hidden, before)"), (new, "(hidden, after)")] {
-            object.hide_secret();
-            for part in SECRET_PARTS {
-                for (name, value) in fields_at(&mut object.json, part).into_iter().flatten() {
-                    let [before, after] =
-                        [&plain_old, &plain_new].map(|it| it.pointer(part)?.get(name));
-                    if before
-                        .zip(after)
-                        .is_some_and(|(before, after)| before != after)
-                    {
-                        *value = text.into();
-                    }
-                }
-            }
-        }
-    }
-
-    pub(crate) fn hide_secret(&mut self) {
-        for part in SECRET_PARTS {
-            for (_, value) in fields_at(&mut self.json, part).into_iter().flatten() {
-                *value = "(hidden)".into();
-            }
         }
     }
 }

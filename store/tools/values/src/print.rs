@@ -114,12 +114,12 @@ pub fn set_bytes(record: &mut Value, name: &str, bytes: &[u8]) {
 
 impl Style {
     fn object(self, key: &[u8], value: &[u8], revision: Option<i64>) -> Option<Object> {
-        let mut object = kubernetes::decode(value)?;
+        let mut object = match self.show_secrets {
+            true => kubernetes::decode(value)?,
+            false => kubernetes::secret::decode_hidden(key, value)?,
+        };
         for problem in &object.problems {
             note(key, problem);
-        }
-        if object.is_secret() && !self.show_secrets {
-            object.hide_secret();
         }
         if let Some(revision) = revision {
             object.set_version(revision);

@@ -1,6 +1,7 @@
 //! What a person on call uses: `get` and `history`, `doctor`, `top` and the audit log.
 
 mod audit;
+mod compressed;
 mod doctor;
 mod keys;
 mod objects;
@@ -31,6 +32,9 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         ));
     }
     cases.extend(doctor::cases(false));
+    if flags.kubernetes.as_deref() == Some(xtask::peers::NEWEST_KUBERNETES) {
+        cases.push(case("objects: compressed", compressed::run));
+    }
     if flags.long {
         cases.extend(doctor::cases(true));
         cases.push(case("objects: the samples of Kubernetes", objects::samples));

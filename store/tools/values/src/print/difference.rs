@@ -19,7 +19,8 @@ pub(super) struct Shown<'a> {
 }
 
 pub(super) fn between(style: Style, old: &Shown<'_>, new: &Shown<'_>) -> String {
-    let secret = |shown: &Shown<'_>| kubernetes::decode(shown.value).filter(Object::is_secret);
+    let secret =
+        |shown: &Shown<'_>| kubernetes::decode(shown.value).filter(Object::is_whole_secret);
     let secrets = match style.show_secrets {
         true => None,
         false => secret(old).and_then(|old| Some((old, secret(new)?))),

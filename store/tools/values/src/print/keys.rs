@@ -10,7 +10,7 @@ use mainstay_proto::mvccpb::KeyValue;
 use serde_json::json;
 
 use super::{HELD_BYTES_MAX, Keys, Metadata, Style, indent, is_in, note};
-use crate::kubernetes::{self, manifest};
+use crate::kubernetes::{self, manifest, secret};
 
 /// The flags that exclude `--manifest`.
 const PARTIAL: [&str; 4] = ["keys_only", "count_only", "print_value_only", "limit"];
@@ -207,7 +207,7 @@ impl<'a, W: Write> Printer<'a, W> {
             *unreadable += 1;
         } else {
             ensure!(
-                !object.is_secret() || self.flags.style.show_secrets,
+                !secret::is_secret(&kv.key, Some(&object)) || self.flags.style.show_secrets,
                 "{} is a Secret, so the manifest needs --show-secrets",
                 text::line(&kv.key)
             );
