@@ -185,7 +185,7 @@ mod tests {
         assert!(4 * lines("-h") < lines("--help"));
         let version = settings(&["--version"], &[]).unwrap_err();
         assert!(
-            version.starts_with("etcd Version: 3.7.1\nGit SHA: "),
+            version.starts_with("etcd Version: 3.7.5\nGit SHA: "),
             "{version}"
         );
     }

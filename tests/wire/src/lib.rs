@@ -1,5 +1,5 @@
 //! Tests the server from the outside, through its program and its network API. Many suites send the same requests to
-//! etcd 3.7.1, and expect the same responses. The server under test is called the *subject*.
+//! etcd 3.7.5, and expect the same responses. The server under test is called the *subject*.
 //!
 //! [`SUITES`] lists the suites. [`support`] and [`compare`] contain no suite, only the code that the suites share.
 

@@ -36,7 +36,7 @@ use crate::metadata::RequestMetadata;
 
 /// The etcd version that this server reports. Kubernetes uses it to decide which features to
 /// enable.
-pub const SERVER_VERSION: &str = "3.7.1";
+pub const SERVER_VERSION: &str = "3.7.5";
 /// The cluster version once it is decided.
 pub const CLUSTER_VERSION: &str = "3.7.0";
 /// The storage version before a cluster version is decided.

@@ -9,7 +9,7 @@ use super::error::FlagError;
 use super::go;
 use super::values::Values;
 
-/// The gates of etcd 3.7 with their stages and defaults.
+/// The gates of etcd 3.7 and 3.8 with their stages and defaults.
 const GATES: &[(&str, &str, bool)] = &[
     ("AllAlpha", "ALPHA", false),
     ("AllBeta", "BETA", false),
@@ -22,6 +22,7 @@ const GATES: &[(&str, &str, bool)] = &[
     ("SetMemberLocalAddr", "ALPHA", false),
     ("FastLeaseKeepAlive", "BETA", true),
     ("PriorityRequest", "ALPHA", false),
+    ("NonBlockingDefrag", "BETA", true),
 ];
 
 /// The gates that have an effect, or a warning of their own.
@@ -166,6 +167,7 @@ mod tests {
     fn known_gates_are_accepted() {
         assert_eq!(warnings("FastLeaseKeepAlive=true"), Ok(vec![]));
         assert_eq!(warnings("InitialCorruptCheck=true"), Ok(vec![]));
+        assert!(warnings("NonBlockingDefrag=false").unwrap()[0].contains("no effect"));
         for gates in ["LeaseCheckpoint=true", "AllAlpha=true"] {
             assert!(warnings(gates).unwrap()[0].contains("full TTL"));
         }

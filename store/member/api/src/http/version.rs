@@ -33,7 +33,7 @@ mod tests {
     fn the_body_is_the_same_as_in_etcd() {
         assert_eq!(
             body(Some("3.7.0"), "3.7.0"),
-            r#"{"etcdserver":"3.7.1","etcdcluster":"3.7.0","storage":"3.7.0"}"#
+            r#"{"etcdserver":"3.7.5","etcdcluster":"3.7.0","storage":"3.7.0"}"#
         );
         assert!(body(None, "3.7.0").contains(r#""etcdcluster":"not_decided""#));
     }

@@ -1,4 +1,4 @@
-//! Requests at and beyond the limits. The expected responses are those of etcd 3.7.1.
+//! Requests at and beyond the limits. The expected responses are those of etcd 3.7.5.
 
 use std::time::Duration;
 

@@ -4,6 +4,7 @@ use mainstay_proto::authpb::permission::Type;
 use mainstay_proto::etcdserverpb as pb;
 use pb::alarm_request::AlarmAction;
 use pb::request_op::Request as Op;
+use prost::Message;
 use serde_json::{Value, json};
 
 use super::fixture::{self, Fixture, compare_call, root_tokens, tokens};
@@ -24,6 +25,7 @@ pub fn cases() -> Vec<Case> {
         case("CVE-2023-32082", keys_of_leases),
         case("CVE-2018-16886", gateway),
         case("CVE-2021-28235", password_in_requests),
+        case("explicit-empty-range-end", empty_range_end),
         case("alarm-does-not-change-permissions", alarms),
         case("revoked-permission-cancels-watch", revoked_permission),
     ]
@@ -125,6 +127,41 @@ async fn watch_from_key(options: &Options) -> Result<()> {
         result != CallResult::Allowed,
         "a watch of all keys was allowed"
     );
+    Ok(())
+}
+
+/// A range or a delete whose empty end is on the wire. Usual encoders leave an empty field out.
+#[derive(Message)]
+struct WithEmptyEnd {
+    #[prost(string, tag = "1")]
+    key: String,
+    #[prost(string, optional, tag = "2")]
+    range_end: Option<String>,
+}
+
+/// An empty range end selects one key. Before 3.7.5, etcd checked the permission for that key, but
+/// read or deleted all following keys too.
+async fn empty_range_end(options: &Options) -> Result<()> {
+    let request = WithEmptyEnd {
+        key: "k".to_owned(),
+        range_end: Some(String::new()),
+    };
+    for fixture in fixture::open_both(options, &[]).await? {
+        let permissions = [(Type::Readwrite, "k", "")];
+        let tenant = fixture.add_user("tenant", &permissions).await?;
+        fixture.add_lease(5, &["k", "secret"]).await?;
+        let send = async |method| {
+            let call = Call::new(method, &request);
+            fixture.expect_success(Some(&tenant), &call).await
+        };
+        let read = pb::RangeResponse::decode(send("KV/Range").await?)?.kvs;
+        let deleted = pb::DeleteRangeResponse::decode(send("KV/DeleteRange").await?)?.deleted;
+        let label = fixture.cluster.label;
+        ensure!(
+            read.len() == 1 && deleted == 1,
+            "{label} read {read:?}, and deleted {deleted} keys"
+        );
+    }
     Ok(())
 }
 
