@@ -9,7 +9,7 @@ use xtask::peers;
 
 use crate::client::block_on;
 use crate::kubernetes::GoClient;
-use crate::product::{Product, RunningCluster, START_LIMIT, clear_folder};
+use crate::product::{ETCD, Product, RunningCluster, START_LIMIT, clear_folder};
 use crate::readings::Readings;
 use crate::report::Spread;
 use crate::workloads::ClusterSetup;
@@ -57,7 +57,10 @@ pub fn run(options: &Options) -> Result<()> {
         name: "etcd",
         program: peers.join("etcd"),
     };
-    println!("| event | quantity | etcd 3.7.1 | Mainstay |\n|---|---|---|---|");
+    println!(
+        "| event | quantity | {} | Mainstay |\n|---|---|---|---|",
+        *ETCD
+    );
     for (members, setup) in [(3, ClusterSetup::Empty), (5, ClusterSetup::FiveMembers)] {
         for event in &options.kinds {
             let of = |product: &Product| figures(product, setup, &peers, *event, options.events);

@@ -136,7 +136,7 @@ impl Options {
 
     fn print_report(&self, report: &str) {
         match self.against {
-            Some(_) => println!("\n{}", report.replace("etcd 3.7.1", "reference")),
+            Some(_) => println!("\n{}", report.replace(&*product::ETCD, "reference")),
             None => println!("\n{report}"),
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! The page says what is measured. A line `<!-- bench NAME: ARGUMENTS -->` begins a table, and `<!-- end -->` ends it.
 
+use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
@@ -137,8 +138,13 @@ fn for_readers(output: &str) -> Result<String> {
 }
 
 fn headlines(page: &str) -> Result<String> {
-    let mut table = "| measurement | etcd 3.7.1 | Mainstay |\n|---|---|---|\n".to_owned();
+    let (mut table, mut versions) = (String::new(), BTreeSet::new());
     for (title, [load, quantity]) in HEADLINES {
+        // A figure keeps the version of etcd that its own table names.
+        let above = page.lines().map(cells);
+        let above = above.take_while(|row| row.first() != Some(&load));
+        let titles = above.filter(|row| row.get(3) == Some(&"Mainstay"));
+        versions.extend(titles.last().map(|row| row[2]));
         let rows = page
             .lines()
             .map(cells)
@@ -150,7 +156,10 @@ fn headlines(page: &str) -> Result<String> {
         let figures = figures.with_context(|| format!("{PAGE} has no row `{load}: {quantity}`"))?;
         table += &format!("| {title} | {} |\n", figures.join(" | "));
     }
-    Ok(table)
+    let etcd = Vec::from_iter(versions).join(" or ");
+    Ok(format!(
+        "| measurement | {etcd} | Mainstay |\n|---|---|---|\n{table}"
+    ))
 }
 
 /// Replaces what stands between the marker and the next [`END`].
@@ -184,5 +193,10 @@ mod tests {
         let headlines = headlines(&paths::read(PAGE).unwrap()).unwrap();
         let readme = paths::read(README).unwrap();
         assert!(readme.contains(&headlines), "{README} lacks\n{headlines}");
+    }
+
+    #[test]
+    fn new_tables_name_the_version_of_etcd() {
+        assert!(crate::product::ETCD.starts_with("etcd 3."));
     }
 }

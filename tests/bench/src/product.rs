@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -18,6 +19,14 @@ use crate::workloads::{ClusterSetup, Workload, fill};
 /// The time limit for the start of members. It is long enough for a million keys on disk.
 pub const START_LIMIT: Duration = Duration::from_secs(180);
 const MEMBERS: usize = 3;
+
+/// The title of etcd's column in each table, with the version that `xtask::peers` builds.
+pub static ETCD: LazyLock<String> = LazyLock::new(|| {
+    let words = include_str!("../../peers/etcd/go.mod").split_whitespace();
+    let mut pin = words.skip_while(|word| *word != "go.etcd.io/etcd/server/v3");
+    let version = pin.find_map(|word| word.strip_prefix('v'));
+    format!("etcd {}", version.unwrap_or("of an unknown version"))
+});
 
 /// A product that is measured.
 pub struct Product {

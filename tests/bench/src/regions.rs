@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use crate::client::block_on;
-use crate::product::{Product, clear_folder};
+use crate::product::{ETCD, Product, clear_folder};
 use crate::readings::Readings;
 use crate::report::{collect_pairs, compare_values, describe_run};
 use crate::rounds::{self, Plan};
@@ -122,9 +122,10 @@ pub fn measure(plan: &Plan) -> Result<String> {
         }
         rounds.push(readings);
     }
-    let mut table =
-        "| leader | quantity | etcd 3.7.1 | Mainstay | ratio (min to max) |\n|---|---|---|---|---|\n"
-            .to_owned();
+    let mut table = format!(
+        "| leader | quantity | {} | Mainstay | ratio (min to max) |\n|---|---|---|---|---|\n",
+        *ETCD
+    );
     for title in rows.iter().map(Row::title) {
         let compared = compare_values(&collect_pairs(&title, &rounds), 0, "ms");
         let (cells, _) = compared.context("a row was not measured")?;

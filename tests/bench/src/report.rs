@@ -1,5 +1,6 @@
 //! Formats the report: the medians of etcd and of Mainstay, their ratio, and the lowest and highest ratio of a round.
 
+use crate::product::ETCD;
 use crate::readings::{Better, QUANTITIES, Quantity, Readings};
 use crate::workloads::Workload;
 
@@ -8,9 +9,10 @@ pub type Figure = (&'static str, &'static str, usize, &'static str);
 
 /// A Markdown table with each of these figures that was measured for a load.
 pub fn table_of_loads(loads: &[Workload], figures: &[Figure], rounds: &[[Readings; 2]]) -> String {
-    let mut table =
-        "| load | quantity | etcd 3.7.1 | Mainstay | ratio (min to max) |\n|---|---|---|---|---|"
-            .to_owned();
+    let mut table = format!(
+        "| load | quantity | {} | Mainstay | ratio (min to max) |\n|---|---|---|---|---|",
+        *ETCD
+    );
     for load in loads {
         for (key, name, decimals, unit) in figures {
             let pairs = collect_pairs(&format!("{}.{key}", load.name), rounds);
@@ -26,7 +28,10 @@ pub fn table_of_loads(loads: &[Workload], figures: &[Figure], rounds: &[[Reading
 /// `rounds`, etcd comes first.
 pub fn table(rounds: &[[Readings; 2]], scale: f64) -> String {
     let mut lines = vec![
-        "| load | quantity | etcd 3.7.1 | Mainstay | ratio (min to max) | goal |".to_owned(),
+        format!(
+            "| load | quantity | {} | Mainstay | ratio (min to max) | goal |",
+            *ETCD
+        ),
         "|---|---|---|---|---|---|".to_owned(),
     ];
     lines.extend(

@@ -35,7 +35,7 @@ pub fn table(rounds: &[[Readings; 2]], scale: f64) -> String {
             "| API server, all rounds | ended watches and refilled caches | {etcd} | {ours} | |"
         ));
     }
-    lines.push(format!("\n{}", threads::table::HEAD));
+    lines.push(format!("\n{}", threads::table::head()));
     for load in LOADS {
         lines.extend(threads::table::rows(
             &costs::threads_of(load.name),

@@ -1,6 +1,7 @@
 //! The figures of a run, and the table that compares products and sizes.
 
 use super::MIB;
+use crate::product::ETCD;
 
 #[derive(Clone, Copy)]
 enum Kind {
@@ -77,7 +78,7 @@ impl Comparison {
     fn titles(&self, suffix: &str) -> Vec<String> {
         let ours = format!("Mainstay{suffix}");
         match self.etcd {
-            Some(_) => vec![format!("etcd 3.7.1{suffix}"), ours, "ratio".to_owned()],
+            Some(_) => vec![format!("{}{suffix}", *ETCD), ours, "ratio".to_owned()],
             None => vec![ours],
         }
     }

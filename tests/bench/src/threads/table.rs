@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::cpu_times::ALL_THREADS;
 use super::{LOADS, PUT, READ};
+use crate::product::ETCD;
 use crate::readings::{Better, Readings};
 use crate::report::{Spread, compare_values, describe_goal, describe_run};
 
@@ -12,8 +13,14 @@ use crate::report::{Spread, compare_values, describe_goal, describe_run};
 const SCALING_THREADS: [&str; 3] = ["client", "scan", "blocking"];
 /// A thread is not shown if its CPU time, divided by that of all threads of etcd, is less than this.
 const MIN_RATIO: f64 = 0.002;
-pub const HEAD: &str = "| request | thread | etcd 3.7.1, all threads | Mainstay | ratio (min to max) | goal | maximum rate |\n\
-                        |---|---|---|---|---|---|---|";
+
+pub fn head() -> String {
+    format!(
+        "| request | thread | {}, all threads | Mainstay | ratio (min to max) | goal | maximum rate |\n\
+         |---|---|---|---|---|---|---|",
+        *ETCD
+    )
+}
 
 /// The CPU time of one of our threads for one request, or that of all threads together.
 struct Share<'a> {
@@ -41,7 +48,7 @@ pub fn table(rounds: &[[Readings; 2]], scale: f64) -> String {
         "CPU time for one request. On a machine with many cores, the busiest thread limits the \
          throughput: the last column shows how many requests a thread can process.\n"
             .to_owned(),
-        HEAD.to_owned(),
+        head(),
     ];
     for load in LOADS {
         lines.extend(rows(load.name, load.about, rounds));

@@ -4,10 +4,16 @@ use anyhow::{Context, Result};
 
 use super::data::Size;
 use super::rows::Row;
+use crate::product::ETCD;
 use crate::readings::Readings;
 use crate::report::{Spread, collect_pairs, compare_values};
 
-const HEAD: &str = "| row | load | size | etcd 3.7.1 | Mainstay | ratio (min to max) | growth (limit) |\n|---|---|---|---|---|---|---|";
+fn head() -> String {
+    format!(
+        "| row | load | size | {} | Mainstay | ratio (min to max) | growth (limit) |\n|---|---|---|---|---|---|---|",
+        *ETCD
+    )
+}
 
 /// Shorter times get decimals.
 const SHORT_MILLIS: f64 = 10.0;
@@ -35,8 +41,9 @@ pub fn format(
     let behind = lines.iter().filter(|line| line.ratio > 1.0).count();
     let growing = lines.iter().filter(|line| line.grows_too_much).count();
     Ok(format!(
-        "{HEAD}\n{shown}\n\nOf {} rows, {behind} have a ratio above 1, and {growing} grow more than their limit. Values are \
+        "{}\n{shown}\n\nOf {} rows, {behind} have a ratio above 1, and {growing} grow more than their limit. Values are \
          the CPU time of one member, as medians of {} rounds. Each row shows the size with the higher ratio.",
+        head(),
         lines.len(),
         rounds.len()
     ))
