@@ -16,6 +16,9 @@
 //! - hung disks and broken links: `health`
 //! - the path of a committed entry: `storage/state_machine`, `storage/apply_thread`, then `store/member/apply`
 
+// The futures of openraft are deeply nested.
+#![recursion_limit = "256"]
+
 #[cfg(test)]
 extern crate self as mainstay_raft;
 
