@@ -31,6 +31,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     })?;
     println!("cargo:rerun-if-changed={PROTO_FOLDER}");
     tonic_prost_build::configure()
+        // A member has its own gRPC layer.
+        .build_server(false)
         .bytes(".")
         .skip_debug(SECRET_MESSAGES)
         .compile_fds(descriptors)?;
