@@ -50,23 +50,27 @@ pub const SUITES: &[Suite] = &[
     peers("other-clients", "xtask clients").with(CLIENTS),
     compiler(Ci, "go-lint", "xtask step go-lint").after("etcd"),
 
-    demanding(Full, "operator", 45, "xtask kube test operator --core --access")
-        .long("xtask kube test operator --long")
+    demanding(Full, "operator", 45, "xtask kube test operator --core --only rolling")
+        .long("xtask kube test operator --long && xtask kube test operator --core --only backup")
         .after("etcd api-server node-peers")
         .on_node(),
-    demanding(Full, "nodes", 30, "xtask kube test nodes")
+    demanding(Full, "nodes", 30, "xtask kube test nodes --only kubelet-stops")
+        .long("xtask kube test nodes")
         .after("etcd api-server node-peers")
         .on_node(),
-    demanding(Full, "gitops", 45, "xtask kube test gitops")
-        .after("etcd api-server node-peers old-servers old-operator")
+    demanding(Full, "gitops", 45, "xtask kube test gitops --only lost")
+        .long("xtask kube test gitops")
+        .after("etcd api-server node-peers")
+        .long_after("old-servers old-operator")
         .requires(History)
         .with(&[Git, Micromamba])
         .on_node(),
-    demanding(Full, "plain-chart", 20, "xtask kube test chart")
+    demanding(Full, "plain-chart", 20, "xtask kube test chart --only rollouts")
         .long("xtask kube test chart --long")
-        .after("etcd api-server node-peers")
+        .after("etcd api-server node-peers s3")
         .on_node(),
-    demanding(Full, "etcd-image", 20, "xtask kube test etcd-image")
+    demanding(Full, "etcd-image", 20, "xtask kube test etcd-image --only exchanged")
+        .long("xtask kube test etcd-image")
         .after("etcd api-server node-peers")
         .on_node(),
 
@@ -147,7 +151,8 @@ pub const SUITES: &[Suite] = &[
         .with(&[Ip])
         .long_with(&[Micromamba]),
     suite(Full, "buckets", 15, "mainstay-wire buckets").after("etcd s3 azurite"),
-    demanding(Full, "migrate", 20, "mainstay-wire migrate").long("mainstay-wire migrate --long --timed").after("etcd api-server"),
+    demanding(Full, "migrate", 20, "mainstay-wire migrate").long("mainstay-wire migrate --long --timed")
+        .after("etcd api-server old-servers").long_after("old-etcds"),
     // In seed 85, each member has its own hash of a password.
     suite(Full, "old-data", 40, "mainstay-wire old-data --seeds 6 && mainstay-wire old-data --seed 85")
         .long("mainstay-wire old-data --seeds 100").after("etcd old-etcds"),
@@ -156,7 +161,7 @@ pub const SUITES: &[Suite] = &[
     suite(Ci, "controllers", 15, "mainstay-wire controllers --seeds 1").long("mainstay-wire controllers --long --seeds 3").after("etcd"),
     suite(Ci, "commands", 15, "mainstay-wire commands").after("etcd").root_part("the default endpoint"),
     suite(Ci, "histories", 40, "mainstay-chaos histories --skip search --skip far && mainstay-wire histories")
-        .after("etcd api-server old-servers").root_part("a full volume"),
+        .after("etcd api-server").root_part("a full volume"),
     suite(Full, "admin-mistakes", 10, "mainstay-wire admin-mistakes").after("etcd old-servers"),
     suite(Ci, "replicas", 7, "mainstay-wire replicas").after("etcd"),
     demanding(Full, "regions-apiserver", 10, "mainstay-wire regions").long("mainstay-wire regions --timed").after("etcd api-server"),
@@ -235,8 +240,10 @@ pub const SUITES: &[Suite] = &[
     demanding(All, "oldest-kubernetes", 40, "mainstay-charts api-server --kubernetes 1.31 && \
         mainstay-charts mistakes --kubernetes 1.31")
         .after("etcd api-server helm linters"),
-    demanding(All, "newest-kubernetes", 60, "xtask kube test --kubernetes 1.37 --datastore mainstay && \
-        xtask kube test --kubernetes 1.37 operator --core --datastore mainstay")
+    demanding(All, "newest-kubernetes", 60, "mainstay-wire apiserver --kubernetes 1.38 && \
+        mainstay-wire compressed --kubernetes 1.38 && \
+        xtask kube test --kubernetes 1.38 --datastore mainstay && \
+        xtask kube test --kubernetes 1.38 operator --core --datastore mainstay")
         .after("etcd api-server node-peers")
         .on_node(),
     // `--platform arm64` is left out, because it needs a second build of RocksDB and the server.
