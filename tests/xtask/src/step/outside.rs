@@ -33,7 +33,7 @@ pub struct Options {
     #[arg(long)]
     etcd: bool,
     /// How many tests run at the same time
-    #[arg(long, default_value = "6")]
+    #[arg(long, default_value = "4")]
     jobs: NonZeroUsize,
     /// Only build the tests
     #[arg(long)]
