@@ -3,6 +3,7 @@
 pub mod artifacts;
 mod crate_tests;
 mod go_lint;
+mod outside;
 pub mod programs;
 mod readme;
 
@@ -10,7 +11,7 @@ use std::process::Command;
 
 use anyhow::Result;
 use clap::Subcommand;
-use xtask::{builds, release, setup, tasks};
+use xtask::{builds, peers, release, setup, tasks};
 
 #[derive(Subcommand)]
 pub enum Task {
@@ -26,8 +27,14 @@ pub enum Task {
     DocTests,
     /// Send the README's requests to the members of `cargo xtask up`
     Readme,
+    /// Run etcd's own tests and the storage tests of Kubernetes against Mainstay
+    Outside(outside::Options),
     /// Build the servers of the releases that the tests upgrade
     OldServers,
+    /// Build the operator of the last release
+    OldOperator,
+    /// Build or install the older versions of etcd
+    OldEtcds,
     /// Lint all crates and their tests
     Clippy,
     /// Check the Go clients of the benchmarks and tests
@@ -46,9 +53,17 @@ pub fn run(task: &Task) -> Result<()> {
             tasks::run_command(&mut builds::quick("test --locked --workspace --doc")?)
         }
         Task::Readme => readme::run(),
+        Task::Outside(options) => outside::run(options),
         Task::OldServers => {
             build_servers(&[release::PREVIOUS, release::BEFORE_PREVIOUS, release::FIRST])
         }
+        Task::OldOperator => match release::is_available(release::PREVIOUS) {
+            true => release::program(release::PREVIOUS, "mainstay-operator").map(drop),
+            false => Ok(()),
+        },
+        Task::OldEtcds => ["3.4", "3.5.16", "3.5", "3.6"]
+            .into_iter()
+            .try_for_each(|version| peers::ensure_etcd(version).map(drop)),
         Task::Clippy => {
             // The features are those of a release. With this profile, the build scripts optimise no RocksDB.
             let mut clippy = builds::with_shared_features(

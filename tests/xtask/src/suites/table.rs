@@ -46,6 +46,7 @@ pub const SUITES: &[Suite] = &[
     peers("helm", "xtask peers helm"),
     peers("s3", "xtask peers versitygw kube-controller-manager"),
     peers("linters", "xtask peers promtool actionlint"),
+    peers("outside-tests", "xtask step outside --build"),
     peers("azurite", "xtask clients azurite").with(&[Npm]),
     peers("other-clients", "xtask clients").with(CLIENTS),
     compiler(Ci, "go-lint", "xtask step go-lint").after("etcd"),
@@ -252,5 +253,6 @@ pub const SUITES: &[Suite] = &[
         xtask kube test operator --platform openshift")
         .after("etcd api-server node-peers")
         .on_node(),
+    demanding(All, "outside", 40, "xtask step outside").after("etcd outside-tests").with(&[Ip]),
     demanding(All, "fuzz", 30, "xtask fuzz --seconds 60").uses(Cargo),
 ];
