@@ -130,16 +130,16 @@ impl Suite {
             "xtask kube",
             "xtask installed",
             "xtask last-release",
+            "xtask step outside",
             "xtask step readme",
         ];
         let runs = |step: &str| prefixes.iter().any(|prefix| step.starts_with(prefix));
-        self.steps()
-            .any(runs)
-            .then_some(match self.tier.max(self.run) {
-                Tier::Test => Programs::Core,
-                Tier::Ci => Programs::Quick,
-                _ => Programs::Optimised,
-            })
+        let needs_them = self.kind != Kind::Build && self.steps().any(runs);
+        needs_them.then_some(match self.tier.max(self.run) {
+            Tier::Test => Programs::Core,
+            Tier::Ci => Programs::Quick,
+            _ => Programs::Optimised,
+        })
     }
 
     pub fn requirements(&self) -> impl Iterator<Item = Requirement> {
