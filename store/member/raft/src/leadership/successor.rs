@@ -30,7 +30,8 @@ impl Other {
             .contacts
             .probe
             .filter(|probe| probe.health.has_quorum)?;
-        let age = now - probe.sent_at - probe.round_trip;
+        // The answer may have arrived after the caller has read the clock.
+        let age = now.saturating_duration_since(probe.sent_at + probe.round_trip);
         let delay = Duration::from_millis(probe.health.delay_millis);
         let delay = if age > election_timeout / 2 {
             delay.saturating_add(age)

@@ -87,6 +87,16 @@ fn verdict_after_hand_overs(
 }
 
 #[test]
+fn an_answer_that_is_newer_than_the_moment_of_judgement_has_no_age() {
+    let now = Instant::now() + TIMEOUT;
+    let delay = |answered_at| other(2, Distant, answered_at).delay_if_fit(TIMEOUT, now);
+    for answered_at in [now, now + TIMEOUT / 10, now + TIMEOUT] {
+        assert_eq!(delay(answered_at), Some(Duration::ZERO));
+    }
+    assert_eq!(delay(now - TIMEOUT), None);
+}
+
+#[test]
 fn a_leader_with_a_hung_disk_hands_over_to_the_fastest_member_that_has_the_log() {
     let hung = (1100, 1100);
     let successor = |voters| verdict(0, hung, voters).successor;
