@@ -22,9 +22,8 @@ const MEMBERS: usize = 3;
 
 /// The title of etcd's column in each table, with the version that `xtask::peers` builds.
 pub static ETCD: LazyLock<String> = LazyLock::new(|| {
-    let words = include_str!("../../peers/etcd/go.mod").split_whitespace();
-    let mut pin = words.skip_while(|word| *word != "go.etcd.io/etcd/server/v3");
-    let version = pin.find_map(|word| word.strip_prefix('v'));
+    let pin = include_str!("../../peers/etcd/go.mod").split_once("go.etcd.io/etcd/server/v3 v");
+    let version = pin.and_then(|(_, rest)| rest.split_whitespace().next());
     format!("etcd {}", version.unwrap_or("of an unknown version"))
 });
 

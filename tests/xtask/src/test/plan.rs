@@ -190,8 +190,8 @@ mod tests {
         assert_eq!(names(&plan), "fmt");
         let skipped = Vec::from_iter(plan.skipped.iter().map(|(suite, why)| (suite.name, *why)));
         let expected = [
-            ("last-release", Requirement::History),
             ("operator", Requirement::Root),
+            ("last-release", Requirement::History),
         ];
         assert_eq!(skipped, expected);
     }

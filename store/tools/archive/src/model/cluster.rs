@@ -226,6 +226,16 @@ impl World {
         self.states.push((self.elapsed(), self.now.clone()));
     }
 
+    /// A change of one key in each store.
+    pub fn put(&mut self) {
+        self.now.index += 1;
+        self.counter += 1;
+        for store in self.now.stores.values_mut().map(Rc::make_mut) {
+            store.commit([(Bytes::from("k0"), Some((self.counter, 0)))].into());
+        }
+        self.states.push((self.elapsed(), self.now.clone()));
+    }
+
     fn change_stores(&mut self, random: &mut StdRng) {
         let name = ["a", "a-b", "c"][random.random_range(0..3)].to_owned();
         let (cluster, clients) = (&mut self.now, vec![format!("client {}", self.counter)]);
