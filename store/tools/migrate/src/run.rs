@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use mainstay_cli::Output;
-use mainstay_client::{Code, Error};
+use mainstay_client::Error;
 use mainstay_proto::admin::standby_state::Phase;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
@@ -183,9 +183,7 @@ async fn create(
     let restore = || retry(|| backup.restore(target, &settings));
     match restore().await {
         // A member may have gone silent during the upload. Only the check of a new attempt tells that from a lasting refusal.
-        Err(error)
-            if error.downcast_ref().and_then(Error::code) == Some(Code::FailedPrecondition) =>
-        {
+        Err(error) if matches!(error.downcast_ref(), Some(Error::Refused { .. })) => {
             restore().await
         }
         outcome => outcome,
