@@ -141,11 +141,11 @@ pub const SUITES: &[Suite] = &[
     suite(Full, "resources", 25, "mainstay-charts mistakes && mainstay-charts releases").after("etcd api-server helm"),
     suite(Full, "upgrade", 20, "mainstay-chaos upgrade --skip frozen").after("old-servers"),
     suite(Full, "manual", 15, "mainstay-wire manual").after("etcd old-servers").with(&[Ip, Jq]),
-    suite(Ci, "backup", 20, "mainstay-wire snapshot")
+    suite(Ci, "backup", 20, "mainstay-wire snapshot --test-threads 2")
         .long("mainstay-wire snapshot --long")
         .after("etcd")
         .root_part("a volume that grows"),
-    suite(Full, "archive", 20, "mainstay-wire archive")
+    suite(Full, "archive", 20, "mainstay-wire archive --test-threads 2")
         .long("mainstay-wire archive --long")
         .after("etcd api-server s3 old-servers")
         .root_part("a slow link")
@@ -161,12 +161,12 @@ pub const SUITES: &[Suite] = &[
         .after("etcd api-server").root_part("the doctor").with(&[Ip, Strace]),
     suite(Ci, "controllers", 15, "mainstay-wire controllers --seeds 1").long("mainstay-wire controllers --long --seeds 3").after("etcd"),
     suite(Ci, "commands", 15, "mainstay-wire commands").after("etcd").root_part("the default endpoint"),
-    suite(Ci, "histories", 40, "mainstay-chaos histories --skip search --skip far && mainstay-wire histories")
+    suite(Ci, "histories", 40, "mainstay-chaos histories --skip search --skip far && mainstay-wire histories --test-threads 2")
         .after("etcd api-server").root_part("a full volume"),
-    suite(Full, "admin-mistakes", 10, "mainstay-wire admin-mistakes").after("etcd old-servers"),
-    suite(Ci, "replicas", 7, "mainstay-wire replicas").after("etcd"),
+    suite(Full, "admin-mistakes", 10, "mainstay-wire admin-mistakes --test-threads 2").after("etcd old-servers"),
+    suite(Ci, "replicas", 7, "mainstay-wire replicas --test-threads 2").after("etcd"),
     demanding(Full, "regions-apiserver", 10, "mainstay-wire regions").long("mainstay-wire regions --timed").after("etcd api-server"),
-    suite(Ci, "member", 15, "mainstay-wire member").long("mainstay-wire member --long").after("etcd")
+    suite(Ci, "member", 15, "mainstay-wire member --test-threads 2").long("mainstay-wire member --long").after("etcd")
         .root_part("SRV records, cut links").with(&[Ip]),
     demanding(Ci, "auth", 15, "mainstay-wire auth")
         .long("mainstay-wire auth --long --timed && mainstay-wire auth --tls --timed")
