@@ -28,6 +28,8 @@ impl Network {
     }
 
     pub fn create(size: usize) -> Result<Network> {
+        // Otherwise two processes could choose the same addresses.
+        let _lock = xtask::cache::lock("network")?;
         remove_leftovers()?;
         let used_addresses = ip_output(&["-o", "address"])?;
         let is_free = |octet: &u8| !used_addresses.contains(&format!("{NETWORKS}.{octet}."));
