@@ -75,20 +75,10 @@ pub const SUITES: &[Suite] = &[
         .after("etcd api-server node-peers")
         .on_node(),
 
-    demanding(Full, "memory-mix", 20, "mainstay-wire memory-mix --seeds 1")
+    demanding(Full, "memory-mix", 20, "mainstay-wire memory-mix::256MiB --seeds 1")
         .long("mainstay-wire memory-mix --long --seeds 1")
         .after("etcd")
         .requires(Root)
-        .uses(Cores),
-    suite(Full, "kernel", 15, "mainstay-wire kernel").with(&[Busybox, Dpkg, QemuSystem]).uses(Cores),
-    // A store of 200 MB whose members need snapshots after 3,000 entries.
-    demanding(Full, "large", 15, "mainstay-bench large --alone --gigabytes 0.2 --seconds 5 --restore --soak-seconds 30 \
-        --soak-rate 200 --link-megabytes 10 --flag --snapshot-catchup-entries=3000 --flag --snapshot-count=100 \
-        --flag --memory-bytes=134217728 --flag --election-timeout=3000")
-        .long("mainstay-bench large --alone --gigabytes 0.2 --seconds 5 --restore --soak-seconds 30 \
-            --soak-rate 200 --link-megabytes 10 --flag --snapshot-catchup-entries=3000 --flag --snapshot-count=100 \
-            --flag --memory-bytes=134217728 --flag --election-timeout=3000 --timed")
-        .after("etcd")
         .uses(Cores),
     demanding(Full, "disks", 12, "mainstay-chaos disks --skip slow").long("mainstay-chaos disks --long --timed").requires(Root).uses(Cores),
     demanding(Full, "half", 12, "mainstay-chaos half --seconds 20 --seed 1 --seeds 4 --jobs 4")
@@ -101,10 +91,6 @@ pub const SUITES: &[Suite] = &[
 
     suite(Ci, "last-release", 60, "xtask last-release").uses(Cargo).after("etcd").requires(History).with(&[Ip]).of_kind(Compiling),
     suite(Full, "guide", 30, "mainstay-wire guide").after("etcd").requires(History).with(&[Ip]).of_kind(Compiling),
-    suite(Full, "simulation", 20, "mainstay-simulation stories --long && mainstay-simulation search --seeds 25 --jobs 1")
-        .long("mainstay-simulation stories --long && mainstay-simulation search --new --seeds 5000 && mainstay-simulation-planted planted")
-        .of_kind(Simulated),
-    suite(Full, "node-search", 30, "xtask step node-search 0..1000").after("build").of_kind(Simulated),
 
     suite(Test, "unit", 25, "xtask step run-tests unit").after("build"),
     suite(Test, "tests", 25, "xtask step run-tests integration").after("build"),
@@ -139,7 +125,7 @@ pub const SUITES: &[Suite] = &[
         .long_with(&[Micromamba, Strace]),
     suite(Full, "backup-resources", 20, "mainstay-charts backups").after("etcd api-server helm"),
     suite(Full, "resources", 25, "mainstay-charts mistakes && mainstay-charts releases").after("etcd api-server helm"),
-    suite(Full, "upgrade", 20, "mainstay-chaos upgrade --skip frozen").after("old-servers"),
+    suite(Full, "upgrade", 20, "mainstay-chaos upgrade --skip frozen --test-threads 2").after("old-servers"),
     suite(Full, "manual", 15, "mainstay-wire manual").after("etcd old-servers").with(&[Ip, Jq]),
     suite(Ci, "backup", 20, "mainstay-wire snapshot --test-threads 2")
         .long("mainstay-wire snapshot --long")
@@ -212,6 +198,16 @@ pub const SUITES: &[Suite] = &[
     demanding(Full, "replace", 10, "mainstay-chaos replace --rounds 6").long("mainstay-chaos replace --rounds 6 --timed"),
     demanding(Full, "snapshot", 12, "mainstay-chaos snapshot --megabytes 32").long("mainstay-chaos snapshot"),
 
+    suite(All, "kernel", 15, "mainstay-wire kernel").with(&[Busybox, Dpkg, QemuSystem]),
+    // A store of 200 MB whose members need snapshots after 3,000 entries.
+    demanding(All, "large", 90, "mainstay-bench large --alone --gigabytes 0.2 --seconds 5 --restore --soak-seconds 30 \
+        --soak-rate 200 --link-megabytes 10 --flag --snapshot-catchup-entries=3000 --flag --snapshot-count=100 \
+        --flag --memory-bytes=134217728 --flag --election-timeout=3000 --timed")
+        .after("etcd"),
+    suite(All, "simulation", 120,
+        "mainstay-simulation stories --long && mainstay-simulation search --new --seeds 5000 && mainstay-simulation-planted planted")
+        .of_kind(Simulated),
+    suite(All, "node-search", 30, "xtask step node-search 0..1000").after("build").of_kind(Simulated),
     suite(All, "languages", 5, "mainstay-wire languages --plain && mainstay-wire languages").after("etcd other-clients"),
     suite(All, "etcd-benchmark", 4, "mainstay-wire etcd-benchmark").after("etcd"),
     suite(All, "telemetry", 4, "mainstay-wire telemetry").after("etcd"),
