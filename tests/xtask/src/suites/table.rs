@@ -75,11 +75,6 @@ pub const SUITES: &[Suite] = &[
         .after("etcd api-server node-peers")
         .on_node(),
 
-    demanding(Full, "memory-mix", 20, "mainstay-wire memory-mix::256MiB --seeds 1")
-        .long("mainstay-wire memory-mix --long --seeds 1")
-        .after("etcd")
-        .requires(Root)
-        .uses(Cores),
     demanding(Full, "disks", 12, "mainstay-chaos disks --skip slow").long("mainstay-chaos disks --long --timed").requires(Root).uses(Cores),
     demanding(Full, "half", 12, "mainstay-chaos half --seconds 20 --seed 1 --seeds 4 --jobs 4")
         .long("mainstay-chaos half --seconds 20 --seeds 200 --jobs 4 --timed")
@@ -102,7 +97,7 @@ pub const SUITES: &[Suite] = &[
     suite(Test, "frozen", 10, "mainstay-chaos upgrade::frozen"),
     suite(Test, "readme", 5, "xtask step readme"),
     suite(Ci, "tools", 15, "xtask step run-tests tools").after("build-tools").with(&[Git]),
-    suite(Full, "charts", 25, "mainstay-charts lint && mainstay-charts api-server")
+    suite(Full, "charts", 25, "mainstay-charts lint && mainstay-charts api-server --skip helm-3 --skip plain-chart-scheme")
         .long("mainstay-charts lint && mainstay-charts api-server && mainstay-charts platforms")
         .after("etcd api-server helm linters")
         .with(&[Micromamba]),
@@ -110,6 +105,7 @@ pub const SUITES: &[Suite] = &[
         .long("mainstay-wire script --long && mainstay-wire script::cluster --tls")
         .after("etcd"),
     demanding(Ci, "planted", 25, "mainstay-chaos planted").after("etcd").root_part("power cuts").with(&[Mkfs]),
+    demanding(Full, "regions", 15, "mainstay-chaos regions --seconds 20").long("mainstay-chaos regions --seconds 300 --timed"),
     suite(Full, "mainstay-client", 15, "mainstay-wire mainstay-client --seeds 1 --skip etcd --skip reflector")
         .long("mainstay-wire mainstay-client --long --seeds 3")
         .after("etcd")
@@ -124,7 +120,11 @@ pub const SUITES: &[Suite] = &[
         .with(&[Ip, Openssl, Qemu])
         .long_with(&[Micromamba, Strace]),
     suite(Full, "backup-resources", 20, "mainstay-charts backups").after("etcd api-server helm"),
-    suite(Full, "resources", 25, "mainstay-charts mistakes && mainstay-charts releases").after("etcd api-server helm"),
+    // The short form keeps the release that began each spelling of the resources, and the last release.
+    suite(Full, "resources", 25, "mainstay-charts mistakes && \
+        mainstay-charts releases --skip 6f1d977b --skip 97f8afc5 --skip e7019a42 --skip 4f24a158")
+        .long("mainstay-charts mistakes && mainstay-charts releases")
+        .after("etcd api-server helm"),
     suite(Full, "upgrade", 20, "mainstay-chaos upgrade --skip frozen --test-threads 2").after("old-servers"),
     suite(Full, "manual", 15, "mainstay-wire manual").after("etcd old-servers").with(&[Ip, Jq]),
     suite(Ci, "backup", 20, "mainstay-wire snapshot --test-threads 2")
@@ -161,7 +161,7 @@ pub const SUITES: &[Suite] = &[
     suite(Ci, "apiserver", 10, "mainstay-wire apiserver --tls --objects 1000")
         .long("mainstay-wire apiserver && mainstay-wire apiserver --tls")
         .after("etcd api-server"),
-    suite(Full, "stores", 15, "mainstay-wire stores --seeds 2").long("mainstay-wire stores --seeds 30").after("etcd api-server"),
+    suite(Full, "stores", 15, "mainstay-wire stores --seeds 2 --skip search").long("mainstay-wire stores --seeds 30").after("etcd api-server"),
     suite(Full, "within-limits", 15, "mainstay-wire within-limits --seeds 2").long("mainstay-wire within-limits --long").after("etcd api-server"),
     suite(Ci, "random", 15, "mainstay-wire random --seeds 8")
         .long("mainstay-wire random --seeds 100 && mainstay-wire random --tls --seeds 20 --start-seed 101")
@@ -193,11 +193,11 @@ pub const SUITES: &[Suite] = &[
     demanding(Ci, "files", 12, "mainstay-chaos files --jobs 3"),
     demanding(Full, "names", 6, "mainstay-chaos names").long("mainstay-chaos names --timed").requires(Root),
     demanding(Full, "members", 12, "mainstay-chaos members --skip without").long("mainstay-chaos members --timed"),
-    demanding(Full, "regions", 15, "mainstay-chaos regions --seconds 20").long("mainstay-chaos regions --seconds 300 --timed"),
     suite(Full, "failovers", 15, "mainstay-chaos histories::far"),
     demanding(Full, "replace", 10, "mainstay-chaos replace --rounds 6").long("mainstay-chaos replace --rounds 6 --timed"),
     demanding(Full, "snapshot", 12, "mainstay-chaos snapshot --megabytes 32").long("mainstay-chaos snapshot"),
 
+    demanding(All, "memory-mix", 120, "mainstay-wire memory-mix --long --seeds 1").after("etcd").requires(Root),
     suite(All, "kernel", 15, "mainstay-wire kernel").with(&[Busybox, Dpkg, QemuSystem]),
     // A store of 200 MB whose members need snapshots after 3,000 entries.
     demanding(All, "large", 90, "mainstay-bench large --alone --gigabytes 0.2 --seconds 5 --restore --soak-seconds 30 \
