@@ -43,6 +43,23 @@ fn start(controller: Controller<Number>, client: &Client) -> JoinSet<Result<(), 
     )])
 }
 
+/// Starts the controller after the objects exist. Otherwise its first list and a put could each cause a reconcile.
+async fn start_with(
+    names: &[&str],
+    controller: Controller<Number>,
+    client: &Client,
+) -> Result<JoinSet<Result<(), Error>>> {
+    let numbers = client.resources::<Number>();
+    for name in names {
+        numbers.put(name, &Number(0)).await?;
+    }
+    let task = start(controller, client);
+    for name in names {
+        wait_for_status(&numbers, name, 1).await?;
+    }
+    Ok(task)
+}
+
 async fn wait_for_status(numbers: &Resources<Number>, name: &str, status: u64) -> Result<()> {
     let has_it = numbers.wait_for(name, |number| {
         number.is_some_and(|number| number.status == Some(status))
@@ -148,16 +165,10 @@ pub async fn triggers(fixture: &mut Fixture<'_>) -> Result<()> {
     let numbers = client.resources::<Number>();
     let (one, names) = mpsc::unbounded();
     let (all, signals) = mpsc::unbounded();
-    let _task = start(
-        Controller::new(numbers.clone())
-            .reconcile_on(names)
-            .reconcile_all_on(signals),
-        &client,
-    );
-    for name in ["a", "b"] {
-        numbers.put(name, &Number(0)).await?;
-        wait_for_status(&numbers, name, 1).await?;
-    }
+    let controller = Controller::new(numbers.clone())
+        .reconcile_on(names)
+        .reconcile_all_on(signals);
+    let _task = start_with(&["a", "b"], controller, &client).await?;
     one.unbounded_send("missing".to_owned())?;
     one.unbounded_send("a".to_owned())?;
     wait_for_status(&numbers, "a", 2).await?;
@@ -190,11 +201,8 @@ pub async fn lease(fixture: &mut Fixture<'_>) -> Result<()> {
 pub async fn lower_revision(fixture: &mut Fixture<'_>) -> Result<()> {
     let client = fixture.client()?;
     let numbers = client.resources::<Number>();
-    let _task = start(Controller::new(numbers.clone()), &client);
-    for name in ["a", "b", "c", "d"] {
-        numbers.put(name, &Number(0)).await?;
-        wait_for_status(&numbers, name, 1).await?;
-    }
+    let controller = Controller::new(numbers.clone());
+    let _task = start_with(&["a", "b", "c", "d"], controller, &client).await?;
     fixture.cluster.kill_all()?;
     for member in &fixture.cluster.members {
         std::fs::remove_dir_all(member.data())?;
