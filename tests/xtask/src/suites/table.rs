@@ -82,10 +82,7 @@ pub const SUITES: &[Suite] = &[
         .with(&[Mkfs])
         .uses(Cores),
     demanding(Full, "quorum", 12, "mainstay-chaos quorum --seconds 10").long("mainstay-chaos quorum --timed").uses(Cores),
-    demanding(Full, "migration-faults", 15, "mainstay-chaos migrate --skip planted")
-        .long("mainstay-chaos migrate --long")
-        .after("etcd")
-        .uses(Cores),
+    demanding(Full, "migration-faults", 15, "mainstay-chaos migrate").long("mainstay-chaos migrate --long").after("etcd").uses(Cores),
 
     suite(Ci, "last-release", 60, "xtask last-release").uses(Cargo).after("etcd").requires(History).with(&[Ip]).of_kind(Compiling),
     suite(Full, "guide", 30, "mainstay-wire guide").after("etcd").requires(History).with(&[Ip]).of_kind(Compiling),
@@ -100,7 +97,7 @@ pub const SUITES: &[Suite] = &[
     suite(Test, "frozen", 10, "mainstay-chaos upgrade::frozen"),
     suite(Test, "readme", 5, "xtask step readme"),
     suite(Ci, "tools", 15, "xtask step run-tests tools").after("build-tools").with(&[Git]),
-    suite(Full, "charts", 25, "mainstay-charts lint && mainstay-charts api-server --skip with-helm")
+    suite(Full, "charts", 25, "mainstay-charts lint && mainstay-charts api-server")
         .long("mainstay-charts lint && mainstay-charts api-server && mainstay-charts platforms")
         .after("etcd api-server helm linters")
         .with(&[Micromamba]),
@@ -108,17 +105,14 @@ pub const SUITES: &[Suite] = &[
         .long("mainstay-wire script --long && mainstay-wire script::cluster --tls")
         .after("etcd"),
     demanding(Ci, "planted", 25, "mainstay-chaos planted").after("etcd").root_part("power cuts").with(&[Mkfs]),
-    demanding(Full, "regions", 15, "mainstay-chaos regions --seconds 20 --skip voter --skip interrupted --skip priorities")
-        .long("mainstay-chaos regions --seconds 300 --timed"),
-    demanding(Full, "migrate", 20, "mainstay-wire migrate").long("mainstay-wire migrate --long --timed")
-        .after("etcd api-server old-servers").long_after("old-etcds"),
+    demanding(Full, "regions", 15, "mainstay-chaos regions --seconds 20").long("mainstay-chaos regions --seconds 300 --timed"),
     suite(Full, "mainstay-client", 15, "mainstay-wire mainstay-client --seeds 1 --skip etcd --skip reflector")
         .long("mainstay-wire mainstay-client --long --seeds 3")
         .after("etcd")
         .long_after("api-server")
         .root_part("disconnected members")
         .with(&[Ip]),
-    suite(Full, "drop-in", 20, "mainstay-wire drop-in::etcd --skip five --skip kills")
+    suite(Full, "drop-in", 20, "mainstay-wire drop-in::etcd")
         .long("mainstay-wire drop-in --long")
         .after("etcd")
         .long_after("other-clients")
@@ -131,9 +125,7 @@ pub const SUITES: &[Suite] = &[
         mainstay-charts releases --skip 6f1d977b --skip 97f8afc5 --skip e7019a42 --skip 4f24a158")
         .long("mainstay-charts mistakes && mainstay-charts releases")
         .after("etcd api-server helm"),
-    suite(Full, "upgrade", 20, "mainstay-chaos upgrade --skip frozen --skip store --test-threads 2")
-        .long("mainstay-chaos upgrade --skip frozen --test-threads 2")
-        .after("old-servers"),
+    suite(Full, "upgrade", 20, "mainstay-chaos upgrade --skip frozen --test-threads 2").after("old-servers"),
     suite(Full, "manual", 15, "mainstay-wire manual").after("etcd old-servers").with(&[Ip, Jq]),
     suite(Ci, "backup", 20, "mainstay-wire snapshot --test-threads 2")
         .long("mainstay-wire snapshot --long")
@@ -146,6 +138,8 @@ pub const SUITES: &[Suite] = &[
         .with(&[Ip])
         .long_with(&[Micromamba]),
     suite(Full, "buckets", 15, "mainstay-wire buckets").after("etcd s3 azurite"),
+    demanding(Full, "migrate", 20, "mainstay-wire migrate").long("mainstay-wire migrate --long --timed")
+        .after("etcd api-server old-servers").long_after("old-etcds"),
     // In seed 85, each member has its own hash of a password.
     suite(Full, "old-data", 40, "mainstay-wire old-data --seeds 6 && mainstay-wire old-data --seed 85")
         .long("mainstay-wire old-data --seeds 100").after("etcd old-etcds"),
@@ -168,11 +162,7 @@ pub const SUITES: &[Suite] = &[
         .long("mainstay-wire apiserver && mainstay-wire apiserver --tls")
         .after("etcd api-server"),
     suite(Full, "stores", 15, "mainstay-wire stores --seeds 2 --skip search").long("mainstay-wire stores --seeds 30").after("etcd api-server"),
-    suite(Full, "within-limits", 15, "mainstay-wire within-limits --seeds 1").long("mainstay-wire within-limits --long").after("etcd api-server"),
-    suite(Full, "failovers", 15, "mainstay-chaos histories::far"),
-    demanding(Ci, "files", 12, "mainstay-chaos files --jobs 3"),
-    demanding(Full, "members", 12, "mainstay-chaos members --skip without").long("mainstay-chaos members --timed"),
-    demanding(Full, "snapshot", 12, "mainstay-chaos snapshot --megabytes 32").long("mainstay-chaos snapshot"),
+    suite(Full, "within-limits", 15, "mainstay-wire within-limits --seeds 2").long("mainstay-wire within-limits --long").after("etcd api-server"),
     suite(Ci, "random", 15, "mainstay-wire random --seeds 8")
         .long("mainstay-wire random --seeds 100 && mainstay-wire random --tls --seeds 20 --start-seed 101")
         .after("etcd"),
@@ -200,8 +190,12 @@ pub const SUITES: &[Suite] = &[
     demanding(Full, "patterns", 12, "mainstay-chaos patterns --break cut --jobs 3")
         .long("mainstay-chaos patterns --pattern all --break cut --jobs 3 --timed && \
             mainstay-chaos patterns --break black-hole --break slow --break lossy --jobs 3 --timed"),
+    demanding(Ci, "files", 12, "mainstay-chaos files --jobs 3"),
     demanding(Full, "names", 6, "mainstay-chaos names").long("mainstay-chaos names --timed").requires(Root),
+    demanding(Full, "members", 12, "mainstay-chaos members --skip without").long("mainstay-chaos members --timed"),
+    suite(Full, "failovers", 15, "mainstay-chaos histories::far"),
     demanding(Full, "replace", 10, "mainstay-chaos replace --rounds 6").long("mainstay-chaos replace --rounds 6 --timed"),
+    demanding(Full, "snapshot", 12, "mainstay-chaos snapshot --megabytes 32").long("mainstay-chaos snapshot"),
 
     demanding(All, "memory-mix", 120, "mainstay-wire memory-mix --long --seeds 1").after("etcd").requires(Root),
     suite(All, "kernel", 15, "mainstay-wire kernel").with(&[Busybox, Dpkg, QemuSystem]),
