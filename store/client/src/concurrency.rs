@@ -129,8 +129,8 @@ impl Contender {
         async move {
             loop {
                 let has_older = match reflector.next().await {
-                    // After a restore, the reflector lists again.
-                    Ok(Change::Synced { .. }) if reflector.list_count() > 1 => {
+                    // After a restore, the reflector lists again. Its first list can follow a restore too.
+                    Ok(Change::Synced { .. }) => {
                         previous.clone().await.map(|found| found.first().is_some())
                     }
                     other => other.map(|_| false),

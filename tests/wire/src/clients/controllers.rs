@@ -90,6 +90,7 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
     stories!(&[false];
         leaders::a_restore_revives_no_leadership,
         leaders::a_restore_leaves_one_owner_of_a_lock,
+        leaders::an_owner_learns_of_a_restore_before_its_watch,
         leaders::a_restore_spares_the_leader_of_its_backup,
         leaders::a_frozen_leader_cannot_write_after_a_restore,
         owners::a_restore_brings_back_owner_and_child,

@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use mainstay_client::concurrency::Lock;
 use mainstay_client::controller::{Action, Controller, LeaderElection, Metrics, back_off};
 use mainstay_client::kv::Op;
 use mainstay_client::resource::Object;
 use mainstay_client::testing::Member;
-use mainstay_client::{Client, Error};
+use mainstay_client::{Client, Error, Lease};
 use tokio::sync::oneshot;
 
 use super::{LONG, Route, Site, echo, idle, keys, poll, until, until_keys, until_status, wait_for};
@@ -126,10 +127,9 @@ pub async fn a_restore_revives_no_leadership(member: &mut Member) -> Result<()> 
     Ok(())
 }
 
-/// The first owner never learns that its key was deleted, so only the store can keep the two apart.
-pub async fn a_restore_leaves_one_owner_of_a_lock(member: &mut Member) -> Result<()> {
+/// Restores a backup in which the first lock is held, after the second has taken over.
+async fn restore_two_owners(member: &mut Member, leases: &[Lease; 2]) -> Result<(Lock, Lock)> {
     let client = member.client();
-    let leases = [client.lease(LONG).await?, client.lease(LONG).await?];
     let old = client.lock("leader", &leases[0]).await?;
     let end_old = async {
         until_candidates(&client, 2).await?;
@@ -139,6 +139,29 @@ pub async fn a_restore_leaves_one_owner_of_a_lock(member: &mut Member) -> Result
     let (new, ended) = tokio::join!(client.lock("leader", &leases[1]), end_old);
     let (new, _) = (new?, ended?);
     member.restore().await?;
+    Ok((old, new))
+}
+
+pub async fn an_owner_learns_of_a_restore_before_its_watch(member: &mut Member) -> Result<()> {
+    let client = member.client();
+    let leases = [client.lease(LONG).await?, client.lease(LONG).await?];
+    let (old, new) = restore_two_owners(member, &leases).await?;
+    let either = async {
+        tokio::select! {
+            lost = old.lost(&leases[0]) => Err(lost),
+            _ = new.lost(&leases[1]) => Ok(()),
+        }
+    };
+    wait_for("the loss after the restore", either).await??;
+    old.client().put("key", "old").await?;
+    Ok(())
+}
+
+/// The first owner never learns that its key was deleted, so only the store can keep the two apart.
+pub async fn a_restore_leaves_one_owner_of_a_lock(member: &mut Member) -> Result<()> {
+    let client = member.client();
+    let leases = [client.lease(LONG).await?, client.lease(LONG).await?];
+    let (old, new) = restore_two_owners(member, &leases).await?;
     ensure!(keys(&client, "leader/").await?.len() == 2);
     ensure!(
         !client
