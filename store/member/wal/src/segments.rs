@@ -181,7 +181,9 @@ impl Segments {
             false => capacity < self.options.segment_bytes && self.spares.has_spare(),
         };
         let fits = bytes <= self.free_bytes();
-        if fits && (self.at_start() || !has_wrong_size) {
+        // The size limit of the log sees only the segments that have entries.
+        let has_entries = self.active.max_index.is_some();
+        if fits && !(has_entries && has_wrong_size) {
             return Ok(());
         }
         let needed = (FIRST_BATCH + bytes_at_start as u64).next_multiple_of(PAGE as u64);

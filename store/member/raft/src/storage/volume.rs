@@ -29,9 +29,10 @@ const SKIPPED_CHECKS_MAX: u64 = 9;
 /// How often a member with much space looks at the room of the others. Their reports arrive no more often.
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Call this before the store opens, because that writes files.
+/// Call this before the store opens, because that writes files. Until the first check, the log leaves the largest reserve alone.
 pub fn make_room_for_start(wal: &Wal) -> Result<(), mainstay_wal::Error> {
-    wal.save_space(free_bytes(wal.dir()).is_some_and(|free| free < SCARCE_BYTES))
+    let scarce_below = reserve(mainstay_mvcc::MERGE_BYTES_MAX) + SCARCE_BYTES;
+    wal.save_space(free_bytes(wal.dir()).is_some_and(|free| free < scarce_below))
 }
 
 /// `None` if the member does not answer.

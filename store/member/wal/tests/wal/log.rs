@@ -209,6 +209,34 @@ fn a_size_limit_purges_whole_segments() {
 }
 
 #[test]
+fn a_log_that_saves_space_frees_a_large_segment_that_a_vote_began() {
+    const LARGE_SEGMENT: u64 = 8 << 20;
+    const LIMIT: u64 = 6 << 20;
+    for entries_before_saving in 1..=2 {
+        let dir = tempdir().unwrap();
+        let wal = Wal::open(Options {
+            segment_bytes: LARGE_SEGMENT,
+            ..options(dir.path())
+        })
+        .unwrap();
+        append(&wal, entries(1, 0..1, 10));
+        while segments(dir.path()).len() == 1 {
+            wait(|done| wal.save_vote(Bytes::from_static(b"vote"), done)).unwrap();
+        }
+        for index in 1..4 {
+            wal.save_space(index >= entries_before_saving).unwrap();
+            append(&wal, entries(1, index..index + 1, 10));
+        }
+        let upto = wal.purge_point_for_size(LIMIT).unwrap();
+        wait(|done| wal.purge(id(1, upto), done)).unwrap();
+        wal.close();
+        let files = segments(dir.path()).into_iter();
+        let bytes: u64 = files.map(|file| file.metadata().unwrap().len()).sum();
+        assert!(bytes <= LIMIT, "{bytes}");
+    }
+}
+
+#[test]
 fn after_a_purge_beyond_the_last_entry_the_log_continues_there() {
     let dir = tempdir().unwrap();
     let wal = open(dir.path());
