@@ -4,7 +4,7 @@
 
 mod resumed_leader;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, pin::pin, time::Duration};
 
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
@@ -32,6 +32,11 @@ const EXACT_SECONDS_MIN: u64 = 20;
 /// With `--timed`, the time limit for a response. A put that cannot be applied fails after five seconds plus two
 /// election timeouts of 0.5 seconds each. The remaining three seconds are a margin for slow machines.
 const RESPONSE_MAX: Duration = Duration::from_secs(9);
+
+/// After this time without any response, the remaining responses are missing, not late. A limit for each put would also count
+/// its wait behind the others, which in a flood depends only on the free CPU time.
+const SILENCE_MAX: Duration = RESPONSE_MAX.saturating_mul(4);
+const NO_RESPONSE: &str = "a put got no response";
 
 /// The number of puts in flight when the leader is lost.
 const PUTS_IN_FLIGHT: usize = 500;
@@ -143,7 +148,7 @@ async fn lose_leader(
         }
         tokio::task::yield_now().await;
     }
-    check_responses(&puts.join_all().await, flags, RESPONSE_MAX)?;
+    check_responses(&all_responses(puts).await?, flags, RESPONSE_MAX)?;
     cluster.recover().await
 }
 
@@ -162,7 +167,7 @@ async fn check_timed_out_puts(
     for number in 0..PUTS_IN_FLIGHT {
         puts.spawn(put(connection.clone(), number, TIMED_OUT_VALUE.into()));
     }
-    check_failures(&puts.join_all().await, flags, RESPONSE_MAX)?;
+    check_failures(&all_responses(puts).await?, flags, RESPONSE_MAX)?;
     // Send one more put through the same member. If the timed-out puts were still in that member's queue, they
     // would be applied before the new put.
     recover_and_put(cluster, &connection, pool).await?;
@@ -189,32 +194,41 @@ async fn recover_and_put(
     pool: &ValuePool,
 ) -> anyhow::Result<()> {
     cluster.recover().await?;
-    match put(connection.clone(), 0, pool.kibibyte()).await {
-        (Some(response), _) if response == "ok" => Ok(()),
-        (response, _) => {
-            bail!("the first put after the recovery of the quorum failed: {response:?}")
-        }
-    }
+    let first = put(connection.clone(), 0, pool.kibibyte());
+    let (response, _) = timeout(SILENCE_MAX, first).await.context(NO_RESPONSE)?;
+    ensure!(
+        response == "ok",
+        "the first put after the recovery of the quorum failed: {response}"
+    );
+    Ok(())
 }
 
-/// The result of a put, and how long the put took. The result is "ok", an error message, or `None` if there
-/// was no response.
-type PutResult = (Option<String>, Duration);
+/// The result of a put, and how long the put took. The result is "ok" or an error message.
+type PutResult = (String, Duration);
 
 async fn put(connection: Connection, number: usize, value: Bytes) -> PutResult {
     let put = convert::put_bytes(format!("put/{number:06}"), value);
     let started = Instant::now();
-    let mut kv = connection.kv();
-    // Wait much longer than `RESPONSE_MAX`, to distinguish a late response from a missing one.
-    let response = match timeout(RESPONSE_MAX * 4, kv.put(put)).await {
-        Ok(Ok(_)) => Some("ok".to_owned()),
-        Ok(Err(status)) => Some(status.message().to_owned()),
-        Err(_) => None,
+    let response = match connection.kv().put(put).await {
+        Ok(_) => "ok".to_owned(),
+        Err(status) => status.message().to_owned(),
     };
     (response, started.elapsed())
 }
 
-/// Counts how often each response text occurs. Fails if a put got no response. `limit` applies with `--timed`.
+/// Fails if a put gets no response.
+async fn all_responses(mut puts: JoinSet<PutResult>) -> anyhow::Result<Vec<PutResult>> {
+    let mut responses = Vec::new();
+    while let Some(response) = timeout(SILENCE_MAX, puts.join_next())
+        .await
+        .context(NO_RESPONSE)?
+    {
+        responses.push(response?);
+    }
+    Ok(responses)
+}
+
+/// Counts how often each response text occurs. `limit` applies with `--timed`.
 fn check_responses<'a>(
     responses: &'a [PutResult],
     flags: &Flags,
@@ -223,7 +237,6 @@ fn check_responses<'a>(
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     let mut slowest = Duration::ZERO;
     for (response, duration) in responses {
-        let response = response.as_deref().context("a put got no response")?;
         *counts.entry(response).or_default() += 1;
         slowest = slowest.max(*duration);
     }
@@ -262,25 +275,22 @@ async fn flood(cluster: &mut Cluster, flags: &Flags, pool: &ValuePool) -> anyhow
             let connection = connections[number % FLOOD_CONNECTIONS].clone();
             puts.spawn(put(connection, number, pool.kibibyte()));
         }
-        let mut responses = Vec::new();
+        let mut collecting = pin!(all_responses(puts));
         let mut peak = 0;
-        while !puts.is_empty() {
+        let responses = loop {
             // Collect responses for 50 ms, then measure the memory again.
-            let _ = timeout(Duration::from_millis(50), async {
-                while let Some(response) = puts.join_next().await {
-                    responses.push(response);
-                }
-            })
-            .await;
+            let collected = timeout(Duration::from_millis(50), &mut collecting).await;
             peak = peak.max(process::resident(pid)?);
-        }
+            if let Ok(responses) = collected {
+                break responses?;
+            }
+        };
         println!(
             "memory: {} MiB before, peak {} MiB",
             before >> 20,
             peak >> 20
         );
         peaks.push(peak);
-        let responses: Vec<PutResult> = responses.into_iter().collect::<Result<_, _>>()?;
         // The time limit is longer than in the other checks, because so many puts also keep the client busy.
         let counts = check_failures(&responses, flags, 3 * RESPONSE_MAX)?;
         rejected += counts.get("etcdserver: too many requests").unwrap_or(&0);
