@@ -148,7 +148,7 @@ async fn lose_leader(
         }
         tokio::task::yield_now().await;
     }
-    check_responses(&all_responses(puts).await?, flags, RESPONSE_MAX)?;
+    check_responses(&prompt_responses(puts).await?, flags, RESPONSE_MAX)?;
     cluster.recover().await
 }
 
@@ -167,7 +167,7 @@ async fn check_timed_out_puts(
     for number in 0..PUTS_IN_FLIGHT {
         puts.spawn(put(connection.clone(), number, TIMED_OUT_VALUE.into()));
     }
-    check_failures(&all_responses(puts).await?, flags, RESPONSE_MAX)?;
+    check_failures(&prompt_responses(puts).await?, flags, RESPONSE_MAX)?;
     // Send one more put through the same member. If the timed-out puts were still in that member's queue, they
     // would be applied before the new put.
     recover_and_put(cluster, &connection, pool).await?;
@@ -214,6 +214,12 @@ async fn put(connection: Connection, number: usize, value: Bytes) -> PutResult {
         Err(status) => status.message().to_owned(),
     };
     (response, started.elapsed())
+}
+
+/// Fails unless all puts get their responses within [`SILENCE_MAX`].
+async fn prompt_responses(puts: JoinSet<PutResult>) -> anyhow::Result<Vec<PutResult>> {
+    let responses = timeout(SILENCE_MAX, puts.join_all()).await;
+    responses.context(NO_RESPONSE)
 }
 
 /// Fails if a put gets no response.

@@ -212,7 +212,7 @@ fn a_size_limit_purges_whole_segments() {
 fn a_log_that_saves_space_frees_a_large_segment_that_a_vote_began() {
     const LARGE_SEGMENT: u64 = 8 << 20;
     const LIMIT: u64 = 6 << 20;
-    for entries_before_saving in 1..=2 {
+    for saving_from in 1..=2 {
         let dir = tempdir().unwrap();
         let wal = Wal::open(Options {
             segment_bytes: LARGE_SEGMENT,
@@ -224,7 +224,7 @@ fn a_log_that_saves_space_frees_a_large_segment_that_a_vote_began() {
             wait(|done| wal.save_vote(Bytes::from_static(b"vote"), done)).unwrap();
         }
         for index in 1..4 {
-            wal.save_space(index >= entries_before_saving).unwrap();
+            wal.save_space(index >= saving_from).unwrap();
             append(&wal, entries(1, index..index + 1, 10));
         }
         let upto = wal.purge_point_for_size(LIMIT).unwrap();
