@@ -1,5 +1,7 @@
 //! The address of a member and the connection to it.
 
+mod read_to_end;
+
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,6 +16,7 @@ use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint as Transport};
 use tower::service_fn;
 
+use self::read_to_end::ReadToEnd;
 use crate::error::Error;
 use crate::tls::Tls;
 
@@ -120,8 +123,9 @@ impl Dialler {
         channel.map_err(|error| root_cause(&error))
     }
 
-    async fn dial_for_tonic(self, address: Address) -> io::Result<TokioIo<Box<dyn Connection>>> {
-        self.dial_in_time(&address).await.map(TokioIo::new)
+    async fn dial_for_tonic(self, address: Address) -> io::Result<TokioIo<ReadToEnd>> {
+        let connection = self.dial_in_time(&address).await?;
+        Ok(TokioIo::new(ReadToEnd(connection)))
     }
 
     pub(crate) async fn dial_in_time(&self, address: &Address) -> io::Result<Box<dyn Connection>> {

@@ -10,6 +10,7 @@ mod authority;
 mod fields;
 mod frame_limits;
 mod frames;
+mod goaway;
 mod head_timer;
 mod late_ack;
 mod pending_bytes;
@@ -23,12 +24,13 @@ use std::time::Duration;
 
 use frame_limits::{FrameLimits, TooMany};
 use frames::{FrameHeader, Frames, HEAD_BYTES, Kind};
+use goaway::Ending;
 use head_timer::HeadTimer;
 use late_ack::LateAck;
 use pending_bytes::PendingBytes;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 
-use crate::budget::{ConnectionState, names};
+use crate::budget::ConnectionState;
 use crate::limits::streams_in_memory;
 
 /// The length of the HTTP/2 preface.
@@ -36,14 +38,8 @@ const PREFACE_BYTES: usize = 24;
 /// The preface starts with `PRI`, which is not an HTTP/1 method.
 const PREFACE_START: &[u8] = b"PRI";
 
-/// A GOAWAY frame without its length and its reason text. It ends all streams, with code 11
-/// (`ENHANCE_YOUR_CALM`).
-const GOAWAY: &[u8] = b"\x07\0\0\0\0\0\x7f\xff\xff\xff\0\0\0\x0b";
-/// Bytes in the payload of a GOAWAY frame before the reason text.
-const GOAWAY_BYTES: usize = 8;
-
 /// The socket of a client.
-pub struct Socket<I> {
+pub struct Socket<I: AsyncWrite + Unpin> {
     io: I,
     connection: Arc<ConnectionState>,
     incoming: Frames,
@@ -59,6 +55,7 @@ pub struct Socket<I> {
     late_ack: LateAck,
     /// Whether the last write had to wait for the client.
     is_write_blocked: bool,
+    ending: Ending,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -70,7 +67,7 @@ enum Protocol {
     Other,
 }
 
-impl<I> Socket<I> {
+impl<I: AsyncWrite + Unpin> Socket<I> {
     /// A client must not send pings more often than once per `min_ping_interval`.
     pub fn new(io: I, connection: Arc<ConnectionState>, min_ping_interval: Duration) -> Socket<I> {
         Socket {
@@ -86,6 +83,7 @@ impl<I> Socket<I> {
             head_timer: HeadTimer::default(),
             late_ack: LateAck::default(),
             is_write_blocked: false,
+            ending: Ending::Open,
         }
     }
 
@@ -152,9 +150,10 @@ impl<I> Socket<I> {
     fn inspect_sent(&mut self, bytes: &[u8]) {
         self.connection.release_headers();
         if self.protocol == Protocol::Http2 {
-            let frame_limits = &mut self.frame_limits;
-            self.outgoing
-                .for_each_header(bytes, |head| frame_limits.count_sent(head));
+            self.outgoing.for_each_header(bytes, |head| {
+                self.frame_limits.count_sent(head);
+                self.ending.count_sent(head);
+            });
             self.log_exceeded();
         }
     }
@@ -173,36 +172,13 @@ impl<I> Socket<I> {
             self.connection.count_refusal(limit);
         }
     }
-}
 
-impl<I: AsyncWrite + Unpin> Socket<I> {
     fn write_due_ack(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if !matches!(self.late_ack, LateAck::Due(_)) {
             return Poll::Ready(Ok(()));
         }
         let write = self.late_ack.write_if_due(Pin::new(&mut self.io), cx);
         self.record_write(cx, write)
-    }
-
-    /// Closes the connection. Sends a GOAWAY frame first, if no other frame is partly sent and the
-    /// socket accepts the GOAWAY frame immediately.
-    fn close_with_goaway(&mut self, cx: &mut Context<'_>, cause: TooMany) -> io::Error {
-        match cause.limit() {
-            Some(limit) => self.connection.count_refusal(limit),
-            None => self.connection.count_refusal(names::PING_RATE),
-        }
-        let reason = cause.reason();
-        if self.outgoing.is_at_frame_boundary() && !matches!(self.late_ack, LateAck::Due(_)) {
-            let length = u8::try_from(GOAWAY_BYTES + reason.len()).unwrap_or_default();
-            let goaway = [&[0, 0, length], GOAWAY, reason.as_bytes()].concat();
-            let mut left = goaway.as_slice();
-            while let Poll::Ready(Ok(written @ 1..)) = Pin::new(&mut self.io).poll_write(cx, left) {
-                left = left.get(written..).unwrap_or_default();
-            }
-            let _ = Pin::new(&mut self.io).poll_flush(cx);
-        }
-        let _ = Pin::new(&mut self.io).poll_shutdown(cx);
-        io::Error::other(format!("connection closed: {reason}"))
     }
 }
 
@@ -362,6 +338,7 @@ impl<I: AsyncWrite + Unpin> AsyncWrite for Socket<I> {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.ending = Ending::Final;
         Pin::new(&mut self.io).poll_shutdown(cx)
     }
 }

@@ -159,6 +159,8 @@ pub struct Connections {
     pub open: TaskTracker,
     /// Their clients are reading the last responses.
     pub lingering: TaskTracker,
+    /// Drops the connections that are still open.
+    pub cut: CancellationToken,
 }
 
 /// The listening sockets for clients, metrics and probes, before they accept connections.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mainstay_api::Context;
 use mainstay_wal::Wal;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::listeners::Connections;
 use crate::logging;
@@ -28,6 +28,7 @@ pub async fn finish_work(
         () = wait_for_clients(context, connections) => {}
         signal = signals.recv() => tracing::info!(signal, "stopping without waiting for open calls"),
     }
+    cut_connections(context, connections).await;
     // A hand-over to this member may have been under way.
     context.node.resign().await;
 }
@@ -48,6 +49,16 @@ async fn wait_for_clients(context: &Context, connections: &Connections) {
             busy_at = Instant::now();
         }
         sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// A connection that is dropped tells its client which calls it has not read. The end of the process would not.
+async fn cut_connections(context: &Context, connections: &Connections) {
+    connections.cut.cancel();
+    connections.open.close();
+    let ended = timeout_at(context.deadline(), connections.open.wait()).await;
+    if ended.is_err() {
+        tracing::warn!("stopping before all connections have closed");
     }
 }
 

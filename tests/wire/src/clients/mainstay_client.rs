@@ -165,6 +165,10 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         "planned stops fail no write, and repeat none",
         lost_responses::planned_stops,
     ));
+    cases.push(case(
+        "a planned stop fails no write of a frozen client",
+        lost_responses::stop_beside_a_frozen_client,
+    ));
     case!("leases", leases::all, plain);
     case!("new leases on other members", leases::new_leases, plain);
     case!("watch", watches::all, plain);

@@ -99,7 +99,7 @@ pub struct FrameLimits {
     sent_since_ping: bool,
     /// The streams of running calls.
     open_streams: HashSet<u32>,
-    newest_stream: u32,
+    pub newest_stream: u32,
     /// How many resets and control frames the client may still send without being counted.
     credit: u32,
     pub is_authenticated: bool,

@@ -82,15 +82,17 @@ impl Acceptor {
         };
         let slot = Arc::new(slot);
         let (close, close_requested) = oneshot::channel();
+        let cut = self.connections.cut.child_token();
         let serving = self.open_and_serve(socket, from, slot.clone(), close_requested);
         tokio::pin!(serving);
         tokio::select! {
             () = &mut serving => return,
+            () = cut.cancelled() => return,
             _ = eviction => {}
         }
         if slot.is_active() {
             let _ = close.send(());
-            let _ = timeout(CLOSE_TIMEOUT, serving).await;
+            let _ = timeout(CLOSE_TIMEOUT, cut.run_until_cancelled(serving)).await;
         }
     }
 

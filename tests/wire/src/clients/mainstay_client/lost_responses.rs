@@ -169,3 +169,23 @@ pub async fn planned_stops(options: &Options) -> Result<()> {
     );
     Ok(())
 }
+
+/// The runtime of the client has one thread, so the client reads nothing while that thread stops and starts the member.
+pub async fn stop_beside_a_frozen_client(options: &Options) -> Result<()> {
+    let mut cluster = Cluster::start(&Plan::new(options.subject(), "subject", 1)).await?;
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let puts = async move {
+        let member = &mut cluster.members[0];
+        let client = Client::builder().endpoint(member.client_url()).build()?;
+        for version in 1..=3 {
+            client.put("key", "").within(WAIT).await?;
+            let found = client.get("key").await?;
+            let is_applied_once = found.first().is_some_and(|kv| kv.version == version);
+            ensure!(is_applied_once, "expected version {version}: {found:?}");
+            member.stop()?;
+            member.start()?;
+        }
+        Ok(())
+    };
+    tokio::task::spawn_blocking(move || runtime.enable_all().build()?.block_on(puts)).await?
+}
