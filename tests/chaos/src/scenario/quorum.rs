@@ -38,6 +38,9 @@ const RESPONSE_MAX: Duration = Duration::from_secs(9);
 const SILENCE_MAX: Duration = RESPONSE_MAX.saturating_mul(4);
 const NO_RESPONSE: &str = "a put got no response";
 
+/// A leader hands over when its disk stalls for an election timeout, and other suites can stall the disk for a second.
+const PATIENT_ELECTIONS: &str = "--election-timeout=4000";
+
 /// The number of puts in flight when the leader is lost.
 const PUTS_IN_FLIGHT: usize = 500;
 
@@ -60,13 +63,13 @@ const FLOODS: usize = 5;
 /// # Errors
 /// If the scenario cannot run on this machine.
 pub async fn run(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
+    let pool = ValuePool::new(options.seed);
+    let flags = &options.flags;
+    let cpu = measure_dead_follower(options, &pool).await;
+    tally.outcome("a dead follower costs the leader almost no CPU time", cpu);
     let setup = Setup::without_mounts(3);
     let directory = options.directory.join("quorum");
     let mut cluster = Cluster::start(options, &setup, &directory).await?;
-    let pool = ValuePool::new(options.seed);
-    let flags = &options.flags;
-    let cpu = measure_dead_follower(&mut cluster, &pool, flags.seconds).await;
-    tally.outcome("a dead follower costs the leader almost no CPU time", cpu);
     let after_kill = lose_leader(&mut cluster, flags, Member::kill).await;
     tally.outcome("every put gets a response if the leader dies", after_kill);
     let after_pause = lose_leader(&mut cluster, flags, Member::pause).await;
@@ -87,12 +90,15 @@ pub async fn run(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
 
 /// Measures the leader's CPU time twice: first while both followers run, then while one is dead. Both measurements have the
 /// same duration and load.
-async fn measure_dead_follower(
-    cluster: &mut Cluster,
-    pool: &ValuePool,
-    seconds: u64,
-) -> anyhow::Result<()> {
-    let (_, leader) = progress::wait_for_leader(cluster).await?;
+async fn measure_dead_follower(options: &Options, pool: &ValuePool) -> anyhow::Result<()> {
+    let mut setup = Setup::without_mounts(3);
+    if !options.flags.timed {
+        setup.flags.push(PATIENT_ELECTIONS.to_owned());
+    }
+    let directory = options.directory.join("dead-follower");
+    let mut cluster = Cluster::start(options, &setup, &directory).await?;
+    let seconds = options.flags.seconds;
+    let (_, leader) = progress::wait_for_leader(&cluster).await?;
     let pid = cluster.members[leader].pid().context("no process")?;
     let connections = cluster.connect()?;
     let leader_connection = std::slice::from_ref(&connections[leader]);
@@ -114,11 +120,13 @@ async fn measure_dead_follower(
         measurements.push(millicores);
     }
     steady_writers.stop().await?;
-    let (_, last_leader) = progress::wait_for_leader(cluster).await?;
+    let (_, last_leader) = progress::wait_for_leader(&cluster).await?;
     if last_leader != leader {
         bail!("the leader changed during the measurement");
     }
     cluster.recover().await?;
+    let fatal_lines = cluster.fatal_lines();
+    ensure!(fatal_lines.is_empty(), "{fatal_lines:?}");
     let (before, after) = (measurements[0], measurements[1]);
     let noise = if seconds < EXACT_SECONDS_MIN {
         before / 2
