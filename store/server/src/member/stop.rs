@@ -5,7 +5,7 @@ use std::time::Duration;
 use mainstay_api::Context;
 use mainstay_wal::Wal;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use super::listeners::Connections;
 use crate::logging;
@@ -35,8 +35,11 @@ pub async fn finish_work(
 
 async fn wait_for_clients(context: &Context, connections: &Connections) {
     let deadline = context.deadline();
-    let mut busy_at = Instant::now();
-    while !connections.open.is_empty() && busy_at.elapsed() < IDLE_TIME {
+    // A sum of intervals, because a time in which this member did not run says nothing about its clients.
+    let mut idle_time = Duration::ZERO;
+    let mut checks = interval(CHECK_INTERVAL);
+    checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    while !connections.open.is_empty() && idle_time <= IDLE_TIME {
         if Instant::now() >= deadline {
             return tracing::warn!(
                 connections = connections.open.len(),
@@ -46,9 +49,10 @@ async fn wait_for_clients(context: &Context, connections: &Connections) {
         if !connections.lingering.is_empty()
             || (context.has_open_calls() && context.node.has_leader_soon())
         {
-            busy_at = Instant::now();
+            idle_time = Duration::ZERO;
         }
-        sleep(CHECK_INTERVAL).await;
+        checks.tick().await;
+        idle_time += CHECK_INTERVAL;
     }
 }
 

@@ -15,6 +15,8 @@ use crate::support::options::Options;
 use crate::support::plain_http::metric;
 
 const WAIT: Duration = Duration::from_secs(60);
+/// Longer than a stopping member waits for idle clients.
+const STALL: Duration = Duration::from_millis(700);
 
 async fn expect_clean_exit(member: &mut Member) -> Result<()> {
     ensure!(member.wait_exit(WAIT, sleep).await?.success());
@@ -25,7 +27,7 @@ async fn expect_clean_exit(member: &mut Member) -> Result<()> {
     Ok(())
 }
 
-/// The other two members are frozen until the stop has begun.
+/// The other two members are frozen until the stop has begun, and the stopping member has stalled.
 pub async fn open_calls(options: &Options) -> Result<()> {
     let plan = Plan::new(options.subject(), "subject", 3).flag("--election-timeout=5000");
     let mut cluster = Cluster::start(&plan).await?;
@@ -45,6 +47,9 @@ pub async fn open_calls(options: &Options) -> Result<()> {
             cluster.members[0].terminate()?;
             let has_begun = async || Ok(cluster.members[0].log_since_start()?.contains("stopping"));
             wait_async("the stop begins", WAIT, sleep, has_begun).await?;
+            cluster.members[0].pause()?;
+            sleep(STALL).await;
+            cluster.members[0].resume()?;
             cluster.members[1..].iter_mut().try_for_each(Member::resume)
         };
         let (puts, stopped) =
