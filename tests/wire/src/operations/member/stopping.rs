@@ -27,11 +27,22 @@ async fn expect_clean_exit(member: &mut Member) -> Result<()> {
     Ok(())
 }
 
+async fn is_leader(member: &Member) -> Result<bool> {
+    let mut client = Client::connect([member.client_url()], None).await?;
+    let status = client.status().await?;
+    Ok(status.leader() == status.header().context("no header")?.member_id())
+}
+
 /// The other two members are frozen until the stop has begun, and the stopping member has stalled.
 pub async fn open_calls(options: &Options) -> Result<()> {
     let plan = Plan::new(options.subject(), "subject", 3).flag("--election-timeout=5000");
     let mut cluster = Cluster::start(&plan).await?;
-    for _ in 0..3 {
+    for stops_leader in [true, false, false] {
+        let has_role = async || {
+            cluster.members.rotate_left(1);
+            Ok(is_leader(&cluster.members[0]).await? == stops_leader)
+        };
+        wait_async("a member has the role", WAIT, sleep, has_role).await?;
         let channel = cluster.connect(0).await?.channel;
         cluster.members[1..]
             .iter_mut()
@@ -58,7 +69,6 @@ pub async fn open_calls(options: &Options) -> Result<()> {
         puts?;
         expect_clean_exit(&mut cluster.members[0]).await?;
         cluster.start_all().await?;
-        cluster.members.rotate_left(1);
     }
     Ok(())
 }
