@@ -97,7 +97,7 @@ pub const SUITES: &[Suite] = &[
     suite(Test, "frozen", 10, "mainstay-chaos upgrade::frozen"),
     suite(Test, "readme", 5, "xtask step readme"),
     suite(Ci, "tools", 15, "xtask step run-tests tools").after("build-tools").with(&[Git]),
-    suite(Full, "charts", 25, "mainstay-charts lint && mainstay-charts api-server")
+    suite(Full, "charts", 35, "mainstay-charts lint && mainstay-charts api-server")
         .long("mainstay-charts lint && mainstay-charts api-server && mainstay-charts platforms")
         .after("etcd api-server helm linters")
         .with(&[Micromamba]),
